@@ -33,6 +33,8 @@ export class StateMarks {
   readonly #marks = new RecentMap<number, Map<string, string>>(STATE_MARKS_MAX);
   #newest: StateMark | null = null;
   #restingIndex = 0;
+  /** Until two hashes of one index have differed there are no votes to count. */
+  #hasDiffered = false;
 
   constructor(
     private readonly self: string,
@@ -61,8 +63,7 @@ export class StateMarks {
     for (const [name, mark] of told) if (mark !== null) this.#take(name, mark);
     const differing = new Map<string, number>();
     let outvotedAt: number | null = null;
-    // A lone node has nothing to compare.
-    if (told.size === 0) return { differing, outvotedAt };
+    if (!this.#hasDiffered) return { differing, outvotedAt };
     for (const [index, hashes] of this.#marks.entries()) {
       const own = hashes.get(this.self);
       if (own === undefined) continue;
@@ -86,6 +87,7 @@ export class StateMarks {
 
   #take(name: string, { index, hash }: StateMark): void {
     const hashes = this.#marks.get(index) ?? new Map<string, string>();
+    for (const other of hashes.values()) if (other !== hash) this.#hasDiffered = true;
     hashes.set(name, hash);
     this.#marks.set(index, hashes);
   }
