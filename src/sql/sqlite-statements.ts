@@ -321,9 +321,10 @@ export class SqliteStatements {
 
   /** The index of the last row of a page of about `LOG_PAGE_BYTES`; a first row of any size fits. */
   #lastOfPage(after: bigint, limit: number): bigint {
+    // A bare parameter as the limit makes SQLite plan the statement anew each time that it is bound.
     const sizes = this.#database
       .query<{ log_index: bigint; bytes: bigint }, [bigint, bigint]>(
-        "SELECT log_index, length(payload) AS bytes FROM log WHERE log_index > ? ORDER BY log_index LIMIT ?",
+        "SELECT log_index, length(payload) AS bytes FROM log WHERE log_index > ? ORDER BY log_index LIMIT ? + 0",
       )
       .all(after, integer(limit));
     let last = after;
