@@ -8,27 +8,34 @@
  */
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../lib/registration.ts";
+import { withWalIdentity } from "../lib/wal-identity.ts";
 import type { PostgresSegmentTable } from "../sql/postgres-segment-table.ts";
 import { isTombstone } from "./wal-segment-format.ts";
 import { ALL_NUMBERS, HELD_BACK, type WalStore } from "./wal-store.ts";
 
 export class PostgresWal implements WalStore {
   readonly kind = "postgres";
-  readonly description: string;
   readonly inFlightMax: number;
   readonly #table: PostgresSegmentTable;
+  readonly #place: string;
+  #identity: string | null = null;
   /** Up to there this process has trimmed, by registration that has not ended. */
   readonly #trimmed = new Map<string, number>();
 
   /** The table is from here on this one's, to close. */
   constructor(table: PostgresSegmentTable, clusterId: string, inFlightMax: number) {
     this.#table = table;
-    this.description = `${table.description}, cluster ${clusterId}`;
+    this.#place = `${table.description}, cluster ${clusterId}`;
     this.inFlightMax = inFlightMax;
   }
 
-  prepare(): Promise<void> {
-    return this.#table.open();
+  /** With the identity once it is prepared. */
+  get description(): string {
+    return this.#identity === null ? this.#place : withWalIdentity(this.#place, this.#identity);
+  }
+
+  async prepare(): Promise<void> {
+    this.#identity = await this.#table.open();
   }
 
   async begin(): Promise<void> {

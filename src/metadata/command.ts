@@ -11,7 +11,7 @@ import type { RegistrationName } from "../lib/registration.ts";
 /** Where a registration's WAL is and whether another node can take it over by fencing. */
 export interface WalLocation {
   readonly kind: "local" | "object" | "postgres";
-  /** For operators; without secrets. */
+  /** For operators, and to tell who shares it (`lib/wal-identity.ts`); without secrets. */
   readonly description: string;
 }
 

@@ -4,6 +4,7 @@
  */
 import { RECOVERIES_MAX, RECOVERY_RETRY_MS, RECOVERY_STUCK_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
 import { type RegistrationName, sameRegistration } from "../lib/registration.ts";
+import { isSameWal } from "../lib/wal-identity.ts";
 import type { RegistrationEntry } from "../metadata/entries.ts";
 import type { RecoveryNews } from "../metadata/heartbeat-watch.ts";
 import { isSilent, type Sighting } from "../metadata/sighting.ts";
@@ -88,7 +89,7 @@ export function planFailover(facts: FailoverFacts): FailoverPlan {
 
 /** Whether `taker` reaches the WAL, and may take it: one on a local disk is its lock's holder's alone, whatever the heartbeats say. */
 export function canTakeOver(taker: RegistrationEntry, { wal }: RegistrationEntry): boolean {
-  return wal.kind !== "local" && wal.kind === taker.wal.kind && wal.description === taker.wal.description;
+  return wal.kind !== "local" && wal.kind === taker.wal.kind && isSameWal(wal.description, taker.wal.description);
 }
 
 /** The candidates come one after the other, each if nobody has been at it for long enough. */

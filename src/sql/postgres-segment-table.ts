@@ -4,6 +4,7 @@
  *
  * Schema and version are apart from those of a command log, which may be in another database.
  */
+import { assert } from "../lib/assert.ts";
 import { concatBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
@@ -101,10 +102,15 @@ export class PostgresSegmentTable {
     });
   }
 
-  /** Creates the tables. Throws `incompatible` for those of a later program. */
-  async open(): Promise<void> {
+  /** Creates the tables, and returns the identity of the cluster's WAL in them, 32 hex digits. Throws `incompatible` for those of a later program. */
+  open(): Promise<string> {
     const operation = { name: "opening the WAL", mayCommit: true };
-    await this.#pool.run(operation, (session) => session.transaction(operation, "write", prepareTables));
+    return this.#pool.run(operation, (session) =>
+      session.transaction(operation, "write", async (transaction) => {
+        await prepareTables(transaction);
+        return prepareIdentity(transaction, this.#clusterId);
+      }),
+    );
   }
 
   async #isPrepared(): Promise<boolean> {
@@ -236,4 +242,20 @@ async function prepareTables(transaction: PostgresTransaction): Promise<void> {
   await makePostgresNamespace(transaction);
   for (const statement of TABLES) await transaction.query(statement);
   await transaction.query("INSERT INTO pico.wal_schema (single, version) VALUES (1, $1)", [POSTGRES_SEGMENTS_VERSION]);
+}
+
+/** Under the schema's lock. Programs that do not know the table do not mind it, so it needs no version. */
+async function prepareIdentity(transaction: PostgresTransaction, clusterId: string): Promise<string> {
+  if (!(await hasPostgresTable(transaction, "wal_identities"))) {
+    await transaction.query(`CREATE TABLE pico.wal_identities (cluster_id text COLLATE "C" PRIMARY KEY, identity text NOT NULL)`);
+  }
+  await transaction.query(
+    "INSERT INTO pico.wal_identities (cluster_id, identity) VALUES ($1, replace(gen_random_uuid()::text, '-', '')) ON CONFLICT DO NOTHING",
+    [clusterId],
+  );
+  const [row] = await transaction.query<{ identity: string }>("SELECT identity FROM pico.wal_identities WHERE cluster_id = $1", [
+    clusterId,
+  ]);
+  assert(row !== undefined, "a WAL has its identity");
+  return row.identity;
 }

@@ -5,6 +5,7 @@ import { systemClock } from "../../src/lib/clock.ts";
 import { MIB } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
+import { isSameWal } from "../../src/lib/wal-identity.ts";
 import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
 import { PostgresSegmentTable } from "../../src/sql/postgres-segment-table.ts";
 import { blocksTouched, clearDatabase, testPlace } from "../sql/postgres-place.ts";
@@ -52,6 +53,21 @@ describeOnPostgres("WAL in Postgres", (server) => {
     expect(await other.create(OWNER, 1, segmentBytes(1, "other"))).toBe("created");
     expect(await one.read(OWNER, 1)).toEqual(segmentBytes(1, "one"));
     await Promise.all([one.close(), other.close()]);
+  });
+
+  test("a database without identity gets one for each cluster, and what was registered without is known by its URL", async () => {
+    await clearDatabase(server());
+    const wals = [await open(), await open("test", { hosts: [{ host: "localhost", port: server().port }] }), await open("other")] as const;
+    await wals[0].create(OWNER, 1, segmentBytes(1, "one"));
+    const admin = server().client();
+    await admin`DROP TABLE pico.wal_identities`;
+    await admin.end();
+    await Promise.all(wals.map((wal) => wal.prepare()));
+    const sharing = (registered: string) => wals.map(({ description }) => isSameWal(registered, description));
+    expect(sharing(wals[0].description)).toEqual([true, true, false]);
+    expect(sharing(`postgres://127.0.0.1:${server().port}/${testPlace(server()).database}, cluster test`)).toEqual([true, false, false]);
+    expect(await wals[1].list(OWNER, 0)).toEqual([1]);
+    await Promise.all(wals.map((wal) => wal.close()));
   });
 
   test("many segments go, and while removal is held back none", async () => {
