@@ -22,6 +22,10 @@ export const POSTGRES_SCHEMA_LOCK = "1885954927, 1";
 /** Heartbeats share it; a fence takes it alone. */
 const HEARTBEATS_LOCK = "1885954927, 2";
 
+/** An expression: whether commits of the session do. */
+export const POSTGRES_WAITS_FOR_STANDBY =
+  "current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local'";
+
 const TABLES: readonly string[] = [
   `CREATE TABLE pico.pico_schema (
      single integer PRIMARY KEY CHECK (single = 1),

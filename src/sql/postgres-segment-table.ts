@@ -12,7 +12,7 @@ import { POSTGRES_PART_BYTES, POSTGRES_TRIM_BYTES, POSTGRES_TRIM_ROWS } from "..
 import type { RegistrationName } from "../lib/registration.ts";
 import { formatPostgresPlace, type PostgresPlace } from "./postgres-place.ts";
 import { PostgresPool } from "./postgres-pool.ts";
-import { hasPostgresTable, makePostgresNamespace, POSTGRES_SCHEMA_LOCK } from "./postgres-schema.ts";
+import { hasPostgresTable, makePostgresNamespace, POSTGRES_SCHEMA_LOCK, POSTGRES_WAITS_FOR_STANDBY } from "./postgres-schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction } from "./postgres-session.ts";
 import { integer } from "./postgres-values.ts";
 
@@ -94,8 +94,7 @@ export class PostgresSegmentTable {
   /** Of the one that answers now. */
   describeServer(): Promise<SegmentServer> {
     const operation = { name: "connecting", mayCommit: false };
-    const text = `
-      SELECT current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local' AS waits_for_standby`;
+    const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AS waits_for_standby`;
     return this.#pool.run(operation, async (session) => {
       const [row] = await session.query<{ waits_for_standby: boolean }>(operation, text, []);
       return { isAdmitted: this.#admits(session), waitsForStandby: row?.waits_for_standby === true };

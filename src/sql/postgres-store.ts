@@ -5,6 +5,7 @@
  * - A call ends, by its answer or by a deadline. A write whose answer is missing is `unknown_outcome`, a read, and a call
  *   that was never sent, `database_failed`.
  * - What excludes other nodes is one statement (`postgres-schema.ts`): no lock is held while a node is waited for.
+ * - Where commits wait for standbys, `readLog` hands out no row that those lack.
  */
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -16,7 +17,13 @@ import { PostgresListener } from "./postgres-listener.ts";
 import { PostgresPatience } from "./postgres-patience.ts";
 import { formatPostgresPlace, type PostgresPlace } from "./postgres-place.ts";
 import { PostgresPool } from "./postgres-pool.ts";
-import { makePostgresSecret, preparePostgresSchema, readPostgresSchema, readPostgresSecret } from "./postgres-schema.ts";
+import {
+  makePostgresSecret,
+  POSTGRES_WAITS_FOR_STANDBY,
+  preparePostgresSchema,
+  readPostgresSchema,
+  readPostgresSecret,
+} from "./postgres-schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction, TransactionKind } from "./postgres-session.ts";
 import { importIntoPostgres, readPostgresSnapshot, writePostgresSnapshot } from "./postgres-snapshot.ts";
 import { arrayText, integer } from "./postgres-values.ts";
@@ -53,6 +60,7 @@ interface InsertColumns {
 }
 
 interface PageColumns {
+  readonly waits_for_standby: boolean;
   readonly head: number;
   readonly first: number | null;
   readonly previous_row_id: string | null;
@@ -171,7 +179,13 @@ export class PostgresStore implements SqlStore {
 
   async readLog(after: number, limit: number): Promise<LogPage> {
     const parameters = [integer(after), integer(limit), LOG_PAGE_BYTES, integer(this.#first)];
-    const rows = await this.#read<PageColumns>("readLog", SELECT_PAGE, parameters);
+    const operation: PostgresOperation = { name: "readLog", mayCommit: false };
+    const rows = await this.#pool.run(operation, async (session) => {
+      const page = await session.query<PageColumns>(operation, SELECT_PAGE, parameters);
+      // In the same session, so at the server that showed the rows.
+      if (page[0]?.waits_for_standby && page[0].log_index !== null) await session.query(operation, AWAIT_STANDBYS);
+      return page;
+    });
     const [bounds] = rows;
     assert(bounds !== undefined, "a page has its bounds");
     const { head } = bounds;
@@ -343,9 +357,17 @@ const SELECT_PAGE = `
     SELECT log_index, at_ms, row_id, node_id, node_epoch, batch, payload, octet_length(payload) AS bytes,
       sum(octet_length(payload)) OVER (ORDER BY log_index) AS bytes_so_far
     FROM pico.log WHERE log_index > $1 ORDER BY log_index LIMIT $2)
-  SELECT head, first, previous_row_id, log_index, at_ms, row_id, node_id, node_epoch, batch, payload
+  SELECT head, first, previous_row_id, log_index, at_ms, row_id, node_id, node_epoch, batch, payload,
+    ${POSTGRES_WAITS_FOR_STANDBY} AS waits_for_standby
   FROM bounds LEFT JOIN page ON bytes_so_far <= $3 OR bytes_so_far = bytes
   ORDER BY log_index`;
+
+/**
+ * A commit whose wait for the standbys was cut short is seen all the same, and no reader can tell. The lock of a row is written, so
+ * its commit waits until they have all before it. Nothing else locks this row. Exclusive: while no standby answers one connection
+ * stays at the server, and the others end by the lock's time-out.
+ */
+const AWAIT_STANDBYS = "SELECT 1 FROM pico.pico_schema FOR UPDATE";
 
 /**
  * A clock that steps back makes a later row older, and leaves rows from the future; what goes must be a prefix all the same. Rows are

@@ -1,0 +1,85 @@
+/** A commit whose wait for a standby was cut short is seen on the server, and may be nowhere else. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import type postgres from "postgres";
+import { systemClock } from "../../src/lib/clock.ts";
+import { silentLogger } from "../../src/lib/log.ts";
+import { systemRandom } from "../../src/lib/random.ts";
+import { MetadataLog } from "../../src/metadata/metadata-log.ts";
+import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
+import { PostgresStore } from "../../src/sql/postgres-store.ts";
+import { createCommand } from "../metadata/log-fixture.ts";
+import { nodeName, registerCommand } from "../metadata/state-fixture.ts";
+import { describeOnPostgres, setStandbys } from "../support/postgres.ts";
+import { clearDatabase, testPlace } from "./postgres-place.ts";
+
+const TEST_MS_MAX = 60_000;
+
+describeOnPostgres("the command log and a synchronous standby", (server) => {
+  const stores: PostgresStore[] = [];
+  let admin: postgres.Sql;
+  let log: MetadataLog;
+  beforeEach(async () => {
+    await clearDatabase(server());
+    admin = server().client();
+    const onFatal = (error: unknown) => expect(error).toBeUndefined();
+    log = await MetadataLog.open({ store: makeStore(), clock: systemClock, random: systemRandom, logger: silentLogger, onFatal });
+    await log.register(registerCommand(nodeName(1, 10)), null);
+  });
+  afterEach(async () => {
+    await setStandbys(admin, "");
+    await log.stop();
+    await Promise.all(stores.splice(0).map((store) => store.close()));
+    await admin.end();
+  });
+
+  function makeStore(changes: Partial<PostgresPlace> = {}): PostgresStore {
+    const store = new PostgresStore({ place: testPlace(server(), changes), clock: systemClock, random: systemRandom });
+    stores.push(store);
+    return store;
+  }
+
+  async function cutWaitShort(how: "cancel" | "crash"): Promise<void> {
+    while ((await admin`SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%insert_batch%'`).length === 0)
+      await Bun.sleep(10);
+    if (how === "cancel") {
+      await admin`SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`;
+    } else {
+      await admin.end();
+      await server().halt("SIGKILL");
+      await server().resume();
+      admin = server().client();
+    }
+    while ((await admin`SELECT 1 FROM pico.log WHERE log_index = 2`).length === 0) await Bun.sleep(10);
+  }
+
+  test.each(["cancel", "crash"] as const)(
+    "behind a %s a command that no standby has is done for nobody",
+    async (how) => {
+      await setStandbys(admin, "nobody");
+      // Commits wait once the process that makes checkpoints has read the setting.
+      await admin`CHECKPOINT`;
+      const { outcome } = log.propose(createCommand(1));
+      await cutWaitShort(how);
+      // The other store has seen nothing fail.
+      const [own, others] = await Promise.allSettled([log.catchUp(), makeStore().readLog(1, 10)]);
+      expect([Bun.peek.status(outcome), own.status, others]).toMatchObject([
+        "pending",
+        "rejected",
+        { reason: { code: "database_failed" } },
+      ]);
+      await setStandbys(admin, "");
+      expect((await outcome).applied).toBe(true);
+    },
+    TEST_MS_MAX,
+  );
+
+  test("a read locks nothing where no standby is asked for, or it brings no row", async () => {
+    const lastLocker = async () => (await admin`SELECT xmax::text FROM pico.pico_schema`)[0]?.xmax;
+    const before = await lastLocker();
+    expect((await makeStore().readLog(0, 10)).rows).toHaveLength(1);
+    await setStandbys(admin, "nobody");
+    expect((await makeStore({ synchronousCommit: "local" }).readLog(0, 10)).rows).toHaveLength(1);
+    expect((await makeStore().readLog(1, 10)).head).toBe(1);
+    expect(await lastLocker()).toBe(before);
+  });
+});
