@@ -49,7 +49,7 @@ export function drawClusterOptions(
   const prng = new Prng(`cluster options ${seed}`);
   const sometimes = (chance: number, low: number, high: number): number | null =>
     prng.chance(chance) ? Math.round(prng.magnitude(low, high)) : null;
-  const nodeCount = prng.pick([2, 3, 3, 3, 4, NODES_MAX]);
+  const nodeCount = prng.pick([3, 3, 3, 3, 4, NODES_MAX]);
   const localChance = prng.pick([0, 0, 0, 0.3, 1]);
   const cluster: ClusterOptions = {
     walKinds: Array.from({ length: nodeCount }, () => (prng.chance(localChance) ? "local" : "object")),

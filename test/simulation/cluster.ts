@@ -19,6 +19,8 @@ export const CLUSTER_ID = "sim";
 /** Much longer than others wait before they take over. */
 const LATE_RESTART_MS_MIN = 10_000;
 const LATE_RESTART_MS_MAX = 150_000;
+/** From the end of the failover limit to the end of a recovery, with time to spare. */
+const TAKEOVER_MS = 6000;
 /** Of a client going to whoever served the stream last, and not to any node. */
 const KNOWN_NODE_CHANCE = 0.6;
 
@@ -97,7 +99,9 @@ export class Cluster implements Entrance {
       world.trace.count("node left dead");
       return null;
     }
-    return prng.chance(cluster.lateRestartChance) ? prng.magnitude(LATE_RESTART_MS_MIN, LATE_RESTART_MS_MAX) : prng.around(restartMs);
+    if (!prng.chance(cluster.lateRestartChance)) return prng.around(restartMs);
+    // Without faults and clients nothing happens any more once others have taken over.
+    return world.faultsOn ? prng.magnitude(LATE_RESTART_MS_MIN, LATE_RESTART_MS_MAX) : cluster.failoverTimeoutMs + prng.below(TAKEOVER_MS);
   }
 
   /** Ends all that is wrong with hosts and services, for good. */

@@ -19,6 +19,8 @@ export interface SimulationOptions {
   /** Client requests after which the faults end; the run goes on until it also had `crashesMin`. */
   readonly operations: number;
   readonly crashesMin: number;
+  /** Clients keep their pace beyond `operations`: fast ones then make a run of many thousands, which takes as long as dozens of others. */
+  readonly isTireless: boolean;
 
   readonly streamCount: number;
   readonly forkCount: number;
@@ -47,7 +49,7 @@ export interface SimulationOptions {
   readonly hasNeighbour: boolean;
   /**
    * Whether the store is watched until it has settled, before the WAL is taken away or at the very end: many minutes of
-   * simulated time, and half of the real time of a run, in which clients do nothing.
+   * simulated time, in which clients do nothing.
    */
   readonly settling: "early" | "late" | "never";
 
@@ -124,6 +126,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     scrubEveryMs: sometimes(0.6, 2000, 60_000),
     hasNeighbour: prng.chance(0.5),
     settling: prng.pick(["early", "late", "never", "never", "never"]),
+    isTireless: prng.chance(0.05),
   };
   // The neighbour leaves early.
   return { ...drawn, settling: drawn.hasNeighbour && drawn.settling === "late" ? "early" : drawn.settling, ...fixed };

@@ -3,6 +3,7 @@
  * `--verbose` for every step; `--cluster` for runs of several nodes. Seeds are spread over processes, one a core. The last line says how many
  * passed and how many failed.
  */
+import { Database } from "bun:sqlite";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { closeSuite } from "../support/test-report.ts";
@@ -17,10 +18,21 @@ import { drawVariantOptions, findVariant } from "./variants/variants.ts";
 const SEED_REAL_MS_MAX = 180_000;
 
 /**
- * Of a worker: its time is spread over so much code that the runtime's last compiler costs more than what it makes faster.
- * Nothing that a seed does depends on it.
+ * Of a worker: its time is spread over so much code that the runtime's last compiler costs more than what it makes faster. It has
+ * one core, and memory to spare. Nothing that a seed does depends on these.
  */
-const WORKER_ENVIRONMENT = { BUN_JSC_useFTLJIT: "0" };
+const WORKER_ENVIRONMENT = {
+  BUN_JSC_useFTLJIT: "0",
+  BUN_JSC_useConcurrentGC: "0",
+  BUN_JSC_numberOfGCMarkers: "1",
+  BUN_JSC_largeHeapSize: String(128 * 1024 * 1024),
+  MIMALLOC_ALLOW_THP: "1",
+  MIMALLOC_ALLOW_LARGE_OS_PAGES: "1",
+  MIMALLOC_PURGE_DELAY: "-1",
+};
+
+/** All that a node has; with the default of 20 they are compiled again and again. */
+const STATEMENTS_KEPT = 100;
 
 /** A run of hours says how far it is. */
 const SEEDS_PER_NOTE = 500;
@@ -132,6 +144,7 @@ async function runOne(given: Arguments, seed: string): Promise<number> {
 }
 
 async function work(given: Arguments, worker: number): Promise<number> {
+  Database.MAX_QUERY_CACHE_SIZE = STATEMENTS_KEPT;
   for (let at = worker; at < given.seeds; at += given.jobs) {
     process.stdout.write(`${JSON.stringify(await runSeed(String(given.from + at), given))}\n`);
   }

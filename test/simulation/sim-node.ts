@@ -11,9 +11,15 @@ import { type DeathKind, SimProcess } from "./world/process.ts";
 import type { HostTime } from "./world/sim-clock.ts";
 import type { World } from "./world/world.ts";
 
+/** Behind so many starts in a row that came to nothing the supervisor waits, and longer each time. */
+const STARTS_AT_ONCE = 10;
+const BACK_OFF_STEP_MS = 500;
+
 export class SimNode {
   readonly #prng: Prng;
   #lives = 0;
+  /** The last one that became ready. */
+  #readyLife = 0;
   #process: SimProcess | null = null;
   #built: BuiltNode | null = null;
   #isReady = false;
@@ -98,6 +104,7 @@ export class SimNode {
       () => {
         if (process.isDead) return;
         this.#isReady = true;
+        this.#readyLife = this.#lives;
         this.world.trace.note(`${process.name} is ready`);
       },
       (error: unknown) => this.#ended(process, error),
@@ -130,6 +137,7 @@ export class SimNode {
     if (!this.isWanted) return;
     const restartMs = this.drawRestartMs(this.#prng);
     if (restartMs === null) return;
-    this.world.scheduler.schedule(restartMs, `node ${this.nodeId} is started again`, () => this.#start());
+    const backOffMs = Math.max(0, this.#lives - this.#readyLife - STARTS_AT_ONCE) * BACK_OFF_STEP_MS;
+    this.world.scheduler.schedule(restartMs + backOffMs, `node ${this.nodeId} is started again`, () => this.#start());
   }
 }

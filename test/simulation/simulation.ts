@@ -81,6 +81,10 @@ const STEPS_PER_COMPARISON = 512;
 const LIST_LAG_MS = 5000;
 /** Calls of the time before may be waited for so long. */
 const CALM_MS = 15_000;
+/** Clients rest so long between two acts when they have done twice the operations of the run. */
+const REST_MS = 4000;
+/** Behind the last fault nodes have something to do for about so long. */
+const HEALING_MS = 5000;
 /** Twice the longest sliding life, and time to look. */
 const EXPIRY_WAIT_MS = 150_000;
 
@@ -111,7 +115,7 @@ class Run {
     const client = new Client(world, cluster, (answer) => ownership.note(answer));
     const requests = new Requests(world, client, this.#model);
     const plans = drawPlans(options, world.prng.branch("plans"));
-    this.#stage = { world, model: this.#model, requests, plans, isOver: false, patience: 1 };
+    this.#stage = { world, model: this.#model, requests, plans, isOver: false, patience: 1, restMs: 0 };
   }
 
   dispose(): void {
@@ -142,16 +146,19 @@ class Run {
     const isEnough = (): boolean => {
       if (++asked % STEPS_PER_COUNT !== 0) return false;
       if (asked % STEPS_PER_COMPARISON === 0) this.#checkStates();
+      const surplus = operations() / this.#options.operations - 1;
+      if (!this.#options.isTireless) this.#stage.restMs = Math.max(0, surplus) * REST_MS;
       // What a long pause does to the others shows only while they are under load.
       const isPaused = this.#options.cluster !== null && this.#cluster.nodes.some(({ process }) => process?.isPaused === true);
-      return !isPaused && this.#stage.patience === 1 && operations() >= this.#options.operations && crashes() >= this.#options.crashesMin;
+      return !isPaused && this.#stage.patience === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
     };
     world.runUntil(isEnough, MAIN_LIMIT_MS, "the main part");
     this.#stage.isOver = true;
     world.faultsOn = false;
     this.#calmSinceMs = world.nowMs;
     this.#cluster.heal();
-    world.runUntil(() => acting === 0, STEP_LIMIT_MS, "the actors' end");
+    world.runUntil(() => acting === 0 || world.nowMs > this.#calmSinceMs + HEALING_MS, STEP_LIMIT_MS, "the healing");
+    this.#dozeUntil(() => acting === 0, "the actors' end");
     this.#cluster.heal();
     if (this.#options.cluster !== null) this.#cluster.runAll();
     this.#untilUp("the end");
@@ -177,6 +184,13 @@ class Run {
     // A start that waits for nothing yet is no event.
     if (this.#options.cluster !== null) this.#world.scheduler.schedule(0, "nodes start", () => {});
     this.#world.runUntil(() => nodes.every((node) => node.isUp), STEP_LIMIT_MS, `ready after ${after}`);
+  }
+
+  /** For minutes without faults and clients, in which nearly every step would be a poll that finds nothing. */
+  #dozeUntil(isDone: () => boolean, what: string): void {
+    this.#world.scheduler.isDozing = true;
+    this.#world.runUntil(isDone, STEP_LIMIT_MS, what);
+    this.#world.scheduler.isDozing = false;
   }
 
   /** All nodes' states are what the log makes, at whatever index each of them is. */
@@ -244,7 +258,7 @@ class Run {
       if (++asked % STEPS_PER_COUNT === 0) left = store.unsettled;
       return left === null;
     };
-    world.runUntil(isSettled, STEP_LIMIT_MS, "the store to settle");
+    this.#dozeUntil(isSettled, "the store to settle");
     world.trace.note(`the store has settled, but for ${left}`);
     if (left === null) store.checkSettled();
   }
@@ -281,7 +295,7 @@ class Run {
     const isLeft = ({ settings, removedMs }: LifeFacts) => removedMs === null && settings.ttlSeconds !== null && settings.ttlSeconds <= 60n;
     let asked = 0;
     const isOver = () => world.nowMs >= endMs || (++asked % STEPS_PER_COUNT === 0 && ![...this.#checker.lives()].some(isLeft));
-    world.runUntil(isOver, STEP_LIMIT_MS, "idle time");
+    this.#dozeUntil(isOver, "idle time");
     for (const facts of this.#checker.lives()) {
       world.check(!isLeft(facts), () => `${facts.name} (id ${facts.streamId}) never expired`);
       this.#model.checkExpiry(facts);

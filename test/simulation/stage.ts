@@ -26,6 +26,8 @@ export interface Stage {
   isOver: boolean;
   /** Actors think so many times as long. Above 1 something is under way that takes long, and the run waits for its end. */
   patience: number;
+  /** Clients think so much longer, in the mean: they have done their operations, and the run waits for faults. */
+  restMs: number;
 }
 
 /** Nobody thinks longer, whatever the patience: the run waits for it at its end. */
@@ -46,6 +48,10 @@ export abstract class Actor {
 
   protected abstract act(): Promise<void>;
 
+  protected get restMs(): number {
+    return 0;
+  }
+
   async run(): Promise<void> {
     while (!this.stage.isOver) {
       await this.#think();
@@ -54,7 +60,7 @@ export abstract class Actor {
   }
 
   async #think(): Promise<void> {
-    const ms = this.prng.around(this.thinkMs);
+    const ms = this.prng.around(this.thinkMs + this.restMs);
     const { patience } = this.stage;
     await this.sleep(patience === 1 ? ms : Math.max(ms, Math.min(ms * patience, PATIENT_MS_MAX)));
   }
@@ -65,5 +71,12 @@ export abstract class Actor {
 
   protected pickPlan(): StreamPlan {
     return this.prng.pick(this.stage.plans);
+  }
+}
+
+/** An actor that sends requests, as against one that makes faults. */
+export abstract class ClientActor extends Actor {
+  protected override get restMs(): number {
+    return this.stage.restMs;
   }
 }

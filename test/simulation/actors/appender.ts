@@ -1,7 +1,7 @@
 /** Appends without a producer: single records, batches, closes, conditional appends, `Stream-Seq`; never repeats one. */
-import { Actor, type StreamPlan } from "../stage.ts";
+import { ClientActor, type StreamPlan } from "../stage.ts";
 
-export class Appender extends Actor {
+export class Appender extends ClientActor {
   #streamSeq = 0;
 
   protected async act(): Promise<void> {

@@ -1,7 +1,7 @@
 /** Creates streams that are missing, now and then ones that are there: empty, with records, closed; two at once to race. */
-import { Actor, type StreamPlan } from "../stage.ts";
+import { ClientActor, type StreamPlan } from "../stage.ts";
 
-export class Creator extends Actor {
+export class Creator extends ClientActor {
   protected async act(): Promise<void> {
     const plan = this.pickPlan();
     if (plan.sourceName !== null) return;

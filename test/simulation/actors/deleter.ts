@@ -1,10 +1,10 @@
 /** Deletes streams, and often creates the name again at once, with other records. */
 
 import type { Stage } from "../stage.ts";
-import { Actor } from "../stage.ts";
+import { ClientActor } from "../stage.ts";
 import type { Creator } from "./creator.ts";
 
-export class Deleter extends Actor {
+export class Deleter extends ClientActor {
   constructor(
     stage: Stage,
     name: string,

@@ -1,7 +1,7 @@
 /** Forks streams at their tail, inside them, and inside a record; some forks begin with records of their own. */
-import { Actor } from "../stage.ts";
+import { ClientActor } from "../stage.ts";
 
-export class Forker extends Actor {
+export class Forker extends ClientActor {
   protected async act(): Promise<void> {
     const { stage, prng } = this;
     const plan = this.pickPlan();

@@ -1,7 +1,7 @@
 /** Follows one stream for a while: reads to its tail, waits there, reads on when woken. */
-import { Actor } from "../stage.ts";
+import { ClientActor } from "../stage.ts";
 
-export class LiveReader extends Actor {
+export class LiveReader extends ClientActor {
   protected async act(): Promise<void> {
     const { prng, stage } = this;
     const { name } = this.pickPlan();

@@ -102,7 +102,7 @@ export class Neighbour extends Actor {
     }
     this.#counter += 1;
     const beat = { registration, counter: this.#counter, appliedIndex: this.#reportedIndex, recovering: null, load: "{}" };
-    this.database.statements.heartbeat(beat);
+    this.database.heartbeat(beat);
     this.checker.laggard = { name: formatRegistration(registration), appliedIndex: this.#reportedIndex };
   }
 

@@ -7,7 +7,7 @@ import type { ErrorCode } from "../../../src/lib/errors.ts";
 import type { AppendResult } from "../../../src/streams/stream-service.ts";
 import type { Answer } from "../client.ts";
 import type { Batch } from "../model/batch.ts";
-import { Actor, type StreamPlan } from "../stage.ts";
+import { ClientActor, type StreamPlan } from "../stage.ts";
 
 /** What became of one append in the end. `over`: the stream takes no more, or is gone. */
 type Settled = "taken" | "over" | "given_up";
@@ -25,7 +25,7 @@ const TEMPORARY: ReadonlySet<ErrorCode> = new Set([
   "database_failed",
 ]);
 
-export class Producer extends Actor {
+export class Producer extends ClientActor {
   #life = 0;
   /** How many lives its stream had had when a batch was first sent. */
   readonly #livesAtSend = new WeakMap<Batch, number>();

@@ -1,7 +1,7 @@
 /** Reads streams: whole, from known places, at the tail, in small and in large pages; heads and lists too. */
-import { Actor } from "../stage.ts";
+import { ClientActor } from "../stage.ts";
 
-export class Reader extends Actor {
+export class Reader extends ClientActor {
   protected async act(): Promise<void> {
     const { prng, stage } = this;
     const { name } = this.pickPlan();

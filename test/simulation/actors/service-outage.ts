@@ -7,6 +7,8 @@ import { Actor, type Stage } from "../stage.ts";
 /** Longer than an object may be prepared without a commit. */
 const LONG_MS_MIN = PREPARED_OBJECT_TTL_MS + PREPARED_OBJECT_GRACE_MS;
 const LONG_MS_MAX = 2 * LONG_MS_MIN;
+/** For so long at either end of it nodes poll at their own pace. */
+const LONG_EDGE_MS = 15_000;
 /** Nobody needs to do much meanwhile. */
 const LONG_PATIENCE = 200;
 
@@ -53,7 +55,11 @@ export class ServiceOutage extends Actor {
     stage.world.trace.count(`long outage ${service.name}`);
     stage.patience = LONG_PATIENCE;
     service.isDown = true;
+    await this.sleep(LONG_EDGE_MS);
+    stage.world.scheduler.isDozing = true;
     await this.sleep(prng.between(LONG_MS_MIN, LONG_MS_MAX));
+    stage.world.scheduler.isDozing = false;
+    await this.sleep(LONG_EDGE_MS);
     service.isDown = false;
     stage.patience = 1;
   }

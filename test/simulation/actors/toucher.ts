@@ -1,7 +1,7 @@
 /** Keeps one expiring stream alive for a while by reads, then looks at it from afar until it is gone. */
-import { Actor } from "../stage.ts";
+import { ClientActor } from "../stage.ts";
 
-export class Toucher extends Actor {
+export class Toucher extends ClientActor {
   protected async act(): Promise<void> {
     const { prng, stage } = this;
     const plan = this.pickPlan();

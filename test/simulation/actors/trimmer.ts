@@ -1,7 +1,7 @@
 /** Trims streams: to a known place, to the tail, beyond it, and backwards. */
-import { Actor } from "../stage.ts";
+import { ClientActor } from "../stage.ts";
 
-export class Trimmer extends Actor {
+export class Trimmer extends ClientActor {
   protected async act(): Promise<void> {
     const { prng, stage } = this;
     const { name } = this.pickPlan();

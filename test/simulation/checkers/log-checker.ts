@@ -26,6 +26,8 @@ import { FenceChecker } from "./fence-checker.ts";
 import { type Laggard, StoreChecker } from "./store-checker.ts";
 
 const INVARIANTS_EVERY_ROWS = 4;
+/** With each stretch of so many rows they are checked that much further apart. */
+const INVARIANTS_STRETCH_ROWS = 32;
 
 export class LogChecker implements LifeLog {
   #state = new MetadataState();
@@ -179,8 +181,8 @@ export class LogChecker implements LifeLog {
     const outcomes = apply(state, { ...row, version, commands });
     this.#hashes.set(row.index, state.hash());
     this.store.noteRow(row.index, row.rowId);
-    // Hashes are compared at every index; this costs more than applying the row.
-    if (row.index % INVARIANTS_EVERY_ROWS === 0) checkInvariants(state);
+    // Hashes are compared at every index; this walks the whole state, which grows with the log.
+    if (row.index % (INVARIANTS_EVERY_ROWS * Math.ceil(row.index / INVARIANTS_STRETCH_ROWS)) === 0) checkInvariants(state);
     commands.forEach((command, at) => {
       const outcome = outcomes[at];
       if (outcome === undefined) throw world.failed(`log row ${row.index} has no outcome for command ${at}`);

@@ -10,6 +10,7 @@
 import { type ErrorCode, PicoError } from "../../../src/lib/errors.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
+import type { SimEvent } from "../world/scheduler.ts";
 import type { World } from "../world/world.ts";
 import { CALM, type Weather } from "./weather.ts";
 
@@ -84,12 +85,17 @@ export function never<T>(): Promise<T> {
 
 export class ServiceLink {
   #isClosed = false;
+  readonly #label: string;
+  readonly #callKind: string;
 
   constructor(
     readonly service: SimService,
     private readonly process: SimProcess,
     private readonly host: number,
-  ) {}
+  ) {
+    this.#label = `${process.name} ${service.name} `;
+    this.#callKind = `call ${service.name}`;
+  }
 
   /** Later calls are refused. */
   close(): void {
@@ -105,8 +111,8 @@ export class ServiceLink {
     const { world } = service;
     if (process.isDead) return never();
     if (this.#isClosed) return Promise.reject(new PicoError(service.failedCode, `${service.name}: ${what} refused, the client is closed`));
-    const label = `${process.name} ${service.name} ${what}`;
-    world.trace.count(`call ${service.name}`);
+    const label = this.#label + what;
+    world.trace.count(this.#callKind);
     const diesHere = world.breakers.pass(process, label, "request");
     if (diesHere && service.prng.chance(0.5)) return never();
 
@@ -117,6 +123,7 @@ export class ServiceLink {
       const cut = (): void => {
         service.calls.delete(cut);
         isCut = true;
+        armTimeout();
         world.trace.count(`fault ${service.name} connection cut`);
         world.scheduler.schedule(service.prng.around(service.weather.delayMs), `${label} cut`, () =>
           answer(() => reject(this.#timeoutError(what, kind))),
@@ -128,17 +135,23 @@ export class ServiceLink {
           if (isAnswered) return;
           isAnswered = true;
           service.calls.delete(cut);
-          timeout.cancel();
+          timeout?.cancel();
           run();
         });
       };
-      const timeout = world.scheduler.schedule(Math.min(timeoutMs, service.weather.timeoutMs), `${label} timeout`, () => {
-        world.trace.count(`fault ${service.name} ${kind} timed out`);
-        answer(() => reject(this.#timeoutError(what, kind)));
-      });
+      // Nearly all calls are answered in time: the event is made only once that is in doubt.
+      const dueMs = world.nowMs + Math.min(timeoutMs, service.weather.timeoutMs);
+      let timeout: SimEvent | null = null;
+      const armTimeout = (): void => {
+        timeout ??= world.scheduler.schedule(dueMs - world.nowMs, `${label} timeout`, () => {
+          world.trace.count(`fault ${service.name} ${kind} timed out`);
+          answer(() => reject(this.#timeoutError(what, kind)));
+        });
+      };
+      if (world.nowMs + fate.requestMs + fate.answerMs >= dueMs) armTimeout();
       if (fate.loseRequest || service.cutHosts.has(this.host)) {
         world.trace.count(`fault ${service.name} request lost`);
-        return;
+        return armTimeout();
       }
       world.scheduler.schedule(fate.requestMs, `${label} arrives`, () => {
         if (isCut && service.prng.chance(0.5)) return;
@@ -148,10 +161,11 @@ export class ServiceLink {
         if (isCut || fate.loseAnswer || service.cutHosts.has(this.host)) {
           world.trace.count(`fault ${service.name} answer lost`);
           this.#countFault(what, "answer lost");
-          return;
+          return armTimeout();
         }
         world.scheduler.schedule(fate.answerMs, `${label} answered`, () => {
           if (!isCut && !world.breakers.pass(process, label, "answer")) answer(sendBack);
+          if (!isAnswered) armTimeout();
         });
       });
     });

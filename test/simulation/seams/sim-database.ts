@@ -38,8 +38,9 @@ export class SimDatabase {
   onLost: () => void = () => {};
   /** Called after each snapshot that was written. */
   onSnapshot: (write: SnapshotWrite) => void = () => {};
-  /** What a look at the log finds that has nothing new, as most have; null: it has to be asked for. */
-  #idlePage: LogPage | null = null;
+  /** Answers of the statements, until what they read is written: all nodes ask the same, again and again. Pages are by `after`. */
+  readonly #pages = new Map<number, { readonly limit: number; readonly page: LogPage }>();
+  #heartbeats: readonly Heartbeat[] | null = null;
   readonly #wakes = new Set<() => void>();
   readonly #prng: Prng;
   /** True time of the last commit of a row. */
@@ -69,7 +70,8 @@ export class SimDatabase {
     this.#connection = openMemoryDatabase();
     this.#statements = new SqliteStatements(this.#connection, () => this.nowMs() - this.#rowAgeMs);
     this.#beats.clear();
-    this.#idlePage = null;
+    this.#heartbeats = null;
+    this.#pages.clear();
     this.onLost();
   }
 
@@ -88,7 +90,8 @@ export class SimDatabase {
     const outcome = this.statements.insertBatch(insert);
     this.#rowAgeMs = 0;
     if (outcome.inserted) {
-      this.#idlePage = null;
+      this.#pages.clear();
+      if (insert.fences.length > 0) this.#heartbeats = null;
       this.#committedMs = this.world.nowMs;
       for (const { victim, counter } of insert.fences) if (counter !== null) this.onFence(victim);
       // The nodes read what is stored, and the states are compared.
@@ -100,19 +103,30 @@ export class SimDatabase {
   }
 
   readLog(after: number, limit: number): LogPage {
-    if (this.#idlePage !== null && after === this.#idlePage.head) return this.#idlePage;
+    const known = this.#pages.get(after);
+    if (known?.limit === limit) return known.page;
     const page = this.statements.readLog(after, limit);
-    this.#idlePage = { ...page, rows: [], previousRowId: this.statements.rowIdAt(page.head) };
+    this.#pages.set(after, { limit, page });
     return page;
   }
 
+  readHeartbeats(): readonly Heartbeat[] {
+    this.#heartbeats ??= this.statements.readHeartbeats();
+    return this.#heartbeats;
+  }
+
+  removeHeartbeat(registration: RegistrationName): void {
+    this.#heartbeats = null;
+    this.statements.removeHeartbeat(registration);
+  }
+
   truncateLog(upTo: number, olderThanMs: number): number {
-    this.#idlePage = null;
+    this.#pages.clear();
     return this.statements.truncateLog(upTo, olderThanMs);
   }
 
   importPart(part: ImportPart): void {
-    this.#idlePage = null;
+    this.#pages.clear();
     this.statements.importPart(part);
   }
 
@@ -123,6 +137,7 @@ export class SimDatabase {
   }
 
   heartbeat(beat: Omit<Heartbeat, "isMarked">): { readonly refused: boolean; readonly nowMs: number } {
+    this.#heartbeats = null;
     const answer = this.statements.heartbeat(this.kind === "postgres" ? this.#unpassed(beat) : beat);
     if (!answer.refused) this.onBeat(beat);
     return answer;

@@ -104,11 +104,11 @@ export class SimSqlStore implements SqlStore {
   }
 
   readHeartbeats(): Promise<readonly Heartbeat[]> {
-    return this.#call("readHeartbeats", "read", () => this.database.statements.readHeartbeats());
+    return this.#call("readHeartbeats", "read", () => this.database.readHeartbeats());
   }
 
   removeHeartbeat(registration: RegistrationName): Promise<void> {
-    return this.#call("removeHeartbeat", "write", () => this.database.statements.removeHeartbeat(registration));
+    return this.#call("removeHeartbeat", "write", () => this.database.removeHeartbeat(registration));
   }
 
   /** Hints come late, or not at all. */

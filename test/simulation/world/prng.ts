@@ -6,17 +6,17 @@
 import type { Random } from "../../../src/lib/random.ts";
 
 export class Prng implements Random {
-  #a: number;
-  #b: number;
-  #c: number;
+  #a = 0;
+  #b = 0;
+  #c = 0;
   #counter = 1;
 
   constructor(readonly seed: string) {
     const low = Bun.hash.xxHash64(seed, 1n);
     const high = Bun.hash.xxHash64(seed, 2n);
-    this.#a = Number(low & 0xffff_ffffn);
-    this.#b = Number(low >> 32n);
-    this.#c = Number(high & 0xffff_ffffn);
+    this.#a = Number(low & 0xffff_ffffn) | 0;
+    this.#b = Number(low >> 32n) | 0;
+    this.#c = Number(high & 0xffff_ffffn) | 0;
     for (let i = 0; i < 12; i++) this.next();
   }
 
@@ -35,9 +35,9 @@ export class Prng implements Random {
     return sum >>> 0;
   }
 
-  /** Uniform in [0, 1). */
+  /** Uniform in [0, 1), in steps of 2^-32. */
   fraction(): number {
-    return (this.next() * 2 ** 21 + (this.next() >>> 11)) / 2 ** 53;
+    return this.next() / 2 ** 32;
   }
 
   bytes(length: number): Uint8Array {
@@ -57,7 +57,7 @@ export class Prng implements Random {
   }
 
   chance(probability: number): boolean {
-    return this.fraction() < probability;
+    return probability > 0 && this.fraction() < probability;
   }
 
   /** One of the choices, which must not be empty. */

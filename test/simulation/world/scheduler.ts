@@ -23,6 +23,8 @@ interface QueuedEvent extends SimEvent {
 }
 
 export class Scheduler {
+  /** While true, the polls of all processes are late by seconds, as on machines that save power (`SimClock`). */
+  isDozing = false;
   readonly #heap: QueuedEvent[] = [];
   #nowMs = 0;
 
@@ -38,15 +40,7 @@ export class Scheduler {
 
   /** Runs `run` once, `delayMs` of true time from now. */
   schedule(delayMs: number, label: string, run: () => void): SimEvent {
-    const event: QueuedEvent = {
-      atMs: this.#nowMs + Math.max(0, delayMs),
-      rank: this.prng.next(),
-      label,
-      run,
-      cancel: () => {
-        event.run = null;
-      },
-    };
+    const event: QueuedEvent = { atMs: this.#nowMs + Math.max(0, delayMs), rank: this.prng.next() | 0, label, run, cancel };
     this.#push(event);
     return event;
   }
@@ -110,6 +104,10 @@ export class Scheduler {
     heap[at] = last;
     return first;
   }
+}
+
+function cancel(this: QueuedEvent): void {
+  this.run = null;
 }
 
 function isBefore(left: QueuedEvent, right: QueuedEvent): boolean {

@@ -31,9 +31,14 @@ export class HostTime {
 }
 
 const DELAY_MS_MAX = 24 * 24 * 3600 * 1000;
+/** A lease is still renewed in time. */
+const DOZE_MS = 4000;
+/** Below this a timer paces work; from here on it polls. */
+const POLL_MS_MIN = 100;
 
 export class SimClock implements Clock {
   readonly #originMs: number;
+  readonly #label: string;
 
   constructor(
     private readonly scheduler: Scheduler,
@@ -41,6 +46,7 @@ export class SimClock implements Clock {
     private readonly process: SimProcess,
   ) {
     this.#originMs = host.elapsedMs();
+    this.#label = `${process.name} timer`;
   }
 
   nowMs(): number {
@@ -53,13 +59,14 @@ export class SimClock implements Clock {
 
   /** In whole milliseconds, at least one, as the timers of the runtime are. */
   schedule(delayMs: number, run: () => void): Timer {
-    return this.#after(Math.min(Math.max(1, Math.ceil(delayMs)), DELAY_MS_MAX), run);
+    const soonestMs = this.scheduler.isDozing && delayMs >= POLL_MS_MIN ? DOZE_MS : 1;
+    return this.#after(Math.min(Math.max(soonestMs, Math.ceil(delayMs)), DELAY_MS_MAX), run);
   }
 
   #after(delayMs: number, run: () => void): Timer {
     const trueMs = delayMs / (1 + this.host.drift);
     let isCancelled = false;
-    const event = this.scheduler.schedule(trueMs, `${this.process.name} timer`, () => {
+    const event = this.scheduler.schedule(trueMs, this.#label, () => {
       // Cancelling still counts while the process is paused with the timer due.
       this.process.deliver(() => {
         if (!isCancelled) run();
