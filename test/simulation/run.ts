@@ -17,12 +17,11 @@ import { drawVariantOptions, findVariant } from "./variants/variants.ts";
 /** Real time that a seed may take: one that takes longer is in a loop that has no events. */
 const SEED_REAL_MS_MAX = 180_000;
 
-/**
- * Of a worker: its time is spread over so much code that the runtime's last compiler costs more than what it makes faster. It has
- * one core, and memory to spare. Nothing that a seed does depends on these.
- */
+/** A worker's time is spread over so much code that below this the runtime's last compiler costs more than what it makes faster. */
+const LAST_COMPILER_SEEDS_MIN = 500;
+
+/** A worker has one core, and memory to spare. Nothing that a seed does depends on these. */
 const WORKER_ENVIRONMENT = {
-  BUN_JSC_useFTLJIT: "0",
   BUN_JSC_useConcurrentGC: "0",
   BUN_JSC_numberOfGCMarkers: "1",
   BUN_JSC_largeHeapSize: String(128 * 1024 * 1024),
@@ -200,7 +199,7 @@ async function runProcess(given: Arguments, take: (result: SeedReport) => void):
   if (variant !== null) flags.push("--variant", variant);
   if (isCluster) flags.push("--cluster");
   const child = Bun.spawn([process.execPath, import.meta.path, ...flags], {
-    env: { ...process.env, ...WORKER_ENVIRONMENT },
+    env: { ...process.env, ...WORKER_ENVIRONMENT, BUN_JSC_useFTLJIT: seeds / jobs >= LAST_COMPILER_SEEDS_MIN ? "1" : "0" },
     stdout: "pipe",
     stderr: "inherit",
   });
