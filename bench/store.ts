@@ -2,10 +2,12 @@
  * The benchmark on an object store: a node with storage and WAL on a MinIO of the same machine, beside bare requests
  * to that MinIO in the same run.
  *
- *   npm run bench:store -- [--rounds 5] [--seconds 5] [--mib 1024] [--streams 10000] [--only lone,load,steady,cost,catch-up,spread] [--put-ms 2.5] [--source]
+ *   npm run bench:store -- [--rounds 5] [--seconds 5] [--mib 1024] [--streams 10000] [--only lone,load,steady,cost,catch-up,spread]
+ *     [--put-ms 2.5] [--batch-bytes N] [--source]
  *
  *   lone      one append of 100 B at a time, and one conditional PUT of the same segment at a time, in turn
- *   load      appends of 100 B over 64 connections, and requests to a server that does nothing but write one object for all of them
+ *   load      appends of 100 B over 64 connections, and requests to a server that does nothing but write one object for all of them;
+ *             a `--batch-bytes` (`maxBytesInBatch`) of a few thousand divides the writers into groups that take turns
  *   steady    the same on a stand-in for the store that answers each PUT `--put-ms` late, on top of its own time
  *   cost      requests and bytes of the store a million appends, by linger and connections
  *   catch-up  a stream of `--mib` read from its start by a node that has nothing in memory, and the same objects by bare GETs of 1 MiB
@@ -14,7 +16,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { buildMinio, type MinioServer, startMinio } from "../scripts/minio.ts";
-import { COMPACTION_DEPTH_MAX } from "../src/lib/limits.ts";
+import { COMPACTION_DEPTH_MAX, SEGMENT_BYTES_DEFAULT } from "../src/lib/limits.ts";
 import { BareServer } from "./lib/bare-server.ts";
 import { BareStore } from "./lib/bare-store.ts";
 import { sendAll } from "./lib/bulk.ts";
@@ -55,6 +57,7 @@ const { values } = parseArgs({
     streams: { type: "string", default: "10000" },
     only: { type: "string", default: "lone,load,steady,cost,catch-up,spread" },
     "put-ms": { type: "string", default: "2.5" },
+    "batch-bytes": { type: "string", default: String(SEGMENT_BYTES_DEFAULT) },
     source: { type: "boolean", default: false },
   },
 });
@@ -197,7 +200,7 @@ async function measureSteady(): Promise<void> {
 
 /** Beside what the runtime and the store give to a server that does nothing else. */
 async function measureLoad(store: Pick<MinioServer, "uri">, bare: Pick<BareStore, "put">): Promise<void> {
-  const node = await StoreNode.start(store, "load");
+  const node = await StoreNode.start(store, "load", `&maxBytesInBatch=${values["batch-bytes"]}`);
   const bareServer = await BareServer.start(store.uri(), LOAD_CONNECTIONS, join(node.folder, "bare-server.log"));
   try {
     const paths = await createPaths(node, LOAD_CONNECTIONS);
