@@ -177,6 +177,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       ),
     ],
     [program("loss of an owner of 20,000 streams", "test/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
+    [program("the same with no other load", "test/cluster/owner-loss.ts", ["--alone"], 1, 15)],
     [program("loss of an owner with 150 MiB to upload", "test/cluster/owner-loss.ts", ["--mib", "150"], 2, 10)],
     [program("loss of an owner, the database far away", "test/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
     [bunTests("slow clients", ["test/long"], 2, 30)],

@@ -3,11 +3,12 @@
  * acknowledged record is there. The time is taken for each stream, and held to 10 s. Then all records are compared. A third node takes
  * appends to streams of its own all the while, and refuses none: how long they take is printed, before the kill and behind it.
  *
- *   bun test/cluster/owner-loss.ts [--streams N] [--mib N] [--database-ms N]
+ *   bun test/cluster/owner-loss.ts [--streams N] [--mib N] [--database-ms N] [--alone]
  *
  * - `--streams`: so many streams with two small records each. @default 20000
  * - `--mib`: instead so many MiB of records that were not uploaded, in 500 streams.
  * - `--database-ms`: so long each answer of the database is under way. @default 0
+ * - `--alone`: nobody appends meanwhile, which on a small machine takes much of the processors; the times are judged as they are.
  *
  * Next to nothing of it was uploaded before the kill, unless there are very many segments. To ask for so many streams takes time by itself: the same readers do it
  * before the kill, too, and what they took until then is no part of a stream's time when it is judged.
@@ -53,6 +54,7 @@ const { values } = parseArgs({
     streams: { type: "string", default: "20000" },
     mib: { type: "string" },
     "database-ms": { type: "string", default: "0" },
+    alone: { type: "boolean", default: false },
   },
 });
 
@@ -87,7 +89,7 @@ async function main(): Promise<number> {
     await using cluster = await PostgresCluster.start(places);
     const { late, refused } = await loseOwner(cluster, plan);
     verdicts.judge("every acknowledged record is readable again within 10 s", late);
-    verdicts.judge("appends to another node are taken all the while", refused);
+    if (!values.alone) verdicts.judge("appends to another node are taken all the while", refused);
     if (verdicts.failed > 0) console.log(`logs of the nodes are kept in ${cluster.keepLogs()}`);
   } finally {
     wire?.close();
@@ -111,12 +113,12 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   const [victim, heir] = [cluster.node(VICTIM), cluster.node(HEIR)];
   await forEachStream(streamCount, victim.ports.pico, (connection, stream) => write(connection, stream, plan));
   console.log(`written: ${streamCount} streams`);
-  const bystander = await Bystander.start(cluster.node(OTHER).ports.pico);
+  const bystander = values.alone ? null : await Bystander.start(cluster.node(OTHER).ports.pico);
   const restingMs = performance.now();
   const last = recordsPerStream - 1;
   await forEachStream(streamCount, victim.ports.pico, (connection, stream) => readUntilThere(connection, stream, last, plan));
   const readersMs = performance.now() - restingMs;
-  const restingTimes = bystander.takeTimes();
+  const restingTimes = bystander?.takeTimes() ?? [];
   const killedMs = performance.now();
   await victim.process.kill();
   const times: number[] = [];
@@ -125,19 +127,21 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
     // It is to keep what it has taken over. For some seconds behind the loss nobody moves anything.
     if (times.push(performance.now() - killedMs) === 1) await giveAllSlots(heir);
   });
-  const lossTimes = bystander.takeTimes();
+  const lossTimes = bystander?.takeTimes() ?? [];
   await forEachStream(streamCount, heir.ports.pico, (connection, stream) => readUntilThere(connection, stream, 0, plan));
-  const refused = await bystander.stop();
+  const refused = (await bystander?.stop()) ?? [];
   const mib = Math.round((streamCount * recordsPerStream * recordBytes) / MIB);
   console.log(
     `${streamCount} streams with ${mib} MiB that were not uploaded: readable ${describeTimes(times)}, the first after ${Math.round(times[0] ?? 0)} ms`,
   );
   console.log(`the same readers took ${Math.round(readersMs)} ms for all of them before the kill`);
-  console.log(
-    `appends to another node took ${describeTimes(restingTimes)} before the kill, ${describeTimes(lossTimes)} until all was readable`,
-  );
+  if (bystander !== null)
+    console.log(
+      `appends to another node took ${describeTimes(restingTimes)} before the kill, ${describeTimes(lossTimes)} until all was readable`,
+    );
   for (const line of recoveryLines(heir.process.lastWords())) console.log(line);
-  const late = times.filter((ms, at) => ms - (readersMs * at) / streamCount > READABLE_MS_MAX).length;
+  const excusedMs = values.alone ? 0 : readersMs;
+  const late = times.filter((ms, at) => ms - (excusedMs * at) / streamCount > READABLE_MS_MAX).length;
   return { late: late === 0 ? [] : [`${late} of ${streamCount} streams were readable later`], refused: refused.slice(0, 5) };
 }
 
