@@ -4,6 +4,7 @@
  * through one that comes after a crash, and, its WAL gone, through the data objects alone.
  */
 import { messageOf } from "../../src/lib/errors.ts";
+import { checkInvariants } from "../../src/metadata/invariants.ts";
 import { Neighbour } from "./actors/neighbour.ts";
 import { castActors, drawPlans } from "./cast.ts";
 import { LogChecker } from "./checkers/log-checker.ts";
@@ -83,8 +84,8 @@ const LIST_LAG_MS = 5000;
 const CALM_MS = 15_000;
 /** Clients rest so long between two acts when they have done twice the operations of the run. */
 const REST_MS = 4000;
-/** Behind the last fault nodes have something to do for about so long. */
-const HEALING_MS = 5000;
+/** Behind the last fault and the failover limit nodes have something to do for about so long. */
+const HEALING_MS = 3000;
 /** Twice the longest sliding life, and time to look. */
 const EXPIRY_WAIT_MS = 150_000;
 
@@ -115,7 +116,7 @@ class Run {
     const client = new Client(world, cluster, (answer) => ownership.note(answer));
     const requests = new Requests(world, client, this.#model);
     const plans = drawPlans(options, world.prng.branch("plans"));
-    this.#stage = { world, model: this.#model, requests, plans, isOver: false, patience: 1, restMs: 0 };
+    this.#stage = { world, model: this.#model, requests, plans, isOver: false, patience: 1, restMs: 0, rushAtMs: Number.NEGATIVE_INFINITY };
   }
 
   dispose(): void {
@@ -157,7 +158,8 @@ class Run {
     world.faultsOn = false;
     this.#calmSinceMs = world.nowMs;
     this.#cluster.heal();
-    world.runUntil(() => acting === 0 || world.nowMs > this.#calmSinceMs + HEALING_MS, STEP_LIMIT_MS, "the healing");
+    const healedMs = world.nowMs + (this.#options.cluster?.failoverTimeoutMs ?? 0) + HEALING_MS;
+    world.runUntil(() => acting === 0 || world.nowMs > healedMs, STEP_LIMIT_MS, "the healing");
     this.#dozeUntil(() => acting === 0, "the actors' end");
     this.#cluster.heal();
     if (this.#options.cluster !== null) this.#cluster.runAll();
@@ -178,6 +180,7 @@ class Run {
     this.#readBack("through the data objects alone");
     this.#checkExpired();
     if (this.#options.settling === "late") this.#settleStore();
+    checkInvariants(this.#checker.state);
   }
 
   #untilUp(after: string, nodes: readonly SimNode[] = this.#cluster.nodes): void {
@@ -212,6 +215,7 @@ class Run {
       }
       this.#model.checkFinal(present, how);
       this.#checker.checkLiveObjects();
+      checkInvariants(this.#checker.state);
       this.#checkStates();
       isDone = true;
     };

@@ -28,10 +28,15 @@ export interface Stage {
   patience: number;
   /** Clients think so much longer, in the mean: they have done their operations, and the run waits for faults. */
   restMs: number;
+  /** True time around which nobody rests: a node that others may have given up for dead goes on then. */
+  rushAtMs: number;
 }
 
 /** Nobody thinks longer, whatever the patience: the run waits for it at its end. */
 const PATIENT_MS_MAX = 60_000;
+
+/** Before and behind `rushAtMs`. */
+const RUSH_MS = 500;
 
 /** A small, named piece of load: does one thing, again and again, until the stage is over. */
 export abstract class Actor {
@@ -48,7 +53,7 @@ export abstract class Actor {
 
   protected abstract act(): Promise<void>;
 
-  protected get restMs(): number {
+  protected drawRestMs(): number {
     return 0;
   }
 
@@ -60,7 +65,7 @@ export abstract class Actor {
   }
 
   async #think(): Promise<void> {
-    const ms = this.prng.around(this.thinkMs + this.restMs);
+    const ms = this.prng.around(this.thinkMs) + this.drawRestMs();
     const { patience } = this.stage;
     await this.sleep(patience === 1 ? ms : Math.max(ms, Math.min(ms * patience, PATIENT_MS_MAX)));
   }
@@ -76,7 +81,9 @@ export abstract class Actor {
 
 /** An actor that sends requests, as against one that makes faults. */
 export abstract class ClientActor extends Actor {
-  protected override get restMs(): number {
-    return this.stage.restMs;
+  protected override drawRestMs(): number {
+    const { restMs, rushAtMs, world } = this.stage;
+    const ms = this.prng.around(restMs);
+    return world.nowMs > rushAtMs + RUSH_MS ? ms : Math.min(ms, Math.max(0, rushAtMs - RUSH_MS - world.nowMs));
   }
 }

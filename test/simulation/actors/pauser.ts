@@ -1,4 +1,5 @@
 /** Stops processes in the middle of something (SIGSTOP), for moments and for longer than every limit. */
+import { FAILOVER_TIMEOUT_MS_MIN } from "../../../src/lib/limits.ts";
 import type { SimNode } from "../sim-node.ts";
 import { Actor, type Stage } from "../stage.ts";
 
@@ -24,12 +25,14 @@ export class Pauser extends Actor {
     const process = this.prng.pick(this.nodes).process;
     if (process === null) return;
     let pausedMs = Number.POSITIVE_INFINITY;
+    const lastsMs = this.prng.magnitude(...this.pauseMs);
+    if (lastsMs >= FAILOVER_TIMEOUT_MS_MIN) this.stage.rushAtMs = world.nowMs + lastsMs;
     const disarm = world.breakers.arm(process, Math.ceil(this.prng.magnitude(1, 200)), () => {
       process.pause();
       pausedMs = world.nowMs;
       world.trace.count("pause");
     });
-    await this.sleep(this.prng.magnitude(...this.pauseMs));
+    await this.sleep(lastsMs);
     disarm();
     if (process.isPaused && world.nowMs - pausedMs > LONG_PAUSE_MS) world.trace.count("pause beyond every limit");
     process.resume();

@@ -200,10 +200,10 @@ export class LogChecker implements LifeLog {
       this.#removed(command.streamId, this.#databaseTime(row.atMs));
     if (!outcome.applied) return;
     this.cluster.noteCommand(this.state, command, row.proposer);
+    if (command.type === "register" || command.type === "end") for (const facts of this.#lives.values()) facts.isRemovalUnseen = false;
     switch (command.type) {
       case "register":
         this.#fences.noteHeard(command.node, 0);
-        for (const facts of this.#lives.values()) facts.isRemovalUnseen = false;
         break;
       case "acquire_stream":
         this.onAcquired(command.streamId, row.proposer);

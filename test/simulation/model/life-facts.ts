@@ -23,7 +23,7 @@ export interface LifeFacts {
   readonly createdAt: DatabaseTime;
   /** When its delete or expiry entered the log; null while it lives. */
   removedMs: number | null;
-  /** Its delete came late, from a process that had died, and no node has registered since: one that starts may not know it yet. */
+  /** Its delete came late, from a process that had died, and no registration began or ended since: one that starts may not know it yet. */
   isRemovalUnseen: boolean;
   /** It was removed by expiry, then. */
   expiredAt: DatabaseTime | null;

@@ -23,7 +23,7 @@ interface QueuedEvent extends SimEvent {
 }
 
 export class Scheduler {
-  /** While true, the polls of all processes are late by seconds, as on machines that save power (`SimClock`). */
+  /** While true, timers of all processes are late by up to seconds, as on machines that save power (`SimClock`). */
   isDozing = false;
   readonly #heap: QueuedEvent[] = [];
   #nowMs = 0;

@@ -33,7 +33,7 @@ export class HostTime {
 const DELAY_MS_MAX = 24 * 24 * 3600 * 1000;
 /** A lease is still renewed in time. */
 const DOZE_MS = 4000;
-/** Below this a timer paces work; from here on it polls. */
+/** Below this a timer paces work; from here on it is a poll, a back-off or a time-out. */
 const POLL_MS_MIN = 100;
 
 export class SimClock implements Clock {
