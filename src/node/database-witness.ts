@@ -26,7 +26,7 @@ import type { WalStore } from "../engine/wal-store.ts";
 import { PicoError } from "../lib/errors.ts";
 import { WITNESS_OBJECTS } from "../lib/limits.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/registration.ts";
-import { isSameWal, isSameWalPlace } from "../lib/wal-identity.ts";
+import { isSameWal } from "../lib/wal-identity.ts";
 import { type ObjectEntry, objectKey, type RegistrationEntry } from "../metadata/entries.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { View } from "../metadata/view.ts";
@@ -153,9 +153,9 @@ function walElsewhere(view: View, nodeId: number, wal: WalStore, present: readon
   return null;
 }
 
-/** Whether the life wrote its WAL here, by the name that this place has today. The identity alone is also that of an older copy. */
+/** Whether the life wrote its WAL here, by the name that this place has today. */
 export function namesPlace({ wal: { kind, description } }: RegistrationEntry, wal: WalStore): boolean {
-  return kind === wal.kind && isSameWalPlace(description, wal.description) && isSameWal(description, wal.description);
+  return kind === wal.kind && isSameWal(description, wal.description);
 }
 
 /** A life of the node that has not ended, has surely written a WAL, and has nothing here. */

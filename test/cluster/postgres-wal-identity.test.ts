@@ -1,4 +1,4 @@
-/** Which nodes share a WAL in Postgres is told by the database, whatever their URLs say. */
+/** Which nodes share a WAL in Postgres is told by their URLs and by the database. */
 import { expect, test } from "bun:test";
 import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
@@ -10,14 +10,11 @@ const TEST_MS = 120_000;
 
 describeOnPostgres("a WAL in Postgres", (server) => {
   test(
-    "is taken over by a node that names its host otherwise",
+    "is taken over by a node that finds the same database at the same URL",
     async () => {
       await using objects = await makeTemporaryFolder();
       const metadata = server().url(await server().makeDatabase());
-      const flagsOf = (nodeId: number) => [
-        "--wal",
-        `${nodeId === 1 ? metadata : metadata.replace("127.0.0.1", "localhost")}?allowUnsafe=true`,
-      ];
+      const flagsOf = () => ["--wal", `${metadata}?allowUnsafe=true`];
       await using cluster = await PostgresCluster.start({ metadata, storage: `1@file://${objects.path}`, size: 2, flagsOf });
       const [owner, other] = [cluster.node(1), cluster.node(2)];
       await owner.create("/s");

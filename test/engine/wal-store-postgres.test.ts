@@ -64,7 +64,8 @@ describeOnPostgres("WAL in Postgres", (server) => {
     await admin.end();
     await Promise.all(wals.map((wal) => wal.prepare()));
     const sharing = (registered: string) => wals.map(({ description }) => isSameWal(registered, description));
-    expect(sharing(wals[0].description)).toEqual([true, true, false]);
+    // What has the identity under another name may be a copy.
+    expect(sharing(wals[0].description)).toEqual([true, false, false]);
     expect(sharing(`postgres://127.0.0.1:${server().port}/${testPlace(server()).database}, cluster test`)).toEqual([true, false, false]);
     expect(await wals[1].list(OWNER, 0)).toEqual([1]);
     await Promise.all(wals.map((wal) => wal.close()));
