@@ -15,6 +15,8 @@ import type { MetadataSettings } from "./settings.ts";
 
 const WHAT = "database";
 const RESTORE = "restore a backup (pico backup makes one), and keep what is there";
+const NO_STANDBY =
+  "confirms no commit: it waits for a synchronous standby, and none is connected; attach one, or clear synchronous_standby_names";
 
 export interface DatabaseExamination {
   readonly findings: readonly Finding[];
@@ -54,6 +56,7 @@ async function examinePostgres(place: PostgresPlace, clock: Clock): Promise<Data
     const detail = version === null ? "answers, and has no cluster yet" : `answers, schema version ${version}`;
     const finding: Finding = { level: "ok", what: WHAT, detail: `${store.description} ${detail}` };
     const doubts = warnings.map((warning): Finding => ({ level: "warn", what: WHAT, detail: warning }));
+    if (await store.lacksStandby()) doubts.push(fail(`${store.description} ${NO_STANDBY}`));
     const lack = version === null ? { what: `the database ${store.description} is empty`, isFileThere: false } : null;
     return { findings: [finding, ...doubts], lastWriteMs: null, clusterIdentity: await store.clusterIdentity(), lack };
   } catch (error) {

@@ -80,17 +80,20 @@ export class PostgresSession {
   static async open(options: PostgresSessionOptions): Promise<PostgresSession> {
     const { place, clock } = options;
     const untilMs = Math.min(clock.monotonicMs() + place.connectTimeoutMs, options.untilMs ?? Number.POSITIVE_INFINITY);
-    let failure: unknown = null;
+    const failures: unknown[] = [];
     for (const [at, { host, port }] of place.hosts.entries()) {
       // One that is switched off answers nothing at all, and leaves its share to none but itself.
       const shareMs = (untilMs - clock.monotonicMs()) / (place.hosts.length - at);
       try {
         return await openAt(options, host, port, clock.monotonicMs() + shareMs);
       } catch (error) {
-        failure = error;
+        failures.push(error);
       }
     }
-    throw failure;
+    const last = failures.at(-1);
+    if (!(last instanceof PicoError)) throw last;
+    // That the last one is a standby says little where the first one is down.
+    throw new PicoError(last.code, failures.map(messageOf).join("; at the next host: "), last.facts, last.cause);
   }
 
   constructor(place: PostgresPlace, clock: Clock, sql: postgres.Sql, socket: net.Socket, isDurable: boolean) {

@@ -139,6 +139,12 @@ export class PostgresStore implements SqlStore {
     return (await this.#transact("clusterIdentity", "read", readPostgresSchema))?.clusterIdentity ?? null;
   }
 
+  /** Whether commits wait for a standby, and none is connected. */
+  async lacksStandby(): Promise<boolean> {
+    const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AND NOT EXISTS (SELECT FROM pg_stat_replication) AS is_lacking`;
+    return (await this.#readOne<{ is_lacking: boolean }>("lacksStandby", text)).is_lacking;
+  }
+
   async clusterSecret(fresh: string): Promise<string> {
     const stored = await this.#transact("clusterSecret", "read", readPostgresSecret);
     return stored ?? this.#transact("clusterSecret", "write", (transaction) => makePostgresSecret(transaction, fresh));

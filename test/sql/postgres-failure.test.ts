@@ -469,6 +469,15 @@ describeOnPostgres("Postgres in trouble", (server) => {
     expect(await codeOf(storeAt({ ...place, hosts: [{ host: "127.0.0.1", port: 1 }] }).insertBatch(batchOf(1, 0)))).toBe("database_failed");
   });
 
+  test("where none of several hosts will do, the error tells what was wrong with each", async () => {
+    const hosts = [1, server().port].map((port) => ({ host: "127.0.0.1", port }));
+    const error = await storeAt(testPlace(server(), { hosts, database: "nowhere" }))
+      .nowMs()
+      .catch((caught: unknown) => caught);
+    expect(error).toMatchObject({ code: "database_failed", facts: { sqlState: "3D000" } });
+    expect(String(error)).toMatch(/ECONNREFUSED.*does not exist/);
+  });
+
   test("of several hosts the first that answers is taken", async () => {
     const store = await openStore({
       hosts: [

@@ -5,6 +5,7 @@ import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/log.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";
+import { examineDatabase } from "../../src/node/doctor-database.ts";
 import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
 import { PostgresStore } from "../../src/sql/postgres-store.ts";
 import { createCommand } from "../metadata/log-fixture.ts";
@@ -72,6 +73,17 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     },
     TEST_MS_MAX,
   );
+
+  test("the doctor finds that commits wait for a standby that is not there", async () => {
+    const levels = async (changes: Partial<PostgresPlace> = {}) => {
+      const { findings } = await examineDatabase({ kind: "postgres", place: testPlace(server(), changes) }, systemClock);
+      return findings.map(({ level }) => level);
+    };
+    expect(await levels()).not.toContain("fail");
+    await setStandbys(admin, "nobody");
+    expect(await levels()).toContain("fail");
+    expect(await levels({ synchronousCommit: "local" })).not.toContain("fail");
+  });
 
   test("a read locks nothing where no standby is asked for, or it brings no row", async () => {
     const lastLocker = async () => (await admin`SELECT xmax::text FROM pico.pico_schema`)[0]?.xmax;
