@@ -207,5 +207,5 @@ async function judgeEnd(cluster: PostgresCluster, nodeId: number, reason: RegExp
   const exit = await Promise.race([process.exited, Bun.sleep(STOP_MS_MAX)]);
   if (exit === undefined) await process.kill();
   if (exit?.exitCode === 1 && reason.test(process.lastWords())) return [];
-  return [`node ${nodeId} ${exit === undefined ? "went on" : `ended with ${exit.exitCode}`}: ${process.lastWords()}`];
+  return [`node ${nodeId} ${exit === undefined ? "went on" : `ended with ${exit.exitCode ?? exit.signal}`}: ${process.lastWords()}`];
 }
