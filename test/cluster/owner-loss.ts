@@ -49,6 +49,13 @@ interface Plan {
   readonly recordBytes: number;
 }
 
+interface Reading {
+  /** Of the last refusal, by `performance.now()`; null: there was none. */
+  readonly refusedMs: number | null;
+  /** How long the request took that was answered. */
+  readonly answerMs: number;
+}
+
 const { values } = parseArgs({
   options: {
     streams: { type: "string", default: "20000" },
@@ -122,10 +129,16 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   const killedMs = performance.now();
   await victim.process.kill();
   const times: number[] = [];
+  const answerTimes: number[] = [];
+  let lastRefusalMs = 0;
   await forEachStream(streamCount, heir.ports.pico, async (connection, stream) => {
-    await readUntilThere(connection, stream, last, plan);
+    const { refusedMs, answerMs } = await readUntilThere(connection, stream, last, plan);
+    answerTimes.push(answerMs);
+    const isFirstRecovered = refusedMs !== null && lastRefusalMs === 0;
+    if (refusedMs !== null) lastRefusalMs = Math.max(lastRefusalMs, refusedMs - killedMs);
+    times.push(performance.now() - killedMs);
     // It is to keep what it has taken over. For some seconds behind the loss nobody moves anything.
-    if (times.push(performance.now() - killedMs) === 1) await giveAllSlots(heir);
+    if (isFirstRecovered) await giveAllSlots(heir);
   });
   const lossTimes = bystander?.takeTimes() ?? [];
   await forEachStream(streamCount, heir.ports.pico, (connection, stream) => readUntilThere(connection, stream, 0, plan));
@@ -133,6 +146,9 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   const mib = Math.round((streamCount * recordsPerStream * recordBytes) / MIB);
   console.log(
     `${streamCount} streams with ${mib} MiB that were not uploaded: readable ${describeTimes(times)}, the first after ${Math.round(times[0] ?? 0)} ms`,
+  );
+  console.log(
+    `no read was refused later than ${Math.round(lastRefusalMs)} ms after the kill; those that were answered took ${describeTimes(answerTimes)}`,
   );
   console.log(`the same readers took ${Math.round(readersMs)} ms for all of them before the kill`);
   if (bystander !== null)
@@ -158,7 +174,7 @@ async function giveAllSlots({ ports }: TestNode): Promise<void> {
 async function forEachStream(
   count: number,
   port: number,
-  work: (connection: HttpConnection, stream: number) => Promise<void>,
+  work: (connection: HttpConnection, stream: number) => Promise<unknown>,
 ): Promise<void> {
   let next = 0;
   const workers = Array.from({ length: CONNECTIONS }, async () => {
@@ -179,19 +195,22 @@ async function write(connection: HttpConnection, stream: number, plan: Plan): Pr
 }
 
 /** Resolves once the records from this one on are read; rejects where they are others. */
-async function readUntilThere(connection: HttpConnection, stream: number, from: number, plan: Plan): Promise<void> {
+async function readUntilThere(connection: HttpConnection, stream: number, from: number, plan: Plan): Promise<Reading> {
   const path = `/s${stream}?format=raw&seq=${from}&bytes=${2 * plan.recordsPerStream * plan.recordBytes}`;
   const startedMs = performance.now();
+  let refusedMs: number | null = null;
   while (performance.now() - startedMs < GIVE_UP_MS) {
+    const askedMs = performance.now();
     const answer = await connection.request({ method: "GET", path });
     if (answer?.status === 200) {
       let expected = "";
       for (let record = from; record < plan.recordsPerStream; record++) expected += recordText(stream, record, plan);
-      if (answer.body.toString() === expected) return;
+      if (answer.body.toString() === expected) return { refusedMs, answerMs: performance.now() - askedMs };
       throw new Error(`/s${stream} from ${from} has ${answer.body.length} bytes, acknowledged were ${expected.length}`);
     }
     // The victim is still its owner for the heir, or is being recovered.
     if (answer !== null && answer.status !== 503) throw new Error(`GET ${path}: ${answer.status} ${answer.body}`);
+    refusedMs = performance.now();
     await Bun.sleep(PAUSE_MS);
   }
   throw new Error(`/s${stream} was not readable for ${GIVE_UP_MS} ms`);
