@@ -31,6 +31,7 @@ interface Beats {
   /** True time since which no two were further apart than `BEATING_MS`; null: it never fell silent. */
   sinceMs: number | null;
   lastMs: number;
+  counter: number;
   appliedIndex: number;
 }
 
@@ -105,7 +106,10 @@ export class StoreChecker {
   noteBeat({ registration, counter, appliedIndex }: Omit<Heartbeat, "isMarked">): void {
     const { nowMs } = this.world;
     const name = formatRegistration(registration);
-    const beats = this.#beats.get(name) ?? { sinceMs: counter <= BEATS_MISSED_MAX ? null : nowMs, lastMs: nowMs, appliedIndex };
+    const beats = this.#beats.get(name) ?? { sinceMs: counter <= BEATS_MISSED_MAX ? null : nowMs, lastMs: nowMs, counter: 0, appliedIndex };
+    // One that a later one has passed does not move the counter, so that nobody sees it.
+    if (counter < beats.counter) return;
+    beats.counter = counter;
     if (nowMs - beats.lastMs > BEATING_MS) beats.sinceMs = nowMs;
     beats.lastMs = nowMs;
     beats.appliedIndex = Math.max(beats.appliedIndex, appliedIndex);
