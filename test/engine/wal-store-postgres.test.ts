@@ -235,7 +235,7 @@ describeOnPostgres("WAL in Postgres", (server) => {
       while ((await admin`SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`).length === 0)
         await Bun.sleep(10);
     };
-    let number = 0;
+    const number = 1;
     const offer = async () => {
       const outcome = codeOf(wal.create(OWNER, number, segmentBytes(number, "one")));
       // An answer without a wait is seen below.
@@ -243,12 +243,10 @@ describeOnPostgres("WAL in Postgres", (server) => {
       return outcome;
     };
     try {
-      await setStandbys(admin, "nobody");
-      // The connection may hear of it a moment later.
-      for (let code = "none"; code === "none"; code = await offer()) number += 1;
-      expect(await offer()).toBe("unknown_outcome");
+      await setStandbys(server(), "nobody");
+      expect([await offer(), await offer()]).toEqual(["unknown_outcome", "unknown_outcome"]);
     } finally {
-      await setStandbys(admin, "");
+      await setStandbys(server(), "");
       await wal.close();
     }
     const again = await open();

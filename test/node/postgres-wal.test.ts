@@ -10,7 +10,6 @@ const NO_STANDBY = expect.stringMatching(/^warn: .*wait for no standby/);
 
 describeOnPostgres("a write-ahead log in Postgres", (server) => {
   test("says at its start whether a fail-over may lose what was acknowledged", async () => {
-    const admin = server().client();
     const linesWith = async (parameters: string) => {
       const settings = postgresWalFromUri(`${server().url()}?allowUnsafe=true${parameters}`, 2, "--wal", (path) => path);
       if (settings === null) throw new Error("it is a Postgres");
@@ -21,12 +20,11 @@ describeOnPostgres("a write-ahead log in Postgres", (server) => {
     };
     try {
       expect(await linesWith("")).toEqual([NO_STANDBY]);
-      await setStandbys(admin, "elsewhere");
+      await setStandbys(server(), "elsewhere");
       expect(await linesWith("")).toEqual([]);
       expect(await linesWith("&synchronousCommit=local")).toEqual([NO_STANDBY]);
     } finally {
-      await setStandbys(admin, "");
-      await admin.end();
+      await setStandbys(server(), "");
     }
   }, 30_000);
 });

@@ -678,7 +678,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
         return rows.map(({ pid }) => pid);
       };
       const insert = batchOf(1, 0);
-      await setStandbys(admin, "nobody");
+      await setStandbys(server(), "nobody");
       try {
         for (let tries = 0; tries < 2; tries++) {
           const outcome = codeOf(store.insertBatch(insert));
@@ -686,7 +686,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
           expect(await outcome).toBe("unknown_outcome");
         }
       } finally {
-        await setStandbys(admin, "");
+        await setStandbys(server(), "");
       }
       expect(await store.insertBatch(insert)).toMatchObject({ inserted: false, reason: "exists", rowId: insert.rowId });
     },

@@ -27,7 +27,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     await log.register(registerCommand(nodeName(1, 10)), null);
   });
   afterEach(async () => {
-    await setStandbys(admin, "");
+    await setStandbys(server(), "");
     await log.stop();
     await Promise.all(stores.splice(0).map((store) => store.close()));
     await admin.end();
@@ -56,9 +56,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
   test.each(["cancel", "crash"] as const)(
     "behind a %s a command that no standby has is done for nobody",
     async (how) => {
-      await setStandbys(admin, "nobody");
-      // Commits wait once the process that makes checkpoints has read the setting.
-      await admin`CHECKPOINT`;
+      await setStandbys(server(), "nobody");
       const { outcome } = log.propose(createCommand(1));
       await cutWaitShort(how);
       // The other store has seen nothing fail.
@@ -68,7 +66,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
         "rejected",
         { reason: { code: "database_failed" } },
       ]);
-      await setStandbys(admin, "");
+      await setStandbys(server(), "");
       expect((await outcome).applied).toBe(true);
     },
     TEST_MS_MAX,
@@ -80,7 +78,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
       return findings.map(({ level }) => level);
     };
     expect(await levels()).not.toContain("fail");
-    await setStandbys(admin, "nobody");
+    await setStandbys(server(), "nobody");
     expect(await levels()).toContain("fail");
     expect(await levels({ synchronousCommit: "local" })).not.toContain("fail");
   });
@@ -89,7 +87,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     const lastLocker = async () => (await admin`SELECT xmax::text FROM pico.pico_schema`)[0]?.xmax;
     const before = await lastLocker();
     expect((await makeStore().readLog(0, 10)).rows).toHaveLength(1);
-    await setStandbys(admin, "nobody");
+    await setStandbys(server(), "nobody");
     expect((await makeStore({ synchronousCommit: "local" }).readLog(0, 10)).rows).toHaveLength(1);
     expect((await makeStore().readLog(1, 10)).head).toBe(1);
     expect(await lastLocker()).toBe(before);

@@ -1,5 +1,6 @@
 /** Real Postgres for tests. Without one they are skipped and the reason is printed, except where `CI` is set: there it is a failure. */
 import { afterAll, beforeAll, describe, test } from "bun:test";
+import type { Sql } from "postgres";
 import {
   isPostgresThere,
   POSTGRES_HOME,
@@ -21,12 +22,33 @@ export function describeWithPostgresTools(name: string, define: (server: () => P
   describeOnInstallation(name, home, POSTGRES_TOOLS_MISSING, (server) => define(server, home ?? ""));
 }
 
-/** Commits on this server wait for standbys of these names; an empty text: for none. `admin` may do that. */
-export async function setStandbys(admin: ReturnType<PostgresServer["client"]>, names: string): Promise<void> {
-  await admin.unsafe(`ALTER SYSTEM SET synchronous_standby_names = '${names}'`);
-  await admin`SELECT pg_reload_conf()`;
-  // The process that writes in the background says when the others are to wait.
-  while ((await admin`SHOW synchronous_standby_names`)[0]?.synchronous_standby_names !== names) await Bun.sleep(10);
+/** From now on commits on this server wait for standbys of these names, which are not there; an empty text: for none. */
+export async function setStandbys(server: PostgresServer, names: string): Promise<void> {
+  const admin = server.client();
+  try {
+    await admin.unsafe(`ALTER SYSTEM SET synchronous_standby_names = '${names}'`);
+    await admin`SELECT pg_reload_conf()`;
+    // A session may show the setting before the checkpointer has read it, whose word alone makes commits wait.
+    while ((await doesCommitWait(server, admin)) !== (names !== "")) await Bun.sleep(10);
+  } finally {
+    await admin.end();
+  }
+}
+
+/** Tries one that changes nothing, and cancels its wait. */
+async function doesCommitWait(server: PostgresServer, admin: Sql): Promise<boolean> {
+  const probe = server.client();
+  try {
+    const [session] = await probe`SELECT pg_backend_pid() AS pid`;
+    const commit = probe`SELECT pg_logical_emit_message(true, 'probe', '')`.then(() => "done");
+    while ((await Promise.race([commit, Bun.sleep(5)])) !== "done") {
+      const waits = await admin`SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = ${session?.pid} AND wait_event = 'SyncRep'`;
+      if (waits.length > 0) return true;
+    }
+    return false;
+  } finally {
+    await probe.end();
+  }
 }
 
 function describeOnInstallation(name: string, home: string | null, missing: string, define: (server: () => PostgresServer) => void): void {
