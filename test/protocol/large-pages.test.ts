@@ -182,7 +182,7 @@ test.each([
     // As from the store: the runtime waits for the page.
     const read = (request: ReadRequest) => Bun.sleep(1).then(() => stream.read(request));
     const clock = new ManualClock();
-    const listeners = isLive ? listenTo(stream, { clock, idleSeconds: 1 }) : listenTo(Object.assign(Object.create(stream), { read }));
+    const listeners = isLive ? listenTo(stream, { clock, idleSeconds: 5 }) : listenTo(Object.assign(Object.create(stream), { read }));
     const request = `GET /a?${query} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n`;
     const port = Number(new URL(listeners.pico).port);
     const sockets = await Promise.all(Array.from({ length: SLOW }, () => openSocket(port, request)));

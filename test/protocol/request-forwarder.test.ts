@@ -5,7 +5,14 @@ import { connect } from "node:net";
 import type { Socket } from "bun";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { FORWARD_BUFFER_BYTES, FORWARD_CONNECT_MS, FORWARD_LOOK_MS, MIB, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import {
+  FORWARD_BUFFER_BYTES,
+  FORWARD_CONNECT_MS,
+  FORWARD_LOOK_MS,
+  FORWARD_SILENCE_MS,
+  MIB,
+  REQUEST_BYTES_DEFAULT,
+} from "../../src/lib/limits.ts";
 import type { Route } from "../../src/ownership/router.ts";
 import { createDurableStreamsListener } from "../../src/protocol/durable-streams-listener.ts";
 import { openExchange } from "../../src/protocol/exchange.ts";
@@ -600,15 +607,18 @@ describe("a client that holds a large answer up", () => {
     const { answer } = await hold({ clock });
     for (let second = 0; second < 100; second++) await clock.advance(1000);
     let taken = 0;
+    let parts = 0;
     for await (const part of answer) {
       taken += part.length;
-      await clock.advance(FORWARD_LOOK_MS);
+      // The sockets run on real time: a hiccup of theirs must not add up to a silent owner.
+      if (++parts * FORWARD_LOOK_MS < FORWARD_SILENCE_MS) await clock.advance(FORWARD_LOOK_MS);
     }
     expect(taken).toBe(size);
   }, 30_000);
 
   test("is cut by the idle timer when it takes nothing more", async () => {
-    const { forwarder } = await hold({ idleSeconds: 1 });
+    // The runtime counts in steps of four seconds: a limit of one step may pass at any moment.
+    const { forwarder } = await hold({ idleSeconds: 5 });
     expect(forwarder.count).toBe(1);
     await eventually("the owner's connection is free", async () => forwarder.count === 0, 15_000);
   }, 30_000);
