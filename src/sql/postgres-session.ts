@@ -12,7 +12,7 @@ import fs from "node:fs";
 import net from "node:net";
 import postgres from "postgres";
 import type { Clock } from "../lib/clock.ts";
-import { messageOf, PicoError } from "../lib/errors.ts";
+import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import {
   POSTGRES_IDLE_TRANSACTION_MS,
   POSTGRES_KEEP_ALIVE_SECONDS,
@@ -27,7 +27,7 @@ import {
   SQL_CALL_TIMEOUT_MS,
 } from "../lib/limits.ts";
 import { transferMs } from "../lib/transfer-time.ts";
-import { endsSession, noAnswer, type PostgresOperation, postgresError } from "./postgres-error.ts";
+import { endsSession, isRefusedForGood, noAnswer, type PostgresOperation, postgresError } from "./postgres-error.ts";
 import { formatPostgresPlace, type PostgresPlace, type PostgresTls } from "./postgres-place.ts";
 import { bytesOfText, textOfBytes, toNumber } from "./postgres-values.ts";
 
@@ -90,10 +90,10 @@ export class PostgresSession {
         failures.push(error);
       }
     }
-    const last = failures.at(-1);
-    if (!(last instanceof PicoError)) throw last;
-    // That the last one is a standby says little where the first one is down.
-    throw new PicoError(last.code, failures.map(messageOf).join("; at the next host: "), last.facts, last.cause);
+    // A standby's refusal is not final while the primary may come back.
+    const failure = failures.findLast((error) => isPicoError(error, "database_failed") && !isRefusedForGood(error)) ?? failures.at(-1);
+    if (!isPicoError(failure)) throw failure;
+    throw new PicoError(failure.code, failures.map(messageOf).join("; at the next host: "), failure.facts, failure.cause);
   }
 
   constructor(place: PostgresPlace, clock: Clock, sql: postgres.Sql, socket: net.Socket, isDurable: boolean) {

@@ -139,9 +139,10 @@ export class PostgresStore implements SqlStore {
     return (await this.#transact("clusterIdentity", "read", readPostgresSchema))?.clusterIdentity ?? null;
   }
 
-  /** Whether commits wait for a standby, and none is connected. */
+  /** Whether commits wait for a standby, and none is connected. To a user without `pg_monitor` any replica looks like one. */
   async lacksStandby(): Promise<boolean> {
-    const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AND NOT EXISTS (SELECT FROM pg_stat_replication) AS is_lacking`;
+    const standbys = "SELECT FROM pg_stat_replication WHERE sync_state IS DISTINCT FROM 'async'";
+    const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AND NOT EXISTS (${standbys}) AS is_lacking`;
     return (await this.#readOne<{ is_lacking: boolean }>("lacksStandby", text)).is_lacking;
   }
 

@@ -18,6 +18,7 @@ import { systemRandom } from "../../src/lib/random.ts";
 import { BackgroundLoop } from "../../src/metadata/background-loop.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";
 import { awaitStandstill } from "../../src/metadata/predecessor-watch.ts";
+import { isRefusedForGood } from "../../src/sql/postgres-error.ts";
 import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
 import { PostgresPool } from "../../src/sql/postgres-pool.ts";
 import { PostgresSession } from "../../src/sql/postgres-session.ts";
@@ -469,13 +470,15 @@ describeOnPostgres("Postgres in trouble", (server) => {
     expect(await codeOf(storeAt({ ...place, hosts: [{ host: "127.0.0.1", port: 1 }] }).insertBatch(batchOf(1, 0)))).toBe("database_failed");
   });
 
-  test("where none of several hosts will do, the error tells what was wrong with each", async () => {
-    const hosts = [1, server().port].map((port) => ({ host: "127.0.0.1", port }));
-    const error = await storeAt(testPlace(server(), { hosts, database: "nowhere" }))
-      .nowMs()
-      .catch((caught: unknown) => caught);
-    expect(error).toMatchObject({ code: "database_failed", facts: { sqlState: "3D000" } });
-    expect(String(error)).toMatch(/ECONNREFUSED.*does not exist/);
+  test("where none of several hosts will do, the error tells of each, and is final only if all refuse", async () => {
+    const { port } = server();
+    const errorAt = (...ports: number[]) =>
+      storeAt(testPlace(server(), { hosts: ports.map((port) => ({ host: "127.0.0.1", port })), database: "nowhere" }))
+        .nowMs()
+        .catch((caught: unknown) => caught);
+    const errors = [await errorAt(1, port), await errorAt(port, 1), await errorAt(port, port)];
+    expect(String(errors[0])).toMatch(/ECONNREFUSED.*does not exist/);
+    expect(errors.map(isRefusedForGood)).toEqual([false, false, true]);
   });
 
   test("of several hosts the first that answers is taken", async () => {

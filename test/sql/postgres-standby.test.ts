@@ -1,6 +1,6 @@
 /** A commit whose wait for a standby was cut short is seen on the server, and may be nowhere else. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import type postgres from "postgres";
+import postgres from "postgres";
 import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/log.ts";
 import { systemRandom } from "../../src/lib/random.ts";
@@ -8,6 +8,7 @@ import { MetadataLog } from "../../src/metadata/metadata-log.ts";
 import { examineDatabase } from "../../src/node/doctor-database.ts";
 import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
 import { PostgresStore } from "../../src/sql/postgres-store.ts";
+import { eventually } from "../cluster/eventually.ts";
 import { createCommand } from "../metadata/log-fixture.ts";
 import { nodeName, registerCommand } from "../metadata/state-fixture.ts";
 import { describeOnPostgres, setStandbys } from "../support/postgres.ts";
@@ -40,8 +41,8 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
   }
 
   async function cutWaitShort(how: "cancel" | "crash"): Promise<void> {
-    while ((await admin`SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%insert_batch%'`).length === 0)
-      await Bun.sleep(10);
+    const waiting = () => admin`SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%insert_batch%'`;
+    await eventually("the insert waits for a standby", async () => (await waiting()).length > 0);
     if (how === "cancel") {
       await admin`SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`;
     } else {
@@ -50,7 +51,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
       await server().resume();
       admin = server().client();
     }
-    while ((await admin`SELECT 1 FROM pico.log WHERE log_index = 2`).length === 0) await Bun.sleep(10);
+    await eventually("its row is seen", async () => (await admin`SELECT 1 FROM pico.log WHERE log_index = 2`).length > 0);
   }
 
   test.each(["cancel", "crash"] as const)(
@@ -81,6 +82,18 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     await setStandbys(server(), "nobody");
     expect(await levels()).toContain("fail");
     expect(await levels({ synchronousCommit: "local" })).not.toContain("fail");
+  });
+
+  test("a replica that commits do not wait for is no standby", async () => {
+    await setStandbys(server(), "nobody");
+    const replica = postgres(server().url(), { max: 1, fetch_types: false, connection: { replication: "database" } });
+    try {
+      await replica`IDENTIFY_SYSTEM`.simple();
+      expect(await admin`SELECT sync_state FROM pg_stat_replication`).toMatchObject([{ sync_state: "async" }]);
+      expect(await makeStore().lacksStandby()).toBe(true);
+    } finally {
+      await replica.end();
+    }
   });
 
   test("a read locks nothing where no standby is asked for, or it brings no row", async () => {

@@ -47,7 +47,7 @@ async function doesCommitWait(server: PostgresServer, admin: Sql): Promise<boole
     }
     return false;
   } finally {
-    await probe.end();
+    await probe.end({ timeout: 1 });
   }
 }
 
