@@ -144,9 +144,7 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   await forEachStream(streamCount, heir.ports.pico, (connection, stream) => readUntilThere(connection, stream, 0, plan));
   const refused = (await bystander?.stop()) ?? [];
   const mib = Math.round((streamCount * recordsPerStream * recordBytes) / MIB);
-  console.log(
-    `${streamCount} streams with ${mib} MiB that were not uploaded: readable ${describeTimes(times)}, the first after ${Math.round(times[0] ?? 0)} ms`,
-  );
+  console.log(`${streamCount} streams with ${mib} MiB: readable ${describeTimes(times)}, the first after ${Math.round(times[0] ?? 0)} ms`);
   console.log(
     `no read was refused later than ${Math.round(lastRefusalMs)} ms after the kill; those that were answered took ${describeTimes(answerTimes)}`,
   );

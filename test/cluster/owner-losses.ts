@@ -2,8 +2,8 @@
  * How long streams take no append when their owner is lost: from that moment until the last of them had an acknowledgement
  * that was asked for behind it.
  *
- * Another owner that is lost before that may be the one that was about to serve them: then they wait for one more failover, and may take as
- * long again.
+ * Another owner that is lost before that may be the one that was about to serve them: then they wait for one more failover, and the limit counts
+ * anew from that loss.
  */
 import type { ClusterProducer } from "./cluster-client.ts";
 import { describeTimes } from "./time-figures.ts";
@@ -35,7 +35,7 @@ export class OwnerLosses {
     this.#losses.push({ nodeId, atMs, streamCount: owned.length, unavailableMs });
   }
 
-  /** Waits until all streams went on, prints the times, and returns what was longer than `limitMs` for each owner lost meanwhile. */
+  /** Waits until all streams went on, prints the times, and returns the outages that lasted `limitMs` without a further loss. */
   async judge(limitMs: number): Promise<readonly string[]> {
     const problems: string[] = [];
     const alone: number[] = [];
@@ -43,12 +43,15 @@ export class OwnerLosses {
     for (const { nodeId, atMs, streamCount, unavailableMs } of this.#losses) {
       if (streamCount === 0) continue;
       const ms = await unavailableMs;
-      const lostMeanwhile = this.#losses.filter((other) => other.atMs > atMs && other.atMs < atMs + ms).length;
-      (lostMeanwhile === 0 ? alone : followed).push(ms);
-      if (ms <= limitMs * (1 + lostMeanwhile)) continue;
-      problems.push(
-        `${streamCount} streams of node ${nodeId} took no append for ${Math.round(ms)} ms; ${lostMeanwhile} owners were lost meanwhile`,
-      );
+      const meanwhile = this.#losses.filter((other) => other.atMs > atMs && other.atMs < atMs + ms);
+      (meanwhile.length === 0 ? alone : followed).push(ms);
+      if (ms <= limitMs) continue;
+      const others = meanwhile.map((other) => `; node ${other.nodeId} was lost after ${Math.round(other.atMs - atMs)} ms`);
+      const since = new Date(performance.timeOrigin + atMs).toISOString();
+      const outage = `${streamCount} streams of node ${nodeId} took no append for ${Math.round(ms)} ms from ${since}${others.join("")}`;
+      const lossTimes = [atMs, ...meanwhile.map((other) => other.atMs)];
+      if (lossTimes.some((lostMs, at) => (lossTimes[at + 1] ?? atMs + ms) - lostMs > limitMs)) problems.push(outage);
+      else console.log(outage);
     }
     console.log(
       `streams of a lost owner went on after: ${describeTimes(alone)}; where another owner was lost meanwhile: ${describeTimes(followed)}`,
