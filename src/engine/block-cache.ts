@@ -13,6 +13,7 @@
  */
 import { assert } from "../lib/assert.ts";
 import { READ_AHEAD_BYTES_MAX, READ_AHEAD_CACHE_SHARE } from "../lib/limits.ts";
+import { RecentMap } from "../lib/recent-map.ts";
 
 /** What an entry costs beside its bytes: key, array, place in the map. */
 const ENTRY_OVERHEAD_BYTES = 256;
@@ -48,7 +49,7 @@ export class BlockCache {
   #bytes = 0;
   readonly #entries = new Map<string, Entry>();
   /** Least recently used first. */
-  readonly #groups = new Set<Group>();
+  readonly #groups = new RecentMap<Group, null>(Number.POSITIVE_INFINITY);
   readonly #fetches = new Map<string, Fetch>();
   /** Brought ahead, or on the way, and not found since: what each costs. */
   readonly #ahead = new Map<string, number>();
@@ -92,8 +93,7 @@ export class BlockCache {
     this.#forgetAhead(key);
     const entry = this.#entries.get(key);
     if (entry !== undefined) {
-      this.#groups.delete(entry.group);
-      this.#groups.add(entry.group);
+      this.#groups.set(entry.group, null);
       this.hitCount += 1;
       return entry.block;
     }
@@ -174,15 +174,14 @@ export class BlockCache {
     const group = { keys, bytes: costOf(blocks) };
     if (group.bytes > this.bytesMax / 2) return;
     for (const [index, key] of keys.entries()) this.#entries.set(key, { block: blockAt(blocks, index), group });
-    this.#groups.add(group);
+    this.#groups.set(group, null);
     this.#bytes += group.bytes;
-    for (const oldest of this.#groups) {
-      if (this.#bytes <= this.bytesMax) break;
-      this.#evict(oldest);
-    }
+    while (this.#bytes > this.bytesMax) this.#evictOldest();
   }
 
-  #evict(group: Group): void {
+  #evictOldest(): void {
+    const group = this.#groups.oldestKey;
+    assert(group !== undefined, "bytes that count are those of a group");
     this.#groups.delete(group);
     this.#bytes -= group.bytes;
     this.evictionCount += group.keys.length;

@@ -41,7 +41,7 @@ interface BlockRun {
   /** Bytes of the stream in them, from the offset asked for on, about. */
   bytes: number;
   /** The one behind them; null where the stream has no more in this object. */
-  next: IndexEntry | null;
+  readonly next: IndexEntry | null;
 }
 
 /** An object, as the methods pass it around. */
@@ -49,6 +49,8 @@ interface Target {
   readonly objectId: number;
   readonly key: string;
   readonly sizeBytes: number;
+  /** Of its head in the cache. */
+  readonly headKey: string;
 }
 
 /** The store does not have the object. Never leaves this file. */
@@ -57,6 +59,7 @@ class MissingObject extends Error {}
 export class DataObjectReaders {
   /** Of heads that are in the cache: each read of a stream asks for that of each object several times. */
   readonly #heads = new WeakMap<Uint8Array, DataObjectHead>();
+  readonly #targets = new WeakMap<ReadableObject, Target>();
   /** Hundreds of readers who ask for large records at one moment would else have all of them read into memory at once. */
   readonly #largeReads: CallGate;
 
@@ -87,7 +90,7 @@ export class DataObjectReaders {
       const head = await this.#head(target);
       const leafAt = head.mayContain(streamId) ? head.stateLeaves.lastAtOrBelow(streamId, 0) : -1;
       if (leafAt < 0) return null;
-      const leaf = await this.#leaf(target, head.stateLeaves.at(leafAt));
+      const leaf = IndexEntries.ofLeaf(await this.#block(target, head.stateLeaves.at(leafAt)));
       const entry = leaf.at(leaf.lastAtOrBelow(streamId, 0));
       const block = await this.#block(target, entry);
       return checked(target, entry.position, entry.position + entry.length, (what) => {
@@ -117,7 +120,8 @@ export class DataObjectReaders {
       const batches: RecordBatchView[] = [];
       let { entries, next } = await this.#findRun(target, head, streamId, fromOffset, bytesNeeded);
       for (;;) {
-        const blocks = await this.#blocks(target, entries);
+        const only = entries.length === 1 ? entries[0] : undefined;
+        const blocks = only === undefined ? await this.#blocks(target, entries) : [await this.#block(target, only)];
         for (const [i, entry] of entries.entries()) collectBatches(batches, target, entry, present(blocks[i]), streamId, fromOffset);
         if (batches.length > 0 || next === null) return batches;
         // What these blocks hold of the stream ends below the offset: it goes on in the next one.
@@ -168,40 +172,35 @@ export class DataObjectReaders {
   /** The blocks of a stream from the one that may hold `fromOffset` on: as many as give about `bytes`. */
   async #findRun(target: Target, head: DataObjectHead, streamId: number, fromOffset: number, bytes: number): Promise<BlockRun> {
     const run: BlockRun = { entries: [], bytes: 0, next: null };
-    for await (const entry of this.#entries(target, head, streamId, fromOffset)) {
-      const [first] = run.entries;
-      if (first !== undefined && run.entries.length === 1) run.bytes = usefulBytes(first, entry, streamId, fromOffset);
-      if (first !== undefined && run.bytes >= bytes) {
-        run.next = entry;
-        break;
+    const firstLeafAt = Math.max(0, head.recordLeaves.lastAtOrBelow(streamId, fromOffset));
+    for (let leafAt = firstLeafAt; leafAt < head.recordLeaves.count; leafAt++) {
+      const leafEntry = head.recordLeaves.at(leafAt);
+      if (leafEntry.streamId > streamId) break;
+      const leaf = IndexEntries.ofLeaf(await this.#block(target, leafEntry));
+      const firstAt = leafAt === firstLeafAt ? Math.max(0, leaf.lastAtOrBelow(streamId, fromOffset)) : 0;
+      for (let at = firstAt; at < leaf.count; at++) {
+        const entry = leaf.at(at);
+        if (entry.streamId > streamId) return run;
+        const first = run.entries[0];
+        if (first !== undefined) {
+          if (run.entries.length === 1) run.bytes = usefulBytes(first, entry, streamId, fromOffset);
+          if (run.bytes >= bytes) return { ...run, next: entry };
+          run.bytes += entry.length;
+        }
+        run.entries.push(entry);
       }
-      run.entries.push(entry);
-      if (first !== undefined) run.bytes += entry.length;
     }
     return run;
   }
 
-  /** Index entries of record blocks: the one that may hold the offset, then those that begin with the same stream. */
-  async *#entries(target: Target, head: DataObjectHead, streamId: number, fromOffset: number): AsyncGenerator<IndexEntry> {
-    const firstLeafAt = Math.max(0, head.recordLeaves.lastAtOrBelow(streamId, fromOffset));
-    for (let leafAt = firstLeafAt; leafAt < head.recordLeaves.count; leafAt++) {
-      const leafEntry = head.recordLeaves.at(leafAt);
-      if (leafEntry.streamId > streamId) return;
-      const leaf = await this.#leaf(target, leafEntry);
-      const firstAt = leafAt === firstLeafAt ? Math.max(0, leaf.lastAtOrBelow(streamId, fromOffset)) : 0;
-      for (let at = firstAt; at < leaf.count; at++) {
-        const entry = leaf.at(at);
-        if (entry.streamId > streamId) return;
-        yield entry;
-      }
-    }
+  #head(target: Target): DataObjectHead | Promise<DataObjectHead> {
+    const found = this.cache.find(target.headKey);
+    if (found instanceof Uint8Array) return this.#headOf(target, found);
+    const fetched = found ?? this.cache.fetch([target.headKey], () => this.#loadHead(target)).then(([bytes]) => bytes);
+    return fetched.then((bytes) => this.#headOf(target, present(bytes)));
   }
 
-  async #head(target: Target): Promise<DataObjectHead> {
-    const key = `${target.objectId}:head`;
-    const found = this.cache.find(key);
-    const [fetched] = found === null ? await this.cache.fetch([key], () => this.#loadHead(target)) : [await found];
-    const bytes = present(fetched);
+  #headOf(target: Target, bytes: Uint8Array): DataObjectHead {
     let head = this.#heads.get(bytes);
     if (head === undefined) {
       head = checked(target, target.sizeBytes - bytes.length, target.sizeBytes, (what) => new DataObjectHead(bytes, what));
@@ -234,14 +233,11 @@ export class DataObjectReaders {
     return [head];
   }
 
-  async #leaf(target: Target, entry: IndexEntry): Promise<IndexEntries> {
-    return IndexEntries.ofLeaf(await this.#block(target, entry));
-  }
-
-  async #block(target: Target, entry: IndexEntry): Promise<Uint8Array> {
+  #block(target: Target, entry: IndexEntry): Uint8Array | Promise<Uint8Array> {
+    const found = this.cache.find(blockKey(target, entry.position));
     // As a rule it is there: then nothing else is made for it.
-    const found = await this.cache.find(blockKey(target, entry.position));
-    return found ?? present((await this.#blocks(target, [entry]))[0]);
+    if (found instanceof Uint8Array) return found;
+    return Promise.resolve(found).then(async (block) => block ?? present((await this.#blocks(target, [entry]))[0]));
   }
 
   /** The blocks, from the cache or the store. */
@@ -313,7 +309,13 @@ export class DataObjectReaders {
 
   #target(object: ReadableObject): Target {
     assert(object.summary !== null, "only committed objects are read");
-    return { objectId: object.objectId, key: objectKey(this.clusterId, object), sizeBytes: object.summary.sizeBytes };
+    let target = this.#targets.get(object);
+    if (target === undefined) {
+      const { objectId, summary } = object;
+      target = { objectId, key: objectKey(this.clusterId, object), sizeBytes: summary.sizeBytes, headKey: `${objectId}:head` };
+      this.#targets.set(object, target);
+    }
+    return target;
   }
 }
 

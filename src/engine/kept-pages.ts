@@ -5,7 +5,9 @@
  * A page shares memory with WAL segments and fetched blocks. These live as long as it does, whatever cache has evicted
  * them: so it counts with all of them, however little it takes of each.
  */
+import { assert } from "../lib/assert.ts";
 import { KEPT_PAGES_BYTES_MAX } from "../lib/limits.ts";
+import { RecentMap } from "../lib/recent-map.ts";
 import type { PageSlice } from "./page-builder.ts";
 
 /** What a kept page costs beside its bytes. */
@@ -18,7 +20,7 @@ export interface PageHolder {
 
 export class KeptPages {
   /** What the page of each holder counts with, oldest first. */
-  readonly #pages = new Map<PageHolder, number>();
+  readonly #pages = new RecentMap<PageHolder, number>(Number.POSITIVE_INFINITY);
   #sizeBytes = 0;
 
   constructor(readonly sizeBytesMax = KEPT_PAGES_BYTES_MAX) {}
@@ -42,8 +44,9 @@ export class KeptPages {
     }
     this.#pages.set(holder, sizeBytes);
     this.#sizeBytes += sizeBytes;
-    for (const oldest of this.#pages.keys()) {
-      if (this.#sizeBytes <= this.sizeBytesMax) return;
+    while (this.#sizeBytes > this.sizeBytesMax) {
+      const oldest = this.#pages.oldestKey;
+      assert(oldest !== undefined, "bytes that count are those of a page");
       this.remove(oldest);
       oldest.releasePage();
     }

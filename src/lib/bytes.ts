@@ -39,6 +39,15 @@ export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   return true;
 }
 
+/** Whether each character is its own byte in UTF-8. */
+export function isAscii(text: string): boolean {
+  for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) > 0x7f) return false;
+  return true;
+}
+
+/** Up to here a loop over the characters is faster than a call of the encoder. */
+const SHORT_TEXT_LENGTH = 64;
+
 export class ByteWriter {
   /** Bytes written so far; only `[0, length)` of `buffer` is meaningful. */
   length = 0;
@@ -120,7 +129,13 @@ export class ByteWriter {
 
   /** Varint length in bytes, then UTF-8. */
   text(value: string): void {
-    this.lengthPrefixed(utf8Encoder.encode(value));
+    if (value.length > SHORT_TEXT_LENGTH || !isAscii(value)) {
+      this.lengthPrefixed(utf8Encoder.encode(value));
+      return;
+    }
+    this.varint(value.length);
+    this.reserve(value.length);
+    for (let i = 0; i < value.length; i++) this.buffer[this.length++] = value.charCodeAt(i);
   }
 
   /** Overwrites four bytes written earlier. */
@@ -147,10 +162,10 @@ export class ByteWriter {
   }
 }
 
-export class ByteReader {
-  /** Made when first needed: many readers see single bytes and varints only. */
-  #view: DataView | null = null;
+/** Where two halves become a bigint. A view of each reader's own bytes would cost more than all that most of them read. */
+const HALVES = new DataView(new ArrayBuffer(8));
 
+export class ByteReader {
   constructor(
     readonly buffer: Uint8Array,
     public at = 0,
@@ -172,10 +187,15 @@ export class ByteReader {
     return at;
   }
 
-  /** The bytes as numbers of several bytes. */
-  #numbers(): DataView {
-    this.#view ??= new DataView(this.buffer.buffer, this.buffer.byteOffset, this.buffer.byteLength);
-    return this.#view;
+  #u16At(at: number): number {
+    const high = this.buffer[at];
+    const low = this.buffer[at + 1];
+    assert(high !== undefined && low !== undefined, "a reader ends within its bytes");
+    return (high << 8) | low;
+  }
+
+  #u32At(at: number): number {
+    return ((this.#u16At(at) << 16) | this.#u16At(at + 2)) >>> 0;
   }
 
   u8(): number {
@@ -185,20 +205,20 @@ export class ByteReader {
   }
 
   u16(): number {
-    return this.#numbers().getUint16(this.#take(2));
+    return this.#u16At(this.#take(2));
   }
 
   u32(): number {
-    return this.#numbers().getUint32(this.#take(4));
+    return this.#u32At(this.#take(4));
   }
 
   i32(): number {
-    return this.#numbers().getInt32(this.#take(4));
+    return this.u32() | 0;
   }
 
   u64(): number {
     const at = this.#take(8);
-    const value = this.#numbers().getUint32(at) * 2 ** 32 + this.#numbers().getUint32(at + 4);
+    const value = this.#u32At(at) * 2 ** 32 + this.#u32At(at + 4);
     if (value > Number.MAX_SAFE_INTEGER) {
       throw new PicoError("corrupt", `${this.what}: number beyond 2^53 at byte ${at}`, { where: this.what });
     }
@@ -206,7 +226,10 @@ export class ByteReader {
   }
 
   bigU64(): bigint {
-    return this.#numbers().getBigUint64(this.#take(8));
+    const at = this.#take(8);
+    HALVES.setUint32(0, this.#u32At(at));
+    HALVES.setUint32(4, this.#u32At(at + 4));
+    return HALVES.getBigUint64(0);
   }
 
   varint(): number {

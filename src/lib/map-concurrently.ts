@@ -8,6 +8,7 @@ export async function mapConcurrently<Item, Result>(
   limit: number,
   map: (item: Item) => Promise<Result>,
 ): Promise<Result[]> {
+  if (items.length === 0) return [];
   const [first] = items;
   // As a rule there is but one, which needs nothing of what follows.
   if (items.length === 1 && first !== undefined) return [await map(first)];

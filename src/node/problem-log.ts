@@ -36,7 +36,7 @@ export class ProblemLog implements Logger {
 
   /** The latest first. */
   get problems(): readonly Problem[] {
-    return [...this.#problems.values()].reverse();
+    return this.#problems.values().reverse();
   }
 
   /** Since the start. */

@@ -47,7 +47,7 @@ export function sharedBody(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer
   for (const part of parts) size += part.length;
   if (size >= SHARED_BODY_BYTES_MIN) return new Blob(parts.map(bodyOf));
   const [only] = parts;
-  return bodyOf(parts.length === 1 && only !== undefined ? only : concatBytes(parts));
+  return parts.length === 1 && only !== undefined ? bodyOf(only) : concatBytes(parts);
 }
 
 function isUnshared(bytes: Uint8Array): bytes is Uint8Array<ArrayBuffer> {

@@ -2,7 +2,7 @@
  * Entity tags of pages. They hold the stream's id, so that a page of a deleted stream never matches one
  * of a new stream of the same name.
  */
-import { utf8Encoder } from "../lib/bytes.ts";
+import { isAscii, utf8Encoder } from "../lib/bytes.ts";
 
 export interface PageIdentity {
   readonly streamId: number;
@@ -14,7 +14,8 @@ export interface PageIdentity {
 
 /** Pico 7: `"<base64 of name:format:id>:<from>:<next>"`, both positions 20 digits long, `:c` at the end of a closed stream. */
 export function picoEtag(name: string, format: string, page: PageIdentity): string {
-  const what = utf8Encoder.encode(`${name}:${format}:${page.streamId}`).toBase64();
+  const text = `${name}:${format}:${page.streamId}`;
+  const what = isAscii(text) ? btoa(text) : utf8Encoder.encode(text).toBase64();
   return `"${what}:${padOffset(page.from)}:${padOffset(page.next)}${page.isClosedEmpty ? ":c" : ""}"`;
 }
 
