@@ -43,6 +43,8 @@ export interface ReplayedWal {
   readonly lastNumber: number;
   readonly segments: number;
   readonly bytes: number;
+  /** Those that it has entries of. */
+  readonly streamIds: readonly number[];
 }
 
 /** Rejects with `corrupt` for damage, with `fenced_node` where a commit was refused, and with `unavailable` once `signal` aborts. */
@@ -63,7 +65,7 @@ export async function replayInBatches(
   } finally {
     await replay.settled();
   }
-  return { lastNumber: replay.uploadedNumber, segments: replay.segmentCount, bytes: replay.byteCount };
+  return { lastNumber: replay.uploadedNumber, segments: replay.segmentCount, bytes: replay.byteCount, streamIds: replay.streamIds };
 }
 
 class BatchReplay {
@@ -94,6 +96,10 @@ class BatchReplay {
     const entry = components.metadata.view.registration(victim);
     if (entry === null) throw new PicoError("internal", `registration ${formatRegistration(victim)} is not known`);
     this.uploadedNumber = entry.committedNumber;
+  }
+
+  get streamIds(): readonly number[] {
+    return [...this.#folds.keys()];
   }
 
   async take({ number, bytes }: ReplayedSegment): Promise<void> {

@@ -10,13 +10,13 @@
  */
 import { sleep } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
-import { RECOVERY_END_MS } from "../lib/limits.ts";
+import { RECOVERY_END_MS, RECOVERY_WARM_BYTES_MAX } from "../lib/limits.ts";
 import type { Random } from "../lib/random.ts";
 import { formatRegistration, type RegistrationName } from "../lib/registration.ts";
 import { type BatchReplayComponents, replayInBatches } from "./batch-replay.ts";
 import { stopping } from "./object-storer.ts";
 import { ALL_NUMBERS, type WalStore } from "./wal-store.ts";
-import { takeOverWal } from "./wal-takeover.ts";
+import { type EarlySurvey, takeOverWal } from "./wal-takeover.ts";
 import type { WalTrimmer } from "./wal-trimmer.ts";
 
 export interface ForeignRecoveryComponents extends BatchReplayComponents {
@@ -25,12 +25,16 @@ export interface ForeignRecoveryComponents extends BatchReplayComponents {
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
   readonly toldNumber: number | null;
+  /** Told of the streams of a short WAL once it is uploaded: there is time to prepare for their clients. */
+  readonly warm?: (streamIds: readonly number[]) => void;
 }
 
 export interface RecoveryAttempt {
   readonly signal: AbortSignal;
   /** Called with each segment that was read or replayed. */
   readonly onProgress?: () => void;
+  /** See `TakeoverOptions`. */
+  readonly early?: EarlySurvey | null;
 }
 
 export interface RecoveredWal {
@@ -49,7 +53,7 @@ export async function recoverForeign(
   components: ForeignRecoveryComponents,
   victim: RegistrationName,
   self: RegistrationName,
-  { signal, onProgress = () => {} }: RecoveryAttempt,
+  { signal, onProgress = () => {}, early = null }: RecoveryAttempt,
 ): Promise<RecoveredWal> {
   const { wal: store, clock, random, metadata, trimmer, toldNumber } = components;
   const position = metadata.view.registration(victim)?.fencedNumber ?? null;
@@ -62,13 +66,15 @@ export async function recoverForeign(
     registration: victim,
     position,
     toldNumber,
+    early,
     takenBy: self,
     signal,
     onSurveyed: onProgress,
   });
   const tombstoneMs = clock.monotonicMs();
-  const { lastNumber, segments, bytes } = await replayInBatches(components, victim, taken, { signal, onReplayed: onProgress });
+  const { lastNumber, segments, bytes, streamIds } = await replayInBatches(components, victim, taken, { signal, onReplayed: onProgress });
   const uploadMs = Math.round(clock.monotonicMs() - tombstoneMs);
+  if (bytes <= RECOVERY_WARM_BYTES_MAX) components.warm?.(streamIds);
   await sleep(clock, tombstoneMs + RECOVERY_END_MS - clock.monotonicMs(), signal);
   if (signal.aborted) throw stopping();
   const outcome = await metadata.propose({ type: "end", victim, lastNumber, heir: self }).outcome;

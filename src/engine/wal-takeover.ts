@@ -13,6 +13,9 @@
  *    where a torn tail reads well another time.
  *
  * What lies above the end is void for ever.
+ *
+ * A segment that was read intact before the fence, and that another one knew to be durable, need not be read again: its bytes
+ * never change, and no end lies below it. Which numbers there are, and the tail that decides the end, is found out behind the fence.
  */
 import { assert } from "../lib/assert.ts";
 import { backOffMs } from "../lib/back-off.ts";
@@ -50,6 +53,8 @@ export interface TakeoverOptions {
   readonly position: number;
   /** Its writer has told elsewhere that everything up to here was durable. Null: an operator gives up what is missing. @default 0 */
   readonly toldNumber?: number | null;
+  /** Of the same WAL, from before the fence. @default none */
+  readonly early?: EarlySurvey | null;
   /** Told of each segment that was read and looked at, and its size. */
   readonly onSurveyed?: (bytes: number) => void;
   /** Once it aborts the store is asked for nothing more, and the takeover ends with `unavailable`. */
@@ -107,6 +112,16 @@ export async function inspectWal(options: TakeoverOptions): Promise<TakenWal> {
   return survey.result(end.lastNumber, end.tombstoneGoesTo === null);
 }
 
+/** Segments of a WAL that were read while its writer may have gone on. */
+export type EarlySurvey = Pick<Survey, "takeDurable">;
+
+/** Begins to read what one list names; `position` is the committed one of now. Writes nothing, and takes nothing for damage. */
+export function surveyEarly(options: TakeoverOptions, onFailed: (error: unknown) => void): EarlySurvey {
+  const survey = new Survey(options);
+  survey.look().catch(onFailed);
+  return survey;
+}
+
 interface SurveyedSegment {
   readonly checksum: bigint;
   readonly isTombstone: boolean;
@@ -129,6 +144,8 @@ class Survey {
   #keptBytes = 0;
   /** Of the segments that were read. */
   #largestBytes = 0;
+  /** The highest mark of those. */
+  #highestMark = 0;
   /** What is replayed lies above: the position, or the end of what is given up. */
   #start: number;
 
@@ -151,11 +168,11 @@ class Survey {
    * of a writer that goes on may name a segment and not the one before, which was on its way. Throws `corrupt` where it is missing.
    */
   async lookWhole(): Promise<void> {
-    await this.#look();
+    await this.look();
     const { mark } = this.#vouchedFor();
     for (let number = this.#options.position + 1; number <= mark; number++) {
       if (this.#found.has(number)) continue;
-      await this.#look();
+      await this.look();
       break;
     }
     if (this.#options.toldNumber === null) this.#passMissing();
@@ -182,11 +199,14 @@ class Survey {
   }
 
   /** Lists again, and reads what was not seen before. */
-  async #look(): Promise<void> {
+  async look(): Promise<void> {
     const { store, registration, position } = this.#options;
     const numbers = await patiently(this.#options, () => store.list(registration, position));
+    for (const number of numbers) {
+      assert(number > position, "a WAL store lists above the number asked");
+      if (!this.#found.has(number)) this.#adoptEarly(number);
+    }
     const unseen = numbers.filter((number) => !this.#found.has(number));
-    for (const number of unseen) assert(number > position, "a WAL store lists above the number asked");
     // A store does not say beforehand how large a segment is: each may be as large as the largest so far.
     for (let from = 0; from < unseen.length; ) {
       const fitting = Math.floor(TAKEOVER_READ_BYTES / (this.#largestBytes || SEGMENT_BYTES_DEFAULT));
@@ -195,6 +215,23 @@ class Survey {
       await mapConcurrently(group, readsAtOnce, (number) => this.#read(number));
       from += group.length;
     }
+  }
+
+  /** What is known of a segment, and its bytes where they were kept, which they are no longer. Null: not read, bad, or vouched for by none. */
+  takeDurable(number: number): { readonly found: SurveyedSegment; readonly bytes: Uint8Array | null } | null {
+    const found = this.#found.get(number);
+    if (found === undefined || "damage" in found || number > this.#highestMark) return null;
+    const bytes = this.#kept.get(number) ?? null;
+    this.#kept.delete(number);
+    return { found, bytes };
+  }
+
+  #adoptEarly(number: number): void {
+    const early = this.#options.early?.takeDurable(number) ?? null;
+    if (early === null) return;
+    this.#found.set(number, early.found);
+    this.#largestBytes = Math.max(this.#largestBytes, early.found.sizeBytes);
+    if (early.bytes !== null) this.#keep(number, early.bytes);
   }
 
   async #read(number: number): Promise<void> {
@@ -207,12 +244,14 @@ class Survey {
       if (badReads === 1) this.#options.onSurveyed?.(bytes.length);
       try {
         const segment = decodeSegment(bytes, registration, number);
+        const mark = Math.max(segment.trimPoint, segment.durableNumber);
+        this.#highestMark = Math.max(this.#highestMark, mark);
         this.#found.set(number, {
           checksum: segment.checksum,
           isTombstone: segment.tombstoneBy !== null,
           durableNumber: segment.durableNumber,
           trimPoint: segment.trimPoint,
-          mark: Math.max(segment.trimPoint, segment.durableNumber),
+          mark,
           sizeBytes: bytes.length,
           cacheCostBytes: cacheCostBytes(segment.body),
         });

@@ -281,6 +281,8 @@ export const ROUTE_CATCH_UP_MS = 1000;
 export const TRANSFERS_SEEN_MAX = 10_000;
 /** Between two looks at the heartbeats of others, while there are any. */
 export const HEARTBEAT_LOOK_MS = 500;
+/** So long before a silent node may be fenced, its heir begins to read its WAL. */
+export const RECOVERY_LEAD_MS = 2000;
 /** A fenced node that no heartbeat named for this long is the next candidate's to recover. */
 export const RECOVERY_UNNAMED_MS = 2000;
 /** Fenced, and none of its WAL committed for this long, it is recovered by whoever comes, though another says that it is at it. */
@@ -292,6 +294,8 @@ export const RECOVERY_ATTEMPT_MS = 7 * 60_000;
 /** Nodes that one node recovers at once, and WAL bytes of each that it uploads together: beside its own backlog. */
 export const RECOVERIES_MAX = 2;
 export const RECOVERY_BATCH_BYTES = 32 * MIB;
+/** Of a longer WAL the ends of streams are not read into the block cache: they could push out what the heir's own readers need. */
+export const RECOVERY_WARM_BYTES_MAX = 32 * MIB;
 /** A recovered registration ends no sooner than this behind its tombstone: what its owner still answers was proven before. */
 export const RECOVERY_END_MS = 1500;
 /** A proof of not being fenced is good for this long from before it was sent, and answers that need one wait this long for it. */

@@ -2,7 +2,9 @@
  * Takeover between nodes, from both sides: this one fences others and goes on with their WALs, and knows that others may do so
  * with its own. A WAL on a local disk, or in the memory of its process, is taken over by nobody.
  */
+import { warmCache } from "../engine/cache-warming.ts";
 import { type RecoveredWal, type RecoveryAttempt, recoverForeign } from "../engine/foreign-recovery.ts";
+import { WalReadAhead } from "../engine/wal-read-ahead.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { ANSWER_PROOF_MS, RECOVERY_BATCH_BYTES } from "../lib/limits.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/registration.ts";
@@ -88,7 +90,10 @@ async function recoverFenced(
   // Streams wait for it: what does not need the other's answer is asked at once.
   const [toldNumber] = await Promise.all([toldNumberOf(victim, units), markers]);
   const { recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = settings;
-  return recoverForeign({ clock, random, metadata, wal, toldNumber, uploader, trimmer: engine.trimmer, batchBytes }, victim, self, attempt);
+  const warm = (streamIds: readonly number[]) =>
+    void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
+  const { trimmer } = engine;
+  return recoverForeign({ clock, random, metadata, wal, toldNumber, uploader, trimmer, batchBytes, warm }, victim, self, attempt);
 }
 
 /**
@@ -140,8 +145,9 @@ function unrecovered(registration: string, error: unknown): PicoError {
 
 /** Of other nodes. */
 export function createFailover(units: NodeUnits): Failover {
-  const { clock, log, metadata, settings, onFatal } = units;
+  const { clock, random, wal, log, metadata, settings, onFatal } = units;
   const { isWalPrivate = false } = settings;
+  const readAhead = new WalReadAhead({ store: wal, clock, random }, onFatal);
   return new Failover({
     clock,
     log,
@@ -151,7 +157,10 @@ export function createFailover(units: NodeUnits): Failover {
     watch: () => metadata.heartbeatWatch,
     catchUp: () => metadata.catchUp(),
     fence: (victim, counter) => metadata.propose({ type: "fence", victim }, [{ victim, counter }]).outcome,
-    recover: async (victim, self, attempt) => ({ ...(await recoverFenced(units, victim, self, attempt)) }),
+    prepareFor: (suspect) => readAhead.turnTo(suspect),
+    recover: async (victim, self, attempt) => ({
+      ...(await recoverFenced(units, victim, self, { ...attempt, early: readAhead.take(victim) })),
+    }),
     tell: (victims) => metadata.tellRecovering(victims),
     onFatal,
   });

@@ -2,7 +2,14 @@
  * What to do about nodes that are silent: whom to fence, and which of the fenced ones to recover. Pure; each node decides
  * by itself, and two that decide alike do no harm: a fence is applied once, and of two recoverers one gives way.
  */
-import { RECOVERIES_MAX, RECOVERY_RETRY_MS, RECOVERY_STUCK_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
+import {
+  OWNER_SILENCE_MS,
+  RECOVERIES_MAX,
+  RECOVERY_LEAD_MS,
+  RECOVERY_RETRY_MS,
+  RECOVERY_STUCK_MS,
+  RECOVERY_UNNAMED_MS,
+} from "../lib/limits.ts";
 import { type RegistrationName, sameRegistration } from "../lib/registration.ts";
 import { isSameWal } from "../lib/wal-identity.ts";
 import type { RegistrationEntry } from "../metadata/entries.ts";
@@ -57,6 +64,8 @@ export interface FailoverPlan {
   readonly leave: readonly RegistrationName[];
   /** Silent ones whose WAL is out of reach: their streams wait for them. */
   readonly stranded: readonly RegistrationEntry[];
+  /** A live one that is fenced soon if it stays silent, and whose recovery this node would begin at once. */
+  readonly suspect: RegistrationEntry | null;
 }
 
 export function planFailover(facts: FailoverFacts): FailoverPlan {
@@ -84,7 +93,17 @@ export function planFailover(facts: FailoverFacts): FailoverPlan {
       running += 1;
     }
   }
-  return plan;
+  return { ...plan, suspect: running < RECOVERIES_MAX ? firstSuspect(facts) : null };
+}
+
+function firstSuspect(facts: FailoverFacts): RegistrationEntry | null {
+  const { self, registrations, knowledge } = facts;
+  const suspects = registrations.filter(({ name, state }) => {
+    const sighting = state === "live" && !sameRegistration(name, self.name) ? knowledge.sighting(name) : null;
+    return sighting !== null && sighting.stillMs >= Math.max(OWNER_SILENCE_MS, sighting.neededMs - RECOVERY_LEAD_MS);
+  });
+  const heirsOf = (suspect: RegistrationEntry) => candidatesFor(suspect, facts).filter((entry) => !suspects.includes(entry));
+  return suspects.sort(byName).find((suspect) => rankOf(self.name, heirsOf(suspect)) === 0) ?? null;
 }
 
 /** Whether `taker` reaches the WAL, and may take it: one on a local disk is its lock's holder's alone, whatever the heartbeats say. */

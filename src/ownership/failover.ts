@@ -32,6 +32,8 @@ export interface FailoverOptions {
   /** Brings what others have done into the view. */
   readonly catchUp: () => Promise<void>;
   readonly fence: (victim: RegistrationName, counter: number) => Promise<Outcome>;
+  /** Told again and again whom this node is likely to recover in a moment; null: nobody. */
+  readonly prepareFor: (suspect: RegistrationEntry | null) => void;
   /**
    * Resolves when the fenced registration has ended, with figures for the log. May be tried again. It says when it has got
    * on: one that does not for long is broken off.
@@ -101,6 +103,7 @@ export class Failover {
   /** Begins nothing more, and breaks off what is under way: others go on with it. */
   async stop(): Promise<void> {
     this.#stopping.abort();
+    this.#options.prepareFor(null);
     await this.#loop.stop();
   }
 
@@ -128,6 +131,8 @@ export class Failover {
     for (const { victim, counter } of plan.fence) void this.#fence(victim, counter);
     for (const victim of plan.leave) this.#leave(victim);
     for (const planned of plan.recover) void this.#recover(planned, self.name);
+    // Behind the recoveries, which take what was prepared for them.
+    this.#options.prepareFor(plan.suspect);
     this.#noteStranded(plan.stranded);
     // Each heartbeat names one of them.
     if (this.#running.size > 1) this.#tell();

@@ -32,7 +32,8 @@ const READABLE_MS_MAX = 10_000;
 const HEIR = 1;
 const OTHER = 2;
 const VICTIM = 3;
-const CONNECTIONS = 32;
+/** With few the readers would spend the time that is measured in waiting for each other. */
+const CONNECTIONS = 256;
 const GIVE_UP_MS = 120_000;
 /** Between two questions for one stream: the readers are not to be in the way of what they wait for. */
 const PAUSE_MS = 100;
@@ -122,8 +123,9 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   console.log(`written: ${streamCount} streams`);
   const bystander = values.alone ? null : await Bystander.start(cluster.node(OTHER).ports.pico);
   const restingMs = performance.now();
-  const last = recordsPerStream - 1;
-  await forEachStream(streamCount, victim.ports.pico, (connection, stream) => readUntilThere(connection, stream, last, plan));
+  // Of small streams all records; to carry all of large ones would measure the line.
+  const from = recordBytes < LARGE_RECORD_BYTES ? 0 : recordsPerStream - 1;
+  await forEachStream(streamCount, victim.ports.pico, (connection, stream) => readUntilThere(connection, stream, from, plan));
   const readersMs = performance.now() - restingMs;
   const restingTimes = bystander?.takeTimes() ?? [];
   const killedMs = performance.now();
@@ -132,7 +134,7 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   const answerTimes: number[] = [];
   let lastRefusalMs = 0;
   await forEachStream(streamCount, heir.ports.pico, async (connection, stream) => {
-    const { refusedMs, answerMs } = await readUntilThere(connection, stream, last, plan);
+    const { refusedMs, answerMs } = await readUntilThere(connection, stream, from, plan);
     answerTimes.push(answerMs);
     const isFirstRecovered = refusedMs !== null && lastRefusalMs === 0;
     if (refusedMs !== null) lastRefusalMs = Math.max(lastRefusalMs, refusedMs - killedMs);

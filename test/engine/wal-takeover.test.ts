@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { decodeSegment, isTombstone } from "../../src/engine/wal-segment-format.ts";
 import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
-import { inspectWal, type TakenWal, type TakeoverOptions, takeOverWal } from "../../src/engine/wal-takeover.ts";
+import { inspectWal, surveyEarly, type TakenWal, type TakeoverOptions, takeOverWal } from "../../src/engine/wal-takeover.ts";
 import { WalWriter } from "../../src/engine/wal-writer.ts";
 import { utf8Decoder, utf8Encoder } from "../../src/lib/bytes.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -447,4 +447,43 @@ test("on a local disk a power cut may take what a takeover had read and nobody a
   // What an intact segment knew to be durable is damage there too.
   store.of(OWNER).delete(1);
   expect(await codeOf(takeOverWal(takeover(store)))).toBe("corrupt");
+});
+
+/** Four segments, each vouching for the one before, read before the fence; `reads`: the numbers that are read from then on. */
+async function surveyedEarly(prepare: (store: MemoryWal) => void = () => {}) {
+  const store = filled([1, 2, 3, 4], { durable: (number) => number - 1 });
+  prepare(store);
+  const early = surveyEarly(takeover(store), (error) => expect.unreachable(String(error)));
+  await turn();
+  const reads: number[] = [];
+  store.beforeRead = (number) => void reads.push(number);
+  return { store, early, reads };
+}
+
+test("what was read before the fence is not read again, and what was written or committed since counts", async () => {
+  const { store, early, reads } = await surveyedEarly();
+  expect(tombstones(store)).toEqual([]);
+  store.of(OWNER).set(5, segmentBytes(5, "b5"));
+  expect(await bodies(await takeOverWal({ ...takeover(store, 1), early }))).toEqual(["2:b2", "3:b3", "4:b4", "5:b5"]);
+  expect(reads).toEqual([4, 5, 6]);
+});
+
+test("a tail that was seen before the fence and has given way to a tombstone is not replayed", async () => {
+  const { store, early } = await surveyedEarly();
+  store.of(OWNER).delete(4);
+  await takeOverWal(takeover(store));
+  expect((await takeOverWal({ ...takeover(store), early })).lastNumber).toBe(3);
+  expect(tombstones(store)).toEqual([4]);
+});
+
+test("what read badly before the fence is read again", async () => {
+  const { store, early } = await surveyedEarly((store) => damage(store, 2));
+  store.of(OWNER).set(2, segmentBytes(2, "b2"));
+  expect(await bodies(await takeOverWal({ ...takeover(store), early }))).toEqual(["1:b1", "2:b2", "3:b3", "4:b4"]);
+});
+
+test("what was read before the fence and is gone since is damage, as for every other recoverer", async () => {
+  const { store, early } = await surveyedEarly();
+  store.of(OWNER).delete(2);
+  expect(await codeOf(takeOverWal({ ...takeover(store), early }))).toBe("corrupt");
 });

@@ -160,6 +160,64 @@ test("what a killed node acknowledged is served by the lowest live node, once an
   expect(await settled(append(first.core, "/s", "r3", 3n))).toMatchObject({ kind: "appended", startOffset: 3 });
 });
 
+/** Node 2 owns `/s`, with so many records in a segment each. */
+async function threeWithRecords(count: number): Promise<[Member, Member, Member]> {
+  const members = await three();
+  await settled(members[1].core.streams.create({ ...PLAIN, name: "/s" }));
+  for (let at = 0; at < count; at++) await settled(append(members[1].core, "/s", `r${at}`));
+  return members;
+}
+
+async function untilReadAhead({ wal }: Member): Promise<void> {
+  for (let waitedMs = 0; wal.readCount === 0 && waitedMs < FAILOVER_MS; waitedMs += 100) await cluster.clock.advance(100);
+}
+
+test("the heir alone reads the WAL of a silent node before the fence, and behind it only its end", async () => {
+  const [first, second, third] = await threeWithRecords(20);
+  second.kill();
+  await cluster.clock.advance(1500);
+  expect(first.wal.readCount).toBe(0);
+  await untilReadAhead(first);
+  expect([stateOf(first, second.core), first.wal.readCount]).toEqual(["live", 20]);
+  await cluster.clock.advance(FAILOVER_MS);
+  // The last segment, and the tombstone.
+  expect([first.wal.readCount, third.wal.readCount]).toEqual([22, 0]);
+  expect(await settled(bodies(first.core, "/s"))).toHaveLength(20);
+});
+
+test("a node whose WAL was read ahead and that is heard of again goes on, and loses nothing when it dies later", async () => {
+  const [first, second] = await threeWithRecords(2);
+  second.sql.faultOf = () => "refuse";
+  await untilReadAhead(first);
+  second.sql.faultOf = () => null;
+  await cluster.clock.advance(LIMIT_MS);
+  expect(first.wal.readCount).toBeGreaterThan(0);
+  await settled(append(second.core, "/s", "r2"));
+  second.kill();
+  await cluster.clock.advance(FAILOVER_MS);
+  expect(await settled(bodies(first.core, "/s"))).toEqual(["r0", "r1", "r2"]);
+});
+
+test("the first read of a recovered stream asks the store nothing", async () => {
+  const [first, second] = await threeWithRecords(2);
+  second.kill();
+  await cluster.clock.advance(FAILOVER_MS);
+  const reads = spyOn(cluster.store, "read");
+  expect(await settled(bodies(first.core, "/s"))).toEqual(["r0", "r1"]);
+  expect(reads).not.toHaveBeenCalled();
+});
+
+test.each(["fail", "hang"])("reads into the cache that %s hold up no recovery", async (how) => {
+  const [first, second] = await threeWithRecords(2);
+  const reads = spyOn(first.core.engine, "committedTailState").mockImplementation(() =>
+    how === "hang" ? new Promise(() => {}) : Promise.reject(new PicoError("storage_failed", "no way to the store")),
+  );
+  second.kill();
+  await cluster.clock.advance(FAILOVER_MS);
+  expect(reads).toHaveBeenCalled();
+  expect(await settled(bodies(first.core, "/s"))).toEqual(["r0", "r1"]);
+});
+
 test("a fence by another node begins the recovery at once, and what that asks of the database does not wait for the store", async () => {
   const [first, second, third] = await three();
   const victim = second.core.metadata.registration ?? { nodeId: 2, nodeEpoch: 0 };

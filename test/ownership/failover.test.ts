@@ -58,6 +58,7 @@ function setUp(self = SELF) {
       recovery: () => state.news,
     }),
     catchUp: async () => {},
+    prepareFor: () => {},
     fence: async (victim, counter) => {
       fences.push({ victim, counter });
       const outcome = await state.fence(victim);
