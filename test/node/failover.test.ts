@@ -180,8 +180,8 @@ test("the heir alone reads the WAL of a silent node before the fence, and behind
   await untilReadAhead(first);
   expect([stateOf(first, second.core), first.wal.readCount]).toEqual(["live", 20]);
   await cluster.clock.advance(FAILOVER_MS);
-  // The last segment, and the tombstone.
-  expect([first.wal.readCount, third.wal.readCount]).toEqual([22, 0]);
+  // The last segment, and the tombstone: for the survey, and for the trim that leaves it.
+  expect([first.wal.readCount, third.wal.readCount]).toEqual([23, 0]);
   expect(await settled(bodies(first.core, "/s"))).toHaveLength(20);
 });
 
