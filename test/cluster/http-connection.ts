@@ -7,8 +7,7 @@ import type { Socket } from "bun";
 
 export interface HttpAnswer {
   readonly status: number;
-  /** Names in lower case; of a repeated one the last. */
-  readonly headers: ReadonlyMap<string, string>;
+  readonly headers: Pick<Head, "get" | "has">;
   readonly body: Buffer;
 }
 
@@ -21,13 +20,32 @@ export interface HttpRequest {
   readonly timeoutMs?: number;
 }
 
+const STATUS_AT = "HTTP/1.1 ".length;
 const HEAD_END = Buffer.from("\r\n\r\n");
 const LINE_END = Buffer.from("\r\n");
 
-interface Head {
+/** Few headers are ever asked for, and a client that shares its processors with the nodes is to take little of them. */
+class Head {
   readonly status: number;
-  readonly headers: ReadonlyMap<string, string>;
   readonly bodyAt: number;
+  readonly #lower: string;
+
+  constructor(private readonly text: string) {
+    this.status = Number(text.slice(STATUS_AT, STATUS_AT + 3));
+    this.bodyAt = text.length + LINE_END.length;
+    this.#lower = text.toLowerCase();
+  }
+
+  has(name: string): boolean {
+    return this.get(name) !== undefined;
+  }
+
+  /** By its name in lower case; of a repeated one the last. */
+  get(name: string): string | undefined {
+    const start = `\n${name}:`;
+    const at = this.#lower.lastIndexOf(start);
+    return at < 0 ? undefined : this.text.slice(at + start.length, this.text.indexOf("\r", at)).trim();
+  }
 }
 
 export class HttpConnection {
@@ -102,7 +120,8 @@ export class HttpConnection {
     this.#size += chunk.length;
     this.#head ??= this.#readHead();
     if (this.#head === null) return;
-    const { status, headers, bodyAt } = this.#head;
+    const headers = this.#head;
+    const { status, bodyAt } = headers;
     const body = this.#readBody(headers, bodyAt);
     if (body === null) return;
     if (headers.get("connection") === "close") {
@@ -133,17 +152,11 @@ export class HttpConnection {
     const bytes = this.#joined();
     const end = bytes.indexOf(HEAD_END);
     if (end < 0) return null;
-    const [first = "", ...lines] = bytes.toString("latin1", 0, end).split("\r\n");
-    const headers = new Map<string, string>();
-    for (const line of lines) {
-      const at = line.indexOf(":");
-      headers.set(line.slice(0, at).toLowerCase(), line.slice(at + 1).trim());
-    }
-    return { status: Number(first.split(" ")[1]), headers, bodyAt: end + HEAD_END.length };
+    return new Head(bytes.toString("latin1", 0, end + LINE_END.length));
   }
 
   /** Null while it is not whole. */
-  #readBody(headers: ReadonlyMap<string, string>, bodyAt: number): Buffer | null {
+  #readBody(headers: Head, bodyAt: number): Buffer | null {
     if (headers.get("transfer-encoding") === "chunked") return decodeChunked(this.#joined(), bodyAt);
     const isBodiless = this.#method === "HEAD" || this.#head?.status === 204 || this.#head?.status === 304;
     const length = isBodiless ? 0 : Number(headers.get("content-length") ?? 0);
@@ -153,10 +166,11 @@ export class HttpConnection {
 }
 
 function encodeRequest({ method, path, headers = {}, body = "" }: HttpRequest): Buffer {
-  const bytes = typeof body === "string" ? Buffer.from(body) : body;
-  const length = method === "PUT" || method === "POST" ? { "content-length": String(bytes.length) } : {};
-  const lines = Object.entries({ host: "127.0.0.1", ...headers, ...length }).map(([name, value]) => `${name}: ${value}\r\n`);
-  return Buffer.concat([Buffer.from(`${method} ${path} HTTP/1.1\r\n${lines.join("")}\r\n`), bytes]);
+  const all: Record<string, string> = { host: "127.0.0.1", ...headers };
+  if (method === "PUT" || method === "POST") all["content-length"] = String(Buffer.byteLength(body));
+  let head = `${method} ${path} HTTP/1.1\r\n`;
+  for (const name in all) head += `${name}: ${all[name]}\r\n`;
+  return typeof body === "string" ? Buffer.from(`${head}\r\n${body}`) : Buffer.concat([Buffer.from(`${head}\r\n`), body]);
 }
 
 function decodeChunked(bytes: Buffer, from: number): Buffer | null {
