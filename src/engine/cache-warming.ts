@@ -3,8 +3,8 @@
  * ask for first, tail states and last records, into the block cache. What is read is thrown away: no answer depends on it.
  */
 
-import { InvariantError } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
+import { isPicoError } from "../lib/errors.ts";
 import { OBJECT_READS_MAX } from "../lib/limits.ts";
 import type { View } from "../metadata/view.ts";
 import type { Engine } from "./engine.ts";
@@ -16,16 +16,15 @@ export interface CacheWarmingComponents {
   readonly engine: Pick<Engine, "committedTailState" | "read">;
 }
 
-/** Ends early once `signal` aborts, and with the first read that fails: whoever asks for that stream is told why. Rejects for a broken invariant alone. */
+/** Ends early once `signal` aborts, and with the first read that fails: whoever asks for that stream is told why. Rejects for what is no `PicoError`. */
 export async function warmCache(components: CacheWarmingComponents, streamIds: readonly number[], signal: AbortSignal): Promise<void> {
   const slices = new WorkSlices(components.clock);
-  try {
-    for (let from = 0; from < streamIds.length && !signal.aborted; from += OBJECT_READS_MAX) {
-      await Promise.all(streamIds.slice(from, from + OBJECT_READS_MAX).map((streamId) => readTail(components, streamId)));
-      await slices.step(0);
-    }
-  } catch (error) {
-    if (error instanceof InvariantError) throw error;
+  for (let from = 0; from < streamIds.length && !signal.aborted; from += OBJECT_READS_MAX) {
+    const reads = streamIds.slice(from, from + OBJECT_READS_MAX).map((streamId) => readTail(components, streamId));
+    const failures = (await Promise.allSettled(reads)).filter((read) => read.status === "rejected");
+    for (const { reason } of failures) if (!isPicoError(reason)) throw reason;
+    if (failures.length > 0) return;
+    await slices.step(0);
   }
 }
 
