@@ -6,7 +6,8 @@ import { objectKey } from "../../src/metadata/entries.ts";
 import { describeNodes } from "../../src/node/admin-nodes.ts";
 import { describeStream } from "../../src/node/admin-stream.ts";
 import { nodeName, StateFixture, verdict } from "../metadata/state-fixture.ts";
-import { TestNode } from "../support/test-node.ts";
+import { ManualClock } from "../support/manual-clock.ts";
+import { TestNode, type TestNodeOptions } from "../support/test-node.ts";
 
 const LOCAL = { nodeId: 1, address: "http://127.0.0.1:4437" };
 const nodes: TestNode[] = [];
@@ -15,8 +16,8 @@ afterEach(() => {
   for (const node of nodes.splice(0)) node.kill();
 });
 
-async function open(): Promise<TestNode> {
-  const node = await new TestNode().start(1);
+async function open(options: TestNodeOptions = {}): Promise<TestNode> {
+  const node = await new TestNode(options).start(1);
   nodes.push(node);
   return node;
 }
@@ -131,7 +132,8 @@ describe("a stream, as an operator is told", () => {
   });
 
   test("a look neither opens a stream nor keeps it alive", async () => {
-    const first = await open();
+    const clock = new ManualClock();
+    const first = await open({ clock });
     await first.create("/s", { ttlSeconds: 60n });
     await first.append("/s", "one");
     await first.engine.uploadNow();
@@ -140,7 +142,7 @@ describe("a stream, as an operator is told", () => {
     const before = await tell(node, "/s");
     expect(before.serving).toBeNull();
     expect(before.endOffset).toBe(1);
-    node.clockOffsetMs = 5000;
+    await clock.advance(5000);
     expect((await tell(node, "/s")).deadlineMs).toBe(before.deadlineMs);
     expect(node.streams.isInUse("/s")).toBe(false);
     expect(node.streams.sessionCount).toBe(0);
