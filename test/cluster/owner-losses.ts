@@ -3,7 +3,7 @@
  * that was asked for behind it.
  *
  * Another owner that is lost before that may be the one that was about to serve them: then they wait for one more failover, and the limit counts
- * anew from that loss.
+ * anew from that loss. Never for more than twice the limit in all: nodes are lost all the time, which must not excuse any outage.
  */
 import type { ClusterProducer } from "./cluster-client.ts";
 import { describeTimes } from "./time-figures.ts";
@@ -35,7 +35,7 @@ export class OwnerLosses {
     this.#losses.push({ nodeId, atMs, streamCount: owned.length, unavailableMs });
   }
 
-  /** Waits until all streams went on, prints the times, and returns the outages that lasted `limitMs` without a further loss. */
+  /** Waits until all streams went on, prints the times, and returns the outages that lasted `limitMs` without a further loss, or twice that. */
   async judge(limitMs: number): Promise<readonly string[]> {
     const problems: string[] = [];
     const alone: number[] = [];
@@ -50,7 +50,8 @@ export class OwnerLosses {
       const since = new Date(performance.timeOrigin + atMs).toISOString();
       const outage = `${streamCount} streams of node ${nodeId} took no append for ${Math.round(ms)} ms from ${since}${others.join("")}`;
       const lossTimes = [atMs, ...meanwhile.map((other) => other.atMs)];
-      if (lossTimes.some((lostMs, at) => (lossTimes[at + 1] ?? atMs + ms) - lostMs > limitMs)) problems.push(outage);
+      const isLate = ms > 2 * limitMs || lossTimes.some((lostMs, at) => (lossTimes[at + 1] ?? atMs + ms) - lostMs > limitMs);
+      if (isLate) problems.push(outage);
       else console.log(outage);
     }
     console.log(

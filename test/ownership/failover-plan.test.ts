@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
-import { RECOVERIES_MAX, RECOVERY_RETRY_MS, RECOVERY_STUCK_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
+import { RECOVERIES_MAX, RECOVERY_LEAD_MS, RECOVERY_RETRY_MS, RECOVERY_STUCK_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
 import type { WalLocation } from "../../src/metadata/command.ts";
 import type { RegistrationEntry } from "../../src/metadata/entries.ts";
 import type { Sighting } from "../../src/metadata/sighting.ts";
-import { planFailover } from "../../src/ownership/failover-plan.ts";
+import { type FailoverPlan, planFailover } from "../../src/ownership/failover-plan.ts";
 import { nodeName, registerCommand, StateFixture } from "../metadata/state-fixture.ts";
 
 const NOW_MS = 1_000_000;
@@ -37,8 +37,7 @@ interface Situation {
   readonly drained?: readonly number[];
 }
 
-/** What node `selfId` plans. */
-function plan(selfId: number, registrations: readonly RegistrationEntry[], situation: Situation = {}) {
+function planOf(selfId: number, registrations: readonly RegistrationEntry[], situation: Situation): FailoverPlan {
   const {
     stillMs = {},
     neededMs = 5000,
@@ -56,7 +55,7 @@ function plan(selfId: number, registrations: readonly RegistrationEntry[], situa
     const age = ages[nodeId];
     return age === undefined ? null : NOW_MS - age;
   };
-  const made = planFailover({
+  return planFailover({
     nowMs: NOW_MS,
     self,
     registrations,
@@ -75,6 +74,11 @@ function plan(selfId: number, registrations: readonly RegistrationEntry[], situa
       },
     },
   });
+}
+
+/** What node `selfId` plans to do. */
+function plan(selfId: number, registrations: readonly RegistrationEntry[], situation: Situation = {}) {
+  const made = planOf(selfId, registrations, situation);
   return {
     fence: made.fence.map(({ victim, counter }) => `${formatRegistration(victim)} ${counter}`),
     recover: made.recover.map(({ victim }) => victim.nodeId),
@@ -206,5 +210,27 @@ describe("whom to recover", () => {
     const mixed = [entry(1, "live", apart), entry(2), entry(4, "fenced")];
     expect(plan(1, mixed, { fencedAgo: { 4: 999_999 } }).recover).toEqual([]);
     expect(plan(2, mixed, { fencedAgo: { 4: 0 } }).recover).toEqual([4]);
+  });
+});
+
+describe("whose WAL to read ahead", () => {
+  const SOON_MS = 5000 - RECOVERY_LEAD_MS;
+  const suspectOf = (...given: Parameters<typeof planOf>) => planOf(...given).suspect?.name.nodeId ?? null;
+
+  test("that of a node which is fenced soon, by its heir alone", () => {
+    const nodes = [entry(1), entry(2), entry(3)];
+    expect(suspectOf(1, nodes, { stillMs: { 3: SOON_MS - 1 } })).toBeNull();
+    expect(suspectOf(1, nodes, { stillMs: { 3: SOON_MS } })).toBe(3);
+    expect(suspectOf(2, nodes, { stillMs: { 3: SOON_MS } })).toBeNull();
+  });
+
+  test("a node that is as silent is nobody's heir", () => {
+    expect(suspectOf(3, [entry(1), entry(2), entry(3)], { stillMs: { 1: SOON_MS, 2: SOON_MS } })).toBe(1);
+  });
+
+  test("nobody's while no further recovery could begin", () => {
+    const fenced = Array.from({ length: RECOVERIES_MAX }, (_, at) => entry(10 + at, "fenced"));
+    const runningFor = Object.fromEntries(fenced.map(({ name }) => [name.nodeId, 100]));
+    expect(suspectOf(1, [entry(1), entry(2), ...fenced], { stillMs: { 2: SOON_MS }, runningFor })).toBeNull();
   });
 });
