@@ -2,7 +2,7 @@
  * Registering a node: a life of it begins, and the one before is fenced in the same command. So this comes behind the proof that
  * database and stores belong together, and that the process of the life before is dead or stands still.
  */
-import { PicoError } from "../lib/errors.ts";
+import { isPicoError, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/registration.ts";
 import type { Addresses, Outcome } from "../metadata/command.ts";
 import { COMMAND_VERSION } from "../metadata/command-format.ts";
@@ -14,6 +14,7 @@ import { keptSlots } from "./kept-slots.ts";
 import { idsBehindLostHistory } from "./lost-history.ts";
 import type { NodeUnits } from "./node-units.ts";
 import { takeBack } from "./restore-registrations.ts";
+import { assertStoresShared, signRoster } from "./store-roster.ts";
 
 /**
  * Resolves with the name of this life. `isHistoryLost`: the database lacks commands that an operator gives up. Rejects with `locked` where
@@ -27,6 +28,8 @@ export async function registerNode(units: NodeUnits, addresses: Addresses, isHis
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
   const predecessor = metadata.view.currentRegistration(nodeId);
   const counter = await standstillOf(predecessor, units);
+  // Not sooner: a process that is refused as a twin must leave no entry under the id of the living.
+  await signRoster(units);
   const register = (node: RegistrationName) =>
     metadata.register(
       {
@@ -62,12 +65,12 @@ function isNameTaken(outcome: Outcome, { nodeEpoch }: RegistrationName): boolean
   return !outcome.applied && outcome.code === "epoch_conflict" && outcome.facts.lastEpoch === nodeEpoch;
 }
 
-/** To be called before the node is registered. Resolves and rejects as `assertDatabaseFitsStores`. */
+/** To be called before the node is registered. Resolves as `assertDatabaseFitsStores`, and rejects as that and `assertStoresShared`. */
 export async function assertStoresFit(units: NodeUnits): Promise<string | null> {
   const { metadata, mirror, sql, settings } = units;
   await mirror?.check();
   const { clusterId, nodeId, acceptsMissing = false } = settings;
-  return assertDatabaseFitsStores({
+  const lostHistory = await assertDatabaseFitsStores({
     ...units,
     clusterId,
     clusterIdentity: metadata.clusterIdentity,
@@ -76,6 +79,23 @@ export async function assertStoresFit(units: NodeUnits): Promise<string | null> 
     assertDead: (entry) => standstillOf(entry, units),
     acceptsMissing,
   });
+  await assertStoresShared(units);
+  return lostHistory;
+}
+
+/**
+ * To be called once the node is registered, before it recovers or serves: another one may have registered since `assertStoresFit`.
+ * A node that is refused ends its registration, which has written nothing, so that it keeps nobody else from starting.
+ */
+export async function assertPeersFit(units: NodeUnits): Promise<void> {
+  try {
+    await assertStoresShared(units);
+  } catch (error) {
+    if (isPicoError(error, "settings")) {
+      await units.metadata.end(0).catch((failure) => units.log.warn("the refused node could not end its registration", { error: failure }));
+    }
+    throw error;
+  }
 }
 
 /** The heartbeat counter that the registration names; null where a lock proves that nobody sends them any more. */

@@ -21,7 +21,7 @@ import { retryLog } from "../lib/retry-log.ts";
 import type { Addresses } from "../metadata/command.ts";
 import { FormerLives } from "./former-lives.ts";
 import { replaceLostMarkers } from "./lost-history.ts";
-import { assertStoresFit, registerNode } from "./node-registration.ts";
+import { assertPeersFit, assertStoresFit, registerNode } from "./node-registration.ts";
 import type { NodeUnits } from "./node-units.ts";
 import { isPassing } from "./passing-error.ts";
 import { recoverAllFenced } from "./takeover.ts";
@@ -71,6 +71,7 @@ export class NodeStart {
   async #tryOnce(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
     const { metadata, wal, engine } = this.#units;
     const self = metadata.registration ?? (await this.#register(addresses));
+    await assertPeersFit(this.#units);
     if (this.#isHistoryLost) await replaceLostMarkers(this.#units);
     this.#isHistoryLost = false;
     await this.#mirrorRegistration();

@@ -41,6 +41,7 @@ export class NodeGroup {
     changes: Partial<NodeCoreSettings> = {},
     wal: WalStore = new ObjectWal(this.store, "c"),
     store = this.store,
+    lifeLock = EXCLUSIVE_LIFE,
   ): Promise<NodeCore> {
     const core = await settled(
       NodeCore.open({
@@ -51,7 +52,7 @@ export class NodeGroup {
         store,
         wal,
         settings: coreSettings({ nodeId, ...changes }),
-        lifeLock: EXCLUSIVE_LIFE,
+        lifeLock,
       }),
     );
     this.nodes.push(core);

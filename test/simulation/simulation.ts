@@ -237,7 +237,7 @@ class Run {
 
   #beginNeighbour(): void {
     if (!this.#options.hasNeighbour) return;
-    this.#neighbour = new Neighbour(this.#stage, this.#cluster.database, this.#checker);
+    this.#neighbour = new Neighbour(this.#stage, this.#cluster.database, this.#cluster.bucket, this.#checker);
     this.#world.spawn(
       this.#neighbour.run().finally(() => {
         this.#neighbour = null;

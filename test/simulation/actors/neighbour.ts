@@ -6,8 +6,11 @@
 import { formatRegistration, type RegistrationName } from "../../../src/lib/registration.ts";
 import type { Command } from "../../../src/metadata/command.ts";
 import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../src/metadata/command-format.ts";
+import { rosterKey } from "../../../src/node/store-roster.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import { NEIGHBOUR_ID } from "../checkers/store-checker.ts";
+import { CLUSTER_ID } from "../cluster.ts";
+import type { SimBucket } from "../seams/sim-bucket.ts";
 import type { SimDatabase } from "../seams/sim-database.ts";
 import { Actor, type Stage } from "../stage.ts";
 
@@ -32,6 +35,7 @@ export class Neighbour extends Actor {
   constructor(
     stage: Stage,
     private readonly database: SimDatabase,
+    private readonly bucket: SimBucket,
     private readonly checker: LogChecker,
   ) {
     super(stage, "neighbour", BEAT_MS);
@@ -54,6 +58,11 @@ export class Neighbour extends Actor {
   }
 
   protected async act(): Promise<void> {
+    if (this.#epoch === 0) {
+      // As every node it signs the roster before it first registers, and waits for room to do so.
+      if (this.bucket.isFull) return;
+      this.bucket.create(rosterKey(CLUSTER_ID, NEIGHBOUR_ID), new Uint8Array(1));
+    }
     if (this.#name === null) this.#begin();
     else if (this.prng.chance(DEATH_CHANCE)) {
       this.#fall();
