@@ -1,6 +1,7 @@
 /** `pico admin nodes`: the nodes of the cluster. */
 import type { NodesAnswer } from "../admin/admin-schemas.ts";
 import { formatCount } from "../lib/format-count.ts";
+import { OWNER_SILENCE_MS } from "../lib/limits.ts";
 import { AdminClient } from "./admin-client.ts";
 import { printReply, textOr } from "./admin-output.ts";
 import type { CommandDefinition } from "./command-definition.ts";
@@ -11,7 +12,7 @@ export const ADMIN_NODES_COMMAND: CommandDefinition = {
   summary: "print the nodes of the cluster",
   description: [
     "Prints a line a node, by node id: its registration, where clients reach it, its weight, and how many streams it owns and was assigned. " +
-      "Says on stderr when there are more.",
+      "Says on stderr which nodes do not run, when none that runs takes streams, and when there are more.",
     "With --long a second line for each: its state, how long it has not been heard of, streams in use, bytes not uploaded, how far it has applied the command log, and whom it recovers.",
   ],
   operands: [],
@@ -26,8 +27,7 @@ export const ADMIN_NODES_COMMAND: CommandDefinition = {
     await printReply(call, reply, ({ nodes }) =>
       nodes.flatMap((node) => (isLong ? [describe(node), describeLoad(node)] : [describe(node)])),
     );
-    const left = reply.answer.nodeCount - reply.answer.nodes.length;
-    if (left > 0) call.self.errors.write(`pico: there are ${formatCount(left, "more node")}\n`);
+    for (const note of notesOn(reply.answer)) call.self.errors.write(`pico: ${note}\n`);
     return 0;
   },
 };
@@ -38,6 +38,22 @@ function describe(node: Node): string {
   const { nodeId, nodeEpoch, advertisedAddress, slots, openingCount, placedCount, local } = node;
   const line = `node=${nodeId} epoch=${nodeEpoch} address=${textOr(advertisedAddress)} slots=${slots} opening=${openingCount} placed=${placedCount}`;
   return local ? `${line} (this node)` : line;
+}
+
+/** What the lines do not show: scripts rely on their form, in which a dead node looks like an idle one. */
+function notesOn({ nodes, nodeCount }: typeof NodesAnswer.static): readonly string[] {
+  const notes = nodes.flatMap((node) => noteOn(node) ?? []);
+  if (nodeCount > nodes.length) return [...notes, `there are ${formatCount(nodeCount - nodes.length, "more node")}`];
+  const live = nodes.filter(({ state }) => state === "live");
+  const isDrainStuck = live.every(({ slots }) => slots === 0) && live.some(({ openingCount }) => openingCount > 0);
+  return isDrainStuck ? [...notes, "every running node has 0 slots, so streams have nowhere to move; raise one with set-slots"] : notes;
+}
+
+function noteOn({ nodeId, state, heartbeatAgeMs }: Node): string | null {
+  if (state === "ended") return `node ${nodeId} is not running: it was stopped, or died and was recovered`;
+  if (state === "fenced") return `node ${nodeId} is fenced: its streams are unavailable until it is recovered`;
+  if (heartbeatAgeMs === null || heartbeatAgeMs < OWNER_SILENCE_MS) return null;
+  return `node ${nodeId} has sent no heartbeat for ${Math.floor(heartbeatAgeMs / 1000)} s`;
 }
 
 function describeLoad({ state, heartbeatAgeMs, openStreams, backlogBytes, appliedIndex, recoveringNode }: Node): string {

@@ -87,7 +87,7 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
   defineFlag("--cors-origin", "ORIGIN...", "origins of web pages that may use the stream listeners, * for all", "loopback ones"),
   defineFlag("--admin-cors-origin", "ORIGIN...", "the same for the admin listener", "loopback ones"),
   defineFlag("--allowed-host", "HOST...", "host names that web pages may reach this node by", "loopback ones"),
-  defineFlag("--backlog", "NUMBER", "taken, and without effect: the system decides how many connections wait to be accepted", null),
+  defineFlag("--backlog", "NUMBER", "accepted but ignored: the system decides how many connections wait to be accepted", null),
 
   defineFlag("--long-poll-timeout-sec", "SECONDS", "how long a long poll waits for data", LONG_POLL_SECONDS_DEFAULT),
   defineFlag("--sse-max-duration-sec", "SECONDS", "how long an SSE response lasts before the client comes back", SSE_SECONDS_DEFAULT),

@@ -112,8 +112,19 @@ test("what is absent prints null, -, and a transfer its own line", async () => {
   expect(await ask({ nodes }, ["nodes"])).toEqual({
     exitCode: 0,
     output: "node=2 epoch=5 address=- slots=0 opening=0 placed=0\n",
-    errors: "pico: there are 2 more nodes\n",
+    errors: "pico: node 2 is not running: it was stopped, or died and was recovered\npico: there are 2 more nodes\n",
   });
+});
+
+test("nodes that are silent or fenced, and a drain that has no target, are told on stderr", async () => {
+  const live = { ...UNHEARD_NODE, nodeId: 1, state: "live" as const, slots: 1, openingCount: 1, heartbeatAgeMs: 1999 };
+  const notesOn = async (...nodes: ReturnType<AdminSource["nodes"]>["nodes"]) =>
+    (await ask({ nodes: () => ({ nodes, nodeCount: nodes.length }) }, ["nodes"])).errors;
+  expect(await notesOn(live, { ...live, slots: 0 })).toBe("");
+  expect(await notesOn(live, { ...live, nodeId: 2, heartbeatAgeMs: 15_287 })).toBe("pico: node 2 has sent no heartbeat for 15 s\n");
+  expect(await notesOn(live, { ...live, nodeId: 2, state: "fenced" })).toStartWith("pico: node 2 is fenced");
+  expect(await notesOn({ ...live, slots: 0 }, { ...live, state: "ended" })).toContain("streams have nowhere to move");
+  expect(await notesOn({ ...live, slots: 0, openingCount: 0 })).toBe("");
 });
 
 test("--long tells how nodes are, and what became of nodes and streams", async () => {

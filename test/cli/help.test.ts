@@ -46,7 +46,7 @@ test.each(LEAVES)("%s --help shows its flags and an example that begins with it,
 
 test("the help of a flag without an effect says so", async () => {
   const { output } = await run("serve --help");
-  expect(output.replace(/\s+/g, " ")).toMatch(/--backlog <NUMBER> taken, and without effect: the system/);
+  expect(output.replace(/\s+/g, " ")).toMatch(/--backlog <NUMBER> accepted but ignored: the system/);
 });
 
 test("a word too many is named, with what the command takes", async () => {
