@@ -12,9 +12,9 @@ import {
   LOG_CACHE_BYTES_DEFAULT,
   LONG_POLL_SECONDS_DEFAULT,
   MIB,
+  NODE_EPOCH_MAX,
   NODE_ID_MAX,
   NODE_ID_MIN,
-  OFFSET_MAX,
   PAGE_BYTES_DEFAULT,
   PAGE_BYTES_MAX,
   REQUEST_BYTES_DEFAULT,
@@ -73,7 +73,7 @@ export function readServeSettings(values: FlagValues, workingDirectory: string):
   const allowedHosts = values.list("--allowed-host").map(parseHost);
   return {
     nodeId: readNodeId(values),
-    nodeEpoch: values.number("--node-epoch", 0, OFFSET_MAX),
+    nodeEpoch: values.number("--node-epoch", 0, NODE_EPOCH_MAX),
     slots: values.number("--slots", 0, SLOTS_MAX) ?? 1,
     failoverTimeoutMs:
       values.number("--failover-timeout-ms", FAILOVER_TIMEOUT_MS_MIN, FAILOVER_TIMEOUT_MS_MAX) ?? FAILOVER_TIMEOUT_MS_DEFAULT,

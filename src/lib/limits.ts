@@ -305,6 +305,8 @@ export const ANSWER_PROOF_WAIT_MS = 5000;
 /** Chosen by operators; 32-bit signed. */
 export const NODE_ID_MIN = -(2 ** 31);
 export const NODE_ID_MAX = 2 ** 31 - 1;
+/** Of an epoch that an operator chooses: each later start counts on from it, and a double must hold those too. */
+export const NODE_EPOCH_MAX = 2 ** 52;
 /** Capacity weight of a node. */
 export const SLOTS_MAX = 1_000_000;
 /** A transfer that has not happened by then ends, and the stream stays: clients wait at its target meanwhile. */

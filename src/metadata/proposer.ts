@@ -9,6 +9,7 @@
  *   it is not in the log. A row that was answered and is not there to be read was lost by a failover of the database: the insert is repeated.
  * - A proposal is settled once: by its outcome, or rejected.
  */
+import { InvariantError } from "../lib/assert.ts";
 import { backOffMs } from "../lib/back-off.ts";
 import type { Clock } from "../lib/clock.ts";
 import { DurationHistogram } from "../lib/duration-histogram.ts";
@@ -266,7 +267,7 @@ export class Proposer {
         await this.#wait(flight, null);
         flight.foundMs = null;
       } catch (error) {
-        if (isPicoError(error, "corrupt")) return this.#options.onFatal(error);
+        if (error instanceof InvariantError || isPicoError(error, "corrupt")) return this.#options.onFatal(error);
         const isCertain = isPicoError(error, "database_failed") || isPicoError(error, "storage_full");
         if (!isCertain) flight.isDoubtful = true;
         if (!flight.isSettled && !flight.isDoubtful && tries >= PROPOSAL_TRIES_MAX) {

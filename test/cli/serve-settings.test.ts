@@ -82,7 +82,7 @@ const numbers: readonly (readonly [string, keyof Settings, number | null, number
   ["--node-id", "nodeId", 1, 0, 2 ** 31 - 1],
   ["--slots", "slots", 1, 0, 1_000_000],
   ["--failover-timeout-ms", "failoverTimeoutMs", 5000, "refused", 3_600_000],
-  ["--node-epoch", "nodeEpoch", null, 0, Number.MAX_SAFE_INTEGER],
+  ["--node-epoch", "nodeEpoch", null, 0, 2 ** 52],
   ["--backlog", "acceptQueueMax", 1024, "refused", 65_535],
   ["--long-poll-timeout-sec", "longPollSeconds", 25, 0, 86_400],
   ["--sse-max-duration-sec", "sseSeconds", 55, "refused", 86_400],

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
+import { InvariantError } from "../../src/lib/assert.ts";
 import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS, PROPOSALS_WAITING_MAX } from "../../src/lib/limits.ts";
 import { decodeBatch } from "../../src/metadata/command-format.ts";
 import { Proposer } from "../../src/metadata/proposer.ts";
@@ -61,6 +62,15 @@ test("what is proposed in one turn, or while a batch is out, shares a batch", as
   await quiet();
   expect(rowsOf(f)).toEqual([1, 3, COMMANDS_PER_BATCH_MAX, 1]);
   expect(log.view.streamCount).toBe(4 + COMMANDS_PER_BATCH_MAX);
+});
+
+test("a broken invariant in an insert stops the node, and is not tried again for ever", async () => {
+  const { log, store, fatal } = await f.node(A);
+  const broken = new InvariantError("broken");
+  store.insertBatch = () => Promise.reject(broken);
+  watch(log.propose(createCommand(1)).outcome);
+  await quiet();
+  expect(fatal).toEqual([broken]);
 });
 
 for (const fault of ["lose_answer", "lose_request"] as const) {
