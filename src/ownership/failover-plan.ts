@@ -161,7 +161,8 @@ function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf }: Fa
     .sort((left, right) => worth(right) - worth(left) || byName(left, right));
 }
 
-function servesClientsOf({ addresses }: RegistrationEntry, heir: RegistrationEntry): boolean {
+/** Whether `heir` has a listener for each protocol that the other one serves. */
+export function servesClientsOf({ addresses }: RegistrationEntry, heir: RegistrationEntry): boolean {
   return LISTENER_KINDS.every((kind) => addresses[kind] === null || heir.addresses[kind] !== null);
 }
 

@@ -15,6 +15,7 @@ import type { RegistrationName } from "../lib/registration.ts";
 import { isTransferPending } from "../metadata/apply-ownership.ts";
 import type { RegistrationEntry, StreamEntry } from "../metadata/entries.ts";
 import type { Metadata } from "../metadata/metadata.ts";
+import { servesClientsOf } from "./failover-plan.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 import type { ListenerKind, Route, Router, RoutingMode } from "./router.ts";
 import { TransferWait } from "./transfer-wait.ts";
@@ -125,8 +126,22 @@ export class ViewRouter implements Router {
 
   #routeToOwner(entry: StreamEntry, listener: ListenerKind): Route {
     const ownership = this.#parts.metadata.view.ownerOf(entry);
-    if (ownership === null || this.#parts.isOwn(ownership.owner.name)) return HERE;
-    return this.#routeTo(entry, ownership.owner, listener);
+    if (ownership === null) return this.#routeUnowned(entry, listener);
+    return this.#parts.isOwn(ownership.owner.name) ? HERE : this.#routeTo(entry, ownership.owner, listener);
+  }
+
+  /** Here, unless this node lacks a listener that the last owner had and another node has: its clients could not follow the stream here. */
+  #routeUnowned(entry: StreamEntry, listener: ListenerKind): Route {
+    const { view, registration } = this.#parts.metadata;
+    const last = entry.owner === null ? null : view.registration(entry.owner);
+    const self = registration === null ? null : view.registration(registration);
+    if (last === null || self === null || servesClientsOf(last, self)) return HERE;
+    for (const other of view.unendedRegistrations()) {
+      if (!servesClientsOf(last, other) || !this.#parts.liveness.takesStreams(other.name)) continue;
+      const route = this.#routeTo(entry, other, listener);
+      if (route.kind === "elsewhere") return route;
+    }
+    return HERE;
   }
 
   #routeTo({ name }: StreamEntry, owner: RegistrationEntry, listener: ListenerKind): Route {

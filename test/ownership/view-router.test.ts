@@ -65,6 +65,19 @@ test("a stream of ours, one that nobody owns, and an unknown name are served her
   expect(await routerOf(OTHER).route("/a", "pico")).toEqual({ kind: "here" });
 });
 
+test("what a stopped node left goes to a node with all of its listeners, where there is one to send a client to", async () => {
+  const { metadata, propose, routerOf } = await setUp();
+  expect(await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null })).toMatchObject({ applied: true });
+  const picoOnly = { nodeId: 4, nodeEpoch: 1 };
+  metadata.addresses = { pico: "http://n4:1", durableStreams: null, admin: null };
+  metadata.register(picoOnly);
+  const silentForMs = (name: RegistrationName) => (name.nodeId === THIRD.nodeId ? OWNER_SILENCE_MS : 0);
+  expect(await routerOf(picoOnly, { silentForMs }).route("/a", "pico")).toEqual({ kind: "elsewhere", address: "http://n2:1", node: OTHER });
+  expect(await routerOf(OTHER).route("/a", "pico")).toEqual({ kind: "here" });
+  expect(await routerOf(picoOnly, { silentForMs: () => OWNER_SILENCE_MS }).route("/a", "pico")).toEqual({ kind: "here" });
+  expect(await routerOf(picoOnly, { mode: "local" }).route("/a", "pico")).toEqual({ kind: "here" });
+});
+
 test("a stream of another node is there, at its listener of the same protocol", async () => {
   const { routerOf } = await setUp();
   expect(await routerOf(OTHER).route("/a", "pico")).toEqual({ kind: "elsewhere", address: "http://n1:1", node: OWNER });
