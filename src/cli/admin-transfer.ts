@@ -29,23 +29,26 @@ export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
     const reply = await client.transfer({ stream: name, toNode });
     const { stream, streamId } = reply.answer;
     self.errors.write(`transfer accepted stream=${stream} id=${streamId} to=${toNode}\n`);
-    if (values.isOn("--wait") && !(await isThere(call, client, stream, toNode))) {
-      self.errors.write(`pico: stream ${stream} is not at node ${toNode} after ${TRANSFER_TIMEOUT_MS / 1000} s; see pico admin stream\n`);
-      return 1;
+    if (values.isOn("--wait")) {
+      const failure = await awaitTransfer(call, client, stream, toNode);
+      self.errors.write(failure === null ? "transfer complete\n" : `pico: stream ${stream} ${failure}; see pico admin stream\n`);
+      if (failure !== null) return 1;
     }
-    if (values.isOn("--wait")) self.errors.write("transfer complete\n");
     await printReply(call, reply, () => []);
     return 0;
   },
 };
 
-/** Waits for it, no longer than a transfer may take. */
-async function isThere({ self: { clock } }: CommandCall, client: AdminClient, stream: string, toNode: number): Promise<boolean> {
-  const giveUpAtMs = clock.monotonicMs() + TRANSFER_TIMEOUT_MS;
+/** Waits until it is over, no longer than a transfer may take. Returns what is the matter with the stream; null: it is there. */
+async function awaitTransfer({ self }: CommandCall, client: AdminClient, stream: string, toNode: number): Promise<string | null> {
+  const giveUpAtMs = self.clock.monotonicMs() + TRANSFER_TIMEOUT_MS;
   for (;;) {
+    // Also before the first look: a load balancer may send that to a node which has not heard of the transfer yet.
+    await sleep(self.clock, ADMIN_FOLLOW_MS);
     const { pendingTransfer, nodeId } = (await client.stream(stream)).answer;
-    if (pendingTransfer === null && nodeId === toNode) return true;
-    if (clock.monotonicMs() >= giveUpAtMs) return false;
-    await sleep(clock, ADMIN_FOLLOW_MS);
+    if (pendingTransfer?.toNode !== toNode) {
+      return nodeId === toNode ? null : `is not at node ${toNode}: the transfer was given up, or the stream has moved on`;
+    }
+    if (self.clock.monotonicMs() >= giveUpAtMs) return `is not at node ${toNode} after ${TRANSFER_TIMEOUT_MS / 1000} s`;
   }
 }

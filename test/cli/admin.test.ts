@@ -446,6 +446,17 @@ test("transfer says that it was accepted, and with --wait that it is done, with 
   expect(await ask(source, ["transfer", "/a"])).toMatchObject({ exitCode: 2, errors: expect.stringContaining("--to-node") });
 });
 
+test("transfer --wait ends at once where the transfer is over and the stream is elsewhere", async () => {
+  const source: Partial<AdminSource> = {
+    transfer: async ({ toNode }) => ({ stream: "/logs/app", streamId: 7, toNode, pending: true }),
+    stream: async () => ({ ...MOVED, nodeId: 3 }),
+  };
+  expect(await ask(source, ["transfer", "/logs/app", "--to-node", "2", "--wait"])).toMatchObject({
+    exitCode: 1,
+    errors: expect.stringContaining("is not at node 2: the transfer was given up"),
+  });
+});
+
 test("set-slots and remove-node name the node, print JSON when asked, and refuse what is no node", async () => {
   const node = UNHEARD_NODE;
   const source: Partial<AdminSource> = {
