@@ -84,6 +84,6 @@ export function removeNodeRoute(source: AdminSource): AdminRoute {
 function parseNodeId(text: string): number {
   const nodeId = /^-?\d{1,10}$/.test(text) ? Number(text) : Number.NaN;
   if (nodeId >= NODE_ID_MIN && nodeId <= NODE_ID_MAX) return nodeId;
-  const what = `node id ${shorten(JSON.stringify(text))} is no whole number from ${NODE_ID_MIN} to ${NODE_ID_MAX}`;
+  const what = `node id ${shorten(text)} is no whole number from ${NODE_ID_MIN} to ${NODE_ID_MAX}`;
   throw new PicoError("bad_request", what, { what: "node id" });
 }

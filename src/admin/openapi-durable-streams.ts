@@ -174,10 +174,6 @@ function readAbout(): StreamOperation["about"] {
       204: { description: "Long polls: no data came in time, or none will", headers: pageHeaders },
       304: { description: "The client has this page", headers: pageHeaders },
       400: badRequest("parameter offset is missing: a live read needs one"),
-      409: refusal(
-        "The stream moved to another node while the read waited",
-        "the stream moved to another node while the read waited; ask again",
-      ),
       410: refusal(
         "The offset is trimmed away, or the stream is deleted and kept for its forks",
         "offset 0 is trimmed: offsets 2 to 7 can be read",

@@ -31,11 +31,17 @@ export class JsonBodies<Schema extends TSchema> {
     if (this.#check.Check(value)) return value;
     const first = this.#check.Errors(value).First();
     const where = first === undefined || first.path === "" ? "the body" : `${first.path.slice(1)} of the body`;
-    throw refused(
-      `${where} is ${shorten(JSON.stringify(first?.value ?? value) ?? "")}: ${first?.message ?? "not what is taken here"}`,
-      "body",
-    );
+    const found = describe(first === undefined ? value : first.value);
+    throw refused(`${where} is ${found}: ${first?.message ?? "not what is taken here"}`, "body");
   }
+}
+
+/** In a few words, however large the value is. */
+function describe(value: unknown): string {
+  if (value === undefined) return "missing";
+  if (typeof value === "string") return shorten(value);
+  if (Array.isArray(value)) return "a list";
+  return typeof value === "object" && value !== null ? "an object" : String(value);
 }
 
 function parse(bytes: Uint8Array): unknown {

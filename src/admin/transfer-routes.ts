@@ -1,5 +1,6 @@
 /** Moving one stream to another node. */
 import { PicoError } from "../lib/errors.ts";
+import { checkStreamName } from "../protocol/stream-name.ts";
 import { jsonAnswer } from "./admin-answer.ts";
 import type { AdminRoute } from "./admin-route.ts";
 import type { AdminSource } from "./admin-source.ts";
@@ -43,7 +44,9 @@ export function transferRoute(source: AdminSource): AdminRoute {
       if (order === null) {
         throw new PicoError("bad_request", 'the request has no body; send {"stream": NAME, "toNode": NODE}', { what: "body" });
       }
-      return jsonAnswer(exchange, 202, await source.transfer(order));
+      const stream = order.stream.startsWith("/") ? order.stream : `/${order.stream}`;
+      checkStreamName(stream);
+      return jsonAnswer(exchange, 202, await source.transfer({ ...order, stream }));
     },
   };
 }

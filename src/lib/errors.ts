@@ -58,7 +58,9 @@ export class PicoError extends Error {
 
 /** Nothing was done, and the same request may succeed in a moment. `cause` is for the log. */
 export function unavailable(reason: string, { facts = {}, cause }: { readonly facts?: Facts; readonly cause?: unknown } = {}): PicoError {
-  return new PicoError("unavailable", `${reason}; try again`, { retryAfterSeconds: 1, ...facts }, cause);
+  const remedy = "; try again";
+  // The reason may quote another refusal.
+  return new PicoError("unavailable", reason.endsWith(remedy) ? reason : reason + remedy, { retryAfterSeconds: 1, ...facts }, cause);
 }
 
 /** An append to a stream that ends at `tail`. */

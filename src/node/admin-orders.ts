@@ -22,8 +22,7 @@ export async function orderTransfer(
   clock: Clock,
   order: Static<typeof TransferOrder>,
 ): Promise<Static<typeof TransferAnswer>> {
-  const name = order.stream.startsWith("/") ? order.stream : `/${order.stream}`;
-  const { toNode } = order;
+  const { stream: name, toNode } = order;
   await metadata.catchUp();
   const entry = metadata.view.streamByName(name);
   if (entry === null || entry.isDeleted) throw new PicoError("not_found", `there is no stream ${name}`, { name });

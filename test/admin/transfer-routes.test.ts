@@ -42,6 +42,20 @@ test("a transfer is accepted, members that are not known are ignored", async () 
   expect(answer).toEqual({ status: 202, body: { stream: "/a b", streamId: 7, toNode: 2, pending: true } });
 });
 
+test("a name gets its slash, and a refusal quotes the value that is wrong", async () => {
+  expect((await send("POST", "/admin/transfer", { stream: "a", toNode: 2 })).body).toMatchObject({ stream: "/a" });
+  for (const [path, body, words] of [
+    ["/admin/transfer", { stream: "/a" }, "toNode of the body is missing:"],
+    ["/admin/transfer", { stream: "/a", toNode: "2" }, 'toNode of the body is "2":'],
+    ["/admin/nodes/2", { slots: null }, "slots of the body is null:"],
+    ["/admin/nodes/2", { slots: -1 }, "slots of the body is -1:"],
+    ["/admin/nodes/2", [1], "the body is a list:"],
+    ["/admin/nodes/x", { slots: 1 }, 'node id "x" is'],
+  ] as const) {
+    expect((await send("POST", path, body)).body).toEqual({ error: expect.stringContaining(words) });
+  }
+});
+
 test("what is no transfer is refused, and so is one that cannot be", async () => {
   for (const body of [
     undefined,
@@ -51,6 +65,7 @@ test("what is no transfer is refused, and so is one that cannot be", async () =>
     { stream: 1, toNode: 2 },
     { stream: "/a", toNode: "2" },
     { stream: "/a", toNode: 1.5 },
+    { stream: "x".repeat(5000), toNode: 2 },
   ]) {
     expect([body, (await send("POST", "/admin/transfer", body)).status, asked]).toEqual([body, 400, []]);
   }

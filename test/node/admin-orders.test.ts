@@ -33,7 +33,7 @@ test(
     const answer = { stream: "/a", streamId, toNode: 2, pending: true as const };
     const both = settled(
       Promise.all([
-        orderTransfer(second, group.clock, { stream: "a", toNode: 2 }),
+        orderTransfer(second, group.clock, { stream: "/a", toNode: 2 }),
         orderTransfer(first, group.clock, { stream: "/a", toNode: 2 }),
       ]),
     );

@@ -1,5 +1,5 @@
 import { expect, spyOn, test } from "bun:test";
-import { PicoError } from "../../src/lib/errors.ts";
+import { PicoError, unavailable } from "../../src/lib/errors.ts";
 import { ANSWER_PROOF_MS, ANSWER_PROOF_WAIT_MS, FENCE_DOUBT_MARGIN_MS } from "../../src/lib/limits.ts";
 import { NEVER_SENT, type SentAt, sentNow } from "../../src/lib/sent-at.ts";
 import { AnswerProof } from "../../src/ownership/answer-proof.ts";
@@ -133,4 +133,10 @@ test("reads that wait while nothing answers leave nothing on the proof that they
   await clock.advance(ANSWER_PROOF_WAIT_MS + 200);
   expect(new Set(await settled(Promise.all(codes)))).toEqual(new Set(["unavailable"]));
   expect(reactions).toHaveBeenCalledTimes(1);
+});
+
+test("a refusal that quotes another one says only once what to do", async () => {
+  const { state, proof } = setUp();
+  state.failure = unavailable("the node cannot take appends");
+  await expect(proof.whenOpen()).rejects.toThrow(/: the node cannot take appends; try again$/);
 });
