@@ -101,13 +101,26 @@ test("a node that has ended binds nobody to its store", async () => {
   expect((await start(group, 2, { walBucket: anotherStore(group) })).isReady).toBe(true);
 });
 
-test("--accept-missing is needed once for a copy that lacks an entry", async () => {
+test("--accept-missing is needed once for a copy that lacks the entry of a dead node", async () => {
   using group = new NodeGroup();
-  await group.start(1);
+  (await group.start(1)).abandon();
   await group.store.delete(["c/node/1"]);
   await expect(group.start(2)).rejects.toMatchObject(refusal("--storage", "c/node/1"));
-  await settled((await group.start(2, { acceptsMissing: true })).stop());
-  expect((await group.start(2)).isReady).toBe(true);
+  const accepting = await group.open(2, { acceptsMissing: true });
+  void accepting.start(NO_ADDRESSES);
+  await group.until("it serves", () => accepting.isReady);
+  expect((await group.start(3)).isReady).toBe(true);
+});
+
+test("--accept-missing joins no node that runs on another store", async () => {
+  using group = new NodeGroup();
+  await group.start(1);
+  const store = anotherStore(group);
+  const node = await open(group, 2, { store }, { acceptsMissing: true });
+  const starting = node.start(NO_ADDRESSES).catch((error) => error);
+  await group.clock.advance(10_000);
+  expect(await starting).toMatchObject(refusal("--storage", "c/node/1"));
+  expect(await keysOf(store)).toEqual([]);
 });
 
 test("a store that does not answer is asked again, and is not taken for another one", async () => {
