@@ -153,6 +153,10 @@ export class MetadataState implements View {
     return { owner: end.last, recovering: end.last.state === "fenced" };
   }
 
+  lastOwnerOf(entry: StreamEntry): RegistrationEntry | null {
+    return this.#chainEndOf(entry)?.last ?? null;
+  }
+
   unownedDeadlineMs(entry: StreamEntry): number | null {
     const { expiresAtMs } = entry.settings;
     if (expiresAtMs !== null) return expiresAtMs;

@@ -42,6 +42,9 @@ export interface View {
    * `recovering`: the owner is fenced and not ended.
    */
   ownerOf(entry: StreamEntry): { readonly owner: RegistrationEntry; readonly recovering: boolean } | null;
+
+  /** As `ownerOf`, but also one that has ended without an heir; null where the stream was released. */
+  lastOwnerOf(entry: StreamEntry): RegistrationEntry | null;
   /**
    * Deadline of a stream that nobody owns: max(stored, end of its last registration + TTL), or the
    * absolute expiry; null without either. For an owned stream: what its owner found when it became the

@@ -133,7 +133,7 @@ export class ViewRouter implements Router {
   /** Here, unless this node lacks a listener that the last owner had and another node has: its clients could not follow the stream here. */
   #routeUnowned(entry: StreamEntry, listener: ListenerKind): Route {
     const { view, registration } = this.#parts.metadata;
-    const last = entry.owner === null ? null : view.registration(entry.owner);
+    const last = view.lastOwnerOf(entry);
     const self = registration === null ? null : view.registration(registration);
     if (last === null || self === null || servesClientsOf(last, self)) return HERE;
     for (const other of view.unendedRegistrations()) {

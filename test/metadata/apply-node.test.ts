@@ -130,6 +130,7 @@ test("heirs own along a chain of restarts, with no stream touched", () => {
   expect(f.state.streamById(firstStreamId)).toBe(entry);
   f.run(nodeName(1, 50), { type: "end", victim: nodeName(1, 50), lastNumber: 0, heir: null });
   expect(f.state.ownerOf(entry)).toBeNull();
+  expect(f.state.lastOwnerOf(entry)?.name).toEqual(nodeName(1, 50));
   checkInvariants(f.state);
 });
 

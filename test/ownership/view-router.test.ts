@@ -78,6 +78,17 @@ test("what a stopped node left goes to a node with all of its listeners, where t
   expect(await routerOf(picoOnly, { mode: "local" }).route("/a", "pico")).toEqual({ kind: "here" });
 });
 
+test("nodes that lack the same listener do not send each other what a stopped node left", async () => {
+  const { metadata, propose, routerOf } = await setUp();
+  await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null });
+  for (const nodeId of [4, 5]) {
+    metadata.addresses = { pico: `http://n${nodeId}:1`, durableStreams: null, admin: null };
+    metadata.register({ nodeId, nodeEpoch: 1 });
+  }
+  const silentForMs = ({ nodeId }: RegistrationName) => (nodeId < 4 ? OWNER_SILENCE_MS : 0);
+  expect(await routerOf({ nodeId: 4, nodeEpoch: 1 }, { silentForMs }).route("/a", "pico")).toEqual({ kind: "here" });
+});
+
 test("a stream of another node is there, at its listener of the same protocol", async () => {
   const { routerOf } = await setUp();
   expect(await routerOf(OTHER).route("/a", "pico")).toEqual({ kind: "elsewhere", address: "http://n1:1", node: OWNER });
