@@ -257,7 +257,9 @@ export const StreamAnswer = t.Object(
   {
     name: Chosen("As stored, not encoded"),
     streamId: Count("Unique for ever; a name that is created anew has another"),
-    ownerNodeId: t.Integer({ description: "Node that serves a request now: the owner, or this node where nobody owns it" }),
+    ownerNodeId: t.Integer({
+      description: "Node that serves a request now: the owner, the target of a transfer, or this node where nobody owns it",
+    }),
     ownerAdvertisedAddress: t.String({ description: "Where clients reach that node; empty where it is not known" }),
     ownerLocal: t.Boolean({ description: "That node is the one that answers" }),
     contentType: Chosen("As given at its creation"),
