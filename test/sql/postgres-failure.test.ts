@@ -9,6 +9,8 @@ import { isPicoError } from "../../src/lib/errors.ts";
 import {
   FAILOVER_TIMEOUT_MS_DEFAULT,
   HEARTBEAT_INTERVAL_MS,
+  POSTGRES_LISTEN_CHECK_MS,
+  POSTGRES_LISTEN_RETRY_MIN_MS,
   POSTGRES_STATEMENT_TIMEOUT_MS,
   POSTGRES_TRUNCATE_ROWS,
   SQL_CALL_TIMEOUT_MS,
@@ -26,7 +28,6 @@ import { PostgresStore } from "../../src/sql/postgres-store.ts";
 import type { BatchInsert } from "../../src/sql/sql-store.ts";
 import { createCommand } from "../metadata/log-fixture.ts";
 import { nodeName, registerCommand, StateFixture } from "../metadata/state-fixture.ts";
-import { HastyClock } from "../support/hasty-clock.ts";
 import { ManualClock, quiet } from "../support/manual-clock.ts";
 import { describeOnPostgres, setStandbys } from "../support/postgres.ts";
 import { startAnswerCutter } from "./answer-cutter.ts";
@@ -256,11 +257,17 @@ describeOnPostgres("Postgres in trouble", (server) => {
   test(
     "a backend that freezes costs the calls on it: unknown for a write, failed for a read; the others go on",
     async () => {
-      const store = await openStore({ applicationName: "freezing", connectionsMax: 2 }, new HastyClock({ haste: 10 }));
+      const clock = new ManualClock();
+      const store = await openStore({ applicationName: "freezing", connectionsMax: 2 }, clock);
+      const codeAtDeadline = async (call: Promise<unknown>) => {
+        const code = codeOf(call);
+        await clock.advance(SQL_CALL_TIMEOUT_MS);
+        return code;
+      };
       const [pid = 0] = await backendsOf("freezing");
       process.kill(pid, "SIGSTOP");
       try {
-        expect(await codeOf(store.insertBatch(batchOf(1, 0)))).toBe("unknown_outcome");
+        expect(await codeAtDeadline(store.insertBatch(batchOf(1, 0)))).toBe("unknown_outcome");
         expect(await store.insertBatch(batchOf(1, 1))).toMatchObject({ inserted: true, index: 1 });
       } finally {
         process.kill(pid, "SIGCONT");
@@ -268,7 +275,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
       const [next = 0] = (await backendsOf("freezing")).filter((other) => other !== pid);
       process.kill(next, "SIGSTOP");
       try {
-        expect(await codeOf(store.readLog(0, 1))).toBe("database_failed");
+        expect(await codeAtDeadline(store.readLog(0, 1))).toBe("database_failed");
         expect((await store.readLog(0, 1)).head).toBeGreaterThan(0);
       } finally {
         process.kill(next, "SIGCONT");
@@ -346,7 +353,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
   test(
     "a node whose notifications are lost without a word polls, and asks the connection whether it lives",
     async () => {
-      const clock = new HastyClock({ haste: 20 });
+      const clock = new ManualClock();
       const store = storeAt(testPlace(server(), { applicationName: "deaf" }), clock);
       const other = await openStore();
       const log = await MetadataLog.open({ store, clock: systemClock, random: systemRandom, logger: silentLogger, onFatal: () => {} });
@@ -366,7 +373,10 @@ describeOnPostgres("Postgres in trouble", (server) => {
         while (log.view.node(1) === null) await Bun.sleep(20);
         await writer.stop();
         // Another one has taken its place.
-        await untilThereIsA(async () => (await backendsOf("deaf", "LISTEN%")).filter((found) => found !== pid));
+        await untilThereIsA(async () => {
+          await clock.advance(POSTGRES_LISTEN_RETRY_MIN_MS);
+          return (await backendsOf("deaf", "LISTEN%")).filter((found) => found !== pid);
+        });
       } finally {
         process.kill(pid, "SIGCONT");
         await log.stop();
@@ -520,9 +530,11 @@ describeOnPostgres("Postgres in trouble", (server) => {
       try {
         await storeAt(testPlace(next)).open(IDENTITY);
         const hosts = [server().port, next.port].map((port) => ({ host: "127.0.0.1", port }));
-        const store = await openStore({ hosts, applicationName: "left" }, new HastyClock({ haste: 3 }));
-        store.onAppended(() => {});
-        await untilThereIsA(() => backendsOf("left", "LISTEN%"));
+        const clock = new ManualClock();
+        const store = await openStore({ hosts, applicationName: "left" }, clock);
+        // The first wake says that it listens.
+        await new Promise((resolve) => store.onAppended(() => resolve(null)));
+        expect(await backendsOf("left", "LISTEN%")).toHaveLength(1);
         await store.insertBatch(batchOf(1, 0));
         const beat = { registration: { nodeId: 1, nodeEpoch: 1 }, counter: 1, appliedIndex: 0, recovering: null, load: "{}" };
         await store.heartbeat(beat);
@@ -536,6 +548,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
         // It may lack what the next host has by now.
         expect(await reading).toBe("database_failed");
         expect((await store.readLog(0, 1)).head).toBe(0);
+        await clock.advance(POSTGRES_LISTEN_CHECK_MS);
         while ((await backendsOf("left")).length > 0) await Bun.sleep(10);
       } finally {
         await setReadOnly("off");
