@@ -21,25 +21,25 @@ const REQUEST = {
   onEnd() {},
 };
 
-/** An owner that answers each request with its number, at once the head and a part, a moment later the rest. */
-async function connect(): Promise<OwnerConnection> {
+/** An owner that answers each request with its number, at once the head and a part, the rest when it is told. */
+async function connect(): Promise<{ connection: OwnerConnection; sendRest: () => void }> {
   let requests = 0;
+  let sendRest = () => {};
   const server = Bun.listen({
     hostname: "127.0.0.1",
     port: 0,
     socket: {
-      async data(socket) {
+      data(socket) {
         const text = `answer ${++requests}`;
         socket.write(`HTTP/1.1 200 OK\r\nContent-Length: ${text.length}\r\n\r\n${text.slice(0, 3)}`);
-        await Bun.sleep(20);
-        socket.write(text.slice(3));
+        sendRest = () => socket.write(text.slice(3));
       },
     },
   });
   closing.push(() => server.stop(true));
   const connection = await OwnerConnection.open(new URL(`http://127.0.0.1:${server.port}`), systemClock, 5000);
   closing.push(() => connection.destroy());
-  return connection;
+  return { connection, sendRest: () => sendRest() };
 }
 
 function ask(connection: OwnerConnection, length: number | null = null, onEnd = () => {}): Promise<OwnerAnswer> {
@@ -52,18 +52,20 @@ async function* pieces(): AsyncGenerator<Uint8Array> {
 }
 
 test("a client that leaves behind the end of its answer takes nothing from who has the connection then", async () => {
-  const connection = await connect();
+  const { connection, sendRest } = await connect();
   const isOver = Promise.withResolvers<void>();
   const { body } = await ask(connection, null, isOver.resolve);
   if (!(body instanceof ReadableStream)) throw new Error("the body comes in parts");
+  sendRest();
   await isOver.promise;
   const next = await ask(connection);
   await body.cancel();
+  sendRest();
   expect(await new Response(next.body as ReadableStream).text()).toBe("answer 2");
 });
 
 test("a body of another length than announced ends the request and the connection: its rest would be the next request", async () => {
-  const connection = await connect();
+  const { connection } = await connect();
   const error = await ask(connection, 5).catch((thrown: unknown) => thrown);
   expect(String(error)).toContain("3 bytes of a body of 5 came");
   expect(connection.isUsable).toBe(false);

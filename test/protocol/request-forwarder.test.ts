@@ -228,10 +228,12 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     expect(edge.bodies.bytesInFlight).toBe(0);
   });
 
-  test("an event comes through at once, and the owner hears within a second that the client has gone", async () => {
+  test("an event comes through at once, and the owner hears that the client has gone before any time passes", async () => {
     const stream = new FakeStream("/s");
-    const address = listen(create, { ...testContext(stream, new AbortController().signal), forwardMarks: new ForwardMarks(() => SECRET) });
-    const edge = startEdge(create, address);
+    const clock = new ManualClock();
+    const context = testContext(stream, new AbortController().signal, { clock });
+    const address = listen(create, { ...context, forwardMarks: new ForwardMarks(() => SECRET) });
+    const edge = startEdge(create, address, { clock });
     const leaving = new AbortController();
     const query = kind === "pico" ? "?live=sse" : "?offset=-1&live=sse";
     const answer = await fetch(`${edge.address}/s${query}`, { signal: leaving.signal });
@@ -242,10 +244,8 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     while (!text.includes("hello")) text += Buffer.from((await reader?.read())?.value ?? []).toString();
     expect(edge.forwarder.count).toBe(1);
     await eventually("stream.parkedCount is 1", async () => stream.parkedCount === 1);
-    const leftMs = performance.now();
     leaving.abort();
     await eventually("nobody waits", async () => stream.parkedCount + edge.forwarder.count === 0);
-    expect(performance.now() - leftMs).toBeLessThan(1000);
   });
 
   test("a client that leaves a long poll is told on, and what it waits for comes through", async () => {
@@ -483,14 +483,16 @@ test("an event of which the edge has a part as it stops is completed, and is the
 });
 
 test("an answer that ends early is cut for the client too", async () => {
+  const owner = Promise.withResolvers<Socket<{ received: string }>>();
   const raw = startRaw((socket) => {
     socket.write("HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n");
     socket.write("x".repeat(1000));
-    setTimeout(() => socket.end(), 50);
+    owner.resolve(socket);
   });
   const edge = startEdge(createPicoListener, raw.address);
   const answer = await fetch(`${edge.address}/s`);
   expect(answer.status).toBe(200);
+  (await owner.promise).end();
   await expect(answer.text()).rejects.toThrow();
   await eventually("edge.forwarder.count is 0", async () => edge.forwarder.count === 0);
 });
