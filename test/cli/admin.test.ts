@@ -73,19 +73,19 @@ test("cluster, nodes and stream of a node that runs", async () => {
 
 test("flags stand before the group, before the command and behind it", async () => {
   await using node = await MemoryNode.start();
-  const variable = { environment: { PICO_ADMIN_ENDPOINT: node.admin } };
+  // What a node tells of itself changes with its heartbeats and its log: one answer of it is given to all.
+  await using server = serveAnswer(200, await (await fetch(`${node.admin}/admin/nodes`)).text());
+  const variable = { environment: { PICO_ADMIN_ENDPOINT: server.url } };
   const { output } = await run(["admin", "nodes", "--json"], variable);
-  const ageless = (text: string) => text.replace(/"heartbeatAgeMs": \d+/, "");
   expect(JSON.parse(output)).toMatchObject({ nodeCount: 1 });
   for (const words of [
     ["admin", "--json", "nodes"],
     ["--token", "t", "admin", "nodes", "--json"],
     ["admin", "--token", "t", "--json", "nodes"],
   ]) {
-    const told = await run(words, variable);
-    expect({ ...told, output: ageless(told.output) }).toEqual({ exitCode: 0, output: ageless(output), errors: "" });
+    expect(await run(words, variable)).toEqual({ exitCode: 0, output, errors: "" });
   }
-  expect(ageless((await run(["admin", "--admin-endpoint", node.admin, "nodes", "--json"])).output)).toBe(ageless(output));
+  expect((await run(["admin", "--admin-endpoint", server.url, "nodes", "--json"])).output).toBe(output);
   expect(
     (await run(["admin", "nodes", "--admin-endpoint", node.admin], { environment: { PICO_ADMIN_ENDPOINT: "http://127.0.0.1:1" } }))
       .exitCode,

@@ -12,11 +12,11 @@ const VICTIM: RegistrationName = { nodeId: 1, nodeEpoch: 1 };
 const SECOND: RegistrationName = { nodeId: 2, nodeEpoch: 1 };
 const THIRD: RegistrationName = { nodeId: 3, nodeEpoch: 1 };
 
-/** The machine's clock, except that it waits for nothing; what it was asked to wait for is noted. */
+/** A clock on which work takes no time, and that waits for nothing; what it was asked to wait for is noted. */
 class NotingClock implements Clock {
   readonly waits: number[] = [];
   nowMs = () => systemClock.nowMs();
-  monotonicMs = () => systemClock.monotonicMs();
+  monotonicMs = () => 0;
   soon = (run: () => void) => systemClock.soon(run);
   schedule(delayMs: number, run: () => void) {
     this.waits.push(delayMs);
@@ -166,8 +166,7 @@ describe("the recovery of another node", () => {
     const node = await fencedNode((victim) => fill(victim, 1));
     const { clock, run } = takerOf(node);
     await run();
-    expect(Math.max(...clock.waits)).toBeGreaterThan(RECOVERY_END_MS - 500);
-    expect(Math.max(...clock.waits)).toBeLessThanOrEqual(RECOVERY_END_MS);
+    expect(Math.max(...clock.waits)).toBe(RECOVERY_END_MS);
   });
 
   test("of one that has never written anything is an end", async () => {
