@@ -4,5 +4,6 @@ import { openAdmin } from "../support/admin-listener.ts";
 const { address } = openAdmin();
 console.log(address);
 for await (const _ of Bun.stdin.stream()) {
+  console.log("hanging");
   for (;;);
 }

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { NODE_ID_LOCK_RETRY_MS } from "../../src/lib/limits.ts";
 import { NodeIdLock } from "../../src/node/node-id-lock.ts";
 import { NodeLocalDirectory } from "../../src/storage/local-directory-node.ts";
+import { eventually } from "../cluster/eventually.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { silentLog } from "../support/silent-log.ts";
@@ -63,10 +64,9 @@ describe("the lock of a node id", () => {
 
   /** Locking is real work of the file system, which the manual clock does not wait for. */
   async function untilHeld(lock: NodeIdLock): Promise<void> {
-    for (let looks = 0; looks < 200 && !lock.isHeld; looks++) {
+    await eventually("the lock is held", async () => {
       await clock.advance(NODE_ID_LOCK_RETRY_MS);
-      await Bun.sleep(5);
-    }
-    expect(lock.isHeld).toBe(true);
+      return lock.isHeld;
+    });
   }
 });

@@ -161,20 +161,20 @@ test("a WAL that takes no writes is told in /ready, whose status and /health sta
 test("a node whose event loop hangs fails its liveness probe", async () => {
   const child = Bun.spawn([process.execPath, join(import.meta.dir, "hanging-admin.ts")], { stdio: ["pipe", "pipe", "inherit"] });
   try {
-    const { value } = await child.stdout.getReader().read();
-    const address = new TextDecoder().decode(value).trim();
+    const output = child.stdout.getReader();
+    const nextLine = async () => new TextDecoder().decode((await output.read()).value).trim();
+    const address = await nextLine();
     // As a probe does it: no answer within its time is a failure.
     const probe = () =>
       fetch(`${address}/health`, { signal: AbortSignal.timeout(1000) }).then(
         (answer) => answer.status,
         () => null,
       );
-    expect(await probe()).toBe(200);
+    expect((await fetch(`${address}/health`)).status).toBe(200);
     child.stdin.write("hang\n");
     child.stdin.flush();
-    let last: number | null = 200;
-    while (last === 200) last = await probe();
-    expect(last).toBeNull();
+    expect(await nextLine()).toBe("hanging");
+    expect(await probe()).toBeNull();
     expect(await probe()).toBeNull();
   } finally {
     child.kill("SIGKILL");

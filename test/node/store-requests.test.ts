@@ -6,18 +6,17 @@ import { UPLOAD_INTERVAL_MS_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { EXCLUSIVE_LIFE } from "../../src/node/life-lock.ts";
 import { NodeCore } from "../../src/node/node-core.ts";
+import type { ObjectStore } from "../../src/storage/object-store.ts";
 import { S3ObjectStore } from "../../src/storage/s3-object-store.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../support/core-settings.ts";
 import { FAKE_BUCKET, FakeS3 } from "../support/fake-s3.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock, quiet } from "../support/manual-clock.ts";
 import { useTestCredentials } from "../support/minio.ts";
 import { silentLog } from "../support/silent-log.ts";
 import { record } from "../support/test-node.ts";
 
 const HOUR_MS = 3_600_000;
-/** Turns of the event loop in which the store's answers arrive. */
-const ANSWER_MS = 20;
 /** Seconds in a row without a request. */
 const QUIET_TURNS = 5;
 
@@ -41,8 +40,12 @@ async function startNode(lingerMs = 0) {
     isExpress: false,
     encryption: null,
   };
-  const store = await S3ObjectStore.open({ place, clock: systemClock, random: systemRandom, log: silentLog });
+  const { store, answered } = watch(await S3ObjectStore.open({ place, clock: systemClock, random: systemRandom, log: silentLog }));
   const clock = new ManualClock(systemClock.nowMs());
+  const advance = async (byMs: number) => {
+    await clock.advance(byMs);
+    await answered();
+  };
   const core = await NodeCore.open({
     clock,
     random: systemRandom,
@@ -53,10 +56,10 @@ async function startNode(lingerMs = 0) {
     settings: { ...settings, lingerMs },
     lifeLock: EXCLUSIVE_LIFE,
   });
-  await passing(clock, core.start(NO_ADDRESSES));
+  await passing(advance, core.start(NO_ADDRESSES));
   const append = (body: string) =>
     passing(
-      clock,
+      advance,
       core.streams.append({
         name: "/a",
         records: [record(body)],
@@ -68,16 +71,15 @@ async function startNode(lingerMs = 0) {
       }),
     );
   const create = { name: "/a", contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
-  await passing(clock, core.streams.create(create));
+  await passing(advance, core.streams.create(create));
   // What the start and the create set off, the copy of the command log among it, is over.
-  for (let quiet = 0, requests = -1; quiet < QUIET_TURNS; quiet = requests === fake.requests.length ? quiet + 1 : 0) {
+  for (let turns = 0, requests = -1; turns < QUIET_TURNS; turns = requests === fake.requests.length ? turns + 1 : 0) {
     requests = fake.requests.length;
-    await clock.advance(1000);
-    await Bun.sleep(ANSWER_MS);
+    await advance(1000);
   }
   return {
     fake,
-    clock,
+    advance,
     append,
     async stop() {
       core.abandon();
@@ -87,17 +89,39 @@ async function startNode(lingerMs = 0) {
   };
 }
 
+/** The same store; `answered` resolves when no call is under way, nor one that an answer has set off. */
+function watch(inner: ObjectStore): { store: ObjectStore; answered: () => Promise<void> } {
+  const underWay = new Set<Promise<unknown>>();
+  const noted = <T>(call: Promise<T>): Promise<T> => {
+    underWay.add(call);
+    return call.finally(() => underWay.delete(call));
+  };
+  const store: ObjectStore = {
+    description: inner.description,
+    create: (...words) => noted(inner.create(...words)),
+    read: (...words) => noted(inner.read(...words)),
+    size: (...words) => noted(inner.size(...words)),
+    list: (...words) => noted(inner.list(...words)),
+    delete: (...words) => noted(inner.delete(...words)),
+    close: () => inner.close(),
+  };
+  const answered = async () => {
+    while (underWay.size > 0) {
+      await Promise.allSettled(underWay);
+      await quiet();
+    }
+  };
+  return { store, answered };
+}
+
 /** Lets simulated time pass until the promise settles. */
-async function passing<T>(clock: ManualClock, promise: Promise<T>): Promise<T> {
+async function passing<T>(advance: (byMs: number) => Promise<void>, promise: Promise<T>): Promise<T> {
   let isOver = false;
   const over = promise.finally(() => {
     isOver = true;
   });
   over.catch(() => {});
-  for (let turns = 0; turns < 5000 && !isOver; turns++) {
-    await clock.advance(5);
-    await Bun.sleep(1);
-  }
+  for (let turns = 0; turns < 5000 && !isOver; turns++) await advance(5);
   if (!isOver) throw new Error("the promise does not settle");
   return over;
 }
@@ -109,9 +133,9 @@ test("a lone append of an idle node is one create", async () => {
   for (let round = 1; round <= 3; round++) {
     const before = node.fake.requests.length;
     await node.append(`record ${round}`);
-    await Bun.sleep(ANSWER_MS);
+    await node.advance(0);
     expect(describeRequests(node.fake, before)).toEqual([expect.stringMatching(/^PUT c\/wal\/1\/\d+\/\d{16}$/)]);
-    await node.clock.advance(1000);
+    await node.advance(1000);
   }
   await node.stop();
 });
@@ -130,15 +154,10 @@ test("a node at rest asks the store nothing, for an hour after its last upload",
   const isUploaded = () => [...node.fake.objects.keys()].some((key) => key.startsWith("c/data/"));
   for (let minutes = 0; minutes < 5 || !isUploaded(); minutes++) {
     if (minutes > 60) throw new Error("nothing was uploaded");
-    for (let second = 0; second < 60; second++) await node.clock.advance(1000);
-    await Bun.sleep(ANSWER_MS);
+    for (let second = 0; second < 60; second++) await node.advance(1000);
   }
   const before = node.fake.requests.length;
-  for (let passedMs = 0; passedMs < HOUR_MS; passedMs += 1000) {
-    await node.clock.advance(1000);
-    if (passedMs % 60_000 === 0) await Bun.sleep(ANSWER_MS);
-  }
-  await Bun.sleep(ANSWER_MS);
+  for (let passedMs = 0; passedMs < HOUR_MS; passedMs += 1000) await node.advance(1000);
   expect(describeRequests(node.fake, before)).toEqual([]);
   await node.stop();
 }, 60_000);
