@@ -1,6 +1,7 @@
 /** Moving one stream to another node. */
 import { PicoError } from "../lib/errors.ts";
-import { checkStreamName } from "../protocol/stream-name.ts";
+import { STREAM_NAME_BYTES_MAX } from "../lib/limits.ts";
+import { shorten } from "../protocol/shorten.ts";
 import { jsonAnswer } from "./admin-answer.ts";
 import type { AdminRoute } from "./admin-route.ts";
 import type { AdminSource } from "./admin-source.ts";
@@ -45,7 +46,8 @@ export function transferRoute(source: AdminSource): AdminRoute {
         throw new PicoError("bad_request", 'the request has no body; send {"stream": NAME, "toNode": NODE}', { what: "body" });
       }
       const stream = order.stream.startsWith("/") ? order.stream : `/${order.stream}`;
-      checkStreamName(stream);
+      // No stream has such a name, and no answer is to grow with its request.
+      if (stream.length > STREAM_NAME_BYTES_MAX) throw new PicoError("not_found", `there is no stream ${shorten(stream)}`);
       return jsonAnswer(exchange, 202, await source.transfer({ ...order, stream }));
     },
   };

@@ -65,11 +65,12 @@ test("what is no transfer is refused, and so is one that cannot be", async () =>
     { stream: 1, toNode: 2 },
     { stream: "/a", toNode: "2" },
     { stream: "/a", toNode: 1.5 },
-    { stream: "x".repeat(5000), toNode: 2 },
   ]) {
     expect([body, (await send("POST", "/admin/transfer", body)).status, asked]).toEqual([body, 400, []]);
   }
   expect((await send("POST", "/admin/transfer", { stream: "/none", toNode: 2 })).status).toBe(404);
+  const long = await send("POST", "/admin/transfer", { stream: "x".repeat(5000), toNode: 2 });
+  expect(long).toEqual({ status: 404, body: { error: expect.stringMatching(/^there is no stream .{1,200}$/) } });
   expect((await send("POST", "/admin/transfer", { stream: "/moving", toNode: 2 })).status).toBe(409);
 });
 
