@@ -17,7 +17,7 @@ import { SNAPSHOT_EVERY_COMMANDS, STREAM_IDS_PER_RESERVATION } from "../src/lib/
 import type { Command } from "../src/metadata/command.ts";
 import type { MetadataLog } from "../src/metadata/metadata-log.ts";
 import type { SqlStore } from "../src/sql/sql-store.ts";
-import { LoopStalls } from "./lib/loop-stalls.ts";
+import { LoopStalls, type Stall } from "./lib/loop-stalls.ts";
 import { describeMachine } from "./lib/machine.ts";
 import type { JoinFigures } from "./lib/metadata-join.ts";
 import { type MetadataPlace, openPlace } from "./lib/metadata-place.ts";
@@ -153,7 +153,7 @@ async function measureSnapshots(
   };
   const bytes: number[] = [];
   const durations: number[] = [];
-  const worst = { clockMs: 0, threadMs: 0 };
+  const longest: Stall[] = [];
   for (let round = 1; round <= rounds; round++) {
     const { taken } = log.snapshotFigures;
     stalls.take();
@@ -163,16 +163,17 @@ async function measureSnapshots(
     });
     await until(() => log.snapshotFigures.taken > taken, "the snapshot is written");
     const { lastBytes, lastDurationMs } = log.snapshotFigures;
-    const stall = stalls.take();
-    worst.clockMs = Math.max(worst.clockMs, stall.clockMs);
-    worst.threadMs = Math.max(worst.threadMs, stall.threadMs);
+    longest.push(stalls.take());
     bytes.push(lastBytes);
     durations.push(lastDurationMs);
   }
   note(`rows of a snapshot behind ${SNAPSHOT_EVERY_COMMANDS} commands`, `${median(sizes)}`);
   note("its bytes", `${median(bytes)}`);
   note("its time", `${median(durations).toFixed(0)} ms, at most ${Math.max(...durations).toFixed(0)} ms`);
-  note("longest stall by commands and snapshot", formatStall(worst));
+  const [clockMs, threadMs] = [longest.map((stall) => stall.clockMs), longest.map((stall) => stall.threadMs)];
+  // A collection of garbage falls into one round of many, and decides the worst.
+  note("longest stall by commands and snapshot, median round", formatStall({ clockMs: median(clockMs), threadMs: median(threadMs) }));
+  note("the same, worst round", formatStall({ clockMs: Math.max(...clockMs), threadMs: Math.max(...threadMs) }));
 }
 
 async function measureJoin(place: MetadataPlace, hash: string, note: (what: string, figure: string) => void): Promise<void> {
