@@ -88,6 +88,8 @@ const REST_MS = 4000;
 const HEALING_MS = 3000;
 /** Twice the longest sliding life, and time to look. */
 const EXPIRY_WAIT_MS = 150_000;
+/** Of those, one after the other, for streams that moved: what keeps moving must not live for ever. */
+const EXPIRY_WAITS_MAX = 3;
 
 class Run {
   readonly #world: World;
@@ -295,11 +297,17 @@ class Run {
     const world = this.#world;
     const isDying = [...this.#checker.lives()].some(({ settings, removedMs }) => settings.ttlSeconds !== null && removedMs === null);
     if (world.failure !== null || !isDying) return;
-    const endMs = world.nowMs + EXPIRY_WAIT_MS;
     const isLeft = ({ settings, removedMs }: LifeFacts) => removedMs === null && settings.ttlSeconds !== null && settings.ttlSeconds <= 60n;
-    let asked = 0;
-    const isOver = () => world.nowMs >= endMs || (++asked % STEPS_PER_COUNT === 0 && ![...this.#checker.lives()].some(isLeft));
-    this.#dozeUntil(isOver, "idle time");
+    const left = () => [...this.#checker.lives()].filter(isLeft);
+    const epochOf = ({ streamId }: LifeFacts) => this.#checker.state.streamById(streamId)?.streamEpoch;
+    // As streams go the balancer moves others, and a release gives each the time of its transfer and a whole TTL anew.
+    for (let waits = 0, haveMoved = true; haveMoved && waits < EXPIRY_WAITS_MAX; waits++) {
+      const endMs = world.nowMs + EXPIRY_WAIT_MS;
+      const epochs = new Map(left().map((facts) => [facts.streamId, epochOf(facts)]));
+      let asked = 0;
+      this.#dozeUntil(() => world.nowMs >= endMs || (++asked % STEPS_PER_COUNT === 0 && left().length === 0), "idle time");
+      haveMoved = left().length > 0 && left().every((facts) => epochOf(facts) !== epochs.get(facts.streamId));
+    }
     for (const facts of this.#checker.lives()) {
       world.check(!isLeft(facts), () => `${facts.name} (id ${facts.streamId}) never expired`);
       this.#model.checkExpiry(facts);
