@@ -85,7 +85,7 @@ export class Streams implements StreamService {
   readonly #gate: AnswerGate;
   #waiterCount = 0;
   #sweepTimer: Timer | null = null;
-  #endApplied: (() => void) | null = null;
+  #endApplied: () => void;
   #isStopped = false;
   #isAbandoned = false;
 
@@ -122,6 +122,7 @@ export class Streams implements StreamService {
       deadlineMs: (streamId) => this.#deadlines.current(streamId),
       change: (session, command) => this.#change(session, command),
     });
+    this.#endApplied = metadata.onApplied((commands) => this.#noteLateCommands(commands));
   }
 
   /** Whether the stream is in use here, so that no other node owns it. */
@@ -168,6 +169,7 @@ export class Streams implements StreamService {
   /** Begins to expire and to drop idle sessions; this node's registration stands. */
   start(): void {
     this.#deadlines.start();
+    this.#endApplied();
     this.#endApplied = this.#metadata.onApplied((commands, outcomes, proposer) => {
       this.#deadlines.noteApplied(commands, outcomes);
       if (sameRegistration(proposer, this.#metadata.registration)) this.#noteDepartures(commands, outcomes);
@@ -177,7 +179,7 @@ export class Streams implements StreamService {
 
   stop(): void {
     this.#isStopped = true;
-    this.#endApplied?.();
+    this.#endApplied();
     this.#deadlines.stop();
     this.#sweepTimer?.cancel();
   }
@@ -424,6 +426,17 @@ export class Streams implements StreamService {
     }
     this.#table.remove(session, entry === null || entry.isDeleted ? "deleted" : "moved");
     this.#deadlines.forget(session.streamId);
+  }
+
+  /**
+   * Before the start, reads may be served from a former life that is not fenced yet. A delete, trim or release that it had sent
+   * before it died still takes effect, and no request here waits for that outcome.
+   */
+  #noteLateCommands(commands: readonly Command[]): void {
+    for (const command of commands) {
+      const session = "streamId" in command ? this.#table.byId(command.streamId) : undefined;
+      if (session !== undefined) this.#refresh(session);
+    }
   }
 
   /** Releases by this node: what it knows of a stream is untrue as soon as another node goes on with it. */
