@@ -77,21 +77,27 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
         let isTaken = false;
         let isOver = false;
         // Who asks the owner alone, and so has requests in its hands when it stops.
-        const asking = Array.from({ length: 16 }, async (_, at) => {
+        const ask = async (_: unknown, at: number) => {
           const connection = new HttpConnection(cluster.node(2).ports.pico);
           const path = `/s${at % STREAMS}`;
           while (!isOver) {
             const request = at % 2 === 0 ? ({ method: "GET", path: `${path}?seq=now` } as const) : ({ method: "HEAD", path } as const);
+            // A stop between the last look and the write holds back an answer that was true when it was asked for.
+            const isAskedLate = isTaken;
             const answer = await connection.request(request);
             if (answer === null) break;
-            if (isTaken && answer.status < 300) late.push(`${request.method} ${request.path}: ${answer.status}`);
+            if (isAskedLate && answer.status < 300) late.push(`${request.method} ${request.path}: ${answer.status}`);
           }
           connection.close();
-        });
+        };
+        const asking = Array.from({ length: 16 }, ask);
         await Bun.sleep(2000);
         cluster.node(2).process.signal("SIGSTOP");
-        await Bun.sleep(20_000);
+        await Bun.sleep(19_000);
         isTaken = true;
+        // These wait in its sockets, and are among the first that it finds when it wakes.
+        asking.push(...Array.from({ length: 16 }, ask));
+        await Bun.sleep(1000);
         cluster.node(2).process.signal("SIGCONT");
         expect(await cluster.node(2).process.exited).toEqual({ exitCode: 1, signal: null });
         expect(cluster.node(2).process.lastWords()).toMatch(/fenced/);

@@ -53,7 +53,8 @@ describeOnPostgres("a node on Postgres", (server) => {
         try {
           expect((await node.append("/s", `${signal};`)).status).toBe(200);
           const refused = await node.send({ method: "PUT", path: `/${signal}`, headers: { "content-type": "text/plain" } });
-          expect(refused.status).toBe(503);
+          // A command that went into a connection which was not yet known to be closed has an open outcome.
+          expect(`${refused.status} ${refused.body}`).toMatch(/^503 |^500 .*"unknown_outcome"/);
         } finally {
           await server().resume();
         }
