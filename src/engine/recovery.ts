@@ -200,9 +200,9 @@ export class Recovery {
     this.#lastNumber = taken.lastNumber;
   }
 
-  /** What was inspected before the takeover must be what the takeover found. */
+  /** What was inspected before the takeover must be what the takeover found, unless a late commit has gone beyond all of it. */
   #assertSame(taken: TakenWal): void {
-    if (taken.lastNumber === this.#lastNumber) return;
+    if (taken.lastNumber === Math.max(this.#lastNumber ?? 0, this.#entry().fencedNumber ?? 0)) return;
     const where = `WAL ${formatRegistration(this.#victim)}`;
     throw new PicoError(
       "corrupt",

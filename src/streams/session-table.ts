@@ -7,6 +7,7 @@
  *   that it recovers and whose WAL only it can write.
  * - A session is dropped only when the committed WAL position covers its last entry, so that the tail
  *   state is in a data object before it leaves memory.
+ * - No session that takes appends has a tail from before the engine started (`dropProvisional`).
  */
 import type { Engine } from "../engine/engine.ts";
 import { TailFold } from "../engine/tail-fold.ts";
@@ -219,7 +220,10 @@ export class SessionTable {
   }
 
   async #load(entry: StreamEntry): Promise<void> {
+    const wasStarted = this.engine.isStarted;
     const stored = (await this.engine.tailState(entry.streamId)) ?? (await initialTailState(this.engine, entry));
+    // A provisional tail, and too late to be dropped with the others.
+    if (this.engine.isStarted !== wasStarted) return;
     // Behind the last await: a stream that went meanwhile gets no session, for nobody would end it.
     const { view } = this.metadata;
     const current = view.streamById(entry.streamId);
@@ -246,6 +250,17 @@ export class SessionTable {
   remove(session: StreamSession, outcome: "deleted" | "moved"): void {
     this.#forget(session);
     session.endWaits(outcome);
+  }
+
+  /**
+   * Drops all sessions; for the moment at which the engine has started. Their tails are good for reads only: they were loaded while
+   * a commit of a former life could still enter the log, with records that its WAL lacks (a full disk, a power cut). Reads that wait ask again.
+   */
+  dropProvisional(): void {
+    for (const session of this.#byId.values()) {
+      if (session.frozen !== null) this.withhold(session.streamId, session.frozen);
+      this.remove(session, "moved");
+    }
   }
 
   /** Whether the session's tail state is in a data object, so that it may leave memory. */

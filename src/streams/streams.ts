@@ -168,6 +168,7 @@ export class Streams implements StreamService {
 
   /** Begins to expire and to drop idle sessions; this node's registration stands. */
   start(): void {
+    this.#table.dropProvisional();
     this.#deadlines.start();
     this.#endApplied();
     this.#endApplied = this.#metadata.onApplied((commands, outcomes, proposer) => {
@@ -429,13 +430,18 @@ export class Streams implements StreamService {
   }
 
   /**
-   * Before the start, reads may be served from a former life that is not fenced yet. A delete, trim or release that it had sent
-   * before it died still takes effect, and no request here waits for that outcome.
+   * Before the start, reads may be served from a former life that is not fenced yet. A delete, trim, release or end that it had
+   * sent before it died still takes effect, and no request here waits for that outcome.
    */
   #noteLateCommands(commands: readonly Command[]): void {
     for (const command of commands) {
-      const session = "streamId" in command ? this.#table.byId(command.streamId) : undefined;
-      if (session !== undefined) this.#refresh(session);
+      if (command.type === "end") {
+        const isInherited = command.heir !== null && sameRegistration(command.heir, this.#metadata.registration);
+        if (!isInherited) for (const session of this.#table.sessions()) this.#refresh(session);
+      } else if ("streamId" in command) {
+        const session = this.#table.byId(command.streamId);
+        if (session !== undefined) this.#refresh(session);
+      }
     }
   }
 

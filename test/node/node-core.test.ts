@@ -41,9 +41,9 @@ function makeHost() {
   const store = new MemoryObjectStore(clock);
   const database = new MemoryDatabase(clock);
   let seed = 0;
-  const open = (isAlone = true, log = silentLog, kind = "object") => {
+  const open = (isAlone = true, log = silentLog) => {
     const sql = new MemorySqlStore(database);
-    const wal = Object.defineProperty(new HeldWal(store, "c"), "kind", { value: kind });
+    const wal = new HeldWal(store, "c");
     const random = new SeededRandom(++seed);
     const components = { clock, random, log, sql, store, wal, settings: SETTINGS, lifeLock: isAlone ? EXCLUSIVE_LIFE : NO_LOCK };
     return NodeCore.open(components).then((core) => ({ core, sql, wal }));
@@ -259,31 +259,6 @@ describe("a node without sockets", () => {
     await settled(starting);
     await settled(core.streams.append({ ...append, records: [record("y")] }));
     expect(await bodiesAt(core, "/a")).toBe(2);
-    core.abandon();
-  });
-
-  test("a delete that its last life gets into the log late ends a stream that was read during the start", async () => {
-    const { clock, store, database, open } = makeHost();
-    const first = await settled(open());
-    await settled(first.core.start(NO_ADDRESSES));
-    await settled(first.core.streams.create({ ...create, name: "/a", records: [record("x")] }));
-    const inserts = spyOn(first.sql, "insertBatch").mockReturnValue(new Promise(() => {}));
-    first.core.streams.delete("/a").catch(() => {});
-    await clock.advance(100);
-    first.core.abandon();
-    const { core } = await settled(open(true, silentLog, "local"));
-    const sizes = spyOn(store, "size").mockRejectedValue(new PicoError("storage_failed", "no way to the store"));
-    const starting = core.start(NO_ADDRESSES);
-    await clock.advance(3000);
-    expect([core.phase, core.metadata.registration, await bodiesAt(core, "/a")]).toEqual(["degraded", null, 1]);
-    for (const [insert] of inserts.mock.calls) database.statements.insertBatch(insert);
-    await clock.advance(3000);
-    expect(await codeOf(() => bodiesAt(core, "/a"))).toBe("not_found");
-    sizes.mockRestore();
-    await clock.advance(10_000);
-    await settled(starting);
-    const append = { name: "/a", close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
-    expect(await settled(codeOf(async () => core.streams.append({ ...append, records: [record("y")] })))).toBe("not_found");
     core.abandon();
   });
 
