@@ -29,7 +29,7 @@ const NODE = { nodeId: 1, nodeEpoch: 1 };
 /** Less than the proposals that may wait. */
 const PROPOSALS_AT_ONCE = 10_000;
 const SNAPSHOT_MS_MAX = 120_000;
-/** Streams that lie next to each other in a round lie this far apart in the state. A prime. */
+/** Streams that are changed one after the other lie this far apart in the state. A prime. */
 const STRIDE = 7919;
 
 const { values } = parseArgs({
@@ -158,7 +158,7 @@ async function measureSnapshots(
     const { taken } = log.snapshotFigures;
     stalls.take();
     await proposeAll(log, SNAPSHOT_EVERY_COMMANDS, (at) => {
-      const streamId = 1 + ((at * STRIDE + round) % streams);
+      const streamId = 1 + (((round * SNAPSHOT_EVERY_COMMANDS + at) * STRIDE) % streams);
       return { type: "trim_stream", streamId, startOffset: round };
     });
     await until(() => log.snapshotFigures.taken > taken, "the snapshot is written");

@@ -50,7 +50,7 @@ export class Maintenance {
   *#dueStreams(): Generator<Command> {
     const { state, databaseNowMs, isInUse } = this.#options;
     const nowMs = databaseNowMs();
-    // A map's iterator survives changes of the map, so a walk can go on where the last round left it.
+    // The iterator survives changes of the state, so a walk can go on where the last round left it.
     this.#walk ??= state.streams()[Symbol.iterator]();
     for (let seen = 0; seen < MAINTENANCE_STREAMS_PER_ROUND; seen++) {
       const step = this.#walk.next();

@@ -12,6 +12,7 @@
  * - Every change of a row is told to the hash (before) and to the dirty rows.
  */
 import { assert } from "../lib/assert.ts";
+import { IdMap } from "../lib/id-map.ts";
 import { OFFSET_MAX } from "../lib/limits.ts";
 import type { RegistrationName } from "../lib/registration.ts";
 import type { StreamSettings } from "./command.ts";
@@ -48,7 +49,7 @@ export class MetadataState implements View {
   #appliedRowId = "";
   /** Null until the first row is applied: an empty state has no rows. */
   #counters: Counters | null = null;
-  readonly #streams = new Map<number, StreamEntry>();
+  readonly #streams = new IdMap<StreamEntry>();
   readonly #names = new NameOrder();
   readonly #nodes = new Map<number, NodeEntry>();
   readonly #registrations = new RegistrationTable();
@@ -260,7 +261,7 @@ export class MetadataState implements View {
     if (this.#counters !== null) yield COUNTERS_KEY;
     for (const nodeId of this.#nodes.keys()) yield nodeKey(nodeId);
     for (const registration of this.#registrations.all()) yield registrationKey(registration.name);
-    for (const streamId of this.#streams.keys()) yield streamKey(streamId);
+    for (const { streamId } of this.#streams.values()) yield streamKey(streamId);
     for (const objectId of this.#objects.keys()) yield objectRowKey(objectId);
   }
 

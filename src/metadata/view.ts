@@ -34,7 +34,7 @@ export interface View {
   /** Streams with a transfer that is stored; it may be over. */
   readonly transferringCount: number;
   transferringStreams(): Iterable<StreamEntry>;
-  /** All streams, in no particular order. */
+  /** All streams, in no particular order. The state may change meanwhile: a stream that stays is met once, a new one perhaps. */
   streams(): Iterable<StreamEntry>;
 
   /**

@@ -206,7 +206,7 @@ export class Balancer {
     return found;
   }
 
-  /** A map's iterator survives changes of the map. Null where a walk is over. */
+  /** The iterator survives changes of the state. Null where a walk is over. */
   #nextStream(): StreamEntry | null {
     this.#walk ??= this.#options.metadata.view.streams()[Symbol.iterator]();
     const step = this.#walk.next();
