@@ -16,6 +16,8 @@ export interface MaintenanceOptions {
   readonly databaseNowMs: () => number;
   /** By this node. Apply would take the expiry for the word of the owner, whose deadline has moved since. */
   readonly isInUse: (streamId: number) => boolean;
+  /** For the same reason the stream must not come into use until `applied` settles: an acquire of this node may be ahead in the log. */
+  readonly withhold: (streamId: number, applied: Promise<unknown>) => void;
   readonly propose: (command: Command) => Proposal;
 }
 
@@ -36,9 +38,15 @@ export class Maintenance {
     }
     const commands = [...this.#commands().take(MAINTENANCE_COMMANDS_PER_ROUND)];
     const proposals: Proposal[] = [];
-    for (const command of commands) if (this.#options.isAllowed()) proposals.push(this.#options.propose(command));
+    for (const command of commands) if (this.#options.isAllowed()) proposals.push(this.#propose(command));
     const outcomes = await Promise.all(proposals.map((proposal) => proposal.outcome));
     return outcomes.filter((outcome) => outcome.applied).length;
+  }
+
+  #propose(command: Command): Proposal {
+    const proposal = this.#options.propose(command);
+    if (command.type === "expire_stream") this.#options.withhold(command.streamId, proposal.outcome);
+    return proposal;
   }
 
   /** Whoever takes only some of them finds the others in the next round. */

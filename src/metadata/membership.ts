@@ -57,6 +57,8 @@ export interface MembershipSources {
   readonly load: () => NodeLoad;
   /** This node begins to serve the stream, or does: its own acquire may not be applied yet. @default none */
   readonly isInUse?: (streamId: number) => boolean;
+  /** This node does not begin to serve the stream until `applied` settles. */
+  readonly withhold?: (streamId: number, applied: Promise<unknown>) => void;
   /** The heartbeats of others were looked at. @default nobody is told */
   readonly onLooked?: () => void;
 }
@@ -133,6 +135,7 @@ export class Membership {
       isAllowed: () => this.lease.isHeld && databaseClock.isSteady,
       databaseNowMs: () => databaseClock.nowMs(),
       isInUse: (streamId) => this.#sources?.isInUse?.(streamId) === true,
+      withhold: (streamId, applied) => this.#sources?.withhold?.(streamId, applied),
       propose: (command) => this.proposer.propose(command, [], this.lease.claim()),
     });
     this.#saving = this.#newLoop("snapshot", "the metadata snapshot", LOG_TRUNCATE_INTERVAL_MS, () => this.#saveRound());

@@ -206,6 +206,7 @@ export class NodeCore {
       onLooked: () => this.failover.wake(),
       load: () => this.load,
       isInUse: (streamId) => this.streams.isNeeded(streamId),
+      withhold: (streamId, applied) => this.streams.withhold(streamId, applied),
     });
     this.metadata.onApplied((commands) => {
       if (commands.some(({ type }) => type === "fence")) this.failover.wake();

@@ -135,6 +135,11 @@ export class Streams implements StreamService {
     return this.#table.isNeeded(streamId);
   }
 
+  /** Keeps a stream that is not in use here from coming into use until `applied` settles. */
+  withhold(streamId: number, applied: Promise<unknown>): void {
+    this.#table.withhold(streamId, applied);
+  }
+
   /** Sessions in use. */
   get sessionCount(): number {
     return this.#table.size;

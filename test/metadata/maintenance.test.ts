@@ -105,6 +105,7 @@ test("a walk that another holder of the lease goes on with keeps none of the str
     isAllowed: () => isAllowed,
     databaseNowMs: () => 0,
     isInUse: () => false,
+    withhold: () => {},
     propose: () => {
       throw new Error("nothing is due");
     },

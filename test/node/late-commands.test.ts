@@ -1,6 +1,6 @@
 /**
- * A node with a local WAL serves reads while it cannot register. Until it has, its former life is not fenced, and a command that
- * this one had sent before it died can still enter the log.
+ * Commands that enter the log when nobody waits for them any more. Most are those of a former life: a node with a local WAL serves
+ * reads while it cannot register, and until it has, that life is not fenced.
  */
 import { expect, spyOn, test } from "bun:test";
 import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
@@ -45,10 +45,10 @@ class Host {
   }
 
   /** A life that serves a stream of one record. */
-  async first(): Promise<Life> {
+  async first(ttlSeconds: bigint | null = null): Promise<Life> {
     const life = await this.open();
     await settled(life.core.start(NO_ADDRESSES));
-    const settings = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null };
+    const settings = { contentType: "text/plain", ttlSeconds, expiresAtMs: null };
     await settled(life.core.streams.create({ ...settings, name: NAME, isClosed: false, fork: null, records: [record("x")] }));
     return life;
   }
@@ -188,6 +188,33 @@ test("a stream whose delete is open when the start ends takes no append meanwhil
   await host.clock.advance(100);
   expect(core.streams.isInUse(NAME)).toBe(false);
   await arrive();
+  expect(await settled(appending)).toBeOneOf(["not_found", "unavailable"]);
+  core.abandon();
+});
+
+test("a stream takes no append between an acquire that was given up and the lease holder's expiry behind it", async () => {
+  const host = new Host();
+  const first = await host.first(120n);
+  await settled(first.core.stop());
+  await settled(first.wal.close());
+  await host.clock.advance(30_000);
+  const life = await host.open();
+  const { core, sql } = life;
+  await settled(core.start(NO_ADDRESSES));
+  // Two seconds before its deadline the acquire enters the log. The node hears of that long behind the deadline.
+  await host.clock.advance(88_000);
+  const arrive = host.holdBack(life, "expire_stream");
+  sql.faultOf = (method) => (method === "insertBatch" ? "lose_answer" : method === "readLog" ? "lose_request" : null);
+  const refused = codeOf(() => append(core, "y"));
+  await host.clock.advance(12_000);
+  expect(await settled(refused)).toBe("unavailable");
+  sql.faultOf = () => null;
+  await settled(core.metadata.catchUp());
+  expect([...core.metadata.view.ownedCounts().values()]).toEqual([1]);
+  const appending = codeOf(() => append(core, "z"));
+  await host.clock.advance(1000);
+  await arrive();
+  expect(core.metadata.view.streamByName(NAME)).toBeNull();
   expect(await settled(appending)).toBeOneOf(["not_found", "unavailable"]);
   core.abandon();
 });
