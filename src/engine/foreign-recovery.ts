@@ -16,7 +16,7 @@ import { formatRegistration, type RegistrationName } from "../lib/registration.t
 import { type BatchReplayComponents, replayInBatches } from "./batch-replay.ts";
 import { stopping } from "./object-storer.ts";
 import { ALL_NUMBERS, type WalStore } from "./wal-store.ts";
-import { type EarlySurvey, takeOverWal } from "./wal-takeover.ts";
+import { type EarlySurvey, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 import type { WalTrimmer } from "./wal-trimmer.ts";
 
 export interface ForeignRecoveryComponents extends BatchReplayComponents {
@@ -25,6 +25,8 @@ export interface ForeignRecoveryComponents extends BatchReplayComponents {
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
   readonly toldNumber: number | null;
+  /** See `TakeoverOptions`. */
+  readonly onOutrun?: TakeoverOptions["onOutrun"];
   /** Told of the streams of a short WAL once it is uploaded: there is time to prepare for their clients. */
   readonly warm?: (streamIds: readonly number[]) => void;
 }
@@ -55,7 +57,7 @@ export async function recoverForeign(
   self: RegistrationName,
   { signal, onProgress = () => {}, early = null }: RecoveryAttempt,
 ): Promise<RecoveredWal> {
-  const { wal: store, clock, random, metadata, trimmer, toldNumber } = components;
+  const { wal: store, clock, random, metadata, trimmer, toldNumber, onOutrun } = components;
   const position = metadata.view.registration(victim)?.fencedNumber ?? null;
   if (position === null) throw new PicoError("internal", `registration ${formatRegistration(victim)} is recovered before it is fenced`);
   const startedMs = clock.monotonicMs();
@@ -67,6 +69,7 @@ export async function recoverForeign(
     position,
     toldNumber,
     early,
+    onOutrun,
     takenBy: self,
     signal,
     onSurveyed: onProgress,

@@ -23,7 +23,7 @@ import { decodeWalEntry, type WalEntry } from "./wal-entry.ts";
 import { WalSegment } from "./wal-segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "./wal-segment-format.ts";
 import { ALL_NUMBERS, type WalStore } from "./wal-store.ts";
-import { inspectWal, type ReplayedSegment, type TakenWal, takeOverWal } from "./wal-takeover.ts";
+import { inspectWal, type ReplayedSegment, type TakenWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 import type { WalTrimmer } from "./wal-trimmer.ts";
 
 export interface RecoveryComponents extends BatchReplayComponents {
@@ -36,6 +36,8 @@ export interface RecoveryComponents extends BatchReplayComponents {
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
   readonly toldNumber: (victim: RegistrationName) => Promise<number | null>;
+  /** See `TakeoverOptions`. */
+  readonly onOutrun?: TakeoverOptions["onOutrun"];
   /** Aborts when the node stops. */
   readonly signal: AbortSignal;
   /** What is replayed waits in the log cache for a store that does not take it. */
@@ -99,14 +101,15 @@ export class Recovery {
    * its tombstone: 0 where its process is certainly dead, and so answers nothing more.
    */
   async run(self: RegistrationName, endMs = 0): Promise<void> {
-    const { wal, clock, random, trimmer, log, signal } = this.#components;
+    const { wal, clock, random, trimmer, log, signal, onOutrun } = this.#components;
     const registration = this.#victim;
     const position = this.#entry().fencedNumber;
     if (position === null)
       throw new PicoError("internal", `registration ${formatRegistration(registration)} is recovered before it is fenced`);
     const toldNumber = await this.#components.toldNumber(registration);
     const onSurveyed = this.#count("survey");
-    const taken = await takeOverWal({ store: wal, clock, random, registration, position, toldNumber, onSurveyed, takenBy: self, signal });
+    const options = { store: wal, clock, random, registration, position, toldNumber, onSurveyed, onOutrun, signal };
+    const taken = await takeOverWal({ ...options, takenBy: self });
     const tombstoneMs = clock.monotonicMs();
     const lastNumber = this.#isLong(taken) ? await this.#uploadInBatches(taken) : await this.#uploadAtOnce(taken);
     this.#tell({ step: "end" });

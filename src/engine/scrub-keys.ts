@@ -35,8 +35,8 @@ export type KeyVerdict =
   | { readonly kind: "unexplained"; readonly reason: UnexplainedReason };
 
 const KNOWN: KeyVerdict = { kind: "known" };
-/** Kept by others: markers, the mirror of the command log, the roster of nodes, probes of a start. */
-const OTHER_FOLDERS = ["marker/", "mirror/", "node/", "probe/"];
+/** Kept by others: fence notices, markers, the mirror of the command log, the roster of nodes, probes of a start. */
+const OTHER_FOLDERS = ["fence/", "marker/", "mirror/", "node/", "probe/"];
 /** Digits of the largest number that a double holds exactly. */
 const SEGMENT_FORM = /^(-?\d{1,10})\/(\d{1,16})\/\d{16}$/;
 

@@ -106,6 +106,10 @@ export const TAKEOVER_KEPT_BYTES = 64 * MIB;
 export const TAKEOVER_ATTEMPTS_MAX = 20;
 /** Times that a takeover may find a writer, not yet aware of its fence, to have been faster. */
 export const TAKEOVER_ROUNDS_MAX = 1000;
+/** Behind so many of them it leaves the writer a fence notice. One or two are what a dead writer's last creates take. */
+export const TAKEOVER_ROUNDS_OUTRUN = 3;
+/** Between two looks for that notice, by a node whose heartbeats have failed for its failover limit. */
+export const FENCE_NOTICE_LOOK_MS = 500;
 
 /** A WAL that has not answered for this long is stalled, and appends that wait for it this long are answered, with their outcome open. */
 export const STALL_ANSWER_MS = 10_000;

@@ -47,3 +47,8 @@ export interface NodeCoreComponents {
   /** Where it does not prove the predecessor dead, a start waits until that one's heartbeat has stood still for the failover limit. */
   readonly lifeLock: LifeLock;
 }
+
+/** Another process may fence this one and go on with its WAL. */
+export function canBeTakenOver({ wal, settings }: Pick<NodeCoreComponents, "wal" | "settings">): boolean {
+  return wal.kind !== "local" && settings.isWalPrivate !== true;
+}

@@ -37,6 +37,7 @@ import { ViewRouter } from "../ownership/view-router.ts";
 import type { AnswerGate } from "../streams/answer-gate.ts";
 import { CommittedReads } from "../streams/committed-reads.ts";
 import { Streams } from "../streams/streams.ts";
+import { createFenceNoticeWatch } from "./fence-notice.ts";
 import type { NodeCoreComponents } from "./node-components.ts";
 import { NodeStart, type StartPhase } from "./node-start.ts";
 import { createUnits, type NodeUnits } from "./node-units.ts";
@@ -136,6 +137,7 @@ export class NodeCore {
     this.#loops = [
       this.failover,
       createWaiterProof(units, this.gate, this.streams),
+      createFenceNoticeWatch(units),
       ...this.maintenance.loops,
       ...this.#transfers.loops,
       new Balancer({ clock, log, metadata, liveness: this.liveness, isAllowed, onFatal }).loop,

@@ -16,14 +16,10 @@ import { canTakeOver } from "../ownership/failover-plan.ts";
 import { whileGettingOn } from "../ownership/recovery-attempt.ts";
 import { type AnswerGate, OPEN_GATE } from "../streams/answer-gate.ts";
 import type { Streams } from "../streams/streams.ts";
-import type { NodeCoreComponents } from "./node-components.ts";
+import { postFenceNotice } from "./fence-notice.ts";
+import { canBeTakenOver, type NodeCoreComponents } from "./node-components.ts";
 import type { NodeUnits } from "./node-units.ts";
 import { isPassing } from "./passing-error.ts";
-
-/** Another process may fence this one and go on with its WAL. */
-function canBeTakenOver({ wal, settings }: Pick<NodeCoreComponents, "wal" | "settings">): boolean {
-  return wal.kind !== "local" && settings.isWalPrivate !== true;
-}
 
 /**
  * How far the WAL of the dead must reach. One on a local disk is copied together with a file of the database, in any order;
@@ -93,7 +89,9 @@ async function recoverFenced(
   const warm = (streamIds: readonly number[]) =>
     void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
   const { trimmer } = engine;
-  return recoverForeign({ clock, random, metadata, wal, toldNumber, uploader, trimmer, batchBytes, warm }, victim, self, attempt);
+  const onOutrun = () => postFenceNotice(units, victim);
+  const components = { clock, random, metadata, wal, toldNumber, onOutrun, uploader, trimmer, batchBytes, warm };
+  return recoverForeign(components, victim, self, attempt);
 }
 
 /**

@@ -1,7 +1,8 @@
-/** Three real nodes on a real Postgres and a real bucket: one is killed, one stands still, the database goes away. */
+/** Three real nodes on a real Postgres and a real bucket: one is killed, one stands still, one is cut off, the database goes away. */
 import { afterAll, expect, test } from "bun:test";
 import type { PostgresServer } from "../../scripts/postgres.ts";
 import type { ClusterAnswer } from "../../src/admin/admin-schemas.ts";
+import { startLongWire } from "../sql/wire.ts";
 import { describeOnMinio } from "../support/minio.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
 import { ClusterClient, ClusterProducer } from "./cluster-client.ts";
@@ -108,6 +109,28 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
         const worstMs = Math.max(...producers.map((producer) => producer.worstMs));
         figures.push(`an owner stood still: the next acknowledgement came after ${Math.round(worstMs)} ms (worst)`);
         expect(worstMs).toBeLessThan(FAILOVER_MS_MAX);
+        await verify(cluster, producers);
+      },
+      TEST_MS,
+    );
+
+    test(
+      "a busy owner loses its way to the database and keeps the bucket: it is stopped under appends, and others go on",
+      async () => {
+        const metadata = server().url(await server().makeDatabase());
+        const wire = await startLongWire(server().port, 0);
+        const flagsOf = (nodeId: number) => (nodeId === 2 ? ["--meta-url", metadata.replace(`:${server().port}/`, `:${wire.port}/`)] : []);
+        await using cluster = await PostgresCluster.start({ metadata, storage: minio().uri("/cut"), flagsOf });
+        const producers = await load(cluster, 2);
+        await Bun.sleep(2000);
+        wire.close();
+        const cutMs = performance.now();
+        await eventually("the owner has stopped", async () => cluster.node(2).process.hasExited);
+        expect(cluster.node(2).process.lastWords()).toMatch(/fenced/);
+        const stoppedMs = performance.now();
+        await Promise.all(producers.map((producer) => producer.acknowledgedSince(stoppedMs)));
+        figures.push(`a busy owner lost the database: other nodes took its appends after ${Math.round(performance.now() - cutMs)} ms`);
+        await Promise.all(producers.map((producer) => producer.stop()));
         await verify(cluster, producers);
       },
       TEST_MS,

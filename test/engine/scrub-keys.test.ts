@@ -61,6 +61,7 @@ describe.each([
   ],
   ["no segment's name", "c/wal/1/10/1", SEGMENT_BYTES, { kind: "unexplained", reason: "unknown_kind" }],
   ["an entry of the roster", "c/node/1", 5, { kind: "known" }],
+  ["a fence notice", "c/fence/1/10", 5, { kind: "known" }],
   ["a marker", "c/marker/0000000000000004", 5, { kind: "known" }],
   ["a part of the mirror", "c/mirror/log/1", 5, { kind: "known" }],
   ["a probe", "c/probe/1", 5, { kind: "known" }],

@@ -1,6 +1,7 @@
 /** Whole nodes without sockets on one database and one store, some of which die, stand still or lose the database. */
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { sleep } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { ANSWER_PROOF_WAIT_MS, RECOVERY_END_MS } from "../../src/lib/limits.ts";
 import type { RegistrationName } from "../../src/lib/registration.ts";
@@ -313,6 +314,45 @@ test("an owner without database tells what it knows as long as its WAL shows tha
   await cluster.clock.advance(100);
   expect(await settled(zombie)).toBe("unavailable");
   expect(second.core.phase).toBe("stopped");
+});
+
+/** Each request for the WAL takes 20 ms, and has its effect halfway. */
+function slowDown({ wal }: Member): void {
+  const slowly = async <T>(call: () => Promise<T>) => {
+    await sleep(cluster.clock, 10);
+    const result = await call();
+    await sleep(cluster.clock, 10);
+    return result;
+  };
+  const [create, list, read] = [wal.create.bind(wal), wal.list.bind(wal), wal.read.bind(wal)];
+  wal.create = (...words) => slowly(() => create(...words));
+  wal.list = (...words) => slowly(() => list(...words));
+  wal.read = (...words) => slowly(() => read(...words));
+}
+
+test.each([
+  ["another node", 2],
+  ["its own next life", 1],
+])("a busy owner without database does not outrun %s", async (_, heirId) => {
+  cluster = new Cluster();
+  const owner = await cluster.start(1);
+  await settled(owner.core.streams.create({ ...PLAIN, name: "/busy" }));
+  const heir = await cluster.start(heirId);
+  for (const member of [owner, heir]) slowDown(member);
+  owner.sql.faultOf = () => "refuse";
+  const acknowledged: string[] = [];
+  const writing = codeOf(async () => {
+    for (;;) {
+      await append(owner.core, "/busy", `${acknowledged.length}`);
+      acknowledged.push(`${acknowledged.length}`);
+    }
+  });
+  await cluster.clock.advance(FAILOVER_MS + 1000);
+  expect([stateOf(heir, owner.core), owner.core.phase]).toEqual(["ended", "stopped"]);
+  expect(await settled(owner.core.failed)).toMatchObject({ code: "fenced_node", message: expect.stringContaining("/fence/1/") });
+  await settled(writing);
+  expect(acknowledged.length).toBeGreaterThan(0);
+  expect((await settled(bodies(heir.core, "/busy"))).slice(0, acknowledged.length)).toEqual(acknowledged);
 });
 
 test("an owner with neither database nor WAL answers nothing: requests wait a bounded time, readers who wait are sent on", async () => {

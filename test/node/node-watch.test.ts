@@ -67,6 +67,7 @@ test("each background loop tells its last success", async () => {
   await using node = await MemoryNode.start();
   const names = [
     "answer_proof",
+    "fence_notice",
     "balance",
     "compaction",
     "expiry",
