@@ -242,7 +242,10 @@ export class Membership {
 
   async #saveRound(): Promise<void> {
     const { snapshotter } = this.#options;
-    while (snapshotter.isDue && this.lease.isHeld) await snapshotter.write();
+    if (!snapshotter.isDue || !this.lease.isHeld) return;
+    await snapshotter.write();
+    // In a round of its own: under enough commands one is always due, and a stop waits for the round.
+    if (snapshotter.isDue) this.#saving.wake();
   }
 
   async #truncateRound(): Promise<void> {

@@ -33,7 +33,7 @@ import type { LeaseKeeper } from "./lease-keeper.ts";
 import { LogTailer } from "./log-tailer.ts";
 import { Membership, type MembershipSources } from "./membership.ts";
 import type { Metadata, Proposal } from "./metadata.ts";
-import type { CommandOf } from "./outcome.ts";
+import { type CommandOf, refused } from "./outcome.ts";
 import type { FenceMark, Proposer } from "./proposer.ts";
 import { loadState } from "./snapshot-loader.ts";
 import { type SnapshotFigures, Snapshotter } from "./snapshotter.ts";
@@ -300,6 +300,9 @@ export class MetadataLog implements Metadata {
   async register(command: CommandOf<"register">, predecessorCounter: number | null, others: readonly Command[] = []): Promise<Outcome> {
     assert(this.#membership === null, "a node registers once");
     const { node, replaces } = command;
+    const lastEpoch = this.#state.node(node.nodeId)?.lastEpoch ?? 0;
+    // The database would refuse it too, but only until the first row under that name is truncated.
+    if (this.#state.registration(node) !== null) return refused("epoch_conflict", { lastEpoch });
     const membership = this.#newMembership(node, command.failoverTimeoutMs);
     this.#membership = membership;
     const fences = replaces === null ? [] : [{ victim: { nodeId: node.nodeId, nodeEpoch: replaces }, counter: predecessorCounter }];
