@@ -58,8 +58,8 @@ export interface TakeoverOptions {
   readonly early?: EarlySurvey | null;
   /** Told of each segment that was read and looked at, and its size. */
   readonly onSurveyed?: (bytes: number) => void;
-  /** Tells the writer of its fence by another way, once it has kept being faster. Repeated where it fails as a store does. */
-  readonly onOutrun?: (() => Promise<void>) | undefined;
+  /** Called again and again while the writer keeps being faster: it should be told of its fence by another way. */
+  readonly onOutrun?: (() => void) | undefined;
   /** Once it aborts the store is asked for nothing more, and the takeover ends with `unavailable`. */
   readonly signal?: AbortSignal;
 }
@@ -96,7 +96,7 @@ export async function takeOverWal(options: TakeoverOptions & { readonly takenBy:
     await survey.lookWhole();
     const end = survey.findEnd();
     if (end.tombstoneGoesTo === null) return survey.result(end.lastNumber, true);
-    if (round === TAKEOVER_ROUNDS_OUTRUN && options.onOutrun !== undefined) await patiently(options, options.onOutrun);
+    if (round > 0 && round % TAKEOVER_ROUNDS_OUTRUN === 0) options.onOutrun?.();
     await putTombstone(options, end.lastNumber, end.tombstoneGoesTo);
   }
   const { registration, store } = options;

@@ -106,7 +106,7 @@ export const TAKEOVER_KEPT_BYTES = 64 * MIB;
 export const TAKEOVER_ATTEMPTS_MAX = 20;
 /** Times that a takeover may find a writer, not yet aware of its fence, to have been faster. */
 export const TAKEOVER_ROUNDS_MAX = 1000;
-/** Behind so many of them it leaves the writer a fence notice. One or two are what a dead writer's last creates take. */
+/** Each time it has lost so many it leaves the writer a fence notice. One or two are what a dead writer's last creates take. */
 export const TAKEOVER_ROUNDS_OUTRUN = 3;
 /** Between two looks for that notice, by a node whose heartbeats have failed for its failover limit. */
 export const FENCE_NOTICE_LOOK_MS = 500;
@@ -364,6 +364,8 @@ export const MIRROR_SNAPSHOT_INTERVAL_MS = 5000;
 export const MIRROR_READS_MAX = 8;
 /** A chunk that reads back damaged is written again under another key, so often. */
 export const MIRROR_REPAIRS_MAX = 9;
+/** Chunks that one copy of the log offers one by one before it lists the mirror, to skip what other nodes have copied. */
+export const MIRROR_CHUNKS_WALKED_MAX = 4;
 
 // Holding removal back during a backup.
 export const REMOVAL_HOLD_SECONDS_DEFAULT = 3600;

@@ -10,7 +10,7 @@
  */
 import { assert } from "../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
-import { MIRROR_CHUNK_ROWS_MAX, MIRROR_CHUNKS_MAX, MIRROR_REPAIRS_MAX } from "../lib/limits.ts";
+import { MIRROR_CHUNK_ROWS_MAX, MIRROR_CHUNKS_MAX, MIRROR_CHUNKS_WALKED_MAX, MIRROR_REPAIRS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/log.ts";
 import type { LogRow, SqlStore } from "../sql/sql-store.ts";
 import { listAll, type ObjectStore } from "../storage/object-store.ts";
@@ -92,7 +92,7 @@ export class LogMirror {
     let isFresh = this.#end === null;
     // Rows may come faster than they are copied: what comes later is the next copy's.
     let goal: number | null = null;
-    for (;;) {
+    for (let walked = 0; ; walked++) {
       const { index, rowId } = await this.find();
       if (goal !== null && index >= goal) return;
       const { head, previousRowId, rows } = await sql.readLog(index, MIRROR_CHUNK_ROWS_MAX);
@@ -102,8 +102,8 @@ export class LogMirror {
       const first = rows[0];
       if (first === undefined) return;
       const isBroken = first.index > index + 1;
-      if (isBroken && !isFresh) {
-        // Others may have copied it meanwhile, or the bucket may have gone on with another database.
+      if ((isBroken || walked >= MIRROR_CHUNKS_WALKED_MAX) && !isFresh) {
+        // Others may have copied it meanwhile, in hundreds of chunks, or the bucket may have gone on with another database.
         this.#end = await this.#findEnd();
         isFresh = true;
         continue;

@@ -10,6 +10,7 @@ import { utf8Encoder } from "../lib/bytes.ts";
 import { fencedNode } from "../lib/fenced-node.ts";
 import { FENCE_NOTICE_LOOK_MS } from "../lib/limits.ts";
 import type { RegistrationName } from "../lib/registration.ts";
+import { retryLog } from "../lib/retry-log.ts";
 import { ageMs } from "../lib/sent-at.ts";
 import { BackgroundLoop } from "../metadata/background-loop.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
@@ -19,9 +20,10 @@ import type { NodeUnits } from "./node-units.ts";
 /** For whoever comes across one; no program reads it. */
 const NOTICE_BYTES = utf8Encoder.encode("This run of a PicoMQ node is fenced.\n");
 
-/** `victim` must be fenced. Can be repeated. Rejects as the store does. */
-export async function postFenceNotice(units: NodeUnits, victim: RegistrationName): Promise<void> {
-  await storeOf(units).create(keyOf(units, victim), NOTICE_BYTES);
+/** What stores the notice, each time it is called; `victim` must be fenced by then. Nobody waits for it: the tombstone may win without. */
+export function fenceNoticePoster(units: NodeUnits, victim: RegistrationName): () => void {
+  const warn = retryLog(units.log, "a fenced node keeps writing its WAL, and the notice that would stop it cannot be stored");
+  return () => void storeOf(units).create(keyOf(units, victim), NOTICE_BYTES).catch(warn);
 }
 
 /** Ends the node with `fenced_node` where it finds its notice. Asks the store nothing while heartbeats are taken. */

@@ -7,7 +7,7 @@ import { sleep } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { HEARTBEAT_LOOK_MS, RECOVERY_BATCH_BYTES, RECOVERY_END_MS, RECOVERY_RETRY_MS } from "../lib/limits.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/registration.ts";
-import { postFenceNotice } from "./fence-notice.ts";
+import { fenceNoticePoster } from "./fence-notice.ts";
 import type { NodeUnits } from "./node-units.ts";
 import { toldNumberOf } from "./takeover.ts";
 
@@ -101,7 +101,7 @@ export class FormerLives {
       this.#progress = progress;
     };
     const limits = { backlogBytesMax, batchBytes, signal: this.#units.stopping };
-    const onOutrun = () => postFenceNotice(this.#units, victim);
+    const onOutrun = fenceNoticePoster(this.#units, victim);
     const own = { cache, trimmer, toldNumber, onOutrun, ...limits, onUploadFailed: this.#onUploadFailed, report };
     const recovery = new Recovery({ ...this.#units, ...own }, victim);
     this.#recoveries.set(key, recovery);

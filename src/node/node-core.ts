@@ -68,6 +68,7 @@ export class NodeCore {
   readonly #units: NodeUnits;
   readonly #start: NodeStart;
   readonly #transfers: Transfers;
+  readonly #fenceNoticeWatch: BackgroundLoop;
   /** Work of a node that serves. */
   readonly #loops: readonly Pick<BackgroundLoop, "start" | "stop" | "record">[];
   /** Registrations whose streams are served here, by `formatRegistration`. */
@@ -134,10 +135,11 @@ export class NodeCore {
       release: (streamIds) => this.streams.release(streamIds),
       onFatal,
     });
+    this.#fenceNoticeWatch = createFenceNoticeWatch(units);
     this.#loops = [
       this.failover,
       createWaiterProof(units, this.gate, this.streams),
-      createFenceNoticeWatch(units),
+      this.#fenceNoticeWatch,
       ...this.maintenance.loops,
       ...this.#transfers.loops,
       new Balancer({ clock, log, metadata, liveness: this.liveness, isAllowed, onFatal }).loop,
@@ -225,8 +227,8 @@ export class NodeCore {
     if (reason != null) throw reason;
     const wasServing = this.isReady;
     this.#phase = "stopping";
-    // Clients of streams on their way wait at the other node: these leave while everything is uploaded.
-    this.#stopLoops(wasServing ? this.#transfers.loops : []);
+    // Clients of streams on their way wait at the other node: these leave while everything is uploaded. The WAL is written until then, too.
+    this.#stopLoops(wasServing ? [...this.#transfers.loops, this.#fenceNoticeWatch] : []);
     if (wasServing) await this.#end();
     this.streams.stop();
     this.#stopping.abort(null);

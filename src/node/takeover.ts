@@ -16,7 +16,7 @@ import { canTakeOver } from "../ownership/failover-plan.ts";
 import { whileGettingOn } from "../ownership/recovery-attempt.ts";
 import { type AnswerGate, OPEN_GATE } from "../streams/answer-gate.ts";
 import type { Streams } from "../streams/streams.ts";
-import { postFenceNotice } from "./fence-notice.ts";
+import { fenceNoticePoster } from "./fence-notice.ts";
 import { canBeTakenOver, type NodeCoreComponents } from "./node-components.ts";
 import type { NodeUnits } from "./node-units.ts";
 import { isPassing } from "./passing-error.ts";
@@ -89,7 +89,7 @@ async function recoverFenced(
   const warm = (streamIds: readonly number[]) =>
     void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
   const { trimmer } = engine;
-  const onOutrun = () => postFenceNotice(units, victim);
+  const onOutrun = fenceNoticePoster(units, victim);
   const components = { clock, random, metadata, wal, toldNumber, onOutrun, uploader, trimmer, batchBytes, warm };
   return recoverForeign(components, victim, self, attempt);
 }

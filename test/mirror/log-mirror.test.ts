@@ -61,6 +61,20 @@ test("two mirrors of one log take each other's chunks and go on behind them", as
   expect(rows).toEqual(Array.from({ length: f.head }, (_, at) => at + 1));
 });
 
+test("a mirror that was idle skips what another has copied meanwhile", async () => {
+  const [idle, busy] = [f.mirror(), f.mirror()];
+  await idle.cover(f.head);
+  for (let round = 0; round < 100; round++) {
+    f.addStreams(1);
+    await busy.cover(f.head);
+  }
+  f.addStreams(1);
+  f.store.takeCalls();
+  expect(await idle.cover(f.head)).toBeTrue();
+  expect(f.store.takeCalls().length).toBeLessThan(20);
+  expect((await chunk(f.head)).unbrokenFrom).toBe(1);
+});
+
 test("a create whose answer was lost is settled by reading back", async () => {
   f.addStreams(1);
   let lost = 0;

@@ -330,10 +330,8 @@ function slowDown({ wal }: Member): void {
   wal.read = (...words) => slowly(() => read(...words));
 }
 
-test.each([
-  ["another node", 2],
-  ["its own next life", 1],
-])("a busy owner without database does not outrun %s", async (_, heirId) => {
+/** Node 1 loses the database, and a client appends to it without a pause for as long as `goesOn` says. */
+async function cutOffBusyOwner(heirId: number, goesOn = () => true) {
   cluster = new Cluster();
   const owner = await cluster.start(1);
   await settled(owner.core.streams.create({ ...PLAIN, name: "/busy" }));
@@ -341,18 +339,41 @@ test.each([
   for (const member of [owner, heir]) slowDown(member);
   owner.sql.faultOf = () => "refuse";
   const acknowledged: string[] = [];
-  const writing = codeOf(async () => {
-    for (;;) {
+  void codeOf(async () => {
+    while (goesOn()) {
       await append(owner.core, "/busy", `${acknowledged.length}`);
       acknowledged.push(`${acknowledged.length}`);
     }
   });
-  await cluster.clock.advance(FAILOVER_MS + 1000);
+  return { owner, heir, acknowledged };
+}
+
+test.each([
+  ["another node", 2, false],
+  ["its own next life", 1, false],
+  ["another node while it tries to stop", 2, true],
+])("a busy owner without database does not outrun %s", async (_, heirId, isStopping) => {
+  const { owner, heir, acknowledged } = await cutOffBusyOwner(heirId);
+  await cluster.clock.advance(1000);
+  if (isStopping) owner.core.stop().catch(() => {});
+  await cluster.clock.advance(FAILOVER_MS);
   expect([stateOf(heir, owner.core), owner.core.phase]).toEqual(["ended", "stopped"]);
   expect(await settled(owner.core.failed)).toMatchObject({ code: "fenced_node", message: expect.stringContaining("/fence/1/") });
-  await settled(writing);
   expect(acknowledged.length).toBeGreaterThan(0);
   expect((await settled(bodies(heir.core, "/busy"))).slice(0, acknowledged.length)).toEqual(acknowledged);
+});
+
+test("a fence notice that the store refuses holds up no tombstone", async () => {
+  let isBusy = true;
+  const { owner, heir } = await cutOffBusyOwner(2, () => isBusy);
+  const create = cluster.store.create.bind(cluster.store);
+  cluster.store.create = (key, bytes) =>
+    key.includes("/fence/") ? Promise.reject(new PicoError("storage_failed", "access denied")) : create(key, bytes);
+  await cluster.clock.advance(FAILOVER_MS);
+  expect(stateOf(heir, owner.core)).toBe("fenced");
+  isBusy = false;
+  await cluster.clock.advance(RECOVERY_END_MS + 1000);
+  expect(stateOf(heir, owner.core)).toBe("ended");
 });
 
 test("an owner with neither database nor WAL answers nothing: requests wait a bounded time, readers who wait are sent on", async () => {

@@ -67,11 +67,11 @@ test("each background loop tells its last success", async () => {
   await using node = await MemoryNode.start();
   const names = [
     "answer_proof",
-    "fence_notice",
     "balance",
     "compaction",
     "expiry",
     "failover",
+    "fence_notice",
     "heartbeat",
     "heartbeat_watch",
     "lease",
