@@ -9,6 +9,7 @@ import type {
   ListResult,
   ReadPage,
   StreamInfo,
+  StreamService,
   WaitOutcome,
 } from "../../src/streams/stream-service.ts";
 import type { Answer, Client } from "./client.ts";
@@ -32,6 +33,9 @@ export interface ReadBounds {
 const WHOLE_PAGES: ReadBounds = { recordsMax: 0, bytesMax: PAGE_BYTES_DEFAULT };
 
 export class Requests {
+  /** By process, the streams of which it has served a page. */
+  readonly #readIds = new WeakMap<StreamService, Set<number>>();
+
   constructor(
     private readonly world: World,
     private readonly client: Client,
@@ -75,12 +79,18 @@ export class Requests {
     patienceMs = 30_000,
   ): Promise<Answer<ReadPage>> {
     const span = this.model.begin(name);
+    let readIds = new Set<number>();
     const answer = await this.client.ask(
       "read",
       { name, detail: ` from ${from}` },
-      (service) => service.read({ name, from, ...bounds }),
+      (service) => {
+        readIds = this.#readIds.get(service) ?? new Set();
+        this.#readIds.set(service, readIds);
+        return service.read({ name, from, ...bounds });
+      },
       patienceMs,
     );
+    if (answer.kind === "value") readIds.add(answer.value.info.streamId);
     if (answer.kind === "value") this.model.sawPage(span, answer.value, typeof from === "number" ? from : null);
     else if (answer.kind === "refused") {
       this.model.sawRefusal(span, answer.error, "read", null);
@@ -107,7 +117,9 @@ export class Requests {
         const outcome = await service.wait(streamId, offset, timeoutMs, null);
         // As both protocols do before they say that nothing came: the stream may be on its way to another node.
         if (outcome === "timeout") await service.head(name);
-        return outcome;
+        // The protocols wait where they have read. This wait may come to another process, which has yet to hear of the stream.
+        const isStranger = this.#readIds.get(service)?.has(streamId) !== true;
+        return outcome === "deleted" && isStranger ? "moved" : outcome;
       },
       timeoutMs + 30_000,
     );
