@@ -26,6 +26,7 @@ import { type CompactionPlan, planCompaction } from "./compaction-plan.ts";
 import { type CompactionFigures, CompactionTooSlow, Compactor, type CompactorComponents, toUnusable, UnusableInputs } from "./compactor.ts";
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
 import { PacedWork } from "./paced-work.ts";
+import { MissingObject } from "./scanned-object.ts";
 
 export interface CompactionLoopComponents extends CompactorComponents {
   readonly onFatal: (error: unknown) => void;
@@ -155,11 +156,19 @@ export class CompactionLoop {
       this.#failedRounds += 1;
       // Stopped, or not this node's turn any more: no failure. Whose turn it is may have replaced what is missing here.
       if (this.#stopping.signal.aborted || !this.#components.isAllowed()) return;
+      if (error instanceof MissingObject && (await this.#isReplaced(error))) return;
       this.#countRefusal(error);
       const unusable = toUnusable(error);
       if (unusable instanceof UnusableInputs) this.#leaveAlone(unusable);
       throw harmless(unusable);
     }
+  }
+
+  /** A node that stood still may get the lease before it hears what the last holder has removed. */
+  async #isReplaced({ objectId }: MissingObject): Promise<boolean> {
+    const { metadata } = this.#components;
+    await metadata.catchUp();
+    return metadata.view.object(objectId)?.state !== "live";
   }
 
   /** True: a plan was carried out, or has become void. */

@@ -138,6 +138,23 @@ describe("the loop", () => {
     await loop.stop();
   });
 
+  test.each([
+    ["nothing where the log has it replaced", true],
+    ["so where it is live", false],
+  ])("misses an object that it looks at for dead bytes, and says %s", async (_, isReplaced) => {
+    const bench = new CompactionBench(NO_MERGES);
+    const [kept = 0, deleted = 0] = await bench.createMany(2);
+    const [entry] = await bench.upload([namedStream(kept, 0, 5), namedStream(deleted, 0, 5)]);
+    if (entry === undefined) throw new Error("no object");
+    await bench.delete(deleted);
+    bench.store.instead.set(bench.keyOf(entry), null);
+    if (isReplaced) bench.metadata.catchUp = async () => void (await bench.run({ type: "compact", inputs: [entry.objectId], outputs: [] }));
+    const loop = await started(bench);
+    expect(bench.store.reads.length).toBeGreaterThan(0);
+    expect(loop.record.failures).toBe(isReplaced ? 0 : 1);
+    await loop.stop();
+  });
+
   test("ends where small objects are no fewer for a merge: it is tried once", async () => {
     // Each stream gets an object of its own, since no block fits one.
     const bench = new CompactionBench({ ...SMALL, objectBytesTarget: 1000, blockBytesTarget: 2000, smallBytes: 900 });
