@@ -246,8 +246,10 @@ export class SessionTable {
     this.#makeRoom();
   }
 
-  /** Forgets a stream that is deleted, expired or no longer this node's. */
+  /** Forgets a stream that is deleted, expired or no longer this node's. What has frozen the session keeps the next one from being opened. */
   remove(session: StreamSession, outcome: "deleted" | "moved"): void {
+    if (this.#byId.get(session.streamId) !== session) return;
+    if (session.frozen !== null) this.withhold(session.streamId, session.frozen);
     this.#forget(session);
     session.endWaits(outcome);
   }
@@ -257,10 +259,7 @@ export class SessionTable {
    * a commit of a former life could still enter the log, with records that its WAL lacks (a full disk, a power cut). Reads that wait ask again.
    */
   dropProvisional(): void {
-    for (const session of this.#byId.values()) {
-      if (session.frozen !== null) this.withhold(session.streamId, session.frozen);
-      this.remove(session, "moved");
-    }
+    for (const session of this.#byId.values()) this.remove(session, "moved");
   }
 
   /** Whether the session's tail state is in a data object, so that it may leave memory. */

@@ -77,9 +77,10 @@ class Host {
     };
   }
 
-  /** The next life, which cannot register until `finish` is called. */
-  async degraded(): Promise<{ readonly core: NodeCore; finish(): Promise<void> }> {
-    const { core } = await this.open();
+  /** The next life, which cannot register until `mend` is called; `finish` does that and waits for the start. */
+  async degraded(): Promise<Life & { mend(): void; finish(): Promise<void> }> {
+    const life = await this.open();
+    const { core } = life;
     const sizes = spyOn(this.store, "size").mockRejectedValue(new PicoError("storage_failed", "no way to the store"));
     const starting = codeOf(() => core.start(NO_ADDRESSES));
     await this.clock.advance(3000);
@@ -89,7 +90,7 @@ class Host {
       await this.clock.advance(10_000);
       expect([await settled(starting), core.phase]).toEqual([null, "serving"]);
     };
-    return { core, finish };
+    return { ...life, mend: () => sizes.mockRestore(), finish };
   }
 }
 
@@ -189,6 +190,31 @@ test("a stream whose delete is open when the start ends takes no append meanwhil
   expect(core.streams.isInUse(NAME)).toBe(false);
   await arrive();
   expect(await settled(appending)).toBeOneOf(["not_found", "unavailable"]);
+  core.abandon();
+});
+
+test("the same where an end of a registration has taken its session away before", async () => {
+  const host = new Host();
+  const first = await host.first();
+  const arriveEnd = await host.dieSending(first, "end", () => first.core.stop());
+  const life = await host.degraded();
+  const { core, wal } = life;
+  expect(await tailOf(core)).toBe(1);
+  const mayBegin = Promise.withResolvers<void>();
+  const begin = wal.begin.bind(wal);
+  const begins = spyOn(wal, "begin").mockImplementation((name) => mayBegin.promise.then(() => begin(name)));
+  life.mend();
+  while (begins.mock.calls.length === 0) await host.clock.advance(100);
+  const arriveDelete = host.holdBack(life, "delete_stream");
+  core.streams.delete(NAME).catch(() => {});
+  await arriveEnd();
+  mayBegin.resolve();
+  while (!core.isReady) await host.clock.advance(100);
+  const appending = codeOf(() => append(core, "y"));
+  await host.clock.advance(100);
+  await arriveDelete();
+  expect(await settled(appending)).toBeOneOf(["not_found", "unavailable"]);
+  expect(await settled(codeOf(() => append(core, "z")))).toBe("not_found");
   core.abandon();
 });
 
