@@ -68,6 +68,8 @@ export class Recovery {
   #isPersisted = false;
   /** Where the WAL ended when it was replayed to its end; null before. */
   #lastNumber: number | null = null;
+  /** Monotonic time at which its tombstone was first known to be there. */
+  #tombstoneMs: number | null = null;
   #replayedBytes = 0;
   #progress: RecoveryProgress;
 
@@ -110,10 +112,10 @@ export class Recovery {
     const onSurveyed = this.#count("survey");
     const options = { store: wal, clock, random, registration, position, toldNumber, onSurveyed, onOutrun, signal };
     const taken = await takeOverWal({ ...options, takenBy: self });
-    const tombstoneMs = clock.monotonicMs();
+    this.#tombstoneMs ??= clock.monotonicMs();
     const lastNumber = this.#isLong(taken) ? await this.#uploadInBatches(taken) : await this.#uploadAtOnce(taken);
     this.#tell({ step: "end" });
-    if (endMs > 0) await sleep(clock, tombstoneMs + endMs - clock.monotonicMs(), signal);
+    if (endMs > 0) await sleep(clock, this.#tombstoneMs + endMs - clock.monotonicMs(), signal);
     await this.#end(lastNumber, self);
     this.letGo();
     this.#tell({ step: "done" });
@@ -194,9 +196,11 @@ export class Recovery {
 
   async #replay(taken: TakenWal): Promise<void> {
     this.#tellReplayed("replay");
+    let position: number | null = null;
     for await (const segment of taken.segments()) {
+      position ??= segment.number - 1;
       if (segment.number <= (this.#replayed.at(-1)?.number ?? 0)) continue;
-      this.#replayed.push(this.#cache(segment));
+      this.#replayed.push(this.#cache(segment, position));
       this.#replayedBytes += segment.bytes.length;
       this.#tellReplayed("replay");
     }
@@ -214,14 +218,14 @@ export class Recovery {
     );
   }
 
-  /** Adds a replayed segment's entries to the log cache; they are durable. */
-  #cache({ number, bytes }: ReplayedSegment): CachedSegment {
+  /** Adds a replayed segment's entries to the log cache; they are durable. The replay began behind `position`. */
+  #cache({ number, bytes }: ReplayedSegment, position: number): CachedSegment {
     const { cache, clock } = this.#components;
     const cached = cache.addSegment(this.#victim, WalSegment.stored(number, bytes), clock.monotonicMs());
     const what = describeSegment(this.#victim, number);
     for (let at = SEGMENT_HEADER_BYTES; at < bytes.length; ) {
       const entry = decodeWalEntry(bytes, at, what);
-      this.#cacheEntry(cached, entry, what);
+      this.#cacheEntry(cached, entry, position, what);
       if (entry.closes) this.#closeCount += 1;
       at = entry.end;
     }
@@ -232,11 +236,13 @@ export class Recovery {
     return cached;
   }
 
-  #cacheEntry(cached: CachedSegment, entry: WalEntry, what: string): void {
+  #cacheEntry(cached: CachedSegment, entry: WalEntry, position: number, what: string): void {
     const { cache } = this.#components;
     const cachedLog = cache.log(entry.streamId);
-    // That of an earlier life may end below this one, whose first entry of the stream has its state.
-    const known = cachedLog?.last?.cached.wal === this.#victim ? cachedLog : undefined;
+    const last = cachedLog?.last?.cached;
+    // That of an earlier life may end below this entry, which then has the stream's state. So may that of a replay which broke off
+    // before a late commit moved the position.
+    const known = last?.wal === this.#victim && last.number > position ? cachedLog : undefined;
     if (known === undefined && entry.base === null) {
       throw new PicoError("corrupt", `${what}: stream ${entry.streamId} appears without its tail state`, { where: what });
     }

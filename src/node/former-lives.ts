@@ -5,7 +5,7 @@
 import { Recovery, type RecoveryProgress } from "../engine/recovery.ts";
 import { sleep } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
-import { HEARTBEAT_LOOK_MS, RECOVERY_BATCH_BYTES, RECOVERY_END_MS, RECOVERY_RETRY_MS } from "../lib/limits.ts";
+import { HEARTBEAT_LOOK_MS, RECOVERY_BATCH_BYTES, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/registration.ts";
 import { fenceNoticePoster } from "./fence-notice.ts";
 import type { NodeUnits } from "./node-units.ts";
@@ -109,8 +109,8 @@ export class FormerLives {
   }
 
   /**
-   * Another node recovers the registration, too, and was faster. Resolves when it has ended it, or has not got on for a while: who
-   * read the WAL again meanwhile would make both slower.
+   * Another node recovers the registration, too, and was faster. Resolves when it has ended it, is not heard of any more, or has
+   * not got on for a while: who read the WAL again meanwhile would make both slower.
    */
   async #leaveToOther(victim: RegistrationName): Promise<void> {
     const { clock, metadata, stopping } = this.#units;
@@ -123,7 +123,15 @@ export class FormerLives {
       const current = metadata.view.registration(victim);
       if (current?.committedNumber !== known.committedNumber) sinceMs = clock.monotonicMs();
       known = current;
+      if (clock.monotonicMs() - Math.max(sinceMs, await this.#namedMs(victim)) >= RECOVERY_UNNAMED_MS) return;
     }
+  }
+
+  /** When another node's heartbeat last said that it recovers the registration; 0: none did. Until this node serves, nothing else looks. */
+  async #namedMs(victim: RegistrationName): Promise<number> {
+    const { metadata, log } = this.#units;
+    await metadata.heartbeatWatch?.look().catch((error) => log.debug("the heartbeats could not be read", { error }));
+    return metadata.heartbeatWatch?.recovery(victim)?.seenMs ?? 0;
   }
 
   /** Brings the view to the head of the log; false where the database does not answer. */

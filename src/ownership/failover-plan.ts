@@ -102,8 +102,7 @@ function firstSuspect(facts: FailoverFacts): RegistrationEntry | null {
     const sighting = state === "live" && !sameRegistration(name, self.name) ? knowledge.sighting(name) : null;
     return sighting !== null && sighting.stillMs >= Math.max(OWNER_SILENCE_MS, sighting.neededMs - RECOVERY_LEAD_MS);
   });
-  const heirsOf = (suspect: RegistrationEntry) => candidatesFor(suspect, facts).filter((entry) => !suspects.includes(entry));
-  return suspects.sort(byName).find((suspect) => rankOf(self.name, heirsOf(suspect)) === 0) ?? null;
+  return suspects.sort(byName).find((suspect) => rankOf(self.name, candidatesFor(suspect, facts)) === 0) ?? null;
 }
 
 /** Whether `taker` reaches the WAL, and may take it: one on a local disk is its lock's holder's alone, whatever the heartbeats say. */
@@ -148,16 +147,17 @@ function rankOf(name: RegistrationName, candidates: readonly RegistrationEntry[]
 }
 
 /**
- * Live nodes that reach its WAL, of which one gets its streams: a later life of its own node, which is at it anyway; then those that are to
- * have streams and serve all its clients, and the others behind them; of equals the one with the lowest id.
+ * Live nodes that are heard of and reach its WAL, of which one gets its streams: a later life of its own node, which is at it anyway; then those
+ * that are to have streams and serve all its clients, and the others behind them; of equals the one with the lowest id.
  */
-function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf }: FailoverFacts): RegistrationEntry[] {
+function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, knowledge }: FailoverFacts): RegistrationEntry[] {
   const worth = (entry: RegistrationEntry) => {
     if (entry.name.nodeId === victim.name.nodeId) return 2;
     return slotsOf(entry.name.nodeId) > 0 && servesClientsOf(victim, entry) ? 1 : 0;
   };
   return registrations
     .filter((entry) => entry.state === "live" && canTakeOver(entry, victim))
+    .filter(({ name }) => (knowledge.sighting(name)?.stillMs ?? 0) < OWNER_SILENCE_MS)
     .sort((left, right) => worth(right) - worth(left) || byName(left, right));
 }
 

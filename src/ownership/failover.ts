@@ -227,8 +227,8 @@ export class Failover {
   }
 
   /** Another node that was faster makes every step fail in its way: its commit and its end come first, and then it trims. */
-  async #recoveryFailed({ victim, isLeft }: Recovery, error: unknown): Promise<void> {
-    const { view, log, clock, catchUp, onFatal } = this.#options;
+  async #recoveryFailed({ victim, isLeft, startedMs }: Recovery, error: unknown): Promise<void> {
+    const { view, log, clock, watch, catchUp, onFatal } = this.#options;
     if (this.#stopping.signal.aborted) return;
     if (error instanceof InvariantError) return onFatal(error);
     await catchUp().catch((failure) => log.debug("the view could not be brought to the head", { error: failure }));
@@ -237,7 +237,9 @@ export class Failover {
       log.info("another node has recovered a fenced node", { registration });
       return;
     }
-    if (isLeft) {
+    // No pause as behind a failure: should the other one die, its heartbeats say so sooner.
+    const isOvertaken = isPicoError(error, "fenced_node") && (watch()?.recovery(victim)?.seenMs ?? 0) > startedMs;
+    if (isLeft || isOvertaken) {
       log.info("another node is at the recovery of a fenced node, which is left to it", { registration });
       return;
     }

@@ -206,6 +206,27 @@ test("what was replayed to be uploaded, and could not be, is persisted before re
   expect(persist.mock.calls).toEqual([[SELF]]);
 });
 
+test("a replay that broke off goes on behind a position that has moved past it", async () => {
+  const base = { ...emptyTailState(2), changeNumber: 2 };
+  const node = await deadNode((streamId) => [
+    first(streamId),
+    { streamId, baseOffset: 1, changeNumber: 2, base: null },
+    { streamId, baseOffset: 2, changeNumber: 3, base },
+  ]);
+  const next = node.successor();
+  const { cache } = next.engine;
+  const add = cache.addSegment.bind(cache);
+  const adds = spyOn(cache, "addSegment").mockImplementation((wal, segment, nowMs) => {
+    if (segment.number === 2) throw new PicoError("storage_failed", "the disk does not answer");
+    return add(wal, segment, nowMs);
+  });
+  const recovery = next.recovery(SELF);
+  expect(await codeOf(() => recovery.inspect(0))).toBe("storage_failed");
+  adds.mockRestore();
+  await recovery.inspect(2);
+  expect([...cache.logs()].map((log) => cache.pendingTailState(log.streamId)?.nextOffset)).toEqual([3]);
+});
+
 test("a stream shows nothing of one that had its id and is not in the restored database", async () => {
   const node = await deadNode(() => []);
   // The next life gets the ids that the dead one reserved behind the copy.

@@ -479,6 +479,31 @@ test("a node that comes back leaves its former life to one that was faster, and 
   expect(await settled(bodies(first.core, "/s"))).toEqual(["0", "1", "2", "3", "4"]);
 });
 
+test.each([2, 3])(
+  "of %i nodes the one that was faster dies before its end: the streams are served within 10 s all the same",
+  async (count) => {
+    cluster = new Cluster();
+    const { clock, members } = cluster;
+    for (let nodeId = 1; nodeId <= count; nodeId++) await cluster.start(nodeId);
+    const [faster, victim] = [members[0], members.at(-1)] as [Member, Member];
+    await settled(victim.core.streams.create({ name: "/s", ...PLAIN }));
+    await settled(append(victim.core, "/s", "x"));
+    await clock.advance(2000);
+    hold(faster.core, "commit", () => sleep(clock, 800));
+    victim.kill();
+    await clock.advance(800);
+    const back = await cluster.start(count, "object", (core) => hold(core, "commit", () => sleep(clock, 600)));
+    await clock.advance(5600);
+    expect([faster.core.failover.recovering.length, back.core.phase]).toEqual([1, "recovering"]);
+    faster.kill();
+    await clock.advance(3500);
+    expect(back.core.isReady).toBe(true);
+    // A third node may be the first to end it.
+    const heir = ownerOf(back, "/s") === count ? back : (members[1] as Member);
+    expect(await settled(append(heir.core, "/s", "y"))).toMatchObject({ startOffset: 1 });
+  },
+);
+
 test("a node that comes back and finds its former WAL trimmed waits for the database to say that another one recovered it", async () => {
   const [first, , third] = await three();
   await settled(third.core.streams.create({ name: "/s", ...PLAIN }));

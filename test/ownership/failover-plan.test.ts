@@ -1,5 +1,12 @@
 import { describe, expect, test } from "bun:test";
-import { RECOVERIES_MAX, RECOVERY_LEAD_MS, RECOVERY_RETRY_MS, RECOVERY_STUCK_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
+import {
+  OWNER_SILENCE_MS,
+  RECOVERIES_MAX,
+  RECOVERY_LEAD_MS,
+  RECOVERY_RETRY_MS,
+  RECOVERY_STUCK_MS,
+  RECOVERY_UNNAMED_MS,
+} from "../../src/lib/limits.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
 import type { WalLocation } from "../../src/metadata/command.ts";
 import type { RegistrationEntry } from "../../src/metadata/entries.ts";
@@ -153,6 +160,8 @@ describe("whom to recover", () => {
   test("who is silent, fenced or over is nobody's predecessor in the row", () => {
     const without = [entry(1, "fenced"), entry(2, "ended"), entry(3), entry(4, "fenced")];
     expect(plan(3, without, { fencedAgo: { 4: 0, 1: 0 } }).recover).toEqual([1, 4]);
+    expect(plan(2, nodes, { fencedAgo: { 4: 0 }, stillMs: { 1: OWNER_SILENCE_MS - 1 } }).recover).toEqual([]);
+    expect(plan(2, nodes, { fencedAgo: { 4: 0 }, stillMs: { 1: OWNER_SILENCE_MS } }).recover).toEqual([4]);
   });
 
   test("nobody while another node's heartbeat names it, and for two seconds behind the last one", () => {

@@ -257,6 +257,24 @@ test("where another node was faster nothing has failed", async () => {
   await failover.stop();
 });
 
+test("a recovery whose commit came second begins again as soon as the faster node is not heard of", async () => {
+  const { clock, silent, recoveries, state, failover } = setUp();
+  silent.push(SECOND);
+  failover.start();
+  await clock.advance(500);
+  state.news = { seenMs: clock.monotonicMs(), by: THIRD };
+  recoveries[0]?.fail(new PicoError("fenced_node", "the commit was refused"));
+  await clock.advance(RECOVERY_UNNAMED_MS - 1);
+  expect(recoveries).toHaveLength(1);
+  await clock.advance(HEARTBEAT_LOOK_MS + 1);
+  expect(recoveries).toHaveLength(2);
+  // Refused with no word of anybody else: a failure like any other.
+  recoveries[1]?.fail(new PicoError("fenced_node", "the commit was refused"));
+  await clock.advance(RECOVERY_RETRY_MS - 1000);
+  expect(recoveries).toHaveLength(2);
+  await failover.stop();
+});
+
 test("a stop breaks off what is under way, and begins nothing more", async () => {
   const { clock, silent, recoveries, fences, failover } = setUp();
   silent.push(SECOND);
