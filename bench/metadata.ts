@@ -5,7 +5,7 @@
  *   npm run bench:metadata [-- --streams 1000000] [--rounds 5] [--on sqlite,postgres]
  *
  * The streams are created by commands, 256 a row of the log, through the metadata log of one node; its own loops write the
- * snapshots. Then each round changes 1,024 streams that lie anywhere and waits for the snapshot, and a process of its own
+ * snapshots. Then each round proposes 1,024 trims, creates and deletes and waits for the snapshot, and a process of its own
  * loads all of it. Postgres is a real one, from the package of the tests.
  */
 import { chmodSync } from "node:fs";
@@ -16,6 +16,7 @@ import { startPostgres } from "../scripts/postgres.ts";
 import { SNAPSHOT_EVERY_COMMANDS, STREAM_IDS_PER_RESERVATION } from "../src/lib/limits.ts";
 import type { Command } from "../src/metadata/command.ts";
 import type { MetadataLog } from "../src/metadata/metadata-log.ts";
+import { Snapshotter } from "../src/metadata/snapshotter.ts";
 import type { SqlStore } from "../src/sql/sql-store.ts";
 import { LoopStalls, type Stall } from "./lib/loop-stalls.ts";
 import { describeMachine } from "./lib/machine.ts";
@@ -31,6 +32,9 @@ const PROPOSALS_AT_ONCE = 10_000;
 const SNAPSHOT_MS_MAX = 120_000;
 /** Streams that are changed one after the other lie this far apart in the state. A prime. */
 const STRIDE = 7919;
+const COMMANDS_PER_CREATE = 8;
+/** The goal for a snapshot. */
+const STALL_MS_MAX = 20;
 
 const { values } = parseArgs({
   options: {
@@ -76,11 +80,11 @@ async function measureAt(place: MetadataPlace): Promise<string[][]> {
   try {
     await begin(log);
     const startedMs = performance.now();
-    await createStreams(log);
+    await proposeAll(log, streams, createCommand);
     const seconds = (performance.now() - startedMs) / 1000;
     note("streams created", `${Math.round(streams / seconds)} /s`);
-    await untilStored(log, log.view.appliedIndex - SNAPSHOT_EVERY_COMMANDS);
     note("longest stall meanwhile", formatStall(stalls.take()));
+    await storeAll(log, stalls);
     await measureSnapshots(log, store, stalls, note);
   } finally {
     stalls.stop();
@@ -108,22 +112,16 @@ async function begin(log: MetadataLog): Promise<void> {
   );
   if (!outcome.applied) throw new Error(`the node was not registered: ${outcome.code}`);
   log.start({ load: () => ({ isServing: true, takesStreams: true, openStreams: 0, backlogBytes: 0, durableNumber: 0 }) });
+  const ids = streams + ((rounds + 1) * SNAPSHOT_EVERY_COMMANDS) / COMMANDS_PER_CREATE;
   // The first block came with the registration.
-  for (let reserved = STREAM_IDS_PER_RESERVATION; reserved <= streams; reserved += STREAM_IDS_PER_RESERVATION) {
+  for (let reserved = STREAM_IDS_PER_RESERVATION; reserved <= ids; reserved += STREAM_IDS_PER_RESERVATION) {
     await log.propose({ type: "reserve_ids" }).outcome;
   }
 }
 
-async function createStreams(log: MetadataLog): Promise<void> {
+function createCommand(at: number): Command {
   const settings = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null };
-  await proposeAll(log, streams, (at) => ({
-    type: "create_stream",
-    streamId: at + 1,
-    name: nameOf(at),
-    settings,
-    isClosed: false,
-    fork: null,
-  }));
+  return { type: "create_stream", streamId: at + 1, name: nameOf(at), settings, isClosed: false, fork: null };
 }
 
 /** Names of some 30 characters that share beginnings and come in no order. */
@@ -153,27 +151,49 @@ async function measureSnapshots(
   };
   const bytes: number[] = [];
   const durations: number[] = [];
-  const longest: Stall[] = [];
+  using phases = watchPhases(stalls);
   for (let round = 1; round <= rounds; round++) {
-    const { taken } = log.snapshotFigures;
     stalls.take();
-    await proposeAll(log, SNAPSHOT_EVERY_COMMANDS, (at) => {
-      const streamId = 1 + (((round * SNAPSHOT_EVERY_COMMANDS + at) * STRIDE) % streams);
-      return { type: "trim_stream", streamId, startOffset: round };
-    });
-    await until(() => log.snapshotFigures.taken > taken, "the snapshot is written");
+    await proposeAll(log, SNAPSHOT_EVERY_COMMANDS, (at) => commandOfRound(round, at));
+    await until(() => isStored(log), "the snapshot is written");
     const { lastBytes, lastDurationMs } = log.snapshotFigures;
-    longest.push(stalls.take());
     bytes.push(lastBytes);
     durations.push(lastDurationMs);
   }
   note(`rows of a snapshot behind ${SNAPSHOT_EVERY_COMMANDS} commands`, `${median(sizes)}`);
   note("its bytes", `${median(bytes)}`);
   note("its time", `${median(durations).toFixed(0)} ms, at most ${Math.max(...durations).toFixed(0)} ms`);
+  noteStalls("during the snapshot", phases.snapshots, note);
+  noteStalls("by the commands before it", phases.commands, note);
+}
+
+/** Most trim a stream that lies anywhere; the others create a stream, or delete the one just created. */
+function commandOfRound(round: number, at: number): Command {
+  const number = round * SNAPSHOT_EVERY_COMMANDS + at;
+  const added = streams + Math.floor(number / COMMANDS_PER_CREATE);
+  if (number % COMMANDS_PER_CREATE === 0) return createCommand(added);
+  if (number % COMMANDS_PER_CREATE === 1) return { type: "delete_stream", streamId: added + 1 };
+  return { type: "trim_stream", streamId: 1 + ((number * STRIDE) % streams), startOffset: round };
+}
+
+/** The longest stall from the beginning of each snapshot to its end, whatever caused it, and that since the last `take` before it. */
+function watchPhases(stalls: LoopStalls): Disposable & Readonly<Record<"commands" | "snapshots", readonly Stall[]>> {
+  const commands: Stall[] = [];
+  const snapshots: Stall[] = [];
+  const { write } = Snapshotter.prototype;
+  Snapshotter.prototype.write = function () {
+    commands.push(stalls.take());
+    return write.call(this).finally(() => snapshots.push(stalls.take()));
+  };
+  return { commands, snapshots, [Symbol.dispose]: () => Object.assign(Snapshotter.prototype, { write }) };
+}
+
+function noteStalls(when: string, longest: readonly Stall[], note: (what: string, figure: string) => void): void {
   const [clockMs, threadMs] = [longest.map((stall) => stall.clockMs), longest.map((stall) => stall.threadMs)];
   // A collection of garbage falls into one round of many, and decides the worst.
-  note("longest stall by commands and snapshot, median round", formatStall({ clockMs: median(clockMs), threadMs: median(threadMs) }));
+  note(`longest stall ${when}, median round`, formatStall({ clockMs: median(clockMs), threadMs: median(threadMs) }));
   note("the same, worst round", formatStall({ clockMs: Math.max(...clockMs), threadMs: Math.max(...threadMs) }));
+  note(`rounds above ${STALL_MS_MAX} ms`, `${clockMs.filter((ms) => ms > STALL_MS_MAX).length} of ${longest.length}`);
 }
 
 async function measureJoin(place: MetadataPlace, hash: string, note: (what: string, figure: string) => void): Promise<void> {
@@ -204,8 +224,18 @@ async function measureJoin(place: MetadataPlace, hash: string, note: (what: stri
   );
 }
 
-async function untilStored(log: MetadataLog, index: number): Promise<void> {
-  await until(() => log.snapshotIndex > index, "a snapshot is written");
+function isStored(log: MetadataLog): boolean {
+  return log.snapshotIndex === log.view.appliedIndex;
+}
+
+/** Proposes single commands until the snapshot holds all: else each round would run into the snapshot of the one before. */
+async function storeAll(log: MetadataLog, stalls: LoopStalls): Promise<void> {
+  using phases = watchPhases(stalls);
+  while (!isStored(log)) {
+    await proposeAll(log, 1, () => ({ type: "trim_stream", streamId: 1, startOffset: 0 }));
+    await Bun.sleep(1);
+    await until(() => phases.snapshots.length === phases.commands.length, "the snapshot is written");
+  }
 }
 
 async function until(holds: () => boolean, what: string): Promise<void> {

@@ -5,7 +5,6 @@
  * comparison, many times faster than one written here, gives the order. The key of nearly every name is
  * the name itself.
  */
-import { assert } from "../lib/assert.ts";
 import { SortedMap, sortedMapOf } from "../lib/sorted-map.ts";
 
 const MOVED_UNITS = /[\ud800-\uffff]/;
@@ -32,39 +31,37 @@ function compareKeys(left: string, right: string): number {
 const NODE_KEYS_MAX = 64;
 
 /**
- * Names and their stream ids. A lookup, which every request makes, goes through a hash map; the tree holds
- * the order alone.
+ * Names and their stream ids, in one tree. A hash map beside it would find a name sooner, which only a stream that is not in use here
+ * needs, and would be scanned in one piece by the garbage collector behind each create (see `IdMap`).
  */
 export class NameOrder {
-  /** By sort key. */
-  readonly #ids = new Map<string, number>();
-  #keys = new SortedMap<string, undefined>(undefined, compareKeys, NODE_KEYS_MAX);
+  /** By sort key, like `#loading`. */
+  #ids = new SortedMap<string, number>(undefined, compareKeys, NODE_KEYS_MAX);
+  readonly #loading = new Map<string, number>();
 
   get(name: string): number | null {
     return this.#ids.get(sortKeyOf(name)) ?? null;
   }
 
   add(name: string, streamId: number): void {
-    const key = sortKeyOf(name);
-    this.#ids.set(key, streamId);
-    this.#keys.set(key, undefined);
+    this.#ids.set(sortKeyOf(name), streamId);
   }
 
-  /** Like `add`, for names that nobody lists before `loaded`. */
+  /** Like `add`, while there is no name yet, for those that nobody asks for before `loaded`. */
   load(name: string, streamId: number): void {
-    this.#ids.set(sortKeyOf(name), streamId);
+    this.#loading.set(sortKeyOf(name), streamId);
   }
 
   /** Puts all names in order at once: of a million some seven seconds faster than one by one, in one pause of less than one. */
   loaded(): void {
-    const keys = [...this.#ids.keys()].sort();
-    this.#keys = sortedMapOf(keys, new Array<undefined>(keys.length), NODE_KEYS_MAX, compareKeys);
+    const keys = [...this.#loading.keys()].sort();
+    const ids = keys.map((key) => this.#loading.get(key) ?? 0);
+    this.#loading.clear();
+    this.#ids = sortedMapOf(keys, ids, NODE_KEYS_MAX, compareKeys);
   }
 
   remove(name: string): void {
-    const key = sortKeyOf(name);
-    this.#ids.delete(key);
-    this.#keys.delete(key);
+    this.#ids.delete(sortKeyOf(name));
   }
 
   /** Ids of the names that begin with `prefix` and are greater than `after`, ascending by name. */
@@ -72,12 +69,9 @@ export class NameOrder {
     const prefixKey = sortKeyOf(prefix);
     const afterKey = after === null ? null : sortKeyOf(after);
     const start = afterKey !== null && afterKey > prefixKey ? afterKey : prefixKey;
-    for (const key of this.#keys.keys(start)) {
+    for (const [key, streamId] of this.#ids.entries(start)) {
       if (!key.startsWith(prefixKey)) return;
-      if (key === afterKey) continue;
-      const streamId = this.#ids.get(key);
-      assert(streamId !== undefined, "a name in the order has an id");
-      yield streamId;
+      if (key !== afterKey) yield streamId;
     }
   }
 }

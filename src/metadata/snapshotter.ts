@@ -21,8 +21,8 @@ import { verifySnapshot } from "./snapshot-loader.ts";
 import type { MetadataState } from "./state.ts";
 import { encodeRowValue, type StateRow } from "./state-format.ts";
 
-/** Rows encoded without a pause. */
-const ENCODE_ROWS_MAX = 1000;
+/** Rows encoded without a pause: about a millisecond, to which a collection of garbage may add its own. */
+const ENCODE_ROWS_MAX = 256;
 
 export interface SnapshotterOptions {
   readonly store: SqlStore;
