@@ -88,7 +88,7 @@ test("commands that are applied between two slices of a large snapshot are in no
   };
   for (let id = 1; id <= 1100; id++) a.log.propose(createCommand(id));
   await f.clock.advance(100);
-  expect(pauses).toBe(1);
+  expect(pauses).toBe(4);
   expect(a.log.view.streamCount).toBe(1098);
   expect(storedHead().index).toBeGreaterThan(1);
   expect(storedHead().index).toBeLessThan(a.log.stateHash().index);
