@@ -119,9 +119,12 @@ function slotsFor(streamCount: number): ReadonlyMap<number, number> {
 async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly<Record<"late" | "refused", readonly string[]>>> {
   const { streamCount, recordsPerStream, recordBytes } = plan;
   const [victim, heir] = [cluster.node(VICTIM), cluster.node(HEIR)];
+  // A hold stops the balancer, which would fill the other node's share before the bystander does, and then move some of its streams away.
+  await order(heir, "/admin/gc", { holdSeconds: 3600 });
   await forEachStream(streamCount, victim.ports.pico, (connection, stream) => write(connection, stream, plan));
   console.log(`written: ${streamCount} streams`);
   const bystander = values.alone ? null : await Bystander.start(cluster.node(OTHER).ports.pico);
+  await order(heir, "/admin/gc", { release: true });
   const restingMs = performance.now();
   // Of small streams all records; to carry all of large ones would measure the line.
   const from = recordBytes < LARGE_RECORD_BYTES ? 0 : recordsPerStream - 1;
@@ -140,7 +143,7 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
     if (refusedMs !== null) lastRefusalMs = Math.max(lastRefusalMs, refusedMs - killedMs);
     times.push(performance.now() - killedMs);
     // It is to keep what it has taken over. For some seconds behind the loss nobody moves anything.
-    if (isFirstRecovered) await giveAllSlots(heir);
+    if (isFirstRecovered) await order(heir, `/admin/nodes/${HEIR}`, { slots: SLOTS_MAX });
   });
   const lossTimes = bystander?.takeTimes() ?? [];
   await forEachStream(streamCount, heir.ports.pico, (connection, stream) => readUntilThere(connection, stream, 0, plan));
@@ -161,13 +164,13 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   return { late: late === 0 ? [] : [`${late} of ${streamCount} streams were readable later`], refused: refused.slice(0, 5) };
 }
 
-async function giveAllSlots({ ports }: TestNode): Promise<void> {
-  const answer = await fetch(`http://127.0.0.1:${ports.admin}/admin/nodes/${HEIR}`, {
+async function order({ ports }: TestNode, path: string, body: object): Promise<void> {
+  const answer = await fetch(`http://127.0.0.1:${ports.admin}${path}`, {
     method: "POST",
     headers: { "content-type": "application/json" },
-    body: JSON.stringify({ slots: SLOTS_MAX }),
+    body: JSON.stringify(body),
   });
-  if (!answer.ok) throw new Error(`its slots cannot be set: ${answer.status} ${await answer.text()}`);
+  if (!answer.ok) throw new Error(`POST ${path}: ${answer.status} ${await answer.text()}`);
 }
 
 /** Over many connections to one node, in the order of the streams. */
