@@ -88,6 +88,8 @@ export class Recovery {
     // Also what was replayed to be uploaded, and is not: until then it may be in memory only.
     if (!this.#isPersisted) await wal.persist(this.#victim);
     this.#isPersisted = true;
+    // A late commit may have passed a replay that broke off: the tails are then those of the data objects.
+    for (const cached of this.#replayed) cached.isUploaded ||= cached.number <= position;
     if (this.#lastNumber !== null) return;
     const onSurveyed = this.#count("survey");
     const seen = await inspectWal({ store: wal, clock, random, registration: this.#victim, position, onSurveyed, signal });

@@ -102,7 +102,7 @@ export class HeartbeatWatch {
   async look(): Promise<void> {
     const { store, clock, sender, onLooked } = this.#options;
     if (this.#others().length === 0) {
-      this.#forget();
+      this.forget();
       onLooked();
       if (!this.#isTidy) this.#isTidy = !(await this.#removeRowOfFormerLife(await store.readHeartbeats()));
       return;
@@ -133,7 +133,8 @@ export class HeartbeatWatch {
     return [...view.unendedRegistrations()].filter(({ name }) => !sameRegistration(name, self));
   }
 
-  #forget(): void {
+  /** The next look is as the first one: the time until then is not taken for that of a slow database. */
+  forget(): void {
     this.#seen.clear();
     this.#recoveries.clear();
     this.#answeredMs = null;

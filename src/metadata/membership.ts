@@ -165,6 +165,8 @@ export class Membership {
   start(sources: MembershipSources): void {
     assert(this.#sources === null, "the loops of a registration start once");
     this.#sources = sources;
+    // A start may have looked, long ago.
+    this.watch.forget();
     for (const loop of this.#loops) loop.start();
     // Others have streams for a node that serves.
     this.#beating.wake();

@@ -50,6 +50,8 @@ export interface FailoverOptions {
 
 interface Recovery extends RunningRecovery {
   readonly victim: RegistrationName;
+  /** Of its WAL, when the attempt began. */
+  readonly committedNumber: number | undefined;
   /** Ends the attempt. */
   readonly attempt: AbortController;
   /** Another node is at it. */
@@ -195,11 +197,12 @@ export class Failover {
 
   /** Never rejects. */
   async #recover({ victim, isReplacement }: PlannedRecovery, self: RegistrationName): Promise<void> {
-    const { recover, log, clock } = this.#options;
+    const { recover, view, log, clock } = this.#options;
     const registration = formatRegistration(victim);
     const attempt = new AbortController();
     const startedMs = clock.monotonicMs();
-    const recovery: Recovery = { victim, startedMs, isReplacement, attempt, isLeft: false };
+    const committedNumber = view.registration(victim)?.committedNumber;
+    const recovery: Recovery = { victim, committedNumber, startedMs, isReplacement, attempt, isLeft: false };
     this.#running.set(registration, recovery);
     this.#tell();
     log.info("recovering a fenced node", { registration });
@@ -227,8 +230,8 @@ export class Failover {
   }
 
   /** Another node that was faster makes every step fail in its way: its commit and its end come first, and then it trims. */
-  async #recoveryFailed({ victim, isLeft, startedMs }: Recovery, error: unknown): Promise<void> {
-    const { view, log, clock, watch, catchUp, onFatal } = this.#options;
+  async #recoveryFailed({ victim, isLeft, committedNumber }: Recovery, error: unknown): Promise<void> {
+    const { view, log, clock, catchUp, onFatal } = this.#options;
     if (this.#stopping.signal.aborted) return;
     if (error instanceof InvariantError) return onFatal(error);
     await catchUp().catch((failure) => log.debug("the view could not be brought to the head", { error: failure }));
@@ -238,7 +241,7 @@ export class Failover {
       return;
     }
     // No pause as behind a failure: should the other one die, its heartbeats say so sooner.
-    const isOvertaken = isPicoError(error, "fenced_node") && (watch()?.recovery(victim)?.seenMs ?? 0) > startedMs;
+    const isOvertaken = isPicoError(error, "fenced_node") && view.registration(victim)?.committedNumber !== committedNumber;
     if (isLeft || isOvertaken) {
       log.info("another node is at the recovery of a fenced node, which is left to it", { registration });
       return;

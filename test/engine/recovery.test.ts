@@ -206,12 +206,15 @@ test("what was replayed to be uploaded, and could not be, is persisted before re
   expect(persist.mock.calls).toEqual([[SELF]]);
 });
 
-test("a replay that broke off goes on behind a position that has moved past it", async () => {
+test.each([
+  ["goes on with its next entry", 3, 3],
+  ["has its tail in the data objects", 2, undefined],
+])("where the position has passed a replay that broke off, a stream %s", async (_, entryCount, pendingTail) => {
   const base = { ...emptyTailState(2), changeNumber: 2 };
   const node = await deadNode((streamId) => [
     first(streamId),
     { streamId, baseOffset: 1, changeNumber: 2, base: null },
-    { streamId, baseOffset: 2, changeNumber: 3, base },
+    entryCount === 3 ? { streamId, baseOffset: 2, changeNumber: 3, base } : null,
   ]);
   const next = node.successor();
   const { cache } = next.engine;
@@ -224,7 +227,7 @@ test("a replay that broke off goes on behind a position that has moved past it",
   expect(await codeOf(() => recovery.inspect(0))).toBe("storage_failed");
   adds.mockRestore();
   await recovery.inspect(2);
-  expect([...cache.logs()].map((log) => cache.pendingTailState(log.streamId)?.nextOffset)).toEqual([3]);
+  expect([...cache.logs()].map((log) => cache.pendingTailState(log.streamId)?.nextOffset)).toEqual([pendingTail]);
 });
 
 test("a stream shows nothing of one that had its id and is not in the restored database", async () => {

@@ -504,6 +504,26 @@ test.each([2, 3])(
   },
 );
 
+test("a node whose start goes on for long behind the death of the faster one fences that in the usual time", async () => {
+  cluster = new Cluster();
+  const { clock } = cluster;
+  const [faster, victim] = [await cluster.start(1), await cluster.start(2)];
+  await settled(victim.core.streams.create({ name: "/s", ...PLAIN }));
+  await settled(append(victim.core, "/s", "x"));
+  hold(faster.core, "commit", () => sleep(clock, 800));
+  await clock.advance(2000);
+  victim.kill();
+  await clock.advance(800);
+  const back = await cluster.start(2, "object", (core) => hold(core, "commit", () => sleep(clock, 600)));
+  await clock.advance(5600);
+  faster.kill();
+  back.wal.beforeList = () => sleep(clock, 15_000);
+  for (let waits = 0; !back.core.isReady && waits < 600; waits++) await clock.advance(100);
+  expect(stateOf(back, faster.core)).toBe("live");
+  await clock.advance(LIMIT_MS + 2000);
+  expect(stateOf(back, faster.core)).toBe("fenced");
+});
+
 test("a node that comes back and finds its former WAL trimmed waits for the database to say that another one recovered it", async () => {
   const [first, , third] = await three();
   await settled(third.core.streams.create({ name: "/s", ...PLAIN }));

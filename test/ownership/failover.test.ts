@@ -258,17 +258,18 @@ test("where another node was faster nothing has failed", async () => {
 });
 
 test("a recovery whose commit came second begins again as soon as the faster node is not heard of", async () => {
-  const { clock, silent, recoveries, state, failover } = setUp();
+  const { clock, fixture, silent, recoveries, state, failover } = setUp();
   silent.push(SECOND);
   failover.start();
-  await clock.advance(500);
+  await clock.advance(0);
+  fixture.batch(THIRD, [{ type: "commit", wal: SECOND, from: 0, to: 5, objects: [], closedStreams: [] }]);
   state.news = { seenMs: clock.monotonicMs(), by: THIRD };
   recoveries[0]?.fail(new PicoError("fenced_node", "the commit was refused"));
   await clock.advance(RECOVERY_UNNAMED_MS - 1);
   expect(recoveries).toHaveLength(1);
   await clock.advance(HEARTBEAT_LOOK_MS + 1);
   expect(recoveries).toHaveLength(2);
-  // Refused with no word of anybody else: a failure like any other.
+  // Refused although nobody has got on: a failure like any other.
   recoveries[1]?.fail(new PicoError("fenced_node", "the commit was refused"));
   await clock.advance(RECOVERY_RETRY_MS - 1000);
   expect(recoveries).toHaveLength(2);
