@@ -31,8 +31,8 @@ function compareKeys(left: string, right: string): number {
 const NODE_KEYS_MAX = 64;
 
 /**
- * Names and their stream ids, in one tree. A hash map beside it would find a name sooner, which only a stream that is not in use here
- * needs, and would be scanned in one piece by the garbage collector behind each create (see `IdMap`).
+ * Names and their stream ids, in one tree. A hash map beside it would find a name sooner, and would be scanned in one piece by the
+ * garbage collector behind each create (see `IdMap`). Requests for a stream in use here look its name up only while a transfer is pending.
  */
 export class NameOrder {
   /** By sort key, like `#loading`. */
