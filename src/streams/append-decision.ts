@@ -1,12 +1,12 @@
 /**
  * Whether an append is written, was written before, or is refused: a pure function of the stream's
  * newest assigned state and the request (Pico 4.3, 5, 6; Durable Streams 5.2, 5.2.1). The order of the
- * checks is part of the contract: producer, closed, match, content type, `Stream-Seq`. So a duplicate
+ * checks is part of the contract: producer, closed, precondition, match, content type, `Stream-Seq`. So a duplicate
  * is acknowledged even on a closed stream or with a failing match.
  */
 import type { ProducerStamp, ProducerState } from "../engine/tail-state.ts";
 import { closedAt, type Facts, PicoError } from "../lib/errors.ts";
-import type { AppendRequest } from "./stream-service.ts";
+import type { AppendRequest, Precondition, StreamInfo } from "./stream-service.ts";
 
 /** The part of a stream's assigned state that decides. */
 export interface AppendState {
@@ -16,6 +16,7 @@ export interface AppendState {
   readonly streamSeq: string | null;
   readonly mimeType: string;
   producer(producerId: string): ProducerState | undefined;
+  assignedInfo(): StreamInfo;
 }
 
 export type AppendDecision =
@@ -34,6 +35,8 @@ export function decideAppend(state: AppendState, request: AppendRequest): Append
     if (decision.kind !== "write") return decision;
   }
   if (state.isClosed) return decideOnClosed(state, request);
+  const rejection = checkPrecondition(state, request.precondition);
+  if (rejection !== null) return refuse(rejection);
   if (request.matchTail !== null && request.matchTail !== BigInt(state.nextOffset)) {
     return refuse(
       new PicoError("match_failed", `the tail is ${state.nextOffset}, not ${request.matchTail}: read on and decide again`, {
@@ -61,6 +64,17 @@ export function decideAppend(state: AppendState, request: AppendRequest): Append
     );
   }
   return WRITE;
+}
+
+/** The error with which `precondition` rejects the operation, or null if it may go ahead. */
+export function checkPrecondition(state: AppendState, precondition: Precondition | undefined): PicoError | null {
+  try {
+    precondition?.(state.assignedInfo());
+    return null;
+  } catch (error) {
+    if (error instanceof PicoError) return error;
+    throw error;
+  }
 }
 
 /** The table of Pico 5: one sequence a request, starting at 0 in each producer epoch. */

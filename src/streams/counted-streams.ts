@@ -16,6 +16,7 @@ import type {
   ListRequest,
   ListResult,
   MaybePromise,
+  Precondition,
   ReadPage,
   ReadRequest,
   StreamInfo,
@@ -71,12 +72,12 @@ export class CountedStreams implements StreamService {
     });
   }
 
-  trim(name: string, offset: bigint): Promise<{ readonly startOffset: number }> {
-    return this.streams.trim(name, offset);
+  trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }> {
+    return this.streams.trim(name, offset, precondition);
   }
 
-  delete(name: string): Promise<void> {
-    return this.streams.delete(name);
+  delete(name: string, precondition?: Precondition): Promise<void> {
+    return this.streams.delete(name, precondition);
   }
 
   head(name: string): MaybePromise<StreamInfo> {

@@ -29,6 +29,13 @@ export interface StreamInfo {
   readonly fork: ForkOrigin | null;
 }
 
+/**
+ * Decides whether an operation may go ahead, in the same turn in which the operation is decided. `nextOffset` and `isClosed` include
+ * accepted appends that are not yet durable. It throws a `PicoError` to reject the operation; the caller gets that error once those
+ * appends are durable.
+ */
+export type Precondition = (info: StreamInfo) => void;
+
 export interface CreateRequest {
   readonly name: string;
   /** Null only for a fork: take the source's. */
@@ -63,6 +70,8 @@ export interface AppendRequest {
   readonly producer: ProducerStamp | null;
   /** Refused with `match_failed` unless this is the tail, records under way included. */
   readonly matchTail: bigint | null;
+  /** Checked just before `matchTail`, so not for a producer's duplicate or on a closed stream. */
+  readonly precondition?: Precondition;
   /** Durable Streams `Stream-Seq`: must rise (`stream_seq_conflict`). */
   readonly streamSeq: string | null;
   /** Durable Streams: refused with `content_type_mismatch` unless the stream's MIME type is this. */
@@ -156,8 +165,9 @@ export interface StreamService {
   create(request: CreateRequest): Promise<CreateResult>;
   append(request: AppendRequest): Promise<AppendResult>;
   /** Moves the trim point to `offset`, clamped to [trim point, durable tail]; returns where it is now. */
-  trim(name: string, offset: bigint): Promise<{ readonly startOffset: number }>;
-  delete(name: string): Promise<void>;
+  trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }>;
+  /** A stream whose state cannot be read (`corrupt`) can be deleted only without a precondition. */
+  delete(name: string, precondition?: Precondition): Promise<void>;
   /** Does not renew a TTL. */
   head(name: string): MaybePromise<StreamInfo>;
   /** Renews a TTL. */

@@ -105,6 +105,10 @@ export class StreamSession implements AppendState {
     return this.tail.producer(producerId);
   }
 
+  assignedInfo(): StreamInfo {
+    return { ...this.info(), nextOffset: this.nextOffset, isClosed: this.isClosed };
+  }
+
   // Live reads.
 
   get waiterCount(): number {
@@ -159,19 +163,21 @@ export class StreamSession implements AppendState {
       case "write": {
         const timestampMs = this.engine.nextTimestampMs(this.tail);
         if (this.#hasProducerRoom(request.producer, timestampMs)) return this.#write(request, timestampMs);
-        return this.#whenTellable().then(() => {
-          throw tooManyProducers();
-        });
+        return this.reject(tooManyProducers());
       }
       case "duplicate":
         return this.#whenTellable().then(() => this.#unwritten("duplicate", decision.lastSeq));
       case "closed_before":
         return this.#whenTellable().then(() => this.#unwritten("closed_before", request.producer?.seq ?? null));
       case "refuse":
-        return this.#whenTellable().then(() => {
-          throw decision.error;
-        });
+        return this.reject(decision.error);
     }
+  }
+
+  /** Rejects with an error that depends on the assigned state, once that state is durable. */
+  async reject(error: PicoError): Promise<never> {
+    await this.#whenTellable();
+    throw error;
   }
 
   #unwritten(kind: "duplicate" | "closed_before", producerSeq: bigint | null): AppendResult {

@@ -18,6 +18,7 @@ import type { Command, Outcome } from "../metadata/command.ts";
 import type { StreamEntry } from "../metadata/entries.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { type AnswerGate, OPEN_GATE } from "./answer-gate.ts";
+import { checkPrecondition } from "./append-decision.ts";
 import { notFound, SessionTable, settle } from "./session-table.ts";
 import { StreamCreator } from "./stream-creator.ts";
 import { StreamDeadlines } from "./stream-deadlines.ts";
@@ -32,6 +33,7 @@ import type {
   ListRequest,
   ListResult,
   MaybePromise,
+  Precondition,
   ReadPage,
   ReadRequest,
   StreamInfo,
@@ -222,9 +224,11 @@ export class Streams implements StreamService {
     });
   }
 
-  async trim(name: string, offset: bigint): Promise<{ readonly startOffset: number }> {
+  async trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }> {
     const { session, change } = await this.#use(name, (session) => {
       this.#deadlines.touch(session);
+      const rejection = checkPrecondition(session, precondition);
+      if (rejection !== null) return session.reject(rejection);
       const durableTail = session.log.durableOffset;
       const startOffset = offset < BigInt(durableTail) ? Number(offset) : durableTail;
       if (startOffset <= session.entry.startOffset) return { session, change: null };
@@ -236,12 +240,16 @@ export class Streams implements StreamService {
     return { startOffset: outcome.facts.startOffset ?? session.entry.startOffset };
   }
 
-  async delete(name: string): Promise<void> {
+  async delete(name: string, precondition?: Precondition): Promise<void> {
     let outcome: Outcome;
     try {
-      outcome = await this.#use(name, (session) => this.#change(session, { type: "delete_stream", streamId: session.streamId }));
+      outcome = await this.#use(name, (session) => {
+        const rejection = checkPrecondition(session, precondition);
+        if (rejection !== null) return session.reject(rejection);
+        return this.#change(session, { type: "delete_stream", streamId: session.streamId });
+      });
     } catch (error) {
-      if (!isPicoError(error, "corrupt")) throw error;
+      if (!isPicoError(error, "corrupt") || precondition !== undefined) throw error;
       outcome = await this.#deleteDamaged(name, error);
     }
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be deleted now`);

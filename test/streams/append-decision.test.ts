@@ -7,7 +7,10 @@ const RECORD = { key: null, headers: [], body: new Uint8Array([1]) };
 
 function state(changes: Partial<AppendState> & { known?: ProducerState } = {}): AppendState {
   const { known, ...rest } = changes;
-  return { nextOffset: 5, isClosed: false, closedBy: null, streamSeq: null, mimeType: "text/plain", producer: () => known, ...rest };
+  const tail = { nextOffset: 5, isClosed: false, closedBy: null, streamSeq: null };
+  const settings = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null };
+  const info = { streamId: 1, name: "/s", settings, startOffset: 0, fork: null, ...tail };
+  return { ...tail, mimeType: "text/plain", producer: () => known, assignedInfo: () => info, ...rest };
 }
 
 function request(changes: Partial<AppendRequest> = {}): AppendRequest {
