@@ -27,21 +27,20 @@ import type { RegistrationName } from "../lib/registration.ts";
 import { NEVER_SENT, type SentAt } from "../lib/sent-at.ts";
 import type { StreamEntry } from "../metadata/entries.ts";
 import type { Metadata } from "../metadata/metadata.ts";
+import { type EncodedEntry, encodeAppend, type StreamAppend } from "./append-entries.ts";
 import { Backlog } from "./backlog.ts";
 import type { DataObjectReaders } from "./data-object-readers.ts";
 import { KeptPages } from "./kept-pages.ts";
 import { type CachedSegment, type EntryCompletion, LogCache, LogEntry, type StreamLog } from "./log-cache.ts";
 import type { PageBuilder } from "./page-builder.ts";
-import type { NewRecord } from "./record.ts";
 import type { RemovalGate } from "./removal-gate.ts";
 import { findStreamHoldings, type StreamHoldings } from "./stream-holdings.ts";
 import { type PageBounds, StreamReader } from "./stream-reader.ts";
 import type { TailFold } from "./tail-fold.ts";
-import type { ProducerStamp, TailState } from "./tail-state.ts";
+import type { TailState } from "./tail-state.ts";
 import { UndurableSegments } from "./undurable-segments.ts";
 import { UploadLoop } from "./upload-loop.ts";
 import type { Uploader, UploadFigures } from "./uploader.ts";
-import { encodeWalEntry } from "./wal-entry.ts";
 import type { WalSegment } from "./wal-segment.ts";
 import { ALL_NUMBERS, type WalStore } from "./wal-store.ts";
 import { WalTrimmer } from "./wal-trimmer.ts";
@@ -96,16 +95,6 @@ export interface EngineFigures {
 
 /** Of an engine that has not started. */
 const NO_WAL: WalFigures = { segmentCount: 0, segmentBytes: 0, inFlightCount: 0, undurableBytes: 0, flushes: new DurationHistogram() };
-
-/** One append, as the session decided it. */
-export interface StreamAppend {
-  readonly records: readonly NewRecord[];
-  /** Of the records; not below the stream's last. */
-  readonly timestampMs: number;
-  readonly producer: ProducerStamp | null;
-  readonly streamSeq: string | null;
-  readonly closes: boolean;
-}
 
 export class Engine {
   readonly cache: LogCache;
@@ -332,7 +321,7 @@ export class Engine {
   }
 
   /**
-   * Writes one entry behind `tail`, which it advances. `completion` is called with null when the entry is
+   * Writes one append after `tail`, which it advances. `completion` is called with null when the append is
    * durable, or with the error when it never will be. While the WAL is stalled it may be called before
    * that with `durability`, so that nobody waits for long: whether the entry is durable is open then.
    * Throws `unavailable` where the node cannot take it now; then nothing happened. An entry that does not follow
@@ -340,40 +329,31 @@ export class Engine {
    */
   append(log: StreamLog, tail: TailFold, append: StreamAppend, completion: EntryCompletion): void {
     const writer = this.#openWriter();
-    const { records, timestampMs, producer, streamSeq, closes } = append;
-    const baseOffset = tail.nextOffset;
-    const head = {
-      streamId: log.streamId,
-      changeNumber: tail.changeNumber + 1,
-      baseOffset,
-      nextOffset: baseOffset + records.length,
-      timestampMs,
-      base: log.lastNumber <= (this.#uploads?.cutNumber ?? 0) ? tail.state() : null,
-      producer,
-      streamSeq,
-      closes,
-    };
-    let batchAt = 0;
-    const { segment, start, end } = writer.append((out) => {
-      const encodedAt = out.length;
-      batchAt = encodeWalEntry(out, head, storedForm(records)) - encodedAt;
+    const needsBase = log.lastNumber <= (this.#uploads?.cutNumber ?? 0);
+    let encoded: readonly EncodedEntry[] = [];
+    // `at` may differ from where the entries were encoded: an append that overfills a segment moves into the next.
+    const { segment, start: at } = writer.append((out) => {
+      encoded = encodeAppend(out, log.streamId, tail, needsBase, append);
     });
-    // The entry may lie elsewhere than it was encoded: one that overfills a segment moves into the next.
-    const batchStart = records.length === 0 ? -1 : start + batchAt;
-    let entry: LogEntry;
     try {
       const cached = this.#cachedSegment(segment);
-      entry = new LogEntry(log, cached, start, end, head.changeNumber, baseOffset, head.nextOffset, batchStart, completion);
-      this.cache.addEntry(cached, entry);
+      const last = encoded.at(-1)?.head;
+      for (const { head, start, end, batchStart } of encoded) {
+        const { changeNumber, baseOffset, nextOffset } = head;
+        const batchAt = batchStart === null ? -1 : at + batchStart;
+        const onDurable = head === last ? completion : null;
+        const entry = new LogEntry(log, cached, at + start, at + end, changeNumber, baseOffset, nextOffset, batchAt, onDurable);
+        this.cache.addEntry(cached, entry);
+        tail.apply(head);
+        this.#backlog.add(entry);
+      }
       log.lastNumber = segment.number;
-      tail.apply(head);
     } catch (error) {
       // The WAL has an entry that memory has not: the next one would take its place. Nothing more is written.
       this.#fail(new PicoError("internal", `an entry of stream ${log.streamId} does not fit: ${messageOf(error)}`, {}, error));
       throw error;
     }
-    this.#backlog.add(entry);
-    this.#uploads?.noteEntry(closes);
+    this.#uploads?.noteEntry(append.closes);
     if (this.#backlog.isUploadDue) this.#uploads?.want();
   }
 
@@ -472,13 +452,6 @@ export class Engine {
     void this.trimmer.stop();
     if (!this.#isStopping) this.#components.onFatal(error);
   }
-}
-
-function storedForm(records: readonly NewRecord[]): readonly NewRecord[] | Uint8Array | null {
-  const [first] = records;
-  if (first === undefined) return null;
-  if (records.length === 1 && first.body !== null && first.key === null && first.headers.length === 0) return first.body;
-  return records;
 }
 
 function stalled(): PicoError {

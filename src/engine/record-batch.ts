@@ -5,6 +5,7 @@
  */
 import { assert } from "../lib/assert.ts";
 import { type ByteWriter, utf8Encoder } from "../lib/bytes.ts";
+import type { PackedBatch } from "./packed-records.ts";
 import type { NewRecord } from "./record.ts";
 import { BATCH_FLAG_PLAIN, BATCH_HEADER_BYTES, BATCH_META_LENGTH_AT, type RecordBatchView } from "./record-batch-view.ts";
 
@@ -32,6 +33,15 @@ export function encodeSingleBody(out: ByteWriter, offset: number, timestampMs: n
   out.varint(body.length + 1);
   endMeta(out, start);
   out.bytes(body);
+  endBatch(out, start);
+}
+
+/** The same for records that are already packed. */
+export function encodePackedBatch(out: ByteWriter, baseOffset: number, timestampMs: number, batch: PackedBatch): void {
+  const start = startBatch(out, true, baseOffset, batch.length, timestampMs);
+  out.bytes(batch.meta);
+  endMeta(out, start);
+  out.bytes(batch.bodies);
   endBatch(out, start);
 }
 

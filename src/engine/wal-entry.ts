@@ -1,7 +1,7 @@
 /**
- * A WAL entry: one change of one stream. Records, producer state and close of an append are in the
- * same entry, so that a crash leaves all of it or none. The body of a WAL segment is entries, one
- * behind the other:
+ * A WAL entry: one change of one stream. An append is one entry, or several in the same segment
+ * (`append-entries.ts`), so that a crash leaves all of it or none. The body of a WAL segment is a
+ * sequence of entries:
  *
  *     u32     byte length of the whole entry, this field included
  *     u8      flags: 1 = base, 2 = producer, 4 = Stream-Seq, 8 = closes the stream, 16 = records
@@ -20,8 +20,9 @@
 import { assert } from "../lib/assert.ts";
 import { ByteReader, type ByteWriter } from "../lib/bytes.ts";
 import { PicoError } from "../lib/errors.ts";
+import { PackedBatch } from "./packed-records.ts";
 import type { NewRecord } from "./record.ts";
-import { encodeRecordBatch, encodeSingleBody } from "./record-batch.ts";
+import { encodePackedBatch, encodeRecordBatch, encodeSingleBody } from "./record-batch.ts";
 import { RecordBatchView, readU32 } from "./record-batch-view.ts";
 import type { ProducerStamp, TailState } from "./tail-state.ts";
 import { decodeProducerStamp, decodeTailState, encodeProducerStamp, encodeTailState } from "./tail-state-format.ts";
@@ -64,12 +65,11 @@ export interface WalEntry extends WalEntryHead {
   readonly batch: RecordBatchView | null;
 }
 
-/**
- * Writes one entry. `records`: those of the append (at least one), or the body of the only record if
- * that has neither key nor headers, or null. Returns where the record batch begins in `out`, -1
- * without records.
- */
-export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: readonly NewRecord[] | Uint8Array | null): number {
+/** At least one record, or the body of the only record if that has neither key nor headers, or null. */
+export type EntryRecords = readonly NewRecord[] | PackedBatch | Uint8Array | null;
+
+/** Writes one entry. Returns where the record batch begins in `out`, or -1 without records. */
+export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: EntryRecords): number {
   const { base, producer, streamSeq } = head;
   const start = out.length;
   out.u32(0);
@@ -92,6 +92,7 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: rea
   if (streamSeq !== null) out.text(streamSeq);
   const batchStart = records === null ? -1 : out.length;
   if (records instanceof Uint8Array) encodeSingleBody(out, head.nextOffset - 1, head.timestampMs, records);
+  else if (records instanceof PackedBatch) encodePackedBatch(out, head.nextOffset - records.length, head.timestampMs, records);
   else if (records !== null) encodeRecordBatch(out, head.nextOffset - records.length, head.timestampMs, records);
   out.patchU32(start, out.length - start);
   return batchStart;

@@ -12,7 +12,7 @@ export const MIB = 1024 * KIB;
 export const STREAM_NAME_BYTES_MAX = 1024;
 /** Content type as stored, in bytes. */
 export const CONTENT_TYPE_BYTES_MAX = 1024;
-/** Records of one append. */
+/** Records of one Pico batch, and of one record batch in the WAL. A Durable Streams array is limited only by the request size. */
 export const BATCH_RECORDS_MAX = 10_000;
 export const RECORD_HEADERS_MAX = 256;
 /** Headers of all records of one append: each costs half a microsecond, in which the node does nothing else. */
@@ -593,6 +593,10 @@ export function assertLimitsAgree(): void {
   assert(REQUEST_BYTES_DEFAULT <= REQUEST_BYTES_MAX, "the default request fits the largest request");
   assert(REQUEST_BYTES_MAX * 2 <= REQUEST_BODIES_BYTES_MAX, "one maximal request leaves room for others");
   assert(REQUEST_BYTES_MAX * 2 <= SEGMENT_BYTES_MAX, "one maximal entry and its tail state fit a segment");
+  assert(
+    REQUEST_BYTES_MAX * 1.5 + 16 * MIB <= SEGMENT_BYTES_MAX,
+    "a maximal array of one-digit values, 3 bytes for each 2, fits a segment",
+  );
   assert(SEGMENT_BYTES_DEFAULT <= SEGMENT_BYTES_MAX, "a default segment fits the largest segment");
   // Beside its id a producer is stored as two numbers of 8 bytes, one of 6 and a length of 2.
   assert(PRODUCERS_MAX * (PRODUCER_PLACE_BYTES + 24) < MIB, "the first append behind an upload takes no more than a request of usual size");

@@ -24,6 +24,7 @@ import { createPicoListener } from "../protocol/pico-listener.ts";
 import type { ProtocolContext } from "../protocol/protocol-context.ts";
 import { RequestBodies } from "../protocol/request-body.ts";
 import { RequestForwarder } from "../protocol/request-forwarder.ts";
+import { WorkQueue } from "../protocol/work-queue.ts";
 import { findShippedFiles } from "../storage/shipped-files.ts";
 import { CountedStreams } from "../streams/counted-streams.ts";
 import { createAdminSource } from "./admin-source.ts";
@@ -186,6 +187,7 @@ class Node implements RunningNode {
         advertisedUrls: { pico: pico?.advertisedUrl ?? null, durableStreams: durableStreams?.advertisedUrl ?? null, admin: bound.admin },
       },
       bodies,
+      work: new WorkQueue(systemClock),
       forwardMarks,
       forwarder: this.#settings.routing === "proxy" ? forwarder : null,
       onInvariantBroken: (error) => core.fail(error),

@@ -1,4 +1,5 @@
 /** `POST {stream}`: append and close (Durable Streams 5.2, 5.3). */
+import type { NewRecords } from "../engine/packed-records.ts";
 import type { NewRecord } from "../engine/record.ts";
 import { PicoError } from "../lib/errors.ts";
 import { isJsonMime, mimeOf } from "../lib/mime.ts";
@@ -14,6 +15,7 @@ import { readProducer } from "./header-values.ts";
 import { splitJsonBody } from "./json-split.ts";
 import { NO_STORE } from "./pico-answer.ts";
 import { checkPart } from "./schema-check.ts";
+import { parseBody } from "./work-queue.ts";
 
 const NO_HEADERS: NewRecord["headers"] = [];
 /** Numbers of producers are kept exact for JavaScript clients (5.2.1). */
@@ -25,26 +27,30 @@ export function appendToDurableStream(context: DurableStreamsContext, exchange: 
   return append(context, exchange, name, body);
 }
 
-/** A body as records: one a JSON value for JSON types, else one. */
-export function recordsOf(body: Uint8Array, mime: string): readonly NewRecord[] {
+/** A body as records: one per JSON value for JSON types, else one. A large JSON body is split in the work queue. */
+export function recordsOf({ work }: DurableStreamsContext, body: Uint8Array, mime: string): MaybePromise<NewRecords> {
   if (body.length === 0) return [];
-  if (!isJsonMime(mime)) return [plainRecord(body)];
-  return splitJsonBody(body).map(plainRecord);
-}
-
-function plainRecord(body: Uint8Array): NewRecord {
-  return { key: null, headers: NO_HEADERS, body };
+  if (!isJsonMime(mime)) return [{ key: null, headers: NO_HEADERS, body }];
+  return parseBody(work, body, splitJsonBody);
 }
 
 function append(context: DurableStreamsContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
   checkPart(durableStreamsAppendHeaders, exchange.headers);
   const request = readAppendRequest(exchange.headers, name, body);
-  const { producer } = request;
-  // Who waits for the answer keeps no records: decoded ones may be a hundred times the body.
-  return context.service.append(request).then((result) => appendAnswer(exchange, producer, result));
+  const records = request.mimeType === null ? [] : recordsOf(context, body, request.mimeType);
+  const result = records instanceof Promise ? records.then((ready) => submit(context, request, ready)) : submit(context, request, records);
+  // The callback does not refer to the records, so they can be collected while the append waits for the WAL.
+  return result.then((done) => appendAnswer(exchange, request.producer, done));
 }
 
-function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): AppendRequest {
+function submit({ service }: DurableStreamsContext, request: Omit<AppendRequest, "records">, records: NewRecords): Promise<AppendResult> {
+  if (request.mimeType !== null && records.length === 0) {
+    throw new PicoError("bad_request", "body is an empty array: nothing to append", { what: "body" });
+  }
+  return service.append({ ...request, records });
+}
+
+function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): Omit<AppendRequest, "records"> {
   const close = isFlagSet(headers[DURABLE_STREAMS_HEADERS.closed]);
   const contentType = headers["content-type"];
   const hasBody = body.length > 0;
@@ -54,18 +60,14 @@ function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array
   if (hasBody && (contentType === undefined || contentType === "")) {
     throw new PicoError("bad_request", "header Content-Type is missing", { what: "content-type" });
   }
-  // A close without data says nothing of a type, whatever a client's library adds (5.2).
-  const mimeType = hasBody ? mimeOf(contentType ?? "") : null;
-  const records = mimeType === null ? [] : recordsOf(body, mimeType);
-  if (hasBody && records.length === 0) throw new PicoError("bad_request", "body is an empty array: nothing to append", { what: "body" });
   return {
     name,
-    records,
     close,
     producer: readProducer(headers, DURABLE_STREAMS_HEADERS, PRODUCER_NUMBER_MAX),
     matchTail: null,
     streamSeq: headers[DURABLE_STREAMS_HEADERS.seq] ?? null,
-    mimeType,
+    // A close without data says nothing of a type, whatever a client's library adds (5.2).
+    mimeType: hasBody ? mimeOf(contentType ?? "") : null,
   };
 }
 

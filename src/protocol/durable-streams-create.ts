@@ -24,14 +24,11 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   let contentType = readContentType(headers, fork !== null);
   // Named to the create as well, so that the body is in no stream of another type, whatever changes meanwhile.
   if (contentType === null && fork !== null && body.length > 0) contentType = await forkType(context, name, fork.sourceName);
-  const { isNew, info } = await context.service.create({
-    name,
-    contentType,
-    ...readLifetime(headers),
-    isClosed: isFlagSet(headers[NAMES.closed]),
-    records: contentType === null ? [] : recordsOf(body, mimeOf(contentType)),
-    fork,
-  });
+  const request = { name, contentType, ...readLifetime(headers), isClosed: isFlagSet(headers[NAMES.closed]), fork };
+  // The records get no variable here, which would keep them in memory while the create waits for the WAL.
+  const { isNew, info } = await Promise.resolve(contentType === null ? [] : recordsOf(context, body, mimeOf(contentType))).then((records) =>
+    context.service.create({ ...request, records }),
+  );
   const head = streamHeaders(info);
   if (isNew) head.location = absoluteLocation(context, exchange, name);
   return durableStreamsAnswer(exchange, isNew ? 201 : 200, null, head);

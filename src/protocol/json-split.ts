@@ -1,17 +1,19 @@
 /**
- * JSON bodies of the Durable Streams protocol (9.1, Pico 13.1): a top-level array is flattened exactly
- * one level, every element a record; any other value is one record. Values are never re-serialised
- * through numbers or objects: member order, repeated members and the text of numbers stay as sent, only
- * white space between tokens goes away.
- *
- * One walk over the bytes checks the grammar (RFC 8259), drops the white space and finds the elements. `JSON.parse` makes
- * objects of all that a body holds, to be thrown away: of 32 MiB of empty arrays for more than a second, in which the node
- * does nothing else.
+ * Checks JSON request bodies (RFC 8259) and splits them, in steps short enough for the work queue. `JSON.parse` cannot
+ * pause, and it builds an object for every value: 32 MiB of empty arrays would block the node for over a second.
  */
 import { isUtf8 } from "node:buffer";
+import { type PackedRecords, RecordPacker } from "../engine/packed-records.ts";
 import { utf8Encoder } from "../lib/bytes.ts";
 import { PicoError } from "../lib/errors.ts";
-import { BATCH_RECORDS_MAX } from "../lib/limits.ts";
+import { KIB } from "../lib/limits.ts";
+import type { Steps } from "./work-queue.ts";
+
+/** Bytes scanned per step. */
+const STEP_BYTES = 4 * KIB;
+/** A longer run of bytes is copied with `set`, a shorter one with a loop. */
+const LOOP_COPY_BYTES_MAX = 64;
+export const BYTE_ORDER_MARK = [0xef, 0xbb, 0xbf];
 
 const SPACE = 0x20;
 const QUOTE = 0x22;
@@ -42,120 +44,190 @@ const WORDS: ReadonlyMap<number, Uint8Array> = new Map(
 type Expected = "value" | "firstValue" | "key" | "firstKey" | "colon" | "commaOrEnd";
 
 /**
- * The records of a JSON body; none for `[]`. Throws `bad_request` for what is not one JSON value in
- * UTF-8, and for more than `BATCH_RECORDS_MAX` elements. The results share memory with each other, or with the body.
+ * The records of a Durable Streams JSON body (9.1): one per element of a top-level array, so none for `[]`, and one for any
+ * other value. Only white space between tokens is removed, so member order, repeated members and the text of numbers stay
+ * as sent. Throws `bad_request` unless the body is one JSON value in UTF-8.
  */
-export function splitJsonBody(body: Uint8Array): Uint8Array[] {
-  if (!isUtf8(body)) throw notUtf8();
-  const { compact, commas } = walk(body);
-  if (compact[0] !== OPEN_BRACKET) return [compact];
-  if (compact.length === 2) return [];
-  const ends = [...commas, compact.length - 1];
-  return ends.map((end, index) => compact.subarray(index === 0 ? 1 : (ends[index - 1] ?? 0) + 1, end));
+export function* splitJsonBody(body: Uint8Array): Steps<PackedRecords> {
+  const start = startOfJson(body);
+  const bodies = new Uint8Array(body.length);
+  const packer = new RecordPacker(bodies);
+  let length = 0;
+  let recordStart = 0;
+  let copiedTo = start;
+  /** Copies everything before `at` that is not copied yet, and skips the byte at `at`. */
+  const drop = (at: number) => {
+    if (at - copiedTo > LOOP_COPY_BYTES_MAX) {
+      bodies.set(body.subarray(copiedTo, at), length);
+      length += at - copiedTo;
+    } else {
+      while (copiedTo < at) bodies[length++] = body[copiedTo++] ?? 0;
+    }
+    copiedTo = at + 1;
+  };
+  const endRecord = (at: number) => {
+    drop(at);
+    if (length > recordStart) packer.add(length);
+    recordStart = length;
+  };
+  const scanner = new JsonScanner(body, start, { arrayDepth: 1, onSpace: drop, onArrayMark: endRecord });
+  while (!scanner.step()) yield;
+  endRecord(body.length);
+  return packer.finish();
 }
 
 /**
- * Throws `bad_request` for what is not one JSON value in UTF-8, and for one with more than `valuesMax` values, itself and those
- * of all its arrays and objects: for whoever has it parsed next.
+ * Finds the arrays that are direct members of the top-level value, so that they can be parsed in pieces. For each it returns
+ * the positions of its opening bracket, of a comma between elements every few KiB, and of its closing bracket. Throws
+ * `bad_request` unless the body is one JSON value in UTF-8 that holds at most `valuesMax` values, counting itself.
  */
-export function checkJsonBody(body: Uint8Array, valuesMax: number): void {
-  if (!isUtf8(body)) throw notUtf8();
-  walk(body, valuesMax);
-}
-
-interface Walked {
-  /** The value without white space between its tokens. */
-  readonly compact: Uint8Array;
-  /** Where, in `compact`, the elements of a top-level array are parted. */
-  readonly commas: readonly number[];
-}
-
-function walk(body: Uint8Array, valuesMax = Number.POSITIVE_INFINITY): Walked {
-  const commas: number[] = [];
-  /** For each array or object that is open: whether it is an object. */
-  let open = new Uint8Array(64);
-  let depth = 0;
-  let valueCount = 0;
-  let expected: Expected = "value";
-  /** Made at the first white space; `[copiedTo, at)` of the body is still to be copied to `length`. */
-  let compact: Uint8Array | null = null;
-  let length = 0;
-  let copiedTo = 0;
-  let at = 0;
-  while (at < body.length) {
-    const byte = body[at] ?? 0;
-    if (byte <= SPACE) {
-      if (!WHITE_SPACE.has(byte)) throw unexpected(body, at);
-      compact ??= new Uint8Array(body.length);
-      while (copiedTo < at) compact[length++] = body[copiedTo++] ?? 0;
-      copiedTo = ++at;
-      continue;
+export function* findMemberArrays(body: Uint8Array, valuesMax: number): Steps<number[][]> {
+  const arrays: number[][] = [];
+  let cuts: number[] = [];
+  const onArrayMark = (at: number) => {
+    if (body[at] === OPEN_BRACKET) {
+      cuts = [at];
+      arrays.push(cuts);
+    } else if (body[at] === CLOSE_BRACKET || at - (cuts.at(-1) ?? 0) >= STEP_BYTES) {
+      cuts.push(at);
     }
-    const isInObject = depth > 0 && open[depth - 1] === 1;
-    const isKey: boolean = expected === "key" || expected === "firstKey";
-    const mayEnd = expected === "commaOrEnd" ? depth > 0 : expected === (isInObject ? "firstKey" : "firstValue");
-    if (mayEnd && byte === (isInObject ? CLOSE_BRACE : CLOSE_BRACKET)) {
-      depth -= 1;
-      expected = "commaOrEnd";
-      at += 1;
-    } else if (expected === "commaOrEnd") {
-      if (byte !== COMMA || depth === 0) throw unexpected(body, at);
-      if (depth === 1 && !isInObject && commas.push(length + at - copiedTo) >= BATCH_RECORDS_MAX) throw tooMany();
-      expected = isInObject ? "key" : "value";
-      at += 1;
-    } else if (expected === "colon") {
-      if (byte !== COLON) throw unexpected(body, at);
-      expected = "value";
-      at += 1;
-    } else if (isKey) {
-      if (byte !== QUOTE) throw unexpected(body, at);
-      at = endOfString(body, at);
-      expected = "colon";
-    } else if (++valueCount > valuesMax) {
-      throw refusal(`body holds more than ${valuesMax} JSON values, all that a batch can need; leave out what belongs to no record`);
-    } else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) {
-      if (depth === open.length) {
-        const grown = new Uint8Array(depth * 2);
-        grown.set(open);
-        open = grown;
+  };
+  const scanner = new JsonScanner(body, startOfJson(body), { arrayDepth: 2, onArrayMark, valuesMax });
+  while (!scanner.step()) yield;
+  return arrays;
+}
+
+/** Where the JSON text starts: after the byte order mark, if there is one. Throws `bad_request` unless the body is UTF-8. */
+function startOfJson(body: Uint8Array): number {
+  const encoding = wideEncodingOf(body);
+  if (encoding !== null) throw refusal(`body is ${encoding}, but JSON must be UTF-8; convert it with iconv -f ${encoding} -t UTF-8`);
+  if (!isUtf8(body)) throw refusal("body is not UTF-8, as JSON must be; convert it from its encoding, such as Latin-1, to UTF-8");
+  return BYTE_ORDER_MARK.every((byte, at) => body[at] === byte) ? BYTE_ORDER_MARK.length : 0;
+}
+
+/** JSON starts with an ASCII character, so without a byte order mark the zero bytes around it give the encoding away. */
+function wideEncodingOf(body: Uint8Array): string | null {
+  if (body.length % 2 !== 0) return null;
+  const [first, second, third, fourth] = [body[0], body[1], body[2], body[3]];
+  const isLittle = (first === 0xff && second === 0xfe) || (first !== 0 && second === 0);
+  if (isLittle) return third === 0 && fourth === 0 ? "UTF-32LE" : "UTF-16LE";
+  if (first === 0 && second === 0) return fourth === 0 || fourth === undefined ? null : "UTF-32BE";
+  return first === 0 || (first === 0xfe && second === 0xff) ? "UTF-16BE" : null;
+}
+
+interface ScanOptions {
+  /** The arrays that `onArrayMark` reports: 1 is a top-level array, 2 are the arrays directly inside the top-level value. */
+  readonly arrayDepth: number;
+  /** Called with the position of each bracket of such an array, and of each comma between its elements. */
+  readonly onArrayMark: (at: number) => void;
+  /** Called with the position of each byte of white space between tokens. */
+  readonly onSpace?: (at: number) => void;
+  readonly valuesMax?: number;
+}
+
+/** Checks the grammar without building values and without recursion. */
+class JsonScanner {
+  /** For each open array or object: 1 for an object. */
+  #open = new Uint8Array(32);
+  #depth = 0;
+  #valueCount = 0;
+  #expected: Expected = "value";
+  /** The previous step ended inside a string. */
+  #isInString = false;
+
+  constructor(
+    private readonly body: Uint8Array,
+    private at: number,
+    private readonly options: ScanOptions,
+  ) {}
+
+  /** Scans the next few KiB. Returns true at the end of the body. */
+  step(): boolean {
+    const { body } = this;
+    const { arrayDepth, onArrayMark, onSpace, valuesMax = Number.POSITIVE_INFINITY } = this.options;
+    const stop = Math.min(body.length, this.at + STEP_BYTES);
+    let at = this.#isInString ? this.#scanString(this.at, stop) : this.at;
+    while (at < stop) {
+      const byte = body[at] ?? 0;
+      if (byte <= SPACE) {
+        if (!WHITE_SPACE.has(byte)) throw unexpected(body, at);
+        onSpace?.(at);
+        at += 1;
+        continue;
       }
-      open[depth++] = byte === OPEN_BRACE ? 1 : 0;
-      expected = byte === OPEN_BRACE ? "firstKey" : "firstValue";
+      const depth = this.#depth;
+      const expected = this.#expected;
+      const isInObject = depth > 0 && this.#open[depth - 1] === 1;
+      const mayEnd = expected === "commaOrEnd" ? depth > 0 : expected === (isInObject ? "firstKey" : "firstValue");
+      if (mayEnd && byte === (isInObject ? CLOSE_BRACE : CLOSE_BRACKET)) {
+        if (depth === arrayDepth && !isInObject) onArrayMark(at);
+        this.#depth -= 1;
+        this.#expected = "commaOrEnd";
+        at += 1;
+      } else if (expected === "commaOrEnd") {
+        if (byte !== COMMA || depth === 0) throw unexpected(body, at);
+        if (depth === arrayDepth && !isInObject) onArrayMark(at);
+        this.#expected = isInObject ? "key" : "value";
+        at += 1;
+      } else if (expected === "colon") {
+        if (byte !== COLON) throw unexpected(body, at);
+        this.#expected = "value";
+        at += 1;
+      } else if (expected === "key" || expected === "firstKey") {
+        if (byte !== QUOTE) throw unexpected(body, at);
+        this.#expected = "colon";
+        at = this.#scanString(at + 1, stop);
+      } else if (++this.#valueCount > valuesMax) {
+        throw refusal(`body holds more than ${valuesMax} JSON values, all that a batch can need; leave out what belongs to no record`);
+      } else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) {
+        this.#enter(byte === OPEN_BRACE);
+        if (depth + 1 === arrayDepth && byte === OPEN_BRACKET) onArrayMark(at);
+        at += 1;
+      } else {
+        this.#expected = "commaOrEnd";
+        if (byte === QUOTE) at = this.#scanString(at + 1, stop);
+        else at = byte === MINUS || isDigit(byte) ? endOfNumber(body, at) : endOfWord(body, at);
+      }
+    }
+    this.at = at;
+    if (at < body.length) return false;
+    if (this.#isInString || this.#depth > 0 || this.#expected !== "commaOrEnd") throw unexpected(body, at);
+    return true;
+  }
+
+  #enter(isObject: boolean): void {
+    if (this.#depth === this.#open.length) {
+      const grown = new Uint8Array(this.#depth * 2);
+      grown.set(this.#open);
+      this.#open = grown;
+    }
+    this.#open[this.#depth++] = isObject ? 1 : 0;
+    this.#expected = isObject ? "firstKey" : "firstValue";
+  }
+
+  /** Scans a string's content. Returns the position after its closing quote, or where to resume once `stop` is reached. */
+  #scanString(from: number, stop: number): number {
+    const { body } = this;
+    let at = from;
+    for (; at < stop; at++) {
+      const byte = body[at] ?? 0;
+      if (byte === QUOTE) {
+        this.#isInString = false;
+        return at + 1;
+      }
+      if (byte < SPACE) throw unexpected(body, at);
+      if (byte !== BACKSLASH) continue;
       at += 1;
-    } else {
-      at = endOfScalar(body, at);
-      expected = "commaOrEnd";
+      const escaped = body[at] ?? 0;
+      if (escaped === SMALL_U) {
+        for (const end = at + 4; at < end; ) if (!isHexDigit(body[++at])) throw unexpected(body, at);
+      } else if (!ESCAPED.has(escaped)) {
+        throw unexpected(body, at);
+      }
     }
+    this.#isInString = true;
+    return at;
   }
-  if (depth > 0 || expected !== "commaOrEnd") throw unexpected(body, at);
-  if (compact === null) return { compact: body, commas };
-  while (copiedTo < at) compact[length++] = body[copiedTo++] ?? 0;
-  return { compact: compact.subarray(0, length), commas };
-}
-
-/** Behind the string, number or word that begins at `start`. */
-function endOfScalar(body: Uint8Array, start: number): number {
-  const byte = body[start] ?? 0;
-  if (byte === QUOTE) return endOfString(body, start);
-  return byte === MINUS || isDigit(byte) ? endOfNumber(body, start) : endOfWord(body, start);
-}
-
-/** Behind the closing quote of the string that begins at `start`. */
-function endOfString(body: Uint8Array, start: number): number {
-  for (let at = start + 1; at < body.length; at++) {
-    const byte = body[at] ?? 0;
-    if (byte === QUOTE) return at + 1;
-    if (byte < SPACE) throw unexpected(body, at);
-    if (byte !== BACKSLASH) continue;
-    at += 1;
-    const escaped = body[at] ?? 0;
-    if (escaped === SMALL_U) {
-      for (const end = at + 4; at < end; ) if (!isHexDigit(body[++at])) throw unexpected(body, at);
-    } else if (!ESCAPED.has(escaped)) {
-      throw unexpected(body, at);
-    }
-  }
-  throw unexpected(body, body.length);
 }
 
 function endOfNumber(body: Uint8Array, start: number): number {
@@ -196,14 +268,6 @@ function unexpected(body: Uint8Array, at: number): PicoError {
   const byte = body[at] ?? 0;
   const shown = byte > SPACE && byte < 0x7f ? JSON.stringify(String.fromCharCode(byte)) : `0x${byte.toString(16).padStart(2, "0")}`;
   return refusal(`body is not JSON: unexpected ${shown} at byte ${at}`);
-}
-
-function notUtf8(): PicoError {
-  return refusal("body is not UTF-8, as JSON must be");
-}
-
-function tooMany(): PicoError {
-  return refusal(`array holds more than ${BATCH_RECORDS_MAX} values, which is the limit of records a request`);
 }
 
 function refusal(message: string): PicoError {

@@ -4,11 +4,13 @@
  */
 import { isUtf8 } from "node:buffer";
 import type { NewRecord, RecordHeader, StoredRecord } from "../engine/record.ts";
-import { decodeUtf8, utf8Decoder, utf8Encoder } from "../lib/bytes.ts";
+import { utf8Decoder, utf8Encoder } from "../lib/bytes.ts";
 import { PicoError } from "../lib/errors.ts";
-import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, MIB, RECORD_HEADERS_MAX } from "../lib/limits.ts";
+import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../lib/limits.ts";
 import { base64Pieces, cutBytes, type Pieces } from "./byte-pieces.ts";
-import { checkJsonBody } from "./json-split.ts";
+import { BYTE_ORDER_MARK, findMemberArrays } from "./json-split.ts";
+import { checkBatchMembers, checkHeaderMembers, checkRecordMembers } from "./pico-json-members.ts";
+import { runAtOnce, type Steps } from "./work-queue.ts";
 
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 /**
@@ -16,24 +18,51 @@ const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
  * and both forms of its value.
  */
 const VALUES_MAX = 2 + 8 * BATCH_RECORDS_MAX + 4 * BATCH_HEADERS_MAX;
-/** Parsing a smaller body takes less than 100 ms, whatever it holds. */
-const CHECKED_BYTES_MIN = 1 * MIB;
 const HEADERS_FORM = '[{"name":"t","value":"ab"}]';
 
 /** The records of a batch body, at least one. Throws `bad_request` that names the wrong field. */
 export function decodePicoJsonBatch(body: Uint8Array): NewRecord[] {
-  const batch = parseJson(body);
-  const records = isObject(batch) ? batch.records : undefined;
-  if (!Array.isArray(records)) throw refusal("batch must be an object with a list named records");
+  return runAtOnce(picoJsonBatchSteps(body));
+}
+
+/** The same in steps, for the work queue. */
+export function* picoJsonBatchSteps(body: Uint8Array): Steps<NewRecord[]> {
+  const arrays = yield* findMemberArrays(body, VALUES_MAX);
+  const batch = yield* parseOutline(body, arrays);
+  const cuts = isObject(batch) && Array.isArray(batch.records) ? arrays[Number(batch.records[0])] : undefined;
+  if (!isObject(batch) || cuts === undefined) throw refusal("batch must be an object with a list named records");
+  checkBatchMembers(batch);
+  const records: NewRecord[] = [];
+  let headerCount = 0;
+  for (let piece = 1; piece < cuts.length; piece++) {
+    const values = JSON.parse(`[${utf8Decoder.decode(body.subarray((cuts[piece - 1] ?? 0) + 1, cuts[piece]))}]`) as unknown[];
+    for (const value of values) {
+      if (records.length === BATCH_RECORDS_MAX) {
+        throw refusal(`records holds more than ${BATCH_RECORDS_MAX} records, the limit per request; send fewer at a time`);
+      }
+      const record = decodeRecord(value, records.length);
+      records.push(record);
+      headerCount += record.headers.length;
+    }
+    if (headerCount > BATCH_HEADERS_MAX) {
+      throw refusal(`records holds more than ${BATCH_HEADERS_MAX} headers, the limit per request; send fewer records at a time`);
+    }
+    yield;
+  }
   if (records.length === 0) throw refusal("records is empty, at least one record is needed");
-  if (records.length > BATCH_RECORDS_MAX) {
-    throw refusal(`records holds ${records.length} records, the limit is ${BATCH_RECORDS_MAX} a request`);
+  return records;
+}
+
+/** Parses the body with each of `arrays` replaced by `[its index]`, which leaves little to parse. */
+function* parseOutline(body: Uint8Array, arrays: readonly (readonly number[])[]): Steps<unknown> {
+  let text = "";
+  let from = body[0] === BYTE_ORDER_MARK[0] ? BYTE_ORDER_MARK.length : 0;
+  for (const [index, cuts] of arrays.entries()) {
+    text += `${utf8Decoder.decode(body.subarray(from, cuts[0]))}[${index}]`;
+    from = (cuts.at(-1) ?? 0) + 1;
+    yield;
   }
-  const headerCount = records.reduce((count: number, record: unknown) => count + headerCountOf(record), 0);
-  if (headerCount > BATCH_HEADERS_MAX) {
-    throw refusal(`records holds ${headerCount} headers, the limit is ${BATCH_HEADERS_MAX} a request; send fewer records at a time`);
-  }
-  return records.map(decodeRecord);
+  return JSON.parse(text + utf8Decoder.decode(body.subarray(from))) as unknown;
 }
 
 /** One record as a JSON object. */
@@ -70,13 +99,10 @@ function encodeBodyless(record: StoredRecord): string {
   return `${text},`;
 }
 
-function headerCountOf(record: unknown): number {
-  return isObject(record) && Array.isArray(record.headers) ? record.headers.length : 0;
-}
-
 function decodeRecord(value: unknown, index: number): NewRecord {
   const at = `records[${index}]`;
   if (!isObject(value)) throw refusal(`${at} is not an object`);
+  checkRecordMembers(value, at);
   return {
     key: decodeBytes(value.key, value.key_b64, `${at}.key`),
     headers: decodeHeaders(value.headers, at),
@@ -94,6 +120,7 @@ function decodeHeaders(value: unknown, at: string): RecordHeader[] {
     const place = `${at}.headers[${index}]`;
     if (!isObject(header) || typeof header.name !== "string") throw refusal(`${place}.name must be a string, as in ${HEADERS_FORM}`);
     if (!header.name.isWellFormed()) throw refusal(`${place}.name holds half a surrogate pair`);
+    checkHeaderMembers(header, place);
     return { name: header.name, value: decodeBytes(header.value, header.value_b64, `${place}.value`) };
   });
 }
@@ -128,18 +155,6 @@ function encodeBytes(name: string, bytes: Uint8Array | null): string {
   if (bytes === null) return `"${name}":null`;
   // Looked at first: the exception of a decoder costs ten times as much as all the rest, and a page may hold 65,536 such records.
   return isUtf8(bytes) ? `"${name}":${JSON.stringify(utf8Decoder.decode(bytes))}` : `"${name}_b64":"${bytes.toBase64()}"`;
-}
-
-function parseJson(body: Uint8Array): unknown {
-  if (body.length >= CHECKED_BYTES_MIN) checkJsonBody(body, VALUES_MAX);
-  const text = decodeUtf8(body);
-  if (text === null) throw refusal("body is not UTF-8, as JSON must be");
-  try {
-    return JSON.parse(text) as unknown;
-  } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    throw refusal(`body is not JSON: ${reason.slice(0, 200)}`);
-  }
 }
 
 function isObject(value: unknown): value is Record<string, unknown> {

@@ -1,8 +1,9 @@
 /** `GET /`: lists streams. */
-import { decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
+import { ByteWriter, decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
 import { PicoError } from "../lib/errors.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../lib/limits.ts";
-import type { ListItem, ListResult, MaybePromise } from "../streams/stream-service.ts";
+import type { ListItem, ListRequest, ListResult, MaybePromise, StreamService } from "../streams/stream-service.ts";
+import { bodyOf } from "./answer.ts";
 import { type Exchange, queryOf } from "./exchange.ts";
 import { readU64 } from "./header-values.ts";
 import { formatInstant } from "./instant.ts";
@@ -12,6 +13,10 @@ import type { PicoContext } from "./pico-context.ts";
 import { PICO_LIST_PARAMETERS, picoListQuery } from "./pico-schemas.ts";
 import { badPart, checkPart } from "./schema-check.ts";
 import { reservedSegmentOf } from "./stream-name.ts";
+import { type Job, waitFor } from "./work-queue.ts";
+
+/** Streams listed per step. A list that ends within its first step bypasses the work queue. */
+const STEP_ITEMS = 32;
 
 /** Names in byte order, a page at a time. Any node answers. */
 export function listPico(context: PicoContext, exchange: Exchange): MaybePromise<Response> {
@@ -20,20 +25,62 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   checkPart(picoListQuery, query.pick(PICO_LIST_PARAMETERS));
   const limit = toCount(readU64("parameter", "limit", query.get("limit")) ?? 0n);
   const cursor = query.get("cursor");
-  const list = context.service.list({
+  const request: ListRequest = {
     prefix: query.get("prefix") ?? "/",
     after: cursor ? decodeListCursor(cursor) : query.get("start_after") || null,
     limit: Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX),
-  });
-  return list instanceof Promise ? list.then((ready) => listAnswer(exchange, ready)) : listAnswer(exchange, list);
+  };
+  const respond = (body: Uint8Array) =>
+    picoAnswer(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
+  const finish = (first: ListResult): MaybePromise<Response> => {
+    const body = new ListBody();
+    if (!first.hasMore || request.limit <= STEP_ITEMS) return respond(body.add(first).finish());
+    return context.work.run("list", listRest(context.service, request, first, body), exchange.request.signal).then(respond);
+  };
+  const first = context.service.list({ ...request, limit: Math.min(request.limit, STEP_ITEMS) });
+  return first instanceof Promise ? first.then(finish) : finish(first);
 }
 
-function listAnswer(exchange: Exchange, { items, hasMore }: ListResult): Response {
-  const last = items.at(-1);
-  const shown = items.filter((item) => reservedSegmentOf(item.name) === null).map(encodeItem);
-  const next = hasMore && last !== undefined ? `,"next":"${encodeListCursor(last.name)}"` : "";
-  const head = { "content-type": "application/json", "cache-control": NO_STORE };
-  return picoAnswer(exchange, 200, `{"items":[${shown.join(",")}]${next}}`, head);
+/** Each step continues after the last name, so a stream that exists throughout is listed exactly once. */
+function* listRest(service: StreamService, { prefix, limit }: ListRequest, first: ListResult, body: ListBody): Job<Uint8Array> {
+  body.add(first);
+  for (let left = limit - first.items.length; left > 0 && body.next !== null; ) {
+    yield;
+    const part = yield* waitFor(service.list({ prefix, after: body.next, limit: Math.min(left, STEP_ITEMS), isContinuation: true }));
+    body.add(part);
+    left -= part.items.length;
+  }
+  return body.finish();
+}
+
+/** The JSON of a list, encoded as its parts arrive. */
+class ListBody {
+  /** The name after which the list continues; null at its end. */
+  next: string | null = null;
+  readonly #out = new ByteWriter();
+  #isEmpty = true;
+
+  constructor() {
+    this.#write('{"items":[');
+  }
+
+  add({ items, hasMore }: ListResult): this {
+    this.next = hasMore ? (items.at(-1)?.name ?? null) : null;
+    const shown = items.filter((item) => reservedSegmentOf(item.name) === null).map(encodeItem);
+    if (shown.length === 0) return this;
+    this.#write((this.#isEmpty ? "" : ",") + shown.join(","));
+    this.#isEmpty = false;
+    return this;
+  }
+
+  finish(): Uint8Array {
+    this.#write(this.next === null ? "]}" : `],"next":"${encodeListCursor(this.next)}"}`);
+    return this.#out.written();
+  }
+
+  #write(text: string): void {
+    this.#out.bytes(utf8Encoder.encode(text));
+  }
 }
 
 /** A lifetime may be any u64, which JSON texts hold and JavaScript numbers do not. */

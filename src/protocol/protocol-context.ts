@@ -10,6 +10,7 @@ import type { ForwardMarks } from "./forward-marks.ts";
 import type { RequestBodies } from "./request-body.ts";
 import type { RequestForwarder } from "./request-forwarder.ts";
 import type { TrafficObserver } from "./traffic.ts";
+import type { WorkQueue } from "./work-queue.ts";
 
 export interface ProtocolSettings {
   /** Long polls without data are answered after this. @default 25 */
@@ -43,6 +44,8 @@ export interface ProtocolContext {
   readonly settings: ProtocolSettings;
   /** Of all listeners of the node. */
   readonly bodies: RequestBodies;
+  /** Runs costly work in slices. Shared by all listeners of the node. */
+  readonly work: WorkQueue;
   /** Tells what other nodes pass on from what clients send. @default all of it is a client's own */
   readonly forwardMarks?: ForwardMarks;
   /** Passes requests on to the nodes that own their streams; null: clients are redirected there. @default null */

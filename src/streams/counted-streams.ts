@@ -5,7 +5,7 @@
  *
  * Counting comes behind the result and cannot throw (FAULTS A5).
  */
-import type { NewRecord } from "../engine/record.ts";
+import { type NewRecords, PackedRecords } from "../engine/packed-records.ts";
 import type { Clock } from "../lib/clock.ts";
 import { DurationHistogram } from "../lib/duration-histogram.ts";
 import type {
@@ -123,7 +123,8 @@ export class CountedStreams implements StreamService {
 }
 
 /** As pages are measured. */
-function bytesOf(records: readonly NewRecord[]): number {
+function bytesOf(records: NewRecords): number {
+  if (records instanceof PackedRecords) return records.bodyBytes;
   let bytes = 0;
   for (const { key, body, headers } of records) {
     bytes += (key?.length ?? 0) + (body?.length ?? 0);

@@ -9,10 +9,11 @@
  */
 import type { Engine } from "../engine/engine.ts";
 import type { EntryCompletion } from "../engine/log-cache.ts";
-import type { NewRecord } from "../engine/record.ts";
+import { type NewRecords, PackedRecords } from "../engine/packed-records.ts";
 import { TailFold } from "../engine/tail-fold.ts";
 import type { TailState } from "../engine/tail-state.ts";
 import { emptyTailState } from "../engine/tail-state-format.ts";
+import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../lib/limits.ts";
@@ -42,7 +43,7 @@ interface Plan {
   readonly settings: StreamSettings;
   readonly isClosed: boolean;
   readonly fork: ForkOrigin | null;
-  readonly records: readonly NewRecord[];
+  readonly records: NewRecords;
   /** Before its first entry. */
   readonly tail: TailState;
 }
@@ -78,7 +79,7 @@ export class StreamCreator {
   }
 
   /** What exists, or a create that is under way. */
-  async #begin(request: CreateRequest, records: readonly NewRecord[]): Promise<StreamSession | Begun> {
+  async #begin(request: CreateRequest, records: NewRecords): Promise<StreamSession | Begun> {
     const existing = await this.#existing(request.name);
     if (existing !== null) return existing;
     this.#table.assertMayOwn();
@@ -129,7 +130,7 @@ export class StreamCreator {
     });
   }
 
-  async #plan(request: CreateRequest, first: readonly NewRecord[]): Promise<Plan> {
+  async #plan(request: CreateRequest, first: NewRecords): Promise<Plan> {
     const { name, isClosed } = request;
     if (request.fork === null) {
       const { contentType, ttlSeconds, expiresAtMs } = request;
@@ -154,9 +155,10 @@ export class StreamCreator {
       requestedOffset: request.fork.offset,
       requestedSubOffset: request.fork.subOffset,
     };
-    const records = partial === null ? first : [{ key: null, headers: [], body: partial }, ...first];
+    const settings = forkSettings(request, source.entry.settings);
+    const records = partial === null ? first : withPartial(partial, first);
     const tail = await forkTailState(this.#engine, source.entry, offset);
-    return { streamId: this.#ids.take(), name, isClosed, settings: forkSettings(request, source.entry.settings), fork, records, tail };
+    return { streamId: this.#ids.take(), name, isClosed, settings, fork, records, tail };
   }
 
   async #source(name: string): Promise<StreamSession> {
@@ -241,6 +243,11 @@ function completionOf(resolve: () => void, reject: (error: Error) => void): Entr
 function created(plan: Plan): StreamInfo {
   const { streamId, name, settings, isClosed, fork, tail, records } = plan;
   return { streamId, name, settings, startOffset: 0, nextOffset: tail.nextOffset + records.length, isClosed, fork };
+}
+
+function withPartial(partial: Uint8Array, records: NewRecords): NewRecords {
+  assert(!(records instanceof PackedRecords), "only JSON is packed, and a fork never splits a JSON record");
+  return [{ key: null, headers: [], body: partial }, ...records];
 }
 
 function forkSettings(request: CreateRequest, source: StreamSettings): StreamSettings {

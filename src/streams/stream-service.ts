@@ -10,8 +10,8 @@
  * - Where a value is at hand without waiting it is returned as such, not as a promise.
  */
 
+import type { NewRecords } from "../engine/packed-records.ts";
 import type { PageSlice } from "../engine/page-builder.ts";
-import type { NewRecord } from "../engine/record.ts";
 import type { ProducerStamp } from "../engine/tail-state.ts";
 import type { ForkOrigin, StreamSettings } from "../metadata/command.ts";
 
@@ -44,7 +44,7 @@ export interface CreateRequest {
   readonly expiresAtMs: number | null;
   readonly isClosed: boolean;
   /** First records; ignored where the stream exists. */
-  readonly records: readonly NewRecord[];
+  readonly records: NewRecords;
   readonly fork: {
     readonly sourceName: string;
     /** Null: the source's tail. */
@@ -65,7 +65,7 @@ export interface CreateResult {
 export interface AppendRequest {
   readonly name: string;
   /** Empty only with `close`. */
-  readonly records: readonly NewRecord[];
+  readonly records: NewRecords;
   readonly close: boolean;
   readonly producer: ProducerStamp | null;
   /** Refused with `match_failed` unless this is the tail, records under way included. */
@@ -137,6 +137,8 @@ export interface ListRequest {
   /** Exclusive; null: from the first. */
   readonly after: string | null;
   readonly limit: number;
+  /** Continues a list whose first call has just caught up with the command log, so this one need not. @default false */
+  readonly isContinuation?: boolean;
 }
 
 export interface ListItem {

@@ -1,12 +1,20 @@
 import { describe, expect, test } from "bun:test";
+import { encodePackedBatch } from "../../src/engine/record-batch.ts";
+import { RecordBatchView } from "../../src/engine/record-batch-view.ts";
+import { ByteWriter } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { checkJsonBody, splitJsonBody } from "../../src/protocol/json-split.ts";
+import { findMemberArrays, splitJsonBody } from "../../src/protocol/json-split.ts";
+import { runAtOnce } from "../../src/protocol/work-queue.ts";
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 function split(text: string): string[] {
-  return splitJsonBody(encoder.encode(text)).map((part) => decoder.decode(part));
+  return runAtOnce(splitJsonBody(encoder.encode(text))).batches.flatMap((batch) => {
+    const out = new ByteWriter();
+    encodePackedBatch(out, 0, 0, batch);
+    return Array.from(new RecordBatchView(out.written()).records(), ({ body }) => decoder.decode(body ?? undefined));
+  });
 }
 
 describe("JSON bodies", () => {
@@ -36,14 +44,59 @@ describe("JSON bodies", () => {
   });
 
   test("what is not one JSON value in UTF-8 is refused", () => {
-    const wrong = ["", " ", "{", "[1,]", "[1 2]", "{'a':1}", "NaN", "nul", "nulL", "trues", "falze", "01", "[1]x", "\uFEFF[1]", '"\t"'];
+    const wrong = [
+      "",
+      " ",
+      "{",
+      "[1,]",
+      "[1 2]",
+      "{'a':1}",
+      "NaN",
+      "nul",
+      "nulL",
+      "trues",
+      "falze",
+      "01",
+      "[1]x",
+      "[\uFEFF1]",
+      "\uFEFF",
+      '"\t"',
+    ];
     for (const text of wrong) expect(codeOf(() => split(text))).toBe("bad_request");
-    expect(codeOf(() => splitJsonBody(Uint8Array.of(0x22, 0xff, 0x22)))).toBe("bad_request");
+    expect(codeOf(() => runAtOnce(splitJsonBody(Uint8Array.of(0x22, 0xff, 0x22))))).toBe("bad_request");
   });
 
-  test("10,000 values are a request, one more is not", () => {
-    expect(split(`[${Array(10_000).fill("1").join(",")}]`)).toHaveLength(10_000);
-    expect(codeOf(() => split(`[${Array(10_001).fill("1").join(",")}]`))).toBe("bad_request");
+  test("a leading byte order mark is dropped, and one inside a string is kept", () => {
+    expect(split('\uFEFF[1,"\uFEFF"]')).toEqual(["1", '"\uFEFF"']);
+    expect(split('\uFEFF{"a":1}')).toEqual(['{"a":1}']);
+  });
+
+  test.each(['{"a":1}', '\uFEFF{"a":1}', "1", '"漢"'])("the error names the encoding of %j in UTF-16 and UTF-32", (text) => {
+    const utf16 = Buffer.from(text, "utf16le");
+    const utf32 = Buffer.from(Uint32Array.from(text, (character) => character.charCodeAt(0)).buffer);
+    const bodies = {
+      "UTF-16LE": utf16,
+      "UTF-16BE": Buffer.from(utf16).swap16(),
+      "UTF-32LE": utf32,
+      "UTF-32BE": Buffer.from(utf32).swap32(),
+    };
+    for (const [encoding, body] of Object.entries(bodies)) expect(() => runAtOnce(splitJsonBody(body))).toThrow(`body is ${encoding}`);
+  });
+
+  test("a long array is packed into batches of 10,000", () => {
+    const values = Array.from({ length: 20_001 }, (_, index) => String(index));
+    const text = `[${values.join(", ")}]`;
+    expect(runAtOnce(splitJsonBody(encoder.encode(text))).batches.map(({ length }) => length)).toEqual([10_000, 10_000, 1]);
+    expect(split(text)).toEqual(values);
+  });
+
+  test("a step may end anywhere in a string", () => {
+    for (let shift = 0; shift < 16; shift++) {
+      const value = `"${"x".repeat(shift)}${'\\"\\u00e9\\\\, ]é'.repeat(5000)}"`;
+      expect(split(`[{${value}: ${value}}, 1]`)).toEqual([`{${value}:${value}}`, "1"]);
+      expect(codeOf(() => split(value.slice(0, -1)))).toBe("bad_request");
+      expect([...splitJsonBody(encoder.encode(value))].length).toBeGreaterThan(10);
+    }
   });
 
   test("splitting agrees with JSON.parse on generated values", () => {
@@ -94,8 +147,8 @@ describe("JSON bodies", () => {
 
   test("values of every kind have a bound where one is given", () => {
     const body = encoder.encode('{"a":[{},[]],"b":"c","d":1,"e":null}');
-    expect(codeOf(() => checkJsonBody(body, 7))).toBe("none");
-    expect(codeOf(() => checkJsonBody(body, 6))).toBe("bad_request");
+    expect(codeOf(() => runAtOnce(findMemberArrays(body, 7)))).toBe("none");
+    expect(codeOf(() => runAtOnce(findMemberArrays(body, 6)))).toBe("bad_request");
   });
 
   test("nesting deeper than the stack is an error or a record, never an exit", () => {

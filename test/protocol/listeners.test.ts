@@ -9,6 +9,7 @@ import type { HttpListener } from "../../src/protocol/http-listener.ts";
 import { createPicoListener } from "../../src/protocol/pico-listener.ts";
 import type { ProtocolContext } from "../../src/protocol/protocol-context.ts";
 import { RequestBodies } from "../../src/protocol/request-body.ts";
+import { WorkQueue } from "../../src/protocol/work-queue.ts";
 import { FakeStream } from "./fake-streams.ts";
 
 const open: HttpListener[] = [];
@@ -48,6 +49,7 @@ function start(create: (context: ProtocolContext) => HttpListener, setup: Setup 
       advertisedUrls: { pico: null, durableStreams: null, admin: null },
     },
     bodies: new RequestBodies(1024),
+    work: new WorkQueue(systemClock),
     onInvariantBroken: setup.onInvariantBroken ?? (() => undefined),
     stopping: (setup.stopping ?? new AbortController()).signal,
   });

@@ -3,7 +3,7 @@ import type { StoredRecord } from "../../src/engine/record.ts";
 import { utf8Decoder } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../src/lib/limits.ts";
-import { decodePicoJsonBatch, encodePicoJsonRecord, picoJsonRecordPieces } from "../../src/protocol/pico-json-batch.ts";
+import { decodePicoJsonBatch, encodePicoJsonRecord, picoJsonBatchSteps, picoJsonRecordPieces } from "../../src/protocol/pico-json-batch.ts";
 
 const bytes = (text: string) => new TextEncoder().encode(text);
 const decode = (value: unknown) => decodePicoJsonBatch(bytes(typeof value === "string" ? value : JSON.stringify(value)));
@@ -58,6 +58,53 @@ describe("JSON batches in", () => {
       expect(error.code).toBe("bad_request");
       expect(error.message).toContain(named);
     }
+  });
+
+  test.each([
+    [{ records: [{ key: "k", value: "important" }] }, '"value"', '"body"'],
+    [{ records: [{ body: "a" }, { data: { a: 1 } }] }, "records[1]", '"body"'],
+    [{ records: [{ Body: "x", body: null }] }, '"Body"', '"body"'],
+    [{ records: [{ bodyBase64: "/w==" }] }, '"bodyBase64"', '"body_b64"'],
+    [{ records: [{ body: "x", Key: "k" }] }, '"Key"', '"key"'],
+    [{ records: [{ body: "x", key_base64: "/w==" }] }, '"key_base64"', '"key_b64"'],
+    [{ records: [{ body: "x", header: [{ name: "n" }] }] }, '"header"', '"headers"'],
+    [{ records: [{ body: "x", heders: [{ name: "n" }] }] }, '"heders"', '"headers"'],
+    [{ records: [{ body: "x", headers: [{ name: "n", val: "v" }] }] }, '"val"', '"value"'],
+    [{ records: [{ body: "x" }], Records: [{ body: "y" }] }, '"Records"', '"records"'],
+    [{ records: [{ body: "x" }], key: "k" }, '"key"', 'each element of "records"'],
+  ])("%j would drop data, so the error names the right spelling", (batch, wrong, right) => {
+    const { code, message } = errorOf(() => decode(batch));
+    expect(code).toBe("bad_request");
+    expect(message).toContain(wrong);
+    expect(message).toContain(right);
+  });
+
+  test("harmless extra members, tombstones and records read from a page are accepted", () => {
+    const records = [
+      { body: "a", id: 7, value: "extra", readers: [1], headers: [{ name: "n", value: "v", note: "extra" }] },
+      { seq: 3, timestamp: 1760000000123, key: "k" },
+      { key: "k", body: null, reason: "deleted" },
+      { key: "k", value: null },
+    ];
+    expect(decode({ tags: [[1], 2], records, source: "import" }).map(({ body }) => body)).toEqual([bytes("a"), null, null, null]);
+  });
+
+  test("a byte order mark is accepted, and the error for UTF-16 names it", () => {
+    const text = '\uFEFF{"records":[{"body":"a"}]}';
+    expect(decode(text)).toEqual([{ key: null, headers: [], body: bytes("a") }]);
+    expect(errorOf(() => decodePicoJsonBatch(Buffer.from(text, "utf16le"))).message).toContain("UTF-16LE");
+  });
+
+  test("a large batch is decoded in many steps, and the last list named records counts", () => {
+    const bodies = Array.from({ length: 5000 }, (_, index) => `é],[${index}`);
+    const list = JSON.stringify(
+      bodies.map((body) => ({ body })),
+      null,
+      1,
+    );
+    const text = `{"records":[{"body":"replaced"}],"rec\\u006frds":${list},"other":{"records":[1]}}`;
+    expect(decode(text).map(({ body }) => body)).toEqual(bodies.map(bytes));
+    expect([...picoJsonBatchSteps(bytes(text))].length).toBeGreaterThan(20);
   });
 
   test("10,000 records are a batch, one more is not", () => {

@@ -68,7 +68,7 @@ describe("a create", () => {
       expect(office.node.metadata.view.streamByName("/a")).toBeNull();
       office.wal.release();
       const { info } = await settled(result);
-      const bodies = (changes.records ?? []).map(({ body }: NewRecord) => new TextDecoder().decode(body ?? undefined));
+      const bodies = ((changes.records ?? []) as readonly NewRecord[]).map(({ body }) => new TextDecoder().decode(body ?? undefined));
       expect(info).toMatchObject({ nextOffset: bodies.length, isClosed: changes.isClosed ?? false });
       expect(await settled(office.node.streams.head("/a"))).toEqual(info);
       expect(await settled(office.node.bodies("/a"))).toEqual(bodies);

@@ -9,6 +9,7 @@ import { createDurableStreamsListener } from "../../src/protocol/durable-streams
 import { createPicoListener } from "../../src/protocol/pico-listener.ts";
 import type { ProtocolContext, ProtocolSettings } from "../../src/protocol/protocol-context.ts";
 import { RequestBodies } from "../../src/protocol/request-body.ts";
+import { WorkQueue } from "../../src/protocol/work-queue.ts";
 import type { AnswerGate } from "../../src/streams/answer-gate.ts";
 import { notFound } from "../../src/streams/session-table.ts";
 import type { StreamService } from "../../src/streams/stream-service.ts";
@@ -27,6 +28,7 @@ export interface TestListenerOptions {
   readonly settings?: Partial<ProtocolSettings>;
   readonly idleSeconds?: number;
   readonly bodies?: RequestBodies;
+  readonly work?: WorkQueue;
   readonly gate?: AnswerGate;
   readonly observers?: NonNullable<ProtocolContext["observers"]>;
   /** @default every stream is served here */
@@ -60,6 +62,7 @@ export function testContext(
       advertisedUrls: { pico: null, durableStreams: null, admin: null },
       ...settings,
     },
+    work: new WorkQueue(clock),
     ...limits,
     bodies,
     onInvariantBroken: () => undefined,
