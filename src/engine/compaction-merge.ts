@@ -14,7 +14,7 @@
 import { InvariantError } from "../lib/assert.ts";
 import { messageOf } from "../lib/errors.ts";
 import type { View } from "../metadata/view.ts";
-import type { DataObjectWriter, OffsetRange } from "./data-object-writer.ts";
+import { type DataObjectWriter, type OffsetRange, workBytesOf } from "./data-object-writer.ts";
 import { keptRangeOf } from "./kept-range.ts";
 import type { ObjectScan } from "./object-scan.ts";
 import type { PacedWork } from "./paced-work.ts";
@@ -95,7 +95,7 @@ async function mergeStream({ scans, writer, pace, check, drain }: MergeParts, st
     last = { source, endOffset: batch.endOffset };
     await source.records.next();
     if (writer.hasFinished) await drain();
-    const pause = pace.step(batch.byteLength);
+    const pause = pace.step(workBytesOf(batch));
     if (pause === null) continue;
     await pause;
     check();

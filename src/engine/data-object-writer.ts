@@ -95,6 +95,14 @@ const TIMESTAMP_GROWTH_BYTES = 7;
 const OBJECT_FIXED_BYTES = 256;
 const FILTER_BYTES_PER_STREAM = 2;
 
+/** Rewriting one record takes about as long as copying this many bytes. */
+const RECORD_WORK_BYTES = 128;
+
+/** What `add` costs for a batch, in bytes of a work slice. Tiny records cost far more than their size suggests. */
+export function workBytesOf(batch: RecordBatchView): number {
+  return batch.byteLength + batch.count * RECORD_WORK_BYTES;
+}
+
 /** The object being built. */
 class ObjectInProgress {
   readonly records: BlockSectionWriter;

@@ -24,7 +24,7 @@ import type { Random } from "../lib/random.ts";
 import { formatRegistration, type RegistrationName } from "../lib/registration.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
-import { DataObjectWriter, type OffsetRange } from "./data-object-writer.ts";
+import { DataObjectWriter, type OffsetRange, workBytesOf } from "./data-object-writer.ts";
 import { foldEntriesInSlices } from "./entry-fold.ts";
 import { keptRangeOf } from "./kept-range.ts";
 import type { CachedSegment, LogEntry } from "./log-cache.ts";
@@ -217,9 +217,10 @@ export class Uploader {
     const tail = source.tails?.get(streamId) ?? (await foldEntriesInSlices(last.log.upTo(last), source.wal, slices)).state();
     writer.startStream(streamId, tail, kept);
     for (const entry of entries) {
-      if (entry.batchStart >= 0) writer.add(new RecordBatchView(entry.segment.bytes, entry.batchStart));
+      const batch = entry.batchStart < 0 ? null : new RecordBatchView(entry.segment.bytes, entry.batchStart);
+      if (batch !== null) writer.add(batch);
       if (writer.hasFinished) await this.#storeFinished(attempt);
-      const pause = slices.step(entry.end - entry.start);
+      const pause = slices.step(batch === null ? 0 : workBytesOf(batch));
       if (pause !== null) await pause;
     }
     writer.finishStream();

@@ -279,6 +279,16 @@ describe("an upload", () => {
     expect(dock.live()[0]?.summary?.recordCount).toBe(count);
     expect(await dock.storedTail(streamId)).toEqual(tail);
   });
+
+  test("pauses after each full batch of tiny records", async () => {
+    const dock = new Dock();
+    const streamId = await dock.create();
+    const upload = dock.upload(Array.from({ length: 8 }, () => dock.wal.segment({ streamId, count: 10_000 })));
+    for (let turn = 0; turn < 7; turn++) await quiet();
+    expect(dock.store.creates).toEqual([]);
+    await upload;
+    expect(dock.live()[0]?.summary?.recordCount).toBe(80_000);
+  });
 });
 
 describe("large uploads", () => {
