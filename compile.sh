@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Builds `pico`, one executable that needs neither Bun nor Node where it runs.
+# Builds `pico`, a single executable that runs without Bun or Node.
 #
-#   ./compile.sh          dist/pico for this machine
-#   ./compile.sh --all    dist/pico-<platform> for every platform below as well
+#   ./compile.sh          build dist/pico for this machine
+#   ./compile.sh --all    also build dist/pico-<platform> for every platform below
 #
-# Builds for other platforms put the program into that platform's Bun, which comes from the npm registry and
-# is kept under .cache/. A platform whose Bun cannot be had is named at the end, and the script fails.
+# A build for another platform needs that platform's Bun, which is downloaded from the npm registry and cached under
+# .cache/. If a download fails, the script builds the other platforms, lists the missing ones and exits with 1.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 platforms=(linux-x64 linux-arm64 linux-x64-musl linux-arm64-musl darwin-x64 darwin-arm64 windows-x64)
-# The first is the program, the others are workers: each is loaded by its path below src/.
+# The first entry is the program. The others are workers, which it loads by their paths under src/.
 entries=(src/cli/main.ts src/sql/sqlite-worker.ts)
 
 if command -v node >/dev/null; then bun="$(node scripts/bootstrap.mjs --print-bun)"; else bun="$(bun scripts/bootstrap.mjs --print-bun)"; fi
@@ -22,13 +22,13 @@ if git rev-parse --git-dir >/dev/null 2>&1; then
   [ -z "$(git status --porcelain)" ] || commit="$commit-dirty"
 fi
 
-# Files inside the program (src/storage/shipped-files.ts finds them): the pages, and what they take from packages.
+# Static files to embed: the dashboard, the explorer and the third-party files that they load.
 "$bun" scripts/stage-packages.ts
 assets=(public .cache/packages)
 
 # build OUTPUT [BUILD_FLAG...]
-# Names stay as they are: the HTTP framework reads the source of handlers, so identifiers are never minified.
-# Nothing in the folder that the program is started from may change it: no .env, bunfig.toml or the like is read.
+# Identifiers are never minified, because Elysia inspects the source code of handlers.
+# The executable ignores .env and bunfig.toml, so files in its working directory cannot change its behaviour.
 build() {
   local output="$1"
   shift
@@ -37,11 +37,11 @@ build() {
     --define 'process.env.NODE_ENV="production"' \
     --define "PICO_COMMIT=\"$commit\"" \
     --outfile="$output" "$@" "${entries[@]}"
-  # The source maps are inside too, so that stacks in the log name our files.
+  # The source maps are embedded, so that stack traces name the source files. The separate copies are not needed.
   rm -f "$(dirname "$output")"/*.map
 }
 
-# Prints the path of Bun for a platform, fetched if need be; fails where it cannot be had.
+# Prints the path of a platform's Bun, downloading it if necessary. Fails if it is unavailable.
 platform_bun() {
   local platform="$1" name home file
   name="bun-${platform/arm64/aarch64}"
@@ -59,7 +59,7 @@ platform_bun() {
 }
 
 mkdir -p dist
-# Bytecode saves the parsing at each start. Only here, where the result is run at once by the tests.
+# Bytecode avoids parsing at startup. It is used only for this machine's build, the one that the tests run.
 build dist/pico --bytecode
 [ "${1:-}" = "--all" ] || exit 0
 
@@ -73,6 +73,6 @@ for platform in "${platforms[@]}"; do
 done
 ls -l dist
 if [ "${#missing[@]}" -gt 0 ]; then
-  echo "compile.sh: no Bun $bun_version could be had for: ${missing[*]}; check that npm reaches its registry" >&2
+  echo "compile.sh: cannot download Bun $bun_version for: ${missing[*]}; check that npm can reach its registry" >&2
   exit 1
 fi

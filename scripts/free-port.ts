@@ -1,19 +1,19 @@
-/** Ports for servers that tests and benches start, and start again where they were. */
+/** Ports for the servers that tests and benchmarks start, and may restart on the same port. */
 import { randomInt } from "node:crypto";
 import { createServer } from "node:net";
 
 /**
- * Below what Linux and macOS give to outgoing connections (32768 and 49152): a connection of another test would take
- * the port of a server while that is down between a kill and its next start.
+ * The range is below the ephemeral ports of Linux (32768) and macOS (49152). Otherwise another test's outgoing
+ * connection could take a server's port while that server is restarting.
  */
 const PORT_MIN = 18_000;
 const PORT_MAX = 32_000;
 const TRIES_MAX = 100;
 
-/** Handed out by this process: whoever got one may not listen on it yet. */
+/** Ports already returned by this process. Their callers may not be listening on them yet. */
 const handedOut = new Set<number>();
 
-/** A port of loopback that nobody listens on, another one each time. */
+/** Returns an unused loopback port, a different one on each call. */
 export async function freePort(): Promise<number> {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const port = randomInt(PORT_MIN, PORT_MAX);

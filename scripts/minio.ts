@@ -1,11 +1,10 @@
 /**
- * Real MinIO for tests, benchmarks and trying out, from the Go module proxy: there is no Docker in it.
+ * Builds and runs a real MinIO for tests, benchmarks and experiments. It is built from the Go module proxy, without Docker.
  *
- *   bun scripts/minio.ts build                 builds .cache/minio/minio unless it is there, and prints its path
- *   bun scripts/minio.ts serve [DIRECTORY]     runs one with the bucket `picomq`, until Ctrl-C; without DIRECTORY its data go
+ *   bun scripts/minio.ts build                 build .cache/minio/minio if it is missing, and print its path
+ *   bun scripts/minio.ts serve [DIRECTORY]     serve the bucket `picomq` until Ctrl-C; without DIRECTORY, the data is temporary
  *
- * `PICO_TEST_MINIO` names another executable. A server listens on a free port of the loopback interface, and is ended by
- * whoever started it.
+ * `PICO_TEST_MINIO` selects another executable. Each server listens on a free loopback port, and its caller must stop it.
  */
 import { existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,12 +15,12 @@ import { freePort } from "./free-port.ts";
 const root = dirname(import.meta.dir);
 const MODULE = "github.com/minio/minio@v0.0.0-20260212201848-7aac2a2c5b7c";
 const FOLDER = join(root, ".cache/minio");
-const GO_PLACES = ["go", "/usr/local/go/bin/go"];
+const GO_PATHS = ["go", "/usr/local/go/bin/go"];
 const START_MS_MAX = 60_000;
 
 export const MINIO_PATH = process.env.PICO_TEST_MINIO ?? join(FOLDER, "minio");
-export const MINIO_MISSING = `no MinIO at ${MINIO_PATH}: node scripts/bootstrap.mjs scripts/minio.ts build makes it (needs Go), or PICO_TEST_MINIO=PATH`;
-/** Of the servers that are started here, which nobody else reaches. */
+export const MINIO_MISSING = `MinIO not found at ${MINIO_PATH}; build it with node scripts/bootstrap.mjs scripts/minio.ts build (needs Go), or set PICO_TEST_MINIO to its path`;
+/** Used only by the loopback servers that this file starts. */
 export const MINIO_CREDENTIALS = { accessKeyId: "pico-test-key", secretAccessKey: "pico-test-secret" };
 export const MINIO_BUCKET = "picomq";
 
@@ -30,14 +29,14 @@ export interface MinioServer {
   readonly endpoint: string;
   readonly processId: number;
   readonly logPath: string;
-  /** The folders of its drives; of one drive that of the data. */
+  /** One directory per drive. With a single drive, this is the data directory. */
   readonly drivePaths: readonly string[];
-  /** For programs that are to use it: credentials, and nothing of the person who runs the tests. */
+  /** Environment variables for clients of this server. They override the user's own AWS configuration. */
   readonly environment: Readonly<Record<string, string>>;
-  /** `s3://BUCKET` with what the server needs; `path` goes behind the bucket: `/prefix`. */
+  /** The bucket's URI, including this server's endpoint. `path` is a key prefix such as `/prefix`. */
   uri(path?: string, parameters?: string): string;
   makeBucket(name: string): Promise<void>;
-  /** A client for what a test arranges behind the back of the product. */
+  /** A client with which a test can inspect or change the bucket directly. */
   client(): S3Client;
   stop(): Promise<void>;
 }
@@ -46,22 +45,22 @@ export function isMinioThere(): boolean {
   return existsSync(MINIO_PATH);
 }
 
-/** Builds the executable unless it is there; returns its path. A few minutes, once. Throws where there is no Go. */
+/** Builds the executable if it is missing, which takes a few minutes and needs Go. Returns its path. */
 export async function buildMinio(): Promise<string> {
   if (isMinioThere()) return MINIO_PATH;
-  const go = GO_PLACES.find((path) => Bun.which(path) !== null);
+  const go = GO_PATHS.find((path) => Bun.which(path) !== null);
   if (go === undefined)
-    throw new Error("no Go to build MinIO with: install it (https://go.dev/dl/), or name an executable with PICO_TEST_MINIO");
+    throw new Error("building MinIO needs Go; install it (https://go.dev/dl/), or set PICO_TEST_MINIO to a MinIO executable");
   mkdirSync(FOLDER, { recursive: true });
-  console.error(`building ${MODULE}, a few minutes`);
+  console.error(`building ${MODULE}; this takes a few minutes`);
   const child = Bun.spawn([go, "install", MODULE], { env: { ...process.env, GOBIN: FOLDER }, stdio: ["ignore", "ignore", "inherit"] });
   if ((await child.exited) !== 0) throw new Error(`go install ${MODULE} failed; see its output above`);
   return MINIO_PATH;
 }
 
 /**
- * Starts a server with one bucket. `directory`: null for a fresh one that goes with it. `drives`: folders in it that the
- * server takes for so many drives, of which an object needs half to be read, and of four or more one more to be written.
+ * Starts a server with one bucket. If `directory` is null, the data is deleted when the server stops. With several
+ * `drives`, each is a subdirectory. Reads need half of the drives; with four or more, writes need one more than half.
  */
 export async function startMinio(directory: string | null = null, drives = 1): Promise<MinioServer> {
   if (!isMinioThere()) throw new Error(MINIO_MISSING);
@@ -82,7 +81,7 @@ export async function startMinio(directory: string | null = null, drives = 1): P
       MINIO_BROWSER: "off",
       MINIO_UPDATE: "off",
       MINIO_CALLHOME_ENABLE: "off",
-      // Else it refuses drives that are folders of the system's own disk.
+      // Without this, MinIO rejects drives that are directories on the root disk.
       ...(drives === 1 ? {} : { MINIO_CI_CD: "on" }),
     },
     stdio: ["ignore", log, log],
@@ -98,7 +97,7 @@ export async function startMinio(directory: string | null = null, drives = 1): P
       AWS_SECRET_ACCESS_KEY: MINIO_CREDENTIALS.secretAccessKey,
       AWS_REGION: "us-east-1",
       AWS_EC2_METADATA_DISABLED: "true",
-      // Without these the files of whoever runs the tests would count.
+      // Without these, the SDK would read the user's own AWS files.
       AWS_CONFIG_FILE: join(folder, "no-config"),
       AWS_SHARED_CREDENTIALS_FILE: join(folder, "no-credentials"),
     },
@@ -128,9 +127,9 @@ export async function startMinio(directory: string | null = null, drives = 1): P
 async function waitUntilReady(endpoint: string, child: Bun.Subprocess, logPath: string): Promise<void> {
   const limitMs = performance.now() + START_MS_MAX;
   while (performance.now() < limitMs && child.exitCode === null) {
-    const answer = await fetch(`${endpoint}/minio/health/ready`).catch(() => null);
-    await answer?.body?.cancel();
-    if (answer?.ok) return;
+    const response = await fetch(`${endpoint}/minio/health/ready`).catch(() => null);
+    await response?.body?.cancel();
+    if (response?.ok) return;
     await Bun.sleep(20);
   }
   throw new Error(`MinIO did not start: ${readFileSync(logPath, "utf8").slice(-2000)}`);
@@ -142,12 +141,12 @@ async function main([verb, directory]: readonly string[]): Promise<number> {
     return 0;
   }
   if (verb !== "serve") {
-    console.error("scripts/minio.ts build | serve [DIRECTORY]");
+    console.error("usage: scripts/minio.ts build | serve [DIRECTORY]");
     return 2;
   }
   await buildMinio();
   const server = await startMinio(directory ?? null);
-  console.log(`MinIO at ${server.endpoint}. A node on it:\n`);
+  console.log(`MinIO is listening on ${server.endpoint}. To start a node that uses it:\n`);
   for (const [name, value] of Object.entries({ ...server.environment, AWS_ENDPOINT_URL: server.endpoint }))
     console.log(`export ${name}=${value}`);
   console.log(`pico serve --storage 's3://${MINIO_BUCKET}'`);

@@ -1,10 +1,10 @@
 /**
- * Takes pictures of the dashboard: every page, light and dark, wide and narrow, of a node that works, and the overview of
- * a cluster that has lost one. Those that docs/images has are replaced, the others go to .cache/images.
+ * Takes screenshots of the dashboard: every page of a busy node, light and dark, wide and narrow, and the overview of a
+ * cluster that has lost a node. Screenshots that already exist in docs/images are replaced; the rest go to .cache/images.
  *
  *   ./compile.sh && node scripts/bootstrap.mjs scripts/screenshots.ts [--only NAME] [--warm-up SECONDS]
  *
- * Names, records and rates come from a seed; times and latencies are the machine's.
+ * Names, records and rates are generated from a seed. Times and latencies are real.
  */
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -18,9 +18,9 @@ import { startMinio } from "./minio.ts";
 const root = dirname(import.meta.dir);
 const folder = join(root, "docs/images");
 const otherFolder = join(root, ".cache/images");
-/** Of load before the first picture, so that the charts have something to show. */
+/** How long the load runs before the first screenshot, so that the charts have data. */
 const WARM_UP_SECONDS = 150;
-/** Until the balancer has moved streams to the nodes that came. */
+/** Long enough for the balancer to move streams to the new nodes. */
 const CLUSTER_WARM_UP_SECONDS = 25;
 const BYTES_MAX = 200_000;
 const HEIGHT_MAX = 1400;
@@ -33,29 +33,29 @@ const CITIES = ["Berlin", "Lyon", "Porto", "Oslo", "Turin", "Graz", "Ghent"];
 interface Shot {
   readonly name: string;
   readonly hash: string;
-  /** Brings the page into the state of the picture. */
+  /** Puts the page into the state to capture. */
   readonly prepare: (page: Page) => Promise<unknown>;
-  /** Done once all forms of the page are prepared. */
-  readonly meanwhile?: (dashboard: Dashboard, pages: readonly Page[]) => Promise<void>;
-  /** The page is taken as a window shows it, not as long as it is. */
-  readonly isWindow?: boolean;
+  /** Runs after every variant of the page has been prepared. */
+  readonly beforeCapture?: (dashboard: Dashboard, pages: readonly Page[]) => Promise<void>;
+  /** Capture only the viewport instead of the full page. */
+  readonly isViewportOnly?: boolean;
 }
 
 const SHOTS: readonly Shot[] = [
   { name: "overview", hash: "", prepare: openOverview },
-  { name: "streams", hash: "#/streams", prepare: (page) => page.locator(".stream-name").first().waitFor(), isWindow: true },
-  { name: "records", hash: "#/streams/orders/eu-central?from=120", prepare: openRecord, isWindow: true },
+  { name: "streams", hash: "#/streams", prepare: (page) => page.locator(".stream-name").first().waitFor(), isViewportOnly: true },
+  { name: "records", hash: "#/streams/orders/eu-central?from=120", prepare: openRecord, isViewportOnly: true },
   {
     name: "live",
     hash: "#/streams/orders/eu-central?view=live",
     prepare: (page) => page.locator(".record").nth(24).waitFor(),
-    isWindow: true,
+    isViewportOnly: true,
   },
   { name: "append", hash: "#/streams/orders/eu-central?view=append", prepare: fillAppend },
   { name: "details", hash: "#/streams/orders/eu-central?view=details", prepare: (page) => page.locator(".fork-tree").waitFor() },
-  { name: "delete", hash: "#/streams/orders/eu-central", prepare: openDelete, isWindow: true },
+  { name: "delete", hash: "#/streams/orders/eu-central", prepare: openDelete, isViewportOnly: true },
   { name: "hex", hash: "#/streams/sensors/raw", prepare: openHex },
-  { name: "api", hash: "docs", prepare: (page) => page.locator(".opblock").first().waitFor(), isWindow: true },
+  { name: "api", hash: "docs", prepare: (page) => page.locator(".opblock").first().waitFor(), isViewportOnly: true },
 ];
 
 await main();
@@ -75,10 +75,10 @@ async function main(): Promise<void> {
   for (const shot of SHOTS) await takeAll(dashboard, shot, only);
   load.stop();
   await isLoaded;
-  await takeAll(dashboard, { name: "unreachable", hash: "", prepare: openOverview, meanwhile: seeDeath }, only);
+  await takeAll(dashboard, { name: "unreachable", hash: "", prepare: openOverview, beforeCapture: killNode }, only);
 }
 
-/** Three nodes on one bucket, of which one dies. */
+/** Starts three nodes on one bucket, then kills one. */
 async function takeCluster(): Promise<void> {
   const minio = await startMinio();
   try {
@@ -97,7 +97,7 @@ async function takeCluster(): Promise<void> {
     const isLoaded = load.run();
     await Bun.sleep(CLUSTER_WARM_UP_SECONDS * 1000);
     await third.process.kill();
-    await takeAll(dashboard, { name: "cluster", hash: "", prepare: openFailover, isWindow: true }, null);
+    await takeAll(dashboard, { name: "cluster", hash: "", prepare: openFailover, isViewportOnly: true }, null);
     load.stop();
     await isLoaded;
   } finally {
@@ -110,27 +110,27 @@ function optionOf(word: string): string | null {
   return at < 0 ? null : (process.argv[at + 1] ?? null);
 }
 
-/** Opens the page in all four forms, then takes them: what happens in `meanwhile` is seen by each. */
+/** Opens all four variants of the page before capturing any, so that each one sees the effect of `beforeCapture`. */
 async function takeAll(dashboard: Dashboard, shot: Shot, only: string | null): Promise<void> {
   if (only !== null && only !== shot.name) return;
-  const opened: { context: BrowserContext; page: Page; form: string; width: number; height: number }[] = [];
+  const opened: { context: BrowserContext; page: Page; variant: string; width: number; height: number }[] = [];
   for (const colorScheme of ["light", "dark"] as const) {
     for (const [size, viewport] of [["wide", WIDE] as const, ["narrow", NARROW] as const]) {
       const context = await dashboard.newContext({ colorScheme, viewport, reducedMotion: "reduce", timezoneId: "UTC" });
       const page = await dashboard.open(shot.hash, context);
       await shot.prepare(page);
-      opened.push({ context, page, form: `${colorScheme}-${size}`, ...viewport });
+      opened.push({ context, page, variant: `${colorScheme}-${size}`, ...viewport });
     }
   }
-  await shot.meanwhile?.(
+  await shot.beforeCapture?.(
     dashboard,
     opened.map(({ page }) => page),
   );
-  for (const { context, page, form, width, height } of opened) {
-    // The bars are fixed to the window: it grows with the page, up to a height that is still looked at.
+  for (const { context, page, variant, width, height } of opened) {
+    // The navigation bars are fixed to the viewport, so grow the viewport to the page's height, up to a readable limit.
     const whole = Math.min(await page.evaluate<number>("document.documentElement.scrollHeight"), HEIGHT_MAX);
-    if (shot.isWindow !== true) await page.setViewportSize({ width, height: Math.max(whole, height) });
-    const name = `${shot.name}-${form}.png`;
+    if (shot.isViewportOnly !== true) await page.setViewportSize({ width, height: Math.max(whole, height) });
+    const name = `${shot.name}-${variant}.png`;
     const path = join(existsSync(join(folder, name)) ? folder : otherFolder, name);
     await page.screenshot({ path });
     const bytes = statSync(path).size;
@@ -175,12 +175,12 @@ async function openFailover(page: Page): Promise<void> {
   await page.evaluate(`scrollBy(0, ${heading}.getBoundingClientRect().top - 90)`);
 }
 
-async function seeDeath(dashboard: Dashboard, pages: readonly Page[]): Promise<void> {
+async function killNode(dashboard: Dashboard, pages: readonly Page[]): Promise<void> {
   await dashboard.kill();
   for (const page of pages) await page.getByText("Unreachable").waitFor();
 }
 
-/** Clients as a small shop would have them. */
+/** Simulates the traffic of a small online shop. */
 class Load {
   readonly #random = new SeededRandom(20);
   #isStopped = false;
@@ -219,7 +219,7 @@ class Load {
       ["/orders/eu-central-replay", 250],
       ["/analytics/eu-central", 0],
     ] as const) {
-      const answer = await fetch(durableStreamsUrl + fork, {
+      const response = await fetch(durableStreamsUrl + fork, {
         method: "PUT",
         headers: {
           "content-type": "application/json",
@@ -227,11 +227,11 @@ class Load {
           "stream-fork-offset": String(offset).padStart(20, "0"),
         },
       });
-      if (!answer.ok) throw new Error(`fork ${fork}: ${answer.status} ${await answer.text()}`);
+      if (!response.ok) throw new Error(`fork ${fork}: ${response.status} ${await response.text()}`);
     }
   }
 
-  /** Appends and reads in waves until it is stopped. */
+  /** Appends and reads at a varying rate until `stop` is called. */
   async run(): Promise<void> {
     await Promise.all([
       ...REGIONS.map((region) => this.#write(region)),
@@ -254,9 +254,9 @@ class Load {
   async #follow(name: string): Promise<void> {
     let next = "now";
     while (!this.#isStopped) {
-      const answer = await fetch(`${this.dashboard.picoUrl}${name}?seq=${next}&live=long-poll`);
-      await answer.text();
-      next = answer.headers.get("pico-next-seq") ?? next;
+      const response = await fetch(`${this.dashboard.picoUrl}${name}?seq=${next}&live=long-poll`);
+      await response.text();
+      next = response.headers.get("pico-next-seq") ?? next;
     }
   }
 

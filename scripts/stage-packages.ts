@@ -1,4 +1,4 @@
-/** Lays out what ships of packages below `.cache/packages`, by where it is served: `compile.sh` embeds that folder. */
+/** Copies the third-party static files to `.cache/packages`, each under its URL path, for `compile.sh` to embed. */
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { PACKAGE_FILES, STAGED_FOLDER } from "../src/storage/shipped-files.ts";

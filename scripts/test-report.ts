@@ -1,4 +1,4 @@
-/** Counts of tests: read from the reports of test runners, added up, and put into words. */
+/** Parses, adds and formats the test counts in test runners' reports. */
 
 export interface Counts {
   readonly passed: number;
@@ -12,13 +12,13 @@ export function addCounts(left: Counts, right: Counts): Counts {
   return { passed: left.passed + right.passed, failed: left.failed + right.failed, skipped: left.skipped + right.skipped };
 }
 
-/** `3 passed, 0 failed`, and `, 1 skipped` only if any. */
+/** For example `3 passed, 0 failed`. Skipped tests are mentioned only if there are any. */
 export function formatCounts(counts: Counts): string {
   const skipped = counts.skipped === 0 ? "" : `, ${counts.skipped} skipped`;
   return `${counts.passed} passed, ${counts.failed} failed${skipped}`;
 }
 
-/** The totals of a JUnit report's root element; null where the text is no such report. */
+/** Reads the totals from a JUnit report's root element. Returns null if the text is not a JUnit report. */
 export function readJunitCounts(xml: string): Counts | null {
   const root = /<testsuites\b[^>]*>/.exec(xml)?.[0];
   if (root === undefined) return null;
@@ -31,7 +31,7 @@ export function readJunitCounts(xml: string): Counts | null {
   return { passed: tests - failed - skipped, failed, skipped };
 }
 
-/** `{"passed": N, "failed": N, "skipped": N}`; null for anything else. */
+/** Reads `{"passed": N, "failed": N, "skipped": N}`. Returns null for anything else. */
 export function readJsonCounts(text: string): Counts | null {
   let value: unknown;
   try {

@@ -1,16 +1,16 @@
 /**
- * Runs one tier of tests (`test-steps.ts`) and ends with one closing line, `N passed, N failed`.
+ * Runs one tier of tests (see `test-steps.ts`) and ends with a summary line, `N passed, N failed`.
  *
  *   bun scripts/test.ts [--tier=first|second|long] [BUN_TEST_ARGUMENT...]
  *
- * Further arguments go to `bun test` instead of the tier's steps: `npm test -- test/cli -t precedence`.
+ * With other arguments, it passes them to `bun test` instead of running the tier: `npm test -- test/cli -t precedence`.
  *
- * The steps of a stage run beside each other, one more than there are cores: most of them wait for most of their time.
- * What one prints comes in one piece when it ends, and the end of it once more, among the closing lines, if it failed.
- * All steps run, also after a failure. A step fails by its exit code, a failed test, too few tests, no
- * report or its time limit. `PICO_TEST_TOTALS` names a file that carries the counts over several runs of one
- * CI job: with `PICO_TEST_CLOSING=later` they are stored there and no closing line is printed; otherwise
- * the closing line includes what is stored.
+ * The steps of a stage run concurrently, one more than the number of cores, because most steps spend their time waiting.
+ * A step's output is printed when it finishes. Every step runs, even after a failure. A step fails if it exits with an
+ * error, has a failed test, passes too few tests, writes no report or exceeds its time limit.
+ *
+ * `PICO_TEST_TOTALS` names a file that accumulates the counts across several runs in one CI job. With
+ * `PICO_TEST_CLOSING=later`, the counts are saved there instead of printed. Otherwise the summary includes the saved counts.
  */
 import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
@@ -18,9 +18,9 @@ import { dirname, join } from "node:path";
 import { addCounts, type Counts, formatCounts, NO_COUNTS, readJsonCounts, readJunitCounts } from "./test-report.ts";
 import { type Stage, type Step, stages, type Tier } from "./test-steps.ts";
 
-/** More at once would need more memory than a small machine has. */
-const BESIDE_MAX = 4;
-/** Of the output of a failed step, shown once more at the end. */
+/** More concurrent steps would need more memory than a small machine has. */
+const CONCURRENT_STEPS_MAX = 4;
+/** How many lines of a failed step's output are repeated in the summary. */
 const LAST_LINES_SHOWN = 60;
 
 interface StepResult {
@@ -46,18 +46,18 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) {
 process.exit(await main());
 
 async function main(): Promise<number> {
-  const { tier, passedOn } = readArguments(process.argv.slice(2));
+  const { tier, bunTestArguments } = readArguments(process.argv.slice(2));
   const chosen: readonly Stage[] =
-    passedOn.length === 0
+    bunTestArguments.length === 0
       ? stages[tier]
-      : [[{ kind: "bun-test", name: "chosen tests", paths: passedOn, ignore: [], passedMin: 1, minutesMax: 60 }]];
+      : [[{ kind: "bun-test", name: "selected tests", paths: bunTestArguments, ignore: [], passedMin: 1, minutesMax: 60 }]];
 
   const results: StepResult[] = [];
   for (const stage of chosen) results.push(...(await runStage(stage)));
-  return close(results);
+  return printSummary(results);
 }
 
-/** In the order of the stage, whatever ends first. */
+/** Returns the results in the stage's order, regardless of which step finishes first. */
 async function runStage(stage: Stage): Promise<StepResult[]> {
   const waiting = [...stage];
   const results: StepResult[] = [];
@@ -68,20 +68,20 @@ async function runStage(stage: Stage): Promise<StepResult[]> {
       results.push(result);
     }
   };
-  await Promise.all(Array.from({ length: Math.min(BESIDE_MAX, availableParallelism() + 1, stage.length) }, runWaiting));
+  await Promise.all(Array.from({ length: Math.min(CONCURRENT_STEPS_MAX, availableParallelism() + 1, stage.length) }, runWaiting));
   return results.sort((left, right) => stage.indexOf(left.step) - stage.indexOf(right.step));
 }
 
-function readArguments(words: readonly string[]): { tier: Tier; passedOn: readonly string[] } {
+function readArguments(words: readonly string[]): { tier: Tier; bunTestArguments: readonly string[] } {
   let tier: Tier = "first";
-  const passedOn: string[] = [];
+  const bunTestArguments: string[] = [];
   for (const word of words) {
     const name = /^--tier=(.*)$/.exec(word)?.[1];
-    if (name === undefined) passedOn.push(word);
+    if (name === undefined) bunTestArguments.push(word);
     else if (name === "first" || name === "second" || name === "long") tier = name;
-    else throw new Error(`unknown tier ${name}: first, second or long`);
+    else throw new Error(`invalid --tier "${name}": expected first, second or long`);
   }
-  return { tier, passedOn };
+  return { tier, bunTestArguments };
 }
 
 async function runStep(step: Step): Promise<StepResult> {
@@ -96,9 +96,9 @@ async function runStep(step: Step): Promise<StepResult> {
       stdio: ["ignore", output, output],
     });
     running.add(child);
-    let isLate = false;
+    let hasTimedOut = false;
     const timer = setTimeout(() => {
-      isLate = true;
+      hasTimedOut = true;
       child.kill("SIGKILL");
     }, step.minutesMax * 60_000);
     const exitCode = await child.exited;
@@ -106,16 +106,16 @@ async function runStep(step: Step): Promise<StepResult> {
     running.delete(child);
     const report = existsSync(reportPath) ? readFileSync(reportPath, "utf8") : "";
     const { counts, failure } = judge(step, exitCode, report);
-    const late = isLate ? `stopped after its limit of ${step.minutesMax} min` : null;
+    const timeout = hasTimedOut ? `timed out after ${step.minutesMax} min` : null;
     const seconds = (performance.now() - startedMs) / 1000;
-    return { step, counts, failure: late ?? failure, seconds, output: readFileSync(outputPath, "utf8") };
+    return { step, counts, failure: timeout ?? failure, seconds, output: readFileSync(outputPath, "utf8") };
   } finally {
     closeSync(output);
     rmSync(folder, { recursive: true, force: true });
   }
 }
 
-/** The children of a step end with it (`--no-orphans`), whatever ends it. */
+/** `--no-orphans` kills a step's child processes when the step ends, however it ends. */
 function commandOf(step: Step, reportPath: string): string[] {
   switch (step.kind) {
     case "check":
@@ -135,30 +135,30 @@ function judge(step: Step, exitCode: number, report: string): { counts: Counts; 
   if (step.kind === "check") return { counts: NO_COUNTS, failure: exitFailure };
 
   const counts = step.kind === "bun-test" ? readJunitCounts(report) : readJsonCounts(report);
-  if (counts === null) return { counts: { ...NO_COUNTS, failed: 1 }, failure: exitFailure ?? "no report of its counts" };
+  if (counts === null) return { counts: { ...NO_COUNTS, failed: 1 }, failure: exitFailure ?? "wrote no test report" };
   if (counts.failed > 0) return { counts, failure: `${counts.failed} failed` };
-  // A file that does not load, or a crash after the report, is in no count.
+  // The counts miss a file that fails to load, and a crash after the report is written.
   if (exitFailure !== null) return { counts: { ...counts, failed: 1 }, failure: exitFailure };
   if (counts.passed < step.passedMin) {
-    return { counts: { ...counts, failed: 1 }, failure: `${counts.passed} passed, at least ${step.passedMin} expected` };
+    return { counts: { ...counts, failed: 1 }, failure: `${counts.passed} passed, expected at least ${step.passedMin}` };
   }
   return { counts, failure: null };
 }
 
 /**
- * Prints a line a step, those that failed last and behind the ends of their outputs, as a log is read from its end; then the closing line.
- * Returns the exit code.
+ * Prints one line per step, then the totals, and returns the exit code. Failed steps come last, after the end of their
+ * output, because people read a log from the bottom.
  */
-function close(results: readonly StepResult[]): number {
+function printSummary(results: readonly StepResult[]): number {
   const failed = results.filter(({ failure }) => failure !== null);
   console.log("");
   for (const result of results) if (result.failure === null) console.log(`ok   ${describe(result)}`);
   for (const { step, output } of failed) {
-    console.log(`\n== the end of ${step.name}\n${output.trimEnd().split("\n").slice(-LAST_LINES_SHOWN).join("\n")}`);
+    console.log(`\n== last lines of ${step.name}\n${output.trimEnd().split("\n").slice(-LAST_LINES_SHOWN).join("\n")}`);
   }
   if (failed.length > 0) console.log("");
   for (const result of failed) console.log(`FAIL ${describe(result)}: ${result.failure}`);
-  if (results.length === 0) console.log("FAIL no step was run");
+  if (results.length === 0) console.log("FAIL no steps ran");
 
   let total = results.reduce((sum, { counts }) => addCounts(sum, counts), NO_COUNTS);
   const totalsPath = process.env.PICO_TEST_TOTALS;

@@ -1,4 +1,4 @@
-/** Version and commit of this program. The build replaces `PICO_COMMIT`; run from its sources it is not known. */
+/** The version and commit of this program. `compile.sh` defines `PICO_COMMIT`, so only the executable knows its commit. */
 import { version } from "../../package.json";
 
 declare const PICO_COMMIT: string;
