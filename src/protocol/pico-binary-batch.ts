@@ -16,6 +16,8 @@ import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../lib
 
 const VERSION = 1;
 const HEAD_BYTES = 5;
+/** Records and headers decoded per step. */
+const STEP_ITEMS = 256;
 
 /**
  * The records of an append; none for a batch of none. Throws `bad_request` that names the byte for a
@@ -23,9 +25,18 @@ const HEAD_BYTES = 5;
  * results share memory with `body`.
  */
 export function decodePicoBinaryBatch(body: Uint8Array): NewRecord[] {
+  const steps = picoBinaryBatchSteps(body);
+  for (;;) {
+    const next = steps.next();
+    if (next.done) return next.value;
+  }
+}
+
+/** The same in steps, for the work queue. The client library includes this file, so it must not import the queue. */
+export function* picoBinaryBatchSteps(body: Uint8Array): Generator<undefined, NewRecord[], void> {
   const reader = new ByteReader(body, 0, body.length, "binary batch");
   try {
-    return decodeRecords(reader);
+    return yield* decodeRecords(reader);
   } catch (error) {
     if (isPicoError(error, "corrupt")) throw refusal(error.message);
     throw error;
@@ -94,13 +105,14 @@ export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
   return records;
 }
 
-function decodeRecords(reader: ByteReader): NewRecord[] {
+function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], void> {
   const version = reader.u8();
   if (version !== VERSION) throw refusal(`binary batch: version ${version} at byte 0, only ${VERSION} is known`);
   const count = reader.u32();
   if (count > BATCH_RECORDS_MAX) throw refusal(`binary batch: ${count} records, the limit is ${BATCH_RECORDS_MAX} a request`);
   const records: NewRecord[] = [];
   let headerCount = 0;
+  let stepEnd = STEP_ITEMS;
   for (let i = 0; i < count; i++) {
     const record = { key: readNullable(reader), headers: readHeaders(reader), body: readNullable(reader) };
     headerCount += record.headers.length;
@@ -108,6 +120,9 @@ function decodeRecords(reader: ByteReader): NewRecord[] {
       throw refusal(`binary batch: more than ${BATCH_HEADERS_MAX} headers, which is the limit of a request; send fewer records at a time`);
     }
     records.push(record);
+    if (records.length + headerCount < stepEnd) continue;
+    stepEnd = records.length + headerCount + STEP_ITEMS;
+    yield;
   }
   reader.expectEnd();
   return records;

@@ -8,6 +8,7 @@ import {
   encodePicoBinaryAppend,
   encodePicoBinaryHead,
   encodePicoBinaryRecord,
+  picoBinaryBatchSteps,
 } from "../../src/protocol/pico-binary-batch.ts";
 
 const text = (value: string) => new TextEncoder().encode(value);
@@ -99,6 +100,14 @@ describe("binary batches", () => {
       });
       if (bytes.length > 0) bytes[0] = 1;
       expect(["none", "bad_request"]).toContain(codeOf(bytes));
+    }
+  });
+
+  test("many records, or many headers, are decoded in many steps", () => {
+    const record: NewRecord = { key: null, headers: [], body: null };
+    const headers = Array(256).fill({ name: "n", value: null });
+    for (const records of [Array(10_000).fill(record), Array(40).fill({ ...record, headers })]) {
+      expect([...picoBinaryBatchSteps(encodePicoBinaryAppend(records))].length).toBeGreaterThan(30);
     }
   });
 
