@@ -1,11 +1,11 @@
 /**
- * Commands that change who owns a stream: acquire, release, and the transfer between the two.
+ * Commands that change who owns a stream: acquire, release, hand-over, and the transfer that leads to them.
  *
  * Invariants:
- * - A stream has at most one owner. It is acquired only from nobody, and released only by its owner once
+ * - A stream has at most one owner. It is acquired only from nobody, and released or handed over only by its owner once
  *   the owner's committed WAL position covers its last entry.
- * - A release and an acquire carry the deadline on, so that no change of owner shortens a life.
- * - A transfer is pending until its target acquired, its deadline passed, or either side is gone.
+ * - A release, an acquire and a hand-over carry the deadline on, so that no change of owner shortens a life.
+ * - A transfer is pending until its target owns the stream, its deadline passed, or either side is gone.
  */
 import { sameRegistration } from "../lib/registration.ts";
 import type { ApplyContext } from "./apply.ts";
@@ -53,6 +53,20 @@ export function applyRelease(context: ApplyContext, command: CommandOf<"release_
   const { committedNumber } = proposer;
   if (command.walNumber > committedNumber) return refused("wal_position", { committedNumber });
   state.putStream({ ...entry, owner: null, deadlineMs: releasedDeadlineMs(state, entry, command.deadlineMs, atMs) });
+  return done();
+}
+
+/** Refused unless `to` is live and is the target of the stream's transfer; refused as `wal_position` like a release. */
+export function applyHandOver(context: ApplyContext, command: CommandOf<"hand_over_stream">): Outcome {
+  const { state, atMs, proposer } = context;
+  const entry = ownedStream(context, command.streamId);
+  if (isRefusal(entry)) return entry;
+  const { committedNumber } = proposer;
+  if (command.walNumber > committedNumber) return refused("wal_position", { committedNumber });
+  if (entry.transfer?.toNodeId !== command.to.nodeId) return refused("no_transfer");
+  if (state.registration(command.to)?.state !== "live") return refused("unknown_registration");
+  const deadlineMs = releasedDeadlineMs(state, entry, Math.min(Number.MAX_SAFE_INTEGER, atMs + command.remainingMs), atMs);
+  state.putStream({ ...entry, owner: command.to, streamEpoch: entry.streamEpoch + 1, deadlineMs, transfer: null });
   return done();
 }
 

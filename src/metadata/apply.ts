@@ -16,7 +16,7 @@ import { type RegistrationName, sameRegistration } from "../lib/registration.ts"
 import { applyHoldRemoval, applyRaiseIds } from "./apply-cluster.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./apply-node.ts";
 import { applyCommit, applyCompact, applyDestroy, applyPrepare, applyRemove } from "./apply-object.ts";
-import { applyAcquire, applyFinishTransfer, applyRelease, applyStartTransfer } from "./apply-ownership.ts";
+import { applyAcquire, applyFinishTransfer, applyHandOver, applyRelease, applyStartTransfer } from "./apply-ownership.ts";
 import { applyCreate, applyDelete, applyExpire, applyTrim } from "./apply-stream.ts";
 import type { Command, Outcome } from "./command.ts";
 import type { RegistrationEntry } from "./entries.ts";
@@ -108,6 +108,8 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
       return applyAcquire(context, command);
     case "release_stream":
       return applyRelease(context, command);
+    case "hand_over_stream":
+      return applyHandOver(context, command);
     case "start_transfer":
       return applyStartTransfer(context, command);
     case "finish_transfer":

@@ -44,10 +44,10 @@ import {
 } from "./field-format.ts";
 
 /** The newest command version that this program reads and writes. */
-export const COMMAND_VERSION = 2;
+export const COMMAND_VERSION = 3;
 
 /** The version that a program must speak to read a command; 1 where none is named. */
-const VERSIONS: Partial<Readonly<Record<Command["type"], number>>> = { hold_removal: 2, raise_ids: 2 };
+const VERSIONS: Partial<Readonly<Record<Command["type"], number>>> = { hold_removal: 2, raise_ids: 2, hand_over_stream: 3 };
 
 const TYPE_NUMBERS: Readonly<Record<Command["type"], number>> = {
   register: 1,
@@ -66,6 +66,7 @@ const TYPE_NUMBERS: Readonly<Record<Command["type"], number>> = {
   release_stream: 21,
   start_transfer: 23,
   finish_transfer: 24,
+  hand_over_stream: 25,
   prepare_objects: 32,
   commit: 33,
   compact: 34,
@@ -191,6 +192,12 @@ function writeFields(writer: ByteWriter, command: Command): void {
       writeOptional(writer, command.deadlineMs, writeNumber);
       writer.varint(command.walNumber);
       return;
+    case "hand_over_stream":
+      writer.varint(command.streamId);
+      writeRegistration(writer, command.to);
+      writer.varint(command.remainingMs);
+      writer.varint(command.walNumber);
+      return;
     case "start_transfer":
       writer.varint(command.streamId);
       writer.i32(command.toNodeId);
@@ -266,6 +273,8 @@ function readFields(reader: ByteReader, type: Command["type"]): Command {
       return { type, streamId: reader.varint(), startOffset: reader.varint() };
     case "release_stream":
       return { type, streamId: reader.varint(), deadlineMs: readOptional(reader, readNumber), walNumber: reader.varint() };
+    case "hand_over_stream":
+      return { type, streamId: reader.varint(), to: readRegistration(reader), remainingMs: reader.varint(), walNumber: reader.varint() };
     case "start_transfer":
       return { type, streamId: reader.varint(), toNodeId: reader.i32(), deadlineMs: reader.varint() };
     case "prepare_objects":

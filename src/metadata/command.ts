@@ -104,6 +104,14 @@ export type Command =
   | { readonly type: "trim_stream"; readonly streamId: number; readonly startOffset: number }
   | { readonly type: "acquire_stream"; readonly streamId: number }
   | { readonly type: "release_stream"; readonly streamId: number; readonly deadlineMs: number | null; readonly walNumber: number }
+  /** Completes a transfer in one step, so that the stream always has an owner. Its TTL runs out `remainingMs` after this command. */
+  | {
+      readonly type: "hand_over_stream";
+      readonly streamId: number;
+      readonly to: RegistrationName;
+      readonly remainingMs: number;
+      readonly walNumber: number;
+    }
   | { readonly type: "start_transfer"; readonly streamId: number; readonly toNodeId: number; readonly deadlineMs: number }
   | { readonly type: "finish_transfer"; readonly streamId: number }
   // Objects.
@@ -136,7 +144,7 @@ export type RefusalCode =
   | "already_fenced"
   | "not_fenced"
   | "already_ended"
-  | "wal_position" // end, commit, release: not the committed position
+  | "wal_position" // end, commit, release, hand-over: not the committed position
   | "name_taken" // create: fact `streamId`
   | "id_taken"
   | "unknown_stream"

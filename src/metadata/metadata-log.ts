@@ -281,6 +281,13 @@ export class MetadataLog implements Metadata {
     return this.#tailer.catchUp();
   }
 
+  /** Brings the estimate of the database's clock up to date. Rejects as the database does. */
+  async readDatabaseClock(): Promise<void> {
+    const { clock, store } = this.#options;
+    const sentMs = clock.monotonicMs();
+    this.#databaseClock.observe(await store.nowMs(), sentMs);
+  }
+
   rowIdAt(index: number): Promise<string | null> {
     return this.#options.store.rowIdAt(index);
   }
@@ -356,9 +363,7 @@ export class MetadataLog implements Metadata {
   }
 
   async #begin(): Promise<void> {
-    const { store, clock } = this.#options;
-    const sentMs = clock.monotonicMs();
-    this.#databaseClock.observe(await store.nowMs(), sentMs);
+    await this.readDatabaseClock();
     await this.#tailer.read();
     if (this.#failure !== null) throw this.#failure;
     this.#isOpen = true;

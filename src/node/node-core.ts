@@ -245,11 +245,25 @@ export class NodeCore {
     const lastNumber = await this.engine.stop();
     // What is answered from here on would not be this node's to answer.
     this.streams.abandon();
+    await this.#storeDeadlines();
     const outcome = await this.#endRegistration(lastNumber);
     if (!outcome.applied) throw new PicoError("internal", `the end of the registration was refused (${outcome.code})`);
     const self = this.metadata.registration;
     if (self !== null) await this.engine.removeWal(self);
     await this.#mirrorEnd();
+  }
+
+  /** A failure only delays expiry, so the stop continues. */
+  async #storeDeadlines(): Promise<void> {
+    if (this.streams.watchedCount === 0) return;
+    try {
+      // A step of the database's clock that went unnoticed would make the deadlines too early.
+      await this.metadata.readDatabaseClock();
+      await this.streams.storeDeadlines();
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      this.#units.log.warn("could not store the deadlines of TTL streams; they live one TTL from this stop", { error });
+    }
   }
 
   /** Asks for as long as the database refuses for certain: a live registration would keep its streams from everybody until it is recovered. */

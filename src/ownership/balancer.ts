@@ -77,7 +77,8 @@ export class Balancer {
   #noteApplied(commands: readonly Command[], outcomes: readonly Outcome[], { nodeId }: RegistrationName): void {
     for (const [at, command] of commands.entries()) {
       if (outcomes[at]?.applied !== true) continue;
-      if (command.type === "release_stream" || command.type === "register") this.#rests.delete(nodeId);
+      if (command.type === "release_stream" || command.type === "hand_over_stream" || command.type === "register")
+        this.#rests.delete(nodeId);
       // Its owner's word; for streams without an owner any node may finish it.
       else if (command.type === "finish_transfer" && this.#ownerIdOf(command.streamId) === nodeId) this.#letRest(nodeId);
     }

@@ -58,6 +58,7 @@ export class ClusterHistory {
       else if (command.type === "end") this.#ended(command.victim, command.heir);
       else if (command.type === "release_stream") this.#releasedBy.set(command.streamId, nodeId);
       else if (command.type === "acquire_stream") this.#acquired(command.streamId, nodeId);
+      else if (command.type === "hand_over_stream") this.#moved(nodeId, command.to.nodeId);
     }
   }
 
@@ -93,7 +94,10 @@ export class ClusterHistory {
   #acquired(streamId: number, toNodeId: number): void {
     const fromNodeId = this.#releasedBy.get(streamId);
     this.#releasedBy.delete(streamId);
-    if (fromNodeId === undefined || fromNodeId === toNodeId) return;
+    if (fromNodeId !== undefined && fromNodeId !== toNodeId) this.#moved(fromNodeId, toNodeId);
+  }
+
+  #moved(fromNodeId: number, toNodeId: number): void {
     const atMs = this.#view.appliedAtMs;
     const isSame = (move: MoveEvent) =>
       move.fromNodeId === fromNodeId && move.toNodeId === toNodeId && atMs - move.lastAtMs < MOVE_GROUP_MS;

@@ -130,14 +130,21 @@ export class ViewRouter implements Router {
     return this.#parts.isOwn(ownership.owner.name) ? HERE : this.#routeTo(entry, ownership.owner, listener);
   }
 
-  /** Here, unless this node lacks a listener that the last owner had and another node has: its clients could not follow the stream here. */
+  /**
+   * Here, unless this node lacks a listener that the last owner had and another node has: its clients could not follow the stream here.
+   * The last owner of a released stream is unknown, so its clients may use any listener.
+   */
   #routeUnowned(entry: StreamEntry, listener: ListenerKind): Route {
     const { view, registration } = this.#parts.metadata;
-    const last = view.lastOwnerOf(entry);
     const self = registration === null ? null : view.registration(registration);
-    if (last === null || self === null || servesClientsOf(last, self)) return HERE;
+    if (self === null) return HERE;
+    const last = view.lastOwnerOf(entry);
     for (const other of view.unendedRegistrations()) {
-      if (!servesClientsOf(last, other) || !this.#parts.liveness.takesStreams(other.name)) continue;
+      const isBetter =
+        last === null
+          ? servesClientsOf(self, other) && !servesClientsOf(other, self)
+          : servesClientsOf(last, other) && !servesClientsOf(last, self);
+      if (!isBetter || !this.#parts.liveness.takesStreams(other.name)) continue;
       const route = this.#routeTo(entry, other, listener);
       if (route.kind === "elsewhere") return route;
     }

@@ -113,25 +113,26 @@ export class SessionTable {
     const nowMs = this.metadata.databaseNowMs();
     if (!this.metadata.isDatabaseClockSteady || nowMs < session.deadlineMs) return false;
     // Only now, as every request comes by here.
-    session.renew(this.touchesKnownSinceMs);
+    session.renew(this.touchesKnownSinceMs(session.entry));
     if (nowMs < session.deadlineMs) return false;
-    return session.entry.settings.ttlSeconds === null || !this.isRenewed(session);
+    if (session.entry.settings.ttlSeconds === null) return true;
+    // A TTL is paused during a transfer: requests wait at the target, unseen.
+    return !this.isRenewed(session) && (this.metadata.view.streamById(session.streamId)?.transfer ?? null) === null;
+  }
+
+  /** Whether a sliding deadline is renewed at every moment: a live read or an append is waiting. */
+  isRenewed({ waiterCount, pendingAppends }: StreamSession): boolean {
+    return waiterCount > 0 || pendingAppends > 0;
   }
 
   /**
-   * Whether a sliding deadline is renewed at every moment: live readers wait, or the stream is on its way to another node,
-   * where requests for it wait unseen.
+   * Since when this node knows of each touch of one of its streams, by the database's clock. A step of that clock hides the age of
+   * earlier touches. Touches of an inherited stream are known only since this node accepts appends; a stream that it created, acquired
+   * or was handed came with its deadline.
    */
-  isRenewed({ waiterCount, streamId }: StreamSession): boolean {
-    return waiterCount > 0 || (this.metadata.view.streamById(streamId)?.transfer ?? null) !== null;
-  }
-
-  /**
-   * Since when this node knows of each touch and how long ago it was, by the database's clock: since that stepped last, or appends are
-   * taken. Before that it is now: what an earlier life saw is not known, and writers are refused.
-   */
-  get touchesKnownSinceMs(): number {
+  touchesKnownSinceMs({ owner }: StreamEntry): number {
     const { metadata, engine } = this;
+    if (engine.isStarted && owner !== null && sameRegistration(owner, metadata.registration)) return metadata.databaseSteppedAtMs;
     return Math.max(metadata.databaseSteppedAtMs, Math.floor(metadata.databaseNowMs() - engine.uptimeMs));
   }
 
@@ -287,7 +288,7 @@ export class SessionTable {
   }
 
   #dropIfIdle(session: StreamSession, idleMs: number): boolean {
-    if (session.lastUsedMs > this.clock.monotonicMs() - idleMs || session.waiterCount > 0 || session.frozen !== null) return false;
+    if (session.lastUsedMs > this.clock.monotonicMs() - idleMs || this.isRenewed(session) || session.frozen !== null) return false;
     if (!this.canDrop(session)) return false;
     this.#forget(session);
     this.events.dropped(session);

@@ -2,9 +2,8 @@
  * When the streams of this node expire: of a stream in use its session knows, as touches move that; of one whose session
  * was dropped it is kept here; of all others the metadata tells. `StreamExpiry` watches them, and says which are due.
  *
- * When the database's clock steps, nobody knows how long ago a touch was that its old time tells; until this node takes appends, nobody
- * knows who would have touched what. So a sliding deadline is at least a TTL behind both (`touchesKnownSinceMs`); that is found when the
- * deadline is looked at, and costs the others nothing.
+ * A sliding deadline is at least a TTL after the time since which touches are known (`touchesKnownSinceMs`), and it is paused while the
+ * stream is being transferred. Both are worked out when the deadline is looked at, so they cost other streams nothing.
  */
 import { WorkSlices } from "../engine/work-slices.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -32,6 +31,8 @@ export interface StreamDeadlinesParts {
 export class StreamDeadlines {
   readonly #parts: StreamDeadlinesParts;
   readonly #expiry: StreamExpiry;
+  /** For TTL streams that are being transferred: the database time up to which the pause has been added to the deadline. */
+  readonly #pausedUntilMs = new Map<number, number>();
   #isStopped = false;
 
   constructor(parts: StreamDeadlinesParts) {
@@ -60,7 +61,10 @@ export class StreamDeadlines {
     for (const entry of view.streams()) {
       // Most streams have no deadline, and there may be a million of them.
       const deadlineMs = entry.isDeleted ? null : view.unownedDeadlineMs(entry);
-      if (deadlineMs !== null && isOurs(entry)) this.#expiry.watch(entry.streamId, deadlineMs);
+      if (deadlineMs === null || !isOurs(entry)) continue;
+      this.#expiry.watch(entry.streamId, deadlineMs);
+      // It was acquired during the start, while writers were refused.
+      if (entry.owner !== null && sameRegistration(entry.owner, metadata.registration)) this.#renewIdle(entry);
     }
     this.#expiry.start();
   }
@@ -76,11 +80,47 @@ export class StreamDeadlines {
     for (const [at, command] of commands.entries()) {
       if (outcomes[at]?.applied !== true) continue;
       if (command.type === "end" && command.heir !== null && sameRegistration(command.heir, registration)) void this.#watchInherited();
-      if (command.type === "finish_transfer") this.#renewStaying(command.streamId);
-      if (command.type !== "create_stream" && command.type !== "acquire_stream") continue;
-      const deadlineMs = this.current(command.streamId);
-      if (deadlineMs !== null) this.#expiry.watch(command.streamId, deadlineMs);
+      else if (command.type === "start_transfer") this.#pause(command.streamId);
+      else if (command.type === "finish_transfer") this.#renewStaying(command.streamId);
+      else if (command.type === "acquire_stream") this.#watch(command.streamId);
+      else if (command.type === "create_stream" || command.type === "hand_over_stream") this.#watchArrived(command.streamId);
     }
+  }
+
+  #watch(streamId: number): void {
+    const deadlineMs = this.current(streamId);
+    if (deadlineMs !== null) this.#expiry.watch(streamId, deadlineMs);
+  }
+
+  /** A stream could not be used between the time of the row that made it this node's and now, when that row is applied here. */
+  #watchArrived(streamId: number): void {
+    const entry = this.#ownTtlEntry(streamId);
+    if (entry !== null) this.#delay(entry, this.#parts.metadata.view.appliedAtMs);
+    this.#watch(streamId);
+  }
+
+  #pause(streamId: number): void {
+    if (this.#ownTtlEntry(streamId) === null || this.#pausedUntilMs.has(streamId)) return;
+    this.#pausedUntilMs.set(streamId, this.#parts.metadata.databaseNowMs());
+  }
+
+  #ownTtlEntry(streamId: number): StreamEntry | null {
+    const entry = this.#parts.metadata.view.streamById(streamId);
+    return entry !== null && entry.settings.ttlSeconds !== null && this.#parts.isOurs(entry) ? entry : null;
+  }
+
+  /** Adds the time since `sinceMs` to a sliding deadline, up to a whole TTL from now. */
+  #delay(entry: StreamEntry, sinceMs: number): void {
+    const { metadata, table } = this.#parts;
+    const { ttlSeconds } = entry.settings;
+    const session = table.byId(entry.streamId);
+    const deadlineMs = session?.deadlineMs ?? this.#idleDeadlineMs(entry);
+    if (ttlSeconds === null || deadlineMs === null) return;
+    const nowMs = metadata.databaseNowMs();
+    const delayedMs = Math.min(deadlineMs + (nowMs - sinceMs), deadlineAfter(nowMs, ttlSeconds));
+    if (delayedMs <= deadlineMs) return;
+    if (session === undefined) this.#expiry.keep(entry.streamId, delayedMs);
+    else session.deadlineMs = delayedMs;
   }
 
   /** Never rejects. Streams in use are watched from their opening on. */
@@ -91,8 +131,7 @@ export class StreamDeadlines {
       const pause = slices.step(0);
       if (pause !== null) await pause;
       if (this.#isStopped) return;
-      const deadlineMs = isDeleted ? null : this.current(streamId);
-      if (deadlineMs !== null) this.#expiry.watch(streamId, deadlineMs);
+      if (!isDeleted) this.#watch(streamId);
     }
   }
 
@@ -108,6 +147,7 @@ export class StreamDeadlines {
 
   /** The stream is gone, or no longer this node's. */
   forget(streamId: number): void {
+    this.#pausedUntilMs.delete(streamId);
     this.#expiry.forget(streamId);
   }
 
@@ -116,9 +156,20 @@ export class StreamDeadlines {
     session.renew(this.#parts.metadata.databaseNowMs());
   }
 
-  /** Requests for a stream whose transfer is over waited at the target until now. */
+  /** Keeps a TTL stream alive until the append is answered, and renews it then. */
+  touchUntilAnswered<T>(session: StreamSession, answer: Promise<T>): Promise<T> {
+    if (session.entry.settings.ttlSeconds === null) return answer;
+    session.pendingAppends += 1;
+    return answer.finally(() => {
+      session.pendingAppends -= 1;
+      this.touch(session);
+    });
+  }
+
+  /** After a transfer that failed, the clients that waited at the target need time to come back. */
   #renewStaying(streamId: number): void {
     const { metadata, table, isOurs } = this.#parts;
+    this.#pausedUntilMs.delete(streamId);
     const session = table.byId(streamId);
     const entry = metadata.view.streamById(streamId);
     if (session !== undefined) this.touch(session);
@@ -132,21 +183,30 @@ export class StreamDeadlines {
     this.#expiry.keep(entry.streamId, Math.max(this.#idleDeadlineMs(entry) ?? 0, renewedMs));
   }
 
-  /** The deadline that holds for a stream this node owns; live readers and a transfer keep a sliding one alive. */
+  /** The deadline that holds for a stream this node owns. */
   current(streamId: number): number | null {
     const { metadata, table, isOurs } = this.#parts;
     const session = table.byId(streamId);
+    const entry = metadata.view.streamById(streamId);
     if (session !== undefined) {
-      session.renew(table.isRenewed(session) ? metadata.databaseNowMs() : table.touchesKnownSinceMs);
+      session.renew(table.isRenewed(session) ? metadata.databaseNowMs() : table.touchesKnownSinceMs(session.entry));
+      if (entry !== null) this.#addPause(entry);
       return session.deadlineMs;
     }
-    const entry = metadata.view.streamById(streamId);
     if (entry === null || entry.isDeleted || !isOurs(entry)) {
-      this.#expiry.forget(streamId);
+      this.forget(streamId);
       return null;
     }
-    if (entry.transfer !== null) this.#renewIdle(entry);
+    this.#addPause(entry);
     return this.#idleDeadlineMs(entry);
+  }
+
+  /** If the transfer began before this node owned the stream, the pause counts as a whole TTL. */
+  #addPause(entry: StreamEntry): void {
+    if (entry.transfer === null || entry.settings.ttlSeconds === null) return;
+    const nowMs = this.#parts.metadata.databaseNowMs();
+    this.#delay(entry, this.#pausedUntilMs.get(entry.streamId) ?? 0);
+    this.#pausedUntilMs.set(entry.streamId, nowMs);
   }
 
   /** As far as this node knows, of any stream: touches of one that another node owns are not among it. */
@@ -159,7 +219,7 @@ export class StreamDeadlines {
     const { ttlSeconds } = entry.settings;
     const deadlineMs = this.#expiry.kept(entry.streamId) ?? metadata.view.unownedDeadlineMs(entry);
     if (deadlineMs === null || ttlSeconds === null || !isOurs(entry)) return deadlineMs;
-    return Math.max(deadlineMs, deadlineAfter(table.touchesKnownSinceMs, ttlSeconds));
+    return Math.max(deadlineMs, deadlineAfter(table.touchesKnownSinceMs(entry), ttlSeconds));
   }
 
   /** Past its deadline and not yet removed, as far as this node can tell: only its owner knows a deadline that touches move. */

@@ -7,6 +7,8 @@
  *  busy ones     ──▶ hold off ──▶ cut, upload ─▶ release ──▶ applied: the stream is nobody's
  * ```
  *
+ * A TTL stream is handed over to the target instead of released, so that it cannot expire while it has no owner.
+ *
  * Invariants:
  * - A release is proposed only when the committed WAL position covers the stream's last entry, in the same turn in which
  *   the stream is frozen: no entry comes between the two.
@@ -16,16 +18,21 @@
  *   time, and served again if it could not be covered.
  */
 import type { Engine } from "../engine/engine.ts";
+import { WorkSlices } from "../engine/work-slices.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS, TRANSFERS_PROPOSED_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/log.ts";
-import { sameRegistration } from "../lib/registration.ts";
+import { type RegistrationName, sameRegistration } from "../lib/registration.ts";
 import type { Command, Outcome } from "../metadata/command.ts";
+import { commandVersionOf } from "../metadata/command-format.ts";
 import type { StreamEntry } from "../metadata/entries.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { type SessionTable, settle } from "./session-table.ts";
 import { deadlineAfter } from "./stream-expiry.ts";
 import type { StreamSession } from "./stream-session.ts";
+
+/** The most time that a graceful stop spends on storing deadlines. The node's other streams are unavailable meanwhile. */
+const STORE_DEADLINES_MS_MAX = 5000;
 
 export interface StreamDeparturesParts {
   readonly clock: Clock;
@@ -33,6 +40,8 @@ export interface StreamDeparturesParts {
   readonly metadata: Metadata;
   readonly engine: Engine;
   readonly table: SessionTable;
+  /** Whether a node is alive and can write. */
+  readonly takesStreams: (registration: RegistrationName) => boolean;
   /** The deadline that holds for a stream of this node; null: none. */
   readonly deadlineMs: (streamId: number) => number | null;
   /** Proposes with the session frozen until the outcome is applied here. */
@@ -58,6 +67,32 @@ export class StreamDepartures {
     if (!(await this.#cut(TRANSFER_CUT_MS))) return;
     const busy = await this.#releaseReady(unready, true, NOBODY);
     if (busy.length > 0) await this.#releaseBusy(busy);
+  }
+
+  /**
+   * Releases the TTL streams of a node that has committed its whole WAL and answers nothing any more, which stores their deadlines.
+   * Those that are left when time runs out live one TTL from the end of the registration, as after a crash. Rejects as a proposal does.
+   */
+  async storeDeadlines(): Promise<void> {
+    const { clock, metadata, engine, log } = this.#parts;
+    const giveUpAtMs = clock.monotonicMs() + STORE_DEADLINES_MS_MAX;
+    const slices = new WorkSlices(clock);
+    let batch: Promise<Outcome>[] = [];
+    for (const { streamId, settings } of metadata.view.streams()) {
+      const pause = slices.step(0);
+      if (pause !== null) await pause;
+      const entry = settings.ttlSeconds === null ? null : this.#ownEntry(streamId);
+      if (entry === null) continue;
+      if (clock.monotonicMs() >= giveUpAtMs) {
+        log.info("there was no time to store every deadline; the remaining TTL streams live one TTL from this stop");
+        break;
+      }
+      batch.push(metadata.propose(this.#departure(entry, engine.committedNumber)).outcome);
+      if (batch.length < TRANSFERS_PROPOSED_MAX) continue;
+      await Promise.all(batch);
+      batch = [];
+    }
+    await Promise.all(batch);
   }
 
   async #releaseBusy(streamIds: readonly number[]): Promise<void> {
@@ -141,11 +176,11 @@ export class StreamDepartures {
 
   /** Never rejects: a stream that could not be released is looked at again with the next round. */
   async #releaseOne(entry: StreamEntry): Promise<void> {
-    const { metadata, table, engine, clock, log, deadlineMs, change } = this.#parts;
+    const { metadata, table, engine, clock, log, change } = this.#parts;
     const { streamId } = entry;
     // What a fork shares lies behind the number of its own last entry.
     const walNumber = entry.fork === null ? engine.lastNumberOf(streamId) : engine.committedNumber;
-    const command: Command = { type: "release_stream", streamId, deadlineMs: releasedDeadlineMs(entry, deadlineMs(streamId)), walNumber };
+    const command = this.#departure(entry, walNumber);
     try {
       const session = table.byId(streamId);
       if (session !== undefined) return void (await change(session, command));
@@ -156,10 +191,30 @@ export class StreamDepartures {
       log.debug("a stream could not be released yet", { stream: entry.name, error });
     }
   }
-}
 
-/** The target may never take the stream, and nobody else can before the transfer is over: it has a whole TTL from then on. */
-function releasedDeadlineMs({ settings, transfer }: StreamEntry, deadlineMs: number | null): number | null {
-  if (settings.ttlSeconds === null) return null;
-  return transfer === null ? deadlineMs : Math.max(deadlineMs ?? 0, deadlineAfter(transfer.deadlineMs, settings.ttlSeconds));
+  /** The command with which the stream leaves this node. */
+  #departure(entry: StreamEntry, walNumber: number): Command {
+    const { streamId, settings, transfer } = entry;
+    if (settings.ttlSeconds === null) return { type: "release_stream", streamId, deadlineMs: null, walNumber };
+    const deadlineMs = this.#parts.deadlineMs(streamId);
+    if (transfer === null || deadlineMs === null) return { type: "release_stream", streamId, deadlineMs, walNumber };
+    const to = this.#handOverTarget(transfer.toNodeId);
+    if (to !== null) {
+      const remainingMs = Math.max(0, deadlineMs - this.#parts.metadata.databaseNowMs());
+      return { type: "hand_over_stream", streamId, to, remainingMs, walNumber };
+    }
+    // The target may never acquire the stream, and no other node can before the transfer's deadline.
+    const paddedMs = Math.max(deadlineMs, deadlineAfter(transfer.deadlineMs, settings.ttlSeconds));
+    return { type: "release_stream", streamId, deadlineMs: paddedMs, walNumber };
+  }
+
+  /** Null if the node cannot take a stream now, or if any node runs a version that cannot read a hand-over. */
+  #handOverTarget(nodeId: number): RegistrationName | null {
+    const { metadata, takesStreams } = this.#parts;
+    for (const { commandVersion } of metadata.view.unendedRegistrations()) {
+      if (commandVersion < commandVersionOf("hand_over_stream")) return null;
+    }
+    const target = metadata.view.currentRegistration(nodeId);
+    return target?.state === "live" && takesStreams(target.name) ? target.name : null;
+  }
 }

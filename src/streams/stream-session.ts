@@ -42,6 +42,8 @@ export class StreamSession implements AppendState {
   deadlineMs: number | null = null;
   /** Settles when a command that may end this node's ownership has its outcome; requests wait for it. */
   frozen: Promise<void> | null = null;
+  /** Appends to a TTL stream that have not been answered yet. */
+  pendingAppends = 0;
   /** Monotonic time of the last request. */
   lastUsedMs = 0;
   /** The close is durable. */

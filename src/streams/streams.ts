@@ -121,6 +121,7 @@ export class Streams implements StreamService {
       metadata,
       engine,
       table: this.#table,
+      takesStreams,
       deadlineMs: (streamId) => this.#deadlines.current(streamId),
       change: (session, command) => this.#change(session, command),
     });
@@ -209,6 +210,11 @@ export class Streams implements StreamService {
     return this.#departures.release(streamIds);
   }
 
+  /** For a graceful stop, after `abandon`: stores the deadlines of TTL streams, within a bounded time. Rejects as a proposal does. */
+  storeDeadlines(): Promise<void> {
+    return this.#departures.storeDeadlines();
+  }
+
   create(request: CreateRequest): Promise<CreateResult> {
     this.#assertServes();
     return this.#creator.create(request);
@@ -220,7 +226,7 @@ export class Streams implements StreamService {
       this.#deadlines.touch(session);
       // Duplicates are refused as well: while this node cannot write, what it knows may not be durable yet.
       if (!this.#engine.isStarted) throw unavailable("this node cannot take appends yet");
-      return session.append(request);
+      return this.#deadlines.touchUntilAnswered(session, session.append(request));
     });
   }
 
@@ -458,10 +464,10 @@ export class Streams implements StreamService {
     }
   }
 
-  /** Releases by this node: what it knows of a stream is untrue as soon as another node goes on with it. */
+  /** Releases and hand-overs by this node: what it knows of a stream is untrue as soon as another node goes on with it. */
   #noteDepartures(commands: readonly Command[], outcomes: readonly Outcome[]): void {
     for (const [at, command] of commands.entries()) {
-      if (command.type !== "release_stream" || outcomes[at]?.applied !== true) continue;
+      if ((command.type !== "release_stream" && command.type !== "hand_over_stream") || outcomes[at]?.applied !== true) continue;
       const { streamId } = command;
       const session = this.#table.byId(streamId);
       if (session !== undefined) this.#table.remove(session, "moved");

@@ -294,6 +294,34 @@ test("a transfer lets only its target acquire until it is no longer pending", ()
   expect(verdict(f.run(B, { type: "finish_transfer", streamId: 1 }))).toBe("no_transfer");
 });
 
+test("a hand-over completes a transfer in one command, and the remaining TTL counts from its row", () => {
+  const f = pair();
+  f.create(A, 1, "a", TTL_10);
+  const handOver = { type: "hand_over_stream", streamId: 1, to: B, remainingMs: 4000, walNumber: 0 } as const;
+  expect(verdict(f.run(A, handOver))).toBe("no_transfer");
+  f.run(A, { type: "start_transfer", streamId: 1, toNodeId: 2, deadlineMs: f.atMs + 30_000 });
+  expect(verdict(f.run(B, handOver))).toBe("not_owner");
+  expect(verdict(f.run(A, { ...handOver, walNumber: 1 }))).toBe("wal_position");
+  expect(verdict(f.run(A, { ...handOver, to: nodeName(2, 7) }))).toBe("unknown_registration");
+  f.atMs = START_MS + 20_000;
+  expect(verdict(f.run(A, handOver))).toBe("applied");
+  expect(f.stream(1)).toMatchObject({ owner: B, streamEpoch: 2, transfer: null, deadlineMs: START_MS + 24_000 });
+  checkInvariants(f.state);
+});
+
+test("a hand-over never shortens the stored deadline, and is refused once its target is fenced", () => {
+  const f = pair();
+  for (const streamId of [1, 2]) {
+    f.create(A, streamId, `s${streamId}`, TTL_10);
+    f.run(A, { type: "start_transfer", streamId, toNodeId: 2, deadlineMs: f.atMs + 30_000 });
+  }
+  const handOver = { type: "hand_over_stream", streamId: 1, to: B, remainingMs: 0, walNumber: 0 } as const;
+  f.run(A, handOver);
+  expect(f.stream(1)).toMatchObject({ owner: B, deadlineMs: START_MS + 10_000 });
+  f.run(A, { type: "fence", victim: B });
+  expect(verdict(f.run(A, { ...handOver, streamId: 2 }))).toBe("unknown_registration");
+});
+
 test("a transfer ends with its deadline, and with either side", () => {
   const f = pair();
   const C = nodeName(3);

@@ -55,6 +55,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "release_stream", streamId: 1, deadlineMs: 7, walNumber: 9 }, "1501010709"],
   [{ type: "start_transfer", streamId: 1, toNodeId: 2, deadlineMs: 3 }, "17010000000203"],
   [{ type: "finish_transfer", streamId: 1 }, "1801"],
+  [{ type: "hand_over_stream", streamId: 1, to: node, remainingMs: 7, walNumber: 9 }, "1901fffffff98080b3c19c330709"],
   [{ type: "prepare_objects", randoms: ["00ff00ff00ff00ff"], expiresAtMs: 5 }, "2001103030666630306666303066663030666605"],
   [
     { type: "commit", wal: node, from: 1, to: 2, objects: [summary], closedStreams: [4] },
@@ -94,14 +95,14 @@ for (const [command, bytes] of golden) {
 
 test("every command of a batch comes back as it was", () => {
   const commands = golden.map(([command]) => command);
-  expect(decodeBatch(payloadOf(commands), "row 1")).toEqual({ version: 2, commands });
+  expect(decodeBatch(payloadOf(commands), "row 1")).toEqual({ version: 3, commands });
 });
 
 test("a batch needs the version of its newest command, so that older programs read all others", () => {
   const hold: Command = { type: "hold_removal", untilMs: null };
   expect(decodeBatch(payloadOf([hold]), "row 1")).toEqual({ version: 2, commands: [hold] });
-  const newer = new Set(["hold_removal", "raise_ids"]);
-  for (const [command] of golden) expect(payloadOf([command])[0]).toBe(newer.has(command.type) ? 2 : 1);
+  const newer = new Map(Object.entries({ hold_removal: 2, raise_ids: 2, hand_over_stream: 3 }));
+  for (const [command] of golden) expect(payloadOf([command])[0]).toBe(newer.get(command.type) ?? 1);
 });
 
 test("a batch has its permanent frame", () => {
@@ -113,7 +114,7 @@ test("an unknown command type is incompatible, never skipped", () => {
 });
 
 test("a newer command version is incompatible", () => {
-  expect(codeOf(() => decodeBatch(sealed([3, 0]), "row 1"))).toBe("incompatible");
+  expect(codeOf(() => decodeBatch(sealed([4, 0]), "row 1"))).toBe("incompatible");
 });
 
 test("any flipped bit of a batch is corrupt", () => {

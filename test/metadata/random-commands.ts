@@ -61,6 +61,11 @@ export class RandomCommands {
       () => ({ type: "start_transfer", streamId, toNodeId: random.below(NODES), deadlineMs: fixture.atMs + random.below(15_000) }),
       () => ({ type: "start_transfer", streamId, toNodeId: random.below(NODES), deadlineMs: fixture.atMs + random.below(15_000) }),
       () => ({ type: "finish_transfer", streamId }),
+      () => {
+        const moving = [...fixture.state.transferringStreams()].find((entry) => entry.owner?.nodeId === proposer.name.nodeId);
+        const to = fixture.state.currentRegistration(moving?.transfer?.toNodeId ?? random.below(NODES))?.name ?? proposer.name;
+        return { type: "hand_over_stream", streamId: moving?.streamId ?? streamId, to, remainingMs: random.below(3000), walNumber: 0 };
+      },
       () => ({
         type: "prepare_objects",
         randoms: ["0123456789abcdef", "fedcba9876543210"],

@@ -60,6 +60,7 @@ test("random commands keep every invariant, and reach most outcomes of most comm
     "expire_stream",
     "fence",
     "finish_transfer",
+    "hand_over_stream",
     "hold_removal",
     "prepare_objects",
     "raise_ids",
@@ -170,11 +171,15 @@ test("equal settings and owner names of streams share one object", () => {
   for (let i = 0; i < ROWS; i++) run.step();
   const copy = reloaded(run.fixture.state);
   const settings = new Map<string, unknown>();
+  const owners = new Map<string, unknown>();
   for (const entry of copy.streams()) {
     const key = `${entry.settings.ttlSeconds} ${entry.settings.expiresAtMs}`;
     expect(settings.get(key) ?? entry.settings).toBe(entry.settings);
     settings.set(key, entry.settings);
-    if (entry.owner !== null) expect(entry.owner).toBe(copy.ownerOf(entry)?.owner.name ?? entry.owner);
+    if (entry.owner === null) continue;
+    const owner = `${entry.owner.nodeId}@${entry.owner.nodeEpoch}`;
+    expect(owners.get(owner) ?? entry.owner).toBe(entry.owner);
+    owners.set(owner, entry.owner);
   }
   expect(copy.streamCount).toBeGreaterThan(0);
 });

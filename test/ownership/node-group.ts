@@ -35,6 +35,15 @@ export class NodeGroup {
     return core;
   }
 
+  /** Starts a node that registers as a program which reads commands only up to `commandVersion`. */
+  async startWithVersion(nodeId: number, commandVersion: number): Promise<NodeCore> {
+    const core = await this.open(nodeId);
+    const register = core.metadata.register.bind(core.metadata);
+    core.metadata.register = (command, ...rest) => register({ ...command, commandVersion }, ...rest);
+    await settled(core.start(NO_ADDRESSES));
+    return core;
+  }
+
   /** One that is not started yet. */
   async open(
     nodeId: number,

@@ -182,7 +182,7 @@ test(
 );
 
 test(
-  "a release carries the deadline, and live readers are told that the stream moved",
+  "a move carries the deadline, and live readers are told that the stream moved",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -198,8 +198,7 @@ test(
     expect(await settled(waiting)).toBe("moved");
     // Live readers renew a sliding deadline for as long as they wait.
     expect(entryOf(second, "/a").deadlineMs).toBeGreaterThanOrEqual(deadlineMs);
-    // A TTL from the transfer's deadline on.
-    await group.clock.advance(135_000);
+    await group.clock.advance(101_000);
     expect(first.metadata.view.streamByName("/a")).toBeNull();
   },
   TEST_MS,
@@ -258,18 +257,18 @@ test.each(["moves in the end", "stays where it is"])(
       if (store !== undefined) store.isFull = false;
       await group.until("it is the second's", () => ownerOf(first, "/a") === 2 && ownerOf(second, "/a") === 2);
     } else await group.until("the transfer is over", () => entryOf(first, "/a").transfer === null);
-    await group.clock.advance(4500);
+    // A move keeps the 2 s that were left; a failed transfer renews the TTL.
+    await group.clock.advance(end === "moves in the end" ? 1500 : 4500);
     const owner = end === "moves in the end" ? second : first;
     expect(await bodies(owner, "/a")).toEqual(["a0"]);
-    // The target might not have taken it before the transfer's deadline, and a release allows for that.
-    await group.clock.advance(end === "moves in the end" ? 20_000 : 5500);
+    await group.clock.advance(5500);
     expect(owner.metadata.view.streamByName("/a")).toBeNull();
   },
   TEST_MS,
 );
 
 test(
-  "a stream that is not in use has a whole TTL at the target",
+  "a stream that is not in use keeps its deadline at the target",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -278,20 +277,19 @@ test(
     await create(first, "/a", [], BigInt(ttlMs / 1000));
     await group.clock.advance(SESSION_IDLE_MS);
     await group.until("it is not in use", () => first.streams.sessionCount === 0);
-    const startedAtMs = first.metadata.databaseNowMs();
     await startTransfer(first, "/a", 2);
     await group.until("it is the second's", () => ownerOf(second, "/a") === 2);
-    expect(entryOf(second, "/a").deadlineMs).toBeGreaterThanOrEqual(startedAtMs + ttlMs);
+    expect(entryOf(second, "/a").deadlineMs).toBe(entryOf(second, "/a").createdAtMs + ttlMs);
   },
   TEST_MS,
 );
 
 test(
-  "a stream with a TTL that was released to a node which died goes on where clients ask for it, once the transfer is over",
+  "a stream with a TTL that was released to an older node which died goes on where clients ask for it, once the transfer is over",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
-    const second = await group.start(2);
+    const second = await group.startWithVersion(2, 2);
     await group.until("the first hears that it serves", () => first.liveness.takesStreams(nameOf(second)));
     await create(first, "/a", ["a0"], 3n);
     second.abandon();
@@ -312,11 +310,11 @@ test(
 );
 
 test(
-  "a stream with a TTL is there when its target takes it late",
+  "a stream with a TTL is there when its target, an older node, acquires it late",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
-    const second = await group.start(2);
+    const second = await group.startWithVersion(2, 2);
     await group.until("the first hears that it serves", () => first.liveness.takesStreams(nameOf(second)));
     await create(first, "/a", ["a0"], 5n);
     const propose = second.metadata.propose.bind(second.metadata);

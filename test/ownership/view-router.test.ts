@@ -78,6 +78,16 @@ test("what a stopped node left goes to a node with all of its listeners, where t
   expect(await routerOf(picoOnly, { mode: "local" }).route("/a", "pico")).toEqual({ kind: "here" });
 });
 
+test("a released stream goes to a node with more listeners, because its clients may use any of them", async () => {
+  const { metadata, release, routerOf } = await setUp();
+  await release();
+  const picoOnly = { nodeId: 4, nodeEpoch: 1 };
+  metadata.addresses = { pico: "http://n4:1", durableStreams: null, admin: null };
+  metadata.register(picoOnly);
+  expect(await routerOf(picoOnly).route("/a", "pico")).toMatchObject({ kind: "elsewhere", node: THIRD });
+  expect(await routerOf(THIRD).route("/a", "pico")).toEqual({ kind: "here" });
+});
+
 test("nodes that lack the same listener do not send each other what a stopped node left", async () => {
   const { metadata, propose, routerOf } = await setUp();
   await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null });

@@ -85,6 +85,7 @@ const CLUSTER_KINDS: readonly string[] = [
   "command resize",
   "command remove_node",
   "command finish_transfer",
+  "command hand_over_stream",
   "foreign recovery",
   "second recoverer",
   "crash behind a fence",

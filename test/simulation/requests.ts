@@ -50,7 +50,7 @@ export class Requests {
     const answer = await this.client.ask(
       "create",
       { name, detail: detailOf(batch), sourceName: request.fork?.sourceName ?? null },
-      (service) => service.create(request),
+      (service) => this.model.noteAcknowledgement(span, service.create(request)),
     );
     if (batch !== null) noteAnswer(batch, answer);
     if (answer.kind === "value") this.model.sawCreated(span, request, batch, answer.value);
@@ -65,7 +65,12 @@ export class Requests {
     batch.underWay += 1;
     if (batch.status === "refused") batch.status = "open";
     const request = { name, records: batch.records(), close: closes, producer, matchTail, streamSeq, mimeType: null };
-    const answer = await this.client.ask("append", { name, detail: detailOf(batch) }, (service) => service.append(request), patienceMs);
+    const answer = await this.client.ask(
+      "append",
+      { name, detail: detailOf(batch) },
+      (service) => this.model.noteAcknowledgement(span, service.append(request)),
+      patienceMs,
+    );
     noteAnswer(batch, answer);
     if (answer.kind === "value") this.model.sawAppend(span, batch, answer.value);
     else if (answer.kind === "refused") this.model.sawRefusal(span, answer.error, "append", batch);

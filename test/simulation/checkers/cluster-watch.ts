@@ -34,6 +34,10 @@ export class ClusterWatch {
         if (this.#underWay.get(command.streamId) === proposer.nodeId) trace.count("transfer");
         this.#underWay.delete(command.streamId);
         break;
+      case "hand_over_stream":
+        trace.count("transfer");
+        this.#underWay.delete(command.streamId);
+        break;
       case "finish_transfer":
         this.#underWay.delete(command.streamId);
         break;

@@ -208,6 +208,9 @@ export class LogChecker implements LifeLog {
       case "acquire_stream":
         this.onAcquired(command.streamId, row.proposer);
         break;
+      case "hand_over_stream":
+        this.onAcquired(command.streamId, command.to);
+        break;
       case "create_stream":
         this.#created(command, this.#databaseTime(row.atMs));
         break;

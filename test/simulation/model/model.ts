@@ -17,7 +17,8 @@ import { type Floor, StreamModel } from "./stream-model.ts";
 export interface Span {
   readonly name: string;
   readonly startMs: number;
-  readonly startedAt: DatabaseTime;
+  /** A TTL counts from here: the sending of the request, or for a write, the moment at which the node acknowledged it. */
+  renewedAt: DatabaseTime;
   /** By stream id: the bounds that held when the request was sent. */
   readonly floors: ReadonlyMap<number, Floor>;
 }
@@ -56,7 +57,14 @@ export class Model {
   begin(name: string): Span {
     const floors = new Map<number, Floor>();
     for (const facts of this.lives.livesOf(name)) floors.set(facts.streamId, this.stream(facts.streamId).floor);
-    return { name, startMs: this.world.nowMs, startedAt: this.lives.databaseNow(), floors };
+    return { name, startMs: this.world.nowMs, renewedAt: this.lives.databaseNow(), floors };
+  }
+
+  /** Passes a node's answer to a write on, and notes when it was given. */
+  async noteAcknowledgement<T>(span: Span, answer: Promise<T>): Promise<T> {
+    const result = await answer;
+    span.renewedAt = this.lives.databaseNow();
+    return result;
   }
 
   /** Lives that the name has had so far. */
@@ -120,6 +128,7 @@ export class Model {
     }
     const { facts } = stream;
     this.world.check(facts.createdMs >= span.startMs, () => `create of ${stream.label} is called new, and it was there before`);
+    this.touched(span, info.streamId);
     if (request.fork !== null) this.#sawForked(request.fork, stream);
     if (batch !== null) {
       batch.status = "acked";
@@ -151,7 +160,7 @@ export class Model {
   /** A request that renews the life of the stream succeeded. */
   touched(span: Span, streamId: number): void {
     const stream = this.stream(streamId);
-    stream.lastTouchMs = Math.max(stream.lastTouchMs, span.startedAt.atMs + span.startedAt.setBackMs);
+    stream.lastTouchMs = Math.max(stream.lastTouchMs, span.renewedAt.atMs + span.renewedAt.setBackMs);
     this.checkExpiry(stream.facts);
   }
 

@@ -4,7 +4,7 @@ import { PicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/command.ts";
 import type { NodeCore } from "../../../src/node/node-core.ts";
 
-const FREEZING: ReadonlySet<Command["type"]> = new Set(["release_stream", "delete_stream", "expire_stream"]);
+const FREEZING: ReadonlySet<Command["type"]> = new Set(["release_stream", "hand_over_stream", "delete_stream", "expire_stream"]);
 const PATIENCE_MS = 300;
 
 export function takeLateForRefused({ metadata }: NodeCore, { clock }: { readonly clock: Clock }): void {
