@@ -1,92 +1,80 @@
 /**
- * Makes a fresh clone runnable on a machine that has Node and npm only (or Bun only), then hands over.
- * Plain JavaScript without dependencies, for Node 18 and later: nothing is installed when it runs.
+ * Makes a fresh clone runnable on a machine that has only Node and npm (or only Bun), then runs a program in it.
+ * This is plain JavaScript for Node 18 and later, with no dependencies, because it runs before anything is installed.
  *
- *   node scripts/bootstrap.mjs                      installs what is missing, nothing else
- *   node scripts/bootstrap.mjs --print-bun          the same, and prints the path of Bun
- *   node scripts/bootstrap.mjs FILE [ARGUMENT...]   the same, then runs `bun run FILE ARGUMENT...`
+ *   node scripts/bootstrap.mjs                      install what is missing
+ *   node scripts/bootstrap.mjs --print-bun          install, then print the path of Bun
+ *   node scripts/bootstrap.mjs FILE [ARGUMENT...]   install, then run `bun run FILE ARGUMENT...`
  *
- * Order: Bun of the one version that the project is built with (the running one, the one on the PATH,
- * or a copy under `.cache/`), then the packages of `bun.lock`. What is there is not touched again, so a
- * later start needs no network. Notes go to stderr; stdout belongs to the program that is started.
+ * It first finds or installs the required Bun version, then installs the packages in `bun.lock`. Both steps are skipped
+ * once done, so later starts need no network. Progress goes to stderr, because stdout belongs to the program.
  *
- * package.json calls this file by `exec`: npm sends a signal to the shell between them, which would die of
- * it alone and leave the program behind. `cmd.exe` knows no `exec`: on Windows call this file directly.
+ * package.json starts this file with `exec`. npm sends signals to the intermediate shell, which would otherwise die
+ * and leave the program running. `cmd.exe` has no `exec`, so on Windows run this file directly.
  */
-import { spawn, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { constants } from "node:os";
-import { dirname, join, relative, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
+import { join, relative, resolve } from "node:path";
+import { BUN_VERSION, isRequiredBun, PACKAGE_ROOT, runBun } from "../bin/bun-process.mjs";
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const isWindows = process.platform === "win32";
-const bunVersion = JSON.parse(readFileSync(join(root, "package.json"), "utf8")).engines.bun;
-const bunHome = join(root, ".cache", `bun-${bunVersion}`);
-const bunCached = join(bunHome, "node_modules", "bun", "bin", "bun.exe");
-
-/** Forwarded to the program that runs: whoever stops this process means that one. */
-const forwardedSignals = isWindows ? ["SIGINT", "SIGTERM"] : ["SIGINT", "SIGTERM", "SIGHUP"];
+const bunDirectory = join(PACKAGE_ROOT, ".cache", `bun-${BUN_VERSION}`);
+const cachedBun = join(bunDirectory, "node_modules", "bun", "bin", "bun.exe");
 
 class BootstrapError extends Error {}
 
-function note(text) {
+function log(text) {
   process.stderr.write(`bootstrap: ${text}\n`);
 }
 
-/** Runs a command to its end with its output on stderr; throws with `remedy` if it fails. */
+/** Runs a command with its output on stderr. If it fails, the error includes `remedy`. */
 function runStep(command, commandArguments, options, remedy) {
   const result = spawnSync(command, commandArguments, { stdio: ["ignore", 2, 2], ...options });
   if (result.error) throw new BootstrapError(`cannot run ${command}: ${result.error.message}; ${remedy}`);
   if (result.status !== 0) throw new BootstrapError(`${command} ${commandArguments[0]} failed; ${remedy}`);
 }
 
-/** Whether this file is a Bun that runs here and has the version wanted. */
-function isWantedBun(path) {
-  const result = spawnSync(path, ["--version"], { encoding: "utf8", stdio: ["ignore", "pipe", "ignore"] });
-  return result.status === 0 && result.stdout.trim() === bunVersion;
-}
-
-/** The path of a Bun of the version wanted, installed under `.cache/` if the machine has none. */
+/** Returns the path of the required Bun version, installing it under `.cache/` if the machine does not have it. */
 function ensureBun() {
-  if (process.versions.bun === bunVersion) return process.execPath;
-  if (existsSync(bunCached) && isWantedBun(bunCached)) return bunCached;
-  if (isWantedBun("bun")) return "bun";
+  if (process.versions.bun === BUN_VERSION) return process.execPath;
+  if (existsSync(cachedBun) && isRequiredBun(cachedBun)) return cachedBun;
+  if (isRequiredBun("bun")) return "bun";
   installBun();
-  return bunCached;
+  return cachedBun;
 }
 
 /**
- * Installs npm's `bun` package beside the project's own packages. npm may skip install scripts, so the
- * package's script, which puts the platform's executable in place, is called here and its result checked.
- * The finished folder is moved into place, so that an interrupted install leaves nothing half done.
+ * Installs npm's `bun` package. Its install script puts the executable in place, but npm may skip install scripts, so
+ * this runs the script itself and checks the result. The directory is renamed into place last, so an interrupted
+ * install is never mistaken for a complete one.
  */
 function installBun() {
-  note(`installing Bun ${bunVersion} into ${relative(process.cwd(), bunHome) || bunHome}`);
-  const workHome = `${bunHome}.${process.pid}`;
-  mkdirSync(workHome, { recursive: true });
+  log(`installing Bun ${BUN_VERSION} into ${relative(process.cwd(), bunDirectory) || bunDirectory}`);
+  const staging = `${bunDirectory}.${process.pid}`;
+  mkdirSync(staging, { recursive: true });
   try {
-    writeFileSync(join(workHome, "package.json"), '{ "private": true }\n');
-    const npmArguments = ["install", "--prefix", workHome, "--no-package-lock", "--no-save", "--ignore-scripts", "--no-audit", "--no-fund"];
-    runNpm([...npmArguments, `bun@${bunVersion}`], workHome);
-    const packageHome = join(workHome, "node_modules", "bun");
-    runStep(process.execPath, ["install.js"], { cwd: packageHome }, "see its output above");
-    if (!isWantedBun(join(packageHome, "bin", "bun.exe"))) {
+    writeFileSync(join(staging, "package.json"), '{ "private": true }\n');
+    const npmArguments = ["install", "--prefix", staging, "--no-package-lock", "--no-save", "--ignore-scripts", "--no-audit", "--no-fund"];
+    // `npm pack --dry-run` passes its setting down to this npm through the environment.
+    runNpm([...npmArguments, "--no-dry-run", `bun@${BUN_VERSION}`], staging);
+    const bunPackage = join(staging, "node_modules", "bun");
+    runStep(process.execPath, ["install.js"], { cwd: bunPackage }, "see its output above");
+    if (!isRequiredBun(join(bunPackage, "bin", "bun.exe"))) {
       throw new BootstrapError(
-        `the installed Bun does not run here as version ${bunVersion}; install Bun ${bunVersion} by hand and put it on the PATH`,
+        `the installed Bun does not run on this machine; install Bun ${BUN_VERSION} manually and put it on the PATH`,
       );
     }
-    rmSync(bunHome, { recursive: true, force: true });
-    renameSync(workHome, bunHome);
+    rmSync(bunDirectory, { recursive: true, force: true });
+    renameSync(staging, bunDirectory);
   } finally {
-    rmSync(workHome, { recursive: true, force: true });
+    rmSync(staging, { recursive: true, force: true });
   }
 }
 
-/** npm as the parent process started it, else the one on the PATH. */
+/** Runs the npm that started this process, or else the one on the PATH. */
 function runNpm(npmArguments, cwd) {
-  const remedy = `check that npm reaches its registry, or install Bun ${bunVersion} by hand and put it on the PATH`;
+  const remedy = `check that npm can reach its registry, or install Bun ${BUN_VERSION} manually and put it on the PATH`;
   const npmScript = process.env.npm_execpath;
   if (npmScript !== undefined && /npm-cli\.c?js$/.test(npmScript)) {
     runStep(process.execPath, [npmScript, ...npmArguments], { cwd }, remedy);
@@ -95,42 +83,28 @@ function runNpm(npmArguments, cwd) {
   }
 }
 
-/** Installs the packages of the lock file, unless the mark of an earlier run says that they are there. */
+/** Installs the packages in the lock file, unless an earlier run recorded that it installed the same ones. */
 function ensurePackages(bun) {
-  const markPath = join(root, "node_modules", ".installed");
-  const hash = createHash("sha256").update(`${process.platform} ${process.arch} ${bunVersion}\n`);
-  for (const file of ["package.json", "bun.lock"]) hash.update(readFileSync(join(root, file)));
-  const mark = hash.digest("hex");
-  if (existsSync(markPath) && readFileSync(markPath, "utf8") === mark) return;
-  note("installing packages");
-  const remedy = "check the network; if package.json was changed, run `bun install` to bring bun.lock up to date";
-  runStep(bun, ["install", "--frozen-lockfile"], { cwd: root }, remedy);
+  const stampPath = join(PACKAGE_ROOT, "node_modules", ".installed");
+  const hash = createHash("sha256").update(`${process.platform} ${process.arch} ${BUN_VERSION}\n`);
+  for (const file of ["package.json", "bun.lock"]) hash.update(readFileSync(join(PACKAGE_ROOT, file)));
+  const stamp = hash.digest("hex");
+  if (existsSync(stampPath) && readFileSync(stampPath, "utf8") === stamp) return;
+  log("installing packages");
+  const remedy = "check the network; if package.json changed, run `bun install` to update bun.lock";
+  // `--ignore-scripts` skips `prepare`: running from a clone does not need the compiled client.
+  runStep(bun, ["install", "--frozen-lockfile", "--ignore-scripts"], { cwd: PACKAGE_ROOT }, remedy);
   linkBun(bun);
-  writeFileSync(markPath, mark);
+  writeFileSync(stampPath, stamp);
 }
 
-/** Puts a cached Bun where package scripts and editors look for executables. */
+/** Links the cached Bun into node_modules/.bin, where package scripts and editors look for executables. */
 function linkBun(bun) {
-  if (isWindows || bun !== bunCached) return;
-  const linkHome = join(root, "node_modules", ".bin");
-  mkdirSync(linkHome, { recursive: true });
-  rmSync(join(linkHome, "bun"), { force: true });
-  symlinkSync(relative(linkHome, bun), join(linkHome, "bun"));
-}
-
-/** Runs the program with this process's streams and signals, and exits as it does. */
-function handOver(bun, programArguments) {
-  const child = spawn(bun, ["run", ...programArguments], { stdio: "inherit" });
-  for (const signal of forwardedSignals) process.on(signal, () => child.kill(signal));
-  child.on("error", (error) => fail(`cannot run ${bun}: ${error.message}`));
-  child.on("exit", (code, signal) => {
-    process.exit(signal === null ? (code ?? 1) : 128 + (constants.signals[signal] ?? 0));
-  });
-}
-
-function fail(message) {
-  process.stderr.write(`bootstrap: ${message}\n`);
-  process.exit(1);
+  if (isWindows || bun !== cachedBun) return;
+  const binDirectory = join(PACKAGE_ROOT, "node_modules", ".bin");
+  mkdirSync(binDirectory, { recursive: true });
+  rmSync(join(binDirectory, "bun"), { force: true });
+  symlinkSync(relative(binDirectory, bun), join(binDirectory, "bun"));
 }
 
 try {
@@ -138,8 +112,9 @@ try {
   ensurePackages(bun);
   const [first, ...rest] = process.argv.slice(2);
   if (first === "--print-bun") process.stdout.write(`${bun}\n`);
-  else if (first !== undefined) handOver(bun, [resolve(root, first), ...rest]);
+  else if (first !== undefined) runBun(bun, ["run", resolve(PACKAGE_ROOT, first), ...rest]);
 } catch (error) {
   if (!(error instanceof BootstrapError)) throw error;
-  fail(error.message);
+  log(error.message);
+  process.exit(1);
 }

@@ -1,27 +1,26 @@
 /**
- * Files that ship with the program: compiled in by `compile.sh` (`--asset`), else read from the folder of
- * the sources, so that both serve the same. Whatever lies below `public/` ships; nothing names it twice. From
- * packages come the files named here, with their licences; `scripts/stage-packages.ts` lays them out for the build.
+ * The static files of the dashboard and the API explorer: everything under `public/`, plus the third-party files listed
+ * here with their licences. `compile.sh` embeds them in the executable. A clone or an installed package reads them from disk.
  */
 import { existsSync, readdirSync } from "node:fs";
-import { join } from "node:path";
+import { createRequire } from "node:module";
+import { dirname, join } from "node:path";
 
 export interface ShippedFile {
-  /** Where it is served, with forward slashes and without the first, such as `docs/index.html`. */
+  /** The URL path without its leading slash, such as `docs/index.html`. */
   readonly path: string;
-  /** The whole content. */
   bytes(): Promise<Uint8Array<ArrayBuffer>>;
 }
 
-const FOLDER = "public";
+const PUBLIC_FOLDER = "public";
 
-/** Where the build lays out what comes from packages, below `.cache`. */
+/** The folder under `.cache` where `scripts/stage-packages.ts` copies third-party files for the build. */
 export const STAGED_FOLDER = "packages";
 
 export interface PackageFile {
-  /** Below `node_modules`. */
+  /** The package name, followed by the file's path inside the package. */
   readonly source: string;
-  /** Where it is served. */
+  /** The URL path without its leading slash. */
   readonly path: string;
 }
 
@@ -34,42 +33,52 @@ export const PACKAGE_FILES: readonly PackageFile[] = [
   { source: "uplot/LICENSE", path: "uplot/LICENSE" },
 ];
 
-/** The files below `public/`, and those of packages; none where the program was built without them. */
+/** Returns an empty list in an executable that was built without the files. */
 export function findShippedFiles(): readonly ShippedFile[] {
   const embedded = Bun.embeddedFiles.flatMap((blob) => {
     const path = servedPath(nameOf(blob));
     return path === null ? [] : [{ path, bytes: () => blob.bytes() }];
   });
   if (embedded.length > 0) return embedded;
-  const root = join(import.meta.dir, "../..");
-  const ofPackages = PACKAGE_FILES.map(({ source, path }) => ({ path, place: join(root, "node_modules", source) }));
-  return [
-    ...filesBelow(join(root, FOLDER)),
-    ...ofPackages.filter(({ place }) => existsSync(place)).map(({ path, place }) => fileAt(path, place)),
-  ];
+  const manifest = resolvePackageFile("picomq/package.json");
+  if (manifest === null) return [];
+  const thirdParty = PACKAGE_FILES.flatMap(({ source, path }) => {
+    const location = resolvePackageFile(source);
+    return location === null ? [] : [fileAt(path, location)];
+  });
+  return [...filesUnder(join(dirname(manifest), PUBLIC_FOLDER)), ...thirdParty];
 }
 
-/** Null for what is embedded for another purpose. */
+/** Uses module resolution, because a package manager may hoist dependencies out of this package's `node_modules`. */
+function resolvePackageFile(specifier: string): string | null {
+  try {
+    return createRequire(import.meta.url).resolve(specifier);
+  } catch {
+    return null;
+  }
+}
+
+/** Returns null for a file that is embedded for another purpose. */
 function servedPath(name: string): string | null {
-  const folder = [FOLDER, STAGED_FOLDER].find((candidate) => name.startsWith(`${candidate}/`));
+  const folder = [PUBLIC_FOLDER, STAGED_FOLDER].find((candidate) => name.startsWith(`${candidate}/`));
   return folder === undefined ? null : name.slice(folder.length + 1);
 }
 
-/** Embedded files have names, which the type does not say. */
+/** Embedded files have a name, although the `Blob` type does not declare one. */
 function nameOf(blob: Blob): string {
   return "name" in blob && typeof blob.name === "string" ? blob.name.replaceAll("\\", "/") : "";
 }
 
-function filesBelow(folder: string): ShippedFile[] {
+function filesUnder(folder: string): ShippedFile[] {
   if (!existsSync(folder)) return [];
   return readdirSync(folder, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => {
-      const path = join(entry.parentPath, entry.name);
-      return fileAt(path.slice(folder.length + 1).replaceAll("\\", "/"), path);
+      const location = join(entry.parentPath, entry.name);
+      return fileAt(location.slice(folder.length + 1).replaceAll("\\", "/"), location);
     });
 }
 
-function fileAt(path: string, place: string): ShippedFile {
-  return { path, bytes: () => Bun.file(place).bytes() };
+function fileAt(path: string, location: string): ShippedFile {
+  return { path, bytes: () => Bun.file(location).bytes() };
 }
