@@ -20,6 +20,8 @@ import { shorten } from "../protocol/shorten.ts";
 import { type AdminSettings, readAdminSettings } from "./admin-flags.ts";
 import { describeFailure, isRefusedConnection } from "./failure.ts";
 import type { FlagValues } from "./flag-values.ts";
+import { shellQuote } from "./shell-quote.ts";
+import { rejectStreamUrl } from "./stream-url.ts";
 
 /** As of ES2026; the types do not have it yet. */
 const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
@@ -64,55 +66,70 @@ export class AdminClient {
   }
 
   cluster(): Promise<AdminReply<Static<typeof ClusterAnswer>>> {
-    return this.#call(ClusterAnswer, { method: "GET", path: "/admin/cluster", isRepeatable: true });
+    return this.#call(ClusterAnswer, { method: "GET", path: "/admin/cluster" });
   }
 
   nodes(): Promise<AdminReply<Static<typeof NodesAnswer>>> {
-    return this.#call(NodesAnswer, { method: "GET", path: "/admin/nodes", isRepeatable: true });
+    return this.#call(NodesAnswer, { method: "GET", path: "/admin/nodes" });
   }
 
   /** Throws `settings` for what cannot be a name. */
   stream(name: string): Promise<AdminReply<Static<typeof StreamAnswer>>> {
-    return this.#call(StreamAnswer, { method: "GET", path: `/admin/streams${streamPath(name)}`, isRepeatable: true });
+    return this.#call(StreamAnswer, { method: "GET", path: `/admin/streams${streamPath(name)}` });
   }
 
   scrub(): Promise<AdminReply<Static<typeof ScrubAnswer>>> {
-    return this.#call(ScrubAnswer, { method: "GET", path: "/admin/scrub", isRepeatable: true });
+    return this.#call(ScrubAnswer, { method: "GET", path: "/admin/scrub" });
   }
 
   /** Rejects with status 409 while one is under way. */
   startScrub(order: Static<typeof ScrubOrder>): Promise<AdminReply<Static<typeof ScrubAnswer>>> {
-    return this.#call(ScrubAnswer, { method: "POST", path: "/admin/scrub", ...jsonBody(order), isRepeatable: true });
+    return this.#call(ScrubAnswer, { method: "POST", path: "/admin/scrub", ...jsonBody(order) }, "scrub --show");
   }
 
   holdRemoval(order: Static<typeof GcOrder>): Promise<AdminReply<Static<typeof GcAnswer>>> {
-    return this.#call(GcAnswer, { method: "POST", path: "/admin/gc", ...jsonBody(order), isRepeatable: true });
+    return this.#call(GcAnswer, { method: "POST", path: "/admin/gc", ...jsonBody(order) }, "gc status");
   }
 
   /** Asking again is answered alike. */
   transfer(order: Static<typeof TransferOrder>): Promise<AdminReply<Static<typeof TransferAnswer>>> {
     const stream = checkedName(order.stream);
-    return this.#call(TransferAnswer, { method: "POST", path: "/admin/transfer", ...jsonBody({ ...order, stream }), isRepeatable: true });
+    return this.#call(
+      TransferAnswer,
+      { method: "POST", path: "/admin/transfer", ...jsonBody({ ...order, stream }) },
+      `stream ${shellQuote(stream)}`,
+    );
   }
 
   setSlots(nodeId: number, slots: number): Promise<AdminReply<Static<typeof NodeAnswer>>> {
-    return this.#call(NodeAnswer, { method: "POST", path: `/admin/nodes/${nodeId}`, ...jsonBody({ slots }), isRepeatable: true });
+    return this.#call(NodeAnswer, { method: "POST", path: `/admin/nodes/${nodeId}`, ...jsonBody({ slots }) }, "nodes");
   }
 
   removeNode(nodeId: number): Promise<AdminReply<Static<typeof RemovedNodeAnswer>>> {
-    return this.#call(RemovedNodeAnswer, { method: "DELETE", path: `/admin/nodes/${nodeId}`, isRepeatable: false });
+    return this.#call(RemovedNodeAnswer, { method: "DELETE", path: `/admin/nodes/${nodeId}` }, "nodes");
   }
 
-  async #call<Schema extends TSchema>(schema: Schema, request: HttpRequest): Promise<AdminReply<Static<Schema>>> {
+  /** For a request that changes something, `check` is the admin command that shows whether it took effect. */
+  async #call<Schema extends TSchema>(
+    schema: Schema,
+    request: Omit<HttpRequest, "isRepeatable">,
+    check: string | null = null,
+  ): Promise<AdminReply<Static<Schema>>> {
     try {
-      const { body } = await this.#transport.request(request);
+      // There is only one attempt. For a request that is not repeatable, the transport would add advice meant for appends.
+      const { body } = await this.#transport.request({ ...request, isRepeatable: true });
       return readReply(schema, utf8Decoder.decode(body));
     } catch (error) {
       if (!isStreamError(error)) throw error;
       if (error.status !== null) throw new AdminFailure(this.#describeRefusal(error.status, error.message), error.status, error);
-      const remedy = isRefusedConnection(error) ? "; start a node with pico serve, or name its admin listener with --admin-endpoint" : "";
-      throw new AdminFailure(`${describeFailure(error)}${remedy}`, null, error);
+      throw new AdminFailure(`${describeFailure(error)}${this.#advise(error, check)}`, null, error);
     }
+  }
+
+  #advise(error: StreamError, check: string | null): string {
+    if (isRefusedConnection(error)) return "; start a node with pico serve, or name its admin listener with --admin-endpoint";
+    if (check === null || !error.isOutcomeUnknown) return "";
+    return `; it may have taken effect, check with: pico admin ${check} --admin-endpoint ${shellQuote(this.#endpoint)}`;
   }
 
   #describeRefusal(status: number, message: string): string {
@@ -130,6 +147,7 @@ function streamPath(name: string): string {
 }
 
 function checkedName(name: string): string {
+  rejectStreamUrl({ text: name, origin: "STREAM" }, "admin");
   try {
     const checked = normalizeName(name);
     pathOf(checked);

@@ -2,16 +2,18 @@
  * Lines of the input become records of a stream, in order and each once: read, checked and handed to an idempotent
  * producer, which holds a bounded number of them. What is read waits for room there, so that a faster source waits too.
  */
-import { isUtf8 } from "node:buffer";
 import { isStreamError, type StreamError, type StreamErrorCode } from "../client/stream-error.ts";
 import { messageOf } from "../lib/errors.ts";
 import { formatCount } from "../lib/format-count.ts";
 import { CLI_INPUT_BYTES, CLI_LINE_BYTES_MAX } from "../lib/limits.ts";
 import type { AppendAcks } from "./append-acks.ts";
+import type { AppendHints } from "./append-hints.ts";
 import { describeFailure, remedyOf } from "./failure.ts";
-import { LineSplitter, LineTooLong } from "./line-splitter.ts";
+import { InputLines, type InputOptions } from "./input-lines.ts";
+import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
+import { JsonValues } from "./json-values.ts";
 import type { DataInput } from "./program-process.ts";
-import type { LineProducer } from "./stream-client.ts";
+import type { LineProducer, LineTarget } from "./stream-client.ts";
 
 /** Behind an acknowledgement these mean that the stream is not the one that took the lines. */
 const LOST_STREAM: readonly StreamErrorCode[] = ["not_found", "gone", "sequence_gap"];
@@ -29,26 +31,31 @@ export class AppendStopped extends Error {
   }
 }
 
-export interface AppendRunOptions {
+export interface AppendRunOptions extends InputOptions {
   readonly input: DataInput;
-  /** Name of the stream, for messages. */
-  readonly name: string;
-  /** Why an empty line cannot be appended; null: it can. */
-  readonly emptyLineRefusal: string | null;
+  readonly hints: AppendHints;
+  /** False over Durable Streams, which rejects an empty body and an empty JSON array. */
+  readonly allowsEmptyRecords: boolean;
   readonly acks: AppendAcks;
   /** Called when the first line is there: an empty input asks no server. */
-  readonly open: () => Promise<LineProducer>;
+  readonly open: () => Promise<LineTarget>;
 }
 
-/** A line of the input cannot be a record, or the input cannot be read. What came before becomes durable. */
-class InputRefused extends Error {}
+/** The input cannot be read. The records before the failure still become durable. */
+class InputFailed extends Error {}
 class Interrupted extends Error {}
 
 export class AppendRun {
   readonly #options: AppendRunOptions;
-  readonly #splitter = new LineSplitter(CLI_LINE_BYTES_MAX);
+  readonly #lines: InputLines;
+  /** Null unless the stream is a JSON stream. */
+  #json: JsonValues | null = null;
   #producer: LineProducer | null = null;
   #writtenCount = 0;
+  /** The last line of each record that is written but not yet known to be durable. The producer's queue bounds its length. */
+  readonly #pendingLastLines: number[] = [];
+  /** The line after the last durable record. */
+  #resumeLine: number;
   /** What ended the run while it waited. */
   #failure: { readonly reason: unknown } | null = null;
   /** Ends the wait for input, or for the server that is looked for. */
@@ -56,6 +63,8 @@ export class AppendRun {
 
   constructor(options: AppendRunOptions) {
     this.#options = options;
+    this.#lines = new InputLines(options);
+    this.#resumeLine = options.fromLine;
   }
 
   /** Reads no further; what was read becomes durable, then `run` rejects. */
@@ -67,13 +76,15 @@ export class AppendRun {
   async run(): Promise<void> {
     try {
       const buffer = new Uint8Array(CLI_INPUT_BYTES);
-      for (let count = await this.#read(buffer); count > 0; count = await this.#read(buffer)) {
+      for (;;) {
+        const count = await this.#read(buffer);
         this.#options.acks.wasRead(count);
-        for (const line of this.#splitter.split(buffer.subarray(0, count))) await this.#write(line);
+        for (const line of this.#lines.split(buffer.subarray(0, count))) await this.#write(line);
+        if (count === 0) break;
+        this.#advanceResumeLine();
         this.#watch();
       }
-      const rest = this.#splitter.rest();
-      if (rest !== null) await this.#write(rest);
+      this.#json?.end();
       await this.#producer?.close();
     } catch (error) {
       throw await this.#stop(error);
@@ -83,7 +94,7 @@ export class AppendRun {
   #read(buffer: Uint8Array): Promise<number> {
     return this.#unlessFailed(() =>
       this.#options.input.read(buffer).catch((error: unknown) => {
-        throw new InputRefused(messageOf(error), { cause: error });
+        throw new InputFailed(messageOf(error), { cause: error });
       }),
     );
   }
@@ -99,13 +110,29 @@ export class AppendRun {
 
   /** Also behind an interrupt, which ends the reading alone. A producer that has failed refuses the line itself. */
   async #write(line: Uint8Array): Promise<void> {
-    const number = this.#writtenCount + 1;
-    const { emptyLineRefusal } = this.#options;
-    if (line.length === 0 && emptyLineRefusal !== null) throw new InputRefused(`line ${number} is empty: ${emptyLineRefusal}`);
-    if (!isUtf8(line)) throw new InputRefused(`line ${number} is not UTF-8`);
-    this.#producer ??= await this.#unlessFailed(this.#options.open);
-    this.#writtenCount = number;
-    await this.#producer.write(line);
+    this.#producer ??= await this.#open();
+    const lastLine = this.#lines.number;
+    const record = this.#json === null ? line : this.#json.add(line, lastLine);
+    if (record === null) return;
+    if (!this.#options.allowsEmptyRecords && (record.length === 0 || this.#json?.isEmptyArray)) {
+      const what = record.length === 0 ? "is empty" : "has an empty array";
+      throw new InvalidInput(`line ${lastLine} ${what}: Durable Streams has no empty records`, { kind: "skip", lastLine });
+    }
+    this.#writtenCount += 1;
+    this.#pendingLastLines.push(lastLine);
+    await this.#producer.write(record);
+  }
+
+  async #open(): Promise<LineProducer> {
+    const { producer, isJson } = await this.#unlessFailed(this.#options.open);
+    if (isJson) this.#json = new JsonValues(CLI_LINE_BYTES_MAX);
+    return producer;
+  }
+
+  #advanceResumeLine(): void {
+    const pendingCount = this.#writtenCount - this.#options.acks.count;
+    const lastLine = this.#pendingLastLines.splice(0, this.#pendingLastLines.length - pendingCount).at(-1);
+    if (lastLine !== undefined) this.#resumeLine = lastLine + 1;
   }
 
   /** A producer that fails while the input is silent must not wait for the next line to tell. */
@@ -118,39 +145,65 @@ export class AppendRun {
     this.#rejectWait(reason);
   }
 
-  async #stop(error: unknown): Promise<AppendStopped> {
-    const reason =
-      error instanceof LineTooLong ? new InputRefused(`line ${this.#writtenCount + 1} is ${messageOf(error)}, the largest record`) : error;
+  async #stop(reason: unknown): Promise<AppendStopped> {
     // Also where the producer ended first, which it does when a second interrupt ends the wait for room or for the last answer.
     const isInterrupted = this.#failure?.reason instanceof Interrupted;
-    if (!(reason instanceof InputRefused || reason instanceof Interrupted)) {
+    if (!(reason instanceof InvalidInput || reason instanceof InputFailed || reason instanceof Interrupted)) {
       // Whoever wrote something had a server: what matters then is how to go on.
       const remedy = this.#options.acks.count === 0 ? remedyOf(reason) : "";
-      return new AppendStopped(`${describeFailure(reason)}${this.#tellDurable(reason)}${remedy}`, isInterrupted, reason);
+      return new AppendStopped(`${describeFailure(reason)}${this.#describeFailedRun(reason)}${remedy}`, isInterrupted, reason);
     }
     try {
       await this.#producer?.close();
-      return new AppendStopped(`${messageOf(reason)}${this.#tellDurable(null)}`, isInterrupted, reason);
     } catch (failure) {
-      return new AppendStopped(`${messageOf(reason)}; ${describeFailure(failure)}${this.#tellDurable(failure)}`, isInterrupted, failure);
+      const message = `${reason.message}; ${describeFailure(failure)}${this.#describeFailedRun(failure)}`;
+      return new AppendStopped(message, isInterrupted, failure);
     }
+    this.#advanceResumeLine();
+    const advice = reason instanceof InvalidInput ? `; ${this.#options.hints.remedy(this.#remedyFor(reason))}` : this.#resumeHint();
+    return new AppendStopped(`${reason.message}${this.#describeDurable()}${advice}`, isInterrupted, reason);
   }
 
-  /** How far it came, and how to go on. `failure`: what ended the producer; null: it ended well. */
-  #tellDurable(failure: unknown): string {
-    const { acks, name } = this.#options;
-    const { count, next } = acks;
-    // A refusal tells that the batch is not there; a lost answer, or an end by force, tells nothing.
-    const isUnknown = failure !== null && (!isStreamError(failure) || failure.isOutcomeUnknown) && count < this.#writtenCount;
-    const durable = count === 0 ? "; no line is durable" : count === 1 ? "; 1 line is durable" : `; ${count} lines are durable`;
-    const look = next === null ? `pico read ${name}` : `pico read ${name} --from ${next}`;
-    const unknown = isUnknown ? `, and some behind may be: ${look} shows them` : "";
-    if (count > 0 && isStreamError(failure) && isOfLostStream(failure)) {
-      return `; ${formatCount(count, "line")} went with the stream, which was deleted meanwhile, or deleted and made anew`;
+  /** A run cannot resume in the middle of a JSON value. */
+  #remedyFor({ remedy }: InvalidInput): InputRemedy {
+    const line = this.#json?.openLine ?? null;
+    if (line === null || (remedy.kind === "skip" && remedy.lastLine === line)) return remedy;
+    return remedy.kind === "decode" ? { ...remedy, line } : { kind: "correct", line };
+  }
+
+  /** Says what is durable, and how to resume, after `failure` ended the producer. */
+  #describeFailedRun(failure: unknown): string {
+    const { acks, hints } = this.#options;
+    this.#advanceResumeLine();
+    if (acks.count > 0 && isStreamError(failure) && isOfLostStream(failure)) {
+      return `; ${formatCount(acks.count, this.#recordNoun)} went with the stream, which was deleted meanwhile, or deleted and made anew`;
     }
-    const goOn =
-      count === 0 || isStreamError(failure, "closed") ? "" : `; to go on behind: tail -n +${count + 1} FILE | pico append ${name}`;
-    return `${durable}${unknown}${goOn}`;
+    const [lastLine] = this.#pendingLastLines;
+    // A rejection shows that the batch was not stored; a lost response or a forced stop shows nothing.
+    const isUnknown = lastLine !== undefined && (!isStreamError(failure) || failure.isOutcomeUnknown);
+    const durable = `${this.#describeDurable()}${isUnknown ? `, and more may be: ${hints.read(acks.next)} shows them` : ""}`;
+    if (isStreamError(failure, "closed")) return durable;
+    // The producer splits a batch that is too large, so the first pending record is too large by itself.
+    if (isStreamError(failure, "payload_too_large") && lastLine !== undefined && !isUnknown) {
+      return `${durable}; the record that ends on line ${lastLine} is too large; ${hints.remedy({ kind: "skip", lastLine })}`;
+    }
+    return `${durable}${this.#resumeHint()}`;
+  }
+
+  get #recordNoun(): string {
+    return this.#json === null ? "line" : "value";
+  }
+
+  #describeDurable(): string {
+    const { count } = this.#options.acks;
+    const noun = this.#recordNoun;
+    return count > 1 ? `; ${count} ${noun}s are durable` : `; ${count === 0 ? "no" : 1} ${noun} is durable`;
+  }
+
+  /** Empty if nothing is durable, because the same command then resumes. */
+  #resumeHint(): string {
+    const { acks, hints } = this.#options;
+    return acks.count === 0 ? "" : `; to resume: ${hints.resume(this.#resumeLine)}`;
   }
 }
 

@@ -1,12 +1,14 @@
 /** `pico append`: each line of the input becomes a record. */
-import { BATCH_RECORDS_MAX, CLI_PRODUCER_IDS } from "../lib/limits.ts";
+import { BATCH_RECORDS_MAX, CLI_PRODUCER_IDS, OFFSET_MAX } from "../lib/limits.ts";
 import { randomBelow } from "../lib/random.ts";
 import { AppendAcks } from "./append-acks.ts";
+import { AppendHints } from "./append-hints.ts";
 import { AppendRun, AppendStopped } from "./append-run.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "./client-flags.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "./command-definition.ts";
 import { failureLine, unsupported } from "./failure.ts";
 import { defineCallFlag } from "./flag-definition.ts";
+import { INPUT_ENCODINGS } from "./input-encoding.ts";
 import { OutageNotice } from "./outage-notice.ts";
 import type { ProgramProcess } from "./program-process.ts";
 import { type LineOptions, openStream } from "./stream-client.ts";
@@ -21,6 +23,8 @@ export const APPEND_COMMAND: CommandDefinition = {
     "Reads lines from stdin and appends each as a record, in order and once, as they come: a lone line at once, and what comes " +
       "faster than the server answers in large requests. The end of a line is no part of the record; the last line may have none. Lines are UTF-8. " +
       "Memory is bounded, whatever the size of the input.",
+    "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines and a byte order mark are skipped, " +
+      "and anything else stops the command with its line number.",
     "Each acknowledgement is a line on stderr, start=FIRST next=BEHIND-THE-LAST: one a record, or with --batch N one a request of up to N records. " +
       "Where stderr is a terminal and stdin is not, there is a line of progress and one acknowledgement at the end.",
     "A request whose answer is lost is sent again, also to a server that was restarted, and is in the stream once. A failure tells how many lines are durable and how to go on. " +
@@ -35,6 +39,8 @@ export const APPEND_COMMAND: CommandDefinition = {
       "that of the stream",
     ),
     defineCallFlag("--batch", "NUMBER", `records of one request, at most; from 1 to ${BATCH_RECORDS_MAX}. Over Durable Streams only 1`, 1),
+    defineCallFlag("--from-line", "NUMBER", "first line of the input to append, counted from 1", 1),
+    defineCallFlag("--encoding", INPUT_ENCODINGS.join("|"), "encoding of the input; records are stored as UTF-8", "utf-8"),
     RETRY_FLAG,
   ],
   isClient: true,
@@ -52,6 +58,8 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   const isPico = settings.protocol === "pico";
   if (!isPico && batchRecordsMax > 1) throw unsupported(`--batch ${batchRecordsMax}: Durable Streams takes one message per request`);
   const contentType = values.text("--content-type")?.text ?? null;
+  const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
+  const encoding = values.word("--encoding", INPUT_ENCODINGS);
   const acks = new AppendAcks(self, batchRecordsMax);
   const stream = openStream(settings, name, new OutageNotice(self, readRetryMs(values), acks.progress));
   const stopping = new AbortController();
@@ -64,8 +72,9 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
     signal: stopping.signal,
     onTaken: (taken) => acks.wasTaken(taken),
   };
-  const emptyLineRefusal = isPico ? null : "Durable Streams has no empty records";
-  const run = new AppendRun({ input: self.input, name, emptyLineRefusal, acks, open: () => stream.openLines(options) });
+  const hints = new AppendHints(name, values);
+  const open = () => stream.openLines(options);
+  const run = new AppendRun({ input: self.input, encoding, fromLine, allowsEmptyRecords: isPico, hints, acks, open });
   watchSignals(self, run, stopping);
   if (self.input.isTerminal && self.isErrorsTerminal) self.errors.write("each line that you type is a record; Ctrl-D ends the input\n");
   try {

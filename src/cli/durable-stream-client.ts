@@ -8,7 +8,7 @@ import { unsupported } from "./failure.ts";
 import type { GivenText } from "./flag-values.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import { encodeRecordLines } from "./record-lines.ts";
-import type { LineOptions, LineProducer, StreamClient, StreamFacts } from "./stream-client.ts";
+import type { LineOptions, LineTarget, StreamClient, StreamFacts } from "./stream-client.ts";
 
 /** Where every stream starts. */
 const START = "-1";
@@ -73,15 +73,16 @@ export class DurableStreamClient implements StreamClient {
     }
   }
 
-  async openLines(options: LineOptions): Promise<LineProducer> {
+  async openLines(options: LineOptions): Promise<LineTarget> {
     // No HEAD, of which a cache may make something else.
     const { contentType } = await this.#patient().read({ from: "tail", signal: options.signal });
-    return this.#patient(options.contentType ?? contentType).messageProducer({
+    const producer = this.#patient(options.contentType ?? contentType).messageProducer({
       id: options.producerId,
       isShared: true,
       signal: options.signal,
       onBatch: ({ next, isDuplicate }, count) => options.onTaken({ count, start: null, next: isDuplicate ? null : next }),
     });
+    return { producer, isJson: isJsonType(contentType) };
   }
 
   /** The stream, asked again and again within the bounds of the notice. */

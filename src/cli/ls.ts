@@ -7,6 +7,8 @@ import { readClientSettings, toClientOptions } from "./client-flags.ts";
 import type { CommandDefinition } from "./command-definition.ts";
 import { unsupported } from "./failure.ts";
 import { defineCallFlag } from "./flag-definition.ts";
+import { shellQuote } from "./shell-quote.ts";
+import { rejectStreamUrl } from "./stream-url.ts";
 import { toOutputLines, toPlainLine } from "./terminal-text.ts";
 
 export const LS_COMMAND: CommandDefinition = {
@@ -31,6 +33,8 @@ export const LS_COMMAND: CommandDefinition = {
     const settings = readClientSettings(values);
     const prefix = values.text("--prefix")?.text ?? "/";
     const after = values.text("--after")?.text;
+    rejectStreamUrl({ text: prefix, origin: "--prefix" }, "stream");
+    if (after !== undefined) rejectStreamUrl({ text: after, origin: "--after" }, "stream");
     const limit = values.number("--limit", 0, OFFSET_MAX) ?? 0;
     if (settings.protocol === "ds") throw unsupported("Durable Streams has no stream listing; use --protocol pico");
     const client = new PicoClient(toClientOptions(settings));
@@ -49,7 +53,9 @@ export const LS_COMMAND: CommandDefinition = {
       left = left === null ? 0 : left - page.items.length;
       cursor = page.next ?? undefined;
       if (cursor !== undefined && left <= 0)
-        self.errors.write(`${toPlainLine(`pico: there are more streams; go on with --after ${page.items.at(-1)?.name ?? ""}`)}\n`);
+        self.errors.write(
+          `${toPlainLine(`pico: there are more streams; go on with --after ${shellQuote(page.items.at(-1)?.name ?? "")}`)}\n`,
+        );
     } while (cursor !== undefined && left > 0);
     return 0;
   },

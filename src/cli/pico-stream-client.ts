@@ -1,22 +1,31 @@
 /** The verbs over the Pico protocol. */
+import { isJsonType } from "../client/durable-page.ts";
+import { requireNumber } from "../client/header-reading.ts";
 import { PicoClient } from "../client/pico-client.ts";
+import { picoError } from "../client/pico-refusal.ts";
 import type { PicoPage, PicoStream } from "../client/pico-stream.ts";
+import { pathOf, queryOf } from "../client/stream-path.ts";
+import { Transport } from "../client/transport.ts";
 import { CLI_PAGE_BYTES, CLI_QUEUE_BYTES, OFFSET_MAX } from "../lib/limits.ts";
+import { PICO_HEADERS } from "../protocol/header-names.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import { type GivenText, refuseValue } from "./flag-values.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import { encodeRecordLines } from "./record-lines.ts";
-import type { LineOptions, LineProducer, StreamClient, StreamFacts } from "./stream-client.ts";
+import type { LineOptions, LineTarget, StreamClient, StreamFacts } from "./stream-client.ts";
 
 export class PicoStreamClient implements StreamClient {
   /** Asked once. */
   readonly #stream: PicoStream;
   /** Asked again and again, within the bounds of the notice: reads, and what an append or a tail asks first. */
   readonly #patient: PicoStream;
+  /** Retries as `#patient` does. */
+  readonly #transport: Transport;
 
   constructor(settings: ClientSettings, name: string, notice: OutageNotice | null) {
     this.#stream = new PicoClient(toClientOptions(settings)).stream(name);
     this.#patient = notice === null ? this.#stream : new PicoClient(toClientOptions(settings, notice)).stream(name);
+    this.#transport = new Transport(toClientOptions(settings, notice), picoError);
   }
 
   async create(contentType: string, ttlSeconds: number | null): Promise<boolean> {
@@ -65,10 +74,9 @@ export class PicoStreamClient implements StreamClient {
     }
   }
 
-  async openLines(options: LineOptions): Promise<LineProducer> {
-    // No HEAD, of which a cache may make something else.
-    await this.#patient.read({ from: "tail", signal: options.signal });
-    return this.#patient.producer({
+  async openLines(options: LineOptions): Promise<LineTarget> {
+    const isJson = isJsonType(await this.#readContentType(options.signal));
+    const producer = this.#patient.producer({
       id: options.producerId,
       isShared: true,
       batchRecordsMax: options.batchRecordsMax,
@@ -76,6 +84,16 @@ export class PicoStreamClient implements StreamClient {
       signal: options.signal,
       onBatch: ({ start, next }, count) => options.onTaken({ count, start, next: start === null ? null : String(next) }),
     });
+    return { producer, isJson };
+  }
+
+  /** Uses a raw read at the tail, which has the stream's type and no body. A cache may turn HEAD into a read of another type. */
+  async #readContentType(signal: AbortSignal): Promise<string> {
+    const path = pathOf(this.#stream.name) + queryOf({ seq: "now", format: "raw" });
+    const { headers } = await this.#transport.request({ method: "GET", path, isRepeatable: true, signal });
+    // Throws if the endpoint speaks another protocol.
+    requireNumber(headers, PICO_HEADERS.nextSeq);
+    return headers.get("content-type") ?? "";
   }
 }
 

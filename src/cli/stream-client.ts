@@ -6,6 +6,7 @@ import { DurableStreamClient } from "./durable-stream-client.ts";
 import type { GivenText } from "./flag-values.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import { PicoStreamClient } from "./pico-stream-client.ts";
+import { rejectStreamUrl } from "./stream-url.ts";
 
 export interface StreamClient {
   /** False: it existed, with equal settings. */
@@ -22,7 +23,7 @@ export interface StreamClient {
   /** Lines of the records that come: until the stream ends, or of the first that come while the server waits. */
   tail(isFollowing: boolean): AsyncIterable<Uint8Array>;
   /** Looks for the stream; throws `not_found` where there is none. */
-  openLines(options: LineOptions): Promise<LineProducer>;
+  openLines(options: LineOptions): Promise<LineTarget>;
 }
 
 export interface StreamFacts {
@@ -51,6 +52,13 @@ export interface TakenLines {
   readonly next: string | null;
 }
 
+/** A stream that is open for appends. */
+export interface LineTarget {
+  readonly producer: LineProducer;
+  /** Whether the stream's content type is JSON. */
+  readonly isJson: boolean;
+}
+
 export interface LineProducer {
   /** Takes a copy of a line; resolves when it has room. */
   write(line: Uint8Array): Promise<void>;
@@ -61,6 +69,7 @@ export interface LineProducer {
 
 /** `notice` bridges outages of reads and appends; null: there are none to bridge. Throws `settings` for a name that cannot be one. */
 export function openStream(settings: ClientSettings, name: string, notice: OutageNotice | null): StreamClient {
+  rejectStreamUrl({ text: name, origin: "STREAM" }, "stream");
   try {
     return settings.protocol === "pico" ? new PicoStreamClient(settings, name, notice) : new DurableStreamClient(settings, name, notice);
   } catch (error) {

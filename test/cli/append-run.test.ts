@@ -1,8 +1,10 @@
 import { expect, test } from "bun:test";
 import { AppendAcks } from "../../src/cli/append-acks.ts";
+import { AppendHints } from "../../src/cli/append-hints.ts";
 import { AppendRun, AppendStopped } from "../../src/cli/append-run.ts";
+import { FlagValues } from "../../src/cli/flag-values.ts";
 import type { DataInput } from "../../src/cli/program-process.ts";
-import type { LineProducer } from "../../src/cli/stream-client.ts";
+import type { LineProducer, LineTarget } from "../../src/cli/stream-client.ts";
 import { StreamError } from "../../src/client/stream-error.ts";
 import { utf8Encoder } from "../../src/lib/bytes.ts";
 import { CLI_LINE_BYTES_MAX } from "../../src/lib/limits.ts";
@@ -90,7 +92,9 @@ class GivenProducer implements LineProducer {
   }
 }
 
-function start(emptyLineRefusal: string | null = null) {
+const DEFAULTS = { hints: new AppendHints("/s", new FlagValues(new Map(), {})), encoding: null, fromLine: 1 };
+
+function start(allowsEmptyRecords = true, isJson = false) {
   const self = new FakeProcess();
   const acks = new AppendAcks(self, 1000);
   const input = new GivenInput();
@@ -98,12 +102,12 @@ function start(emptyLineRefusal: string | null = null) {
   let opened = 0;
   const run = new AppendRun({
     input,
-    name: "/s",
-    emptyLineRefusal,
+    ...DEFAULTS,
+    allowsEmptyRecords,
     acks,
     open: async () => {
       opened += 1;
-      return producer;
+      return { producer, isJson };
     },
   });
   return { input, producer, run, acks, openedCount: () => opened };
@@ -114,9 +118,9 @@ test("an interrupt while a silent server is looked for ends the run at once", as
   const opening = Promise.withResolvers<void>();
   const open = () => {
     opening.resolve();
-    return new Promise<LineProducer>(() => {});
+    return new Promise<LineTarget>(() => {});
   };
-  const run = new AppendRun({ input: new GivenInput().give("a\n"), name: "/s", emptyLineRefusal: null, acks, open });
+  const run = new AppendRun({ input: new GivenInput().give("a\n"), ...DEFAULTS, allowsEmptyRecords: true, acks, open });
   const running = run.run();
   await opening.promise;
   run.interrupt();
@@ -143,7 +147,7 @@ test("what came before an input that breaks becomes durable", async () => {
   input.break(new Error("the input cannot be read: EIO"));
   const { message, isInterrupted } = await stopped(running);
   expect([producer.lines, acks.count, isInterrupted]).toEqual([["a", "b"], 2, false]);
-  expect(message).toStartWith("the input cannot be read: EIO; 2 lines are durable; to go on behind");
+  expect(message).toStartWith("the input cannot be read: EIO; 2 lines are durable; to resume");
 });
 
 test("an empty input asks no server", async () => {
@@ -168,17 +172,25 @@ test("lines are handed over as they come, and no more is read while there is no 
 });
 
 test("a line that cannot be a record ends the run behind the lines before it", async () => {
-  const cases: [(string | Uint8Array)[], string | null, string][] = [
+  const cases: [(string | Uint8Array)[], boolean, string][] = [
     [
       ["a\nb\n", new Uint8Array([0x63, 0xff, 0x0a]), "d\n"],
-      null,
-      "line 3 is not UTF-8; 2 lines are durable; to go on behind: tail -n +3 FILE | pico append /s",
+      true,
+      'line 3 is not UTF-8: in Windows-1252 (Latin-1) it reads "cÿ"; 2 lines are durable; to read it in that encoding: pico append /s --from-line 3 --encoding windows-1252 < FILE',
     ],
-    [["a\n\nb\n"], "no empty ones", "line 2 is empty: no empty ones; 1 line is durable; to go on behind: tail -n +2 FILE | pico append /s"],
-    [[new Uint8Array([0xff])], null, "line 1 is not UTF-8; no line is durable"],
+    [
+      ["a\n\nb\n"],
+      false,
+      "line 2 is empty: Durable Streams has no empty records; 1 line is durable; correct it and resume there, or skip it with: pico append /s --from-line 3 < FILE",
+    ],
+    [
+      [new Uint8Array([0xff, 0x01])],
+      true,
+      "line 1 is not UTF-8: it holds binary data or a broken character; no line is durable; correct it and resume there, or skip it with: pico append /s --from-line 2 < FILE",
+    ],
   ];
-  for (const [pieces, emptyLineRefusal, message] of cases) {
-    const { run, input } = start(emptyLineRefusal);
+  for (const [pieces, allowsEmptyRecords, message] of cases) {
+    const { run, input } = start(allowsEmptyRecords);
     input.give(...pieces).end();
     expect((await stopped(run.run())).message).toBe(message);
   }
@@ -189,9 +201,7 @@ test("a line longer than a record is refused without being held", async () => {
   input.give("a\n");
   const piece = new Uint8Array(256 * 1024).fill(0x78);
   input.give(...Array.from({ length: CLI_LINE_BYTES_MAX / piece.length + 1 }, () => piece));
-  expect((await stopped(run.run())).message).toMatch(
-    /^line 2 is a line of more than 33554432 bytes, the largest record; 1 line is durable/,
-  );
+  expect((await stopped(run.run())).message).toMatch(/^line 2 is longer than 33554432 bytes, the largest record; 1 line is durable/);
 });
 
 test("a producer that fails while the input is silent ends the run; whether lines are lost is told from how it failed", async () => {
@@ -205,15 +215,15 @@ test("a producer that fails while the input is silent ends the run; whether line
     ],
     [
       new StreamError("bad_request", "no JSON", { status: 400 }),
-      "bad_request (400): no JSON; 1 line is durable; to go on behind: tail -n +2 FILE | pico append /s",
+      "bad_request (400): no JSON; 1 line is durable; to resume: pico append /s --from-line 2 < FILE",
     ],
     [
       new StreamError("unavailable", "later", { status: 503 }),
-      "unavailable (503): later; 1 line is durable; to go on behind: tail -n +2 FILE | pico append /s",
+      "unavailable (503): later; 1 line is durable; to resume: pico append /s --from-line 2 < FILE",
     ],
     [
       lost,
-      "transport: no answer (3 attempts); 1 line is durable, and some behind may be: pico read /s --from 1 shows them; to go on behind: tail -n +2 FILE | pico append /s",
+      "transport: no answer (3 attempts); 1 line is durable, and more may be: pico read /s --from 1 shows them; to resume: pico append /s --from-line 2 < FILE",
     ],
   ] as const) {
     const { run, input, producer } = start();
@@ -238,10 +248,7 @@ test("an interrupt that is repeated while the server is away is one, too", async
   run.interrupt();
   producer.fail(new Error("interrupted again"));
   const { message, isInterrupted } = await ended;
-  expect([message, isInterrupted]).toEqual([
-    "interrupted again; no line is durable, and some behind may be: pico read /s shows them",
-    true,
-  ]);
+  expect([message, isInterrupted]).toEqual(["interrupted again; no line is durable, and more may be: pico read /s shows them", true]);
 });
 
 test("an interrupt ends the reading, and what was read becomes durable", async () => {
@@ -251,7 +258,7 @@ test("an interrupt ends the reading, and what was read becomes durable", async (
   await turn();
   run.interrupt();
   const { message, isInterrupted } = await ended;
-  expect([message, isInterrupted]).toEqual(["interrupted; 2 lines are durable; to go on behind: tail -n +3 FILE | pico append /s", true]);
+  expect([message, isInterrupted]).toEqual(["interrupted; 2 lines are durable; to resume: pico append /s --from-line 3 < FILE", true]);
   expect(producer.lines).toEqual(["a", "b"]);
 });
 
@@ -267,6 +274,27 @@ test("an interrupt while a line waits for room drops none of the lines that were
   const { message } = await ended;
   expect([producer.lines, message]).toEqual([
     ["a", "b", "c"],
-    "interrupted; 3 lines are durable; to go on behind: tail -n +4 FILE | pico append /s",
+    "interrupted; 3 lines are durable; to resume: pico append /s --from-line 4 < FILE",
   ]);
+});
+
+test("on a JSON stream, an outage resumes on the line after the last durable value", async () => {
+  const { run, input, producer } = start(true, true);
+  const ended = stopped(run.run());
+  input.give("\n[\n1\n]\n\n2\n");
+  await turn();
+  producer.settle();
+  input.give("[\n3\n]\n[\n");
+  await turn();
+  producer.fail(new StreamError("unavailable", "later", { status: 503 }));
+  expect((await ended).message).toEndWith("2 values are durable; to resume: pico append /s --from-line 7 < FILE");
+});
+
+test("hints repeat the flags of the run, but not its token", () => {
+  const given = { "--batch": "50", "--encoding": "utf-16le", "--protocol": "ds", "--token": "secret" };
+  const flags = new Map(Object.entries(given).map(([flag, text]) => [flag, [text]]));
+  const hints = new AppendHints("a b", new FlagValues(flags, { PICO_ENDPOINT: "http://[::1]:1" }));
+  const server = "--protocol ds --endpoint 'http://[::1]:1' --token TOKEN";
+  expect(hints.read("7")).toBe(`pico read '/a b' --from 7 ${server}`);
+  expect(hints.resume(3)).toBe(`pico append '/a b' --from-line 3 --encoding utf-16le --batch 50 ${server} < FILE`);
 });

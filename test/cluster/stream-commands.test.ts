@@ -82,7 +82,7 @@ test(
     expect(await run("append /w/a", "c\n\nd\n")).toMatchObject({
       exitCode: 1,
       errors: expect.stringMatching(
-        /next=0+3\npico: line 2 is empty: .+; 1 line is durable; to go on behind: tail -n \+2 FILE \| pico append \/w\/a\n$/,
+        /next=0+3\npico: line 2 is empty: .+; 1 line is durable; .+ skip it with: pico append \/w\/a --from-line 3 --protocol ds --endpoint \S+ < FILE\n$/,
       ),
     });
     expect(await run("ls")).toMatchObject({ exitCode: 1, errors: expect.stringContaining("no stream listing") });
@@ -142,7 +142,7 @@ test(
     const refused = await PicoCommand.run(["append", "/bytes"], input, pico());
     expect(refused).toMatchObject({
       exitCode: 1,
-      errors: expect.stringMatching(/^start=1 next=2\npico: line 2 is not UTF-8; 1 line is durable; /),
+      errors: expect.stringMatching(/^start=1 next=2\npico: line 2 is not UTF-8: .+; 1 line is durable; /),
     });
   },
   TEST_MS,
@@ -174,7 +174,7 @@ test(
     const ended = await command.ended;
     expect(ended).toMatchObject({
       exitCode: 130,
-      errors: expect.stringMatching(/pico: interrupted; 2 lines are durable; to go on behind: tail -n \+3 FILE/),
+      errors: expect.stringMatching(/pico: interrupted; 2 lines are durable; to resume: pico append \/interrupted --from-line 3 /),
     });
     expect(await PicoCommand.run(["read", "/interrupted"], "", pico())).toEqual(end(0, "0\ta\n1\tb\n", ""));
   },
@@ -422,7 +422,7 @@ test(
     expect(await appending.ended).toMatchObject({
       exitCode: 1,
       errors: expect.stringMatching(
-        /^start=0 next=1\npico: transport: .+; trying again for up to 4 s\npico: transport: .+ attempts\).*; 1 line is durable.*; to go on behind: tail -n \+2 FILE \| pico append \/away\n$/,
+        /^start=0 next=1\npico: transport: .+; trying again for up to 4 s\npico: transport: .+ attempts\).*; 1 line is durable.*; to resume: pico append \/away --from-line 2 --retry-sec 4 --endpoint \S+ < FILE\n$/,
       ),
     });
     expect(await following.ended).toMatchObject({

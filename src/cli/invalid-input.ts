@@ -1,0 +1,24 @@
+import type { InputEncoding, WideEncoding } from "./input-encoding.ts";
+
+/** How a second run gets past invalid input. */
+export type InputRemedy =
+  /** The record ends on `lastLine`, and can be left out. */
+  | { readonly kind: "skip"; readonly lastLine: number }
+  /** It is not known where the record that starts on `line` ends, so it has to be corrected. */
+  | { readonly kind: "correct"; readonly line: number }
+  /** The input is in `encoding`, at least from `line` on. */
+  | { readonly kind: "decode"; readonly line: number; readonly encoding: InputEncoding }
+  /** The same, but `pico append` cannot convert it itself. */
+  | { readonly kind: "convert"; readonly line: number; readonly encoding: WideEncoding };
+
+/** Part of the input of `pico append` cannot become a record. The message names the line. */
+export class InvalidInput extends Error {
+  override readonly name = "InvalidInput";
+
+  constructor(
+    message: string,
+    readonly remedy: InputRemedy,
+  ) {
+    super(message);
+  }
+}
