@@ -7,10 +7,11 @@ import { systemRandom } from "../lib/random.ts";
 import { openPostgresStore } from "../sql/postgres-opener.ts";
 import type { PostgresPlace } from "../sql/postgres-place.ts";
 import { POSTGRES_SCHEMA_VERSION } from "../sql/postgres-schema.ts";
-import { inspectSqliteFile } from "../sql/sqlite-inspection.ts";
+import { inspectSqliteFile, readSqliteFile } from "../sql/sqlite-inspection.ts";
 import { SQLITE_SCHEMA_VERSION } from "../sql/sqlite-schema.ts";
 import { isAbsence } from "../storage/file-error.ts";
 import type { Finding } from "./doctor.ts";
+import { examineCommandLog } from "./doctor-metadata.ts";
 import type { MetadataSettings } from "./settings.ts";
 
 const WHAT = "database";
@@ -43,7 +44,7 @@ export async function examineDatabase(metadata: MetadataSettings, clock: Clock):
     if (isAbsence(error)) return missing(path);
     return only(fail(`${path} cannot be looked at: ${messageOf(error)}; run as the user of the node`));
   }
-  return inspect(path);
+  return inspect(path, clock);
 }
 
 async function examinePostgres(place: PostgresPlace, clock: Clock): Promise<DatabaseExamination> {
@@ -57,6 +58,8 @@ async function examinePostgres(place: PostgresPlace, clock: Clock): Promise<Data
     const finding: Finding = { level: "ok", what: WHAT, detail: `${store.description} ${detail}` };
     const doubts = warnings.map((warning): Finding => ({ level: "warn", what: WHAT, detail: warning }));
     if (await store.lacksStandby()) doubts.push(fail(`${store.description} ${NO_STANDBY}`));
+    // Without its standby the database holds back rows that no node may apply yet.
+    else if (version !== null) doubts.push(await examineCommandLog(store, clock));
     const lack = version === null ? { what: `the database ${store.description} is empty`, isFileThere: false } : null;
     return { findings: [finding, ...doubts], lastWriteMs: null, clusterIdentity: await store.clusterIdentity(), lack };
   } catch (error) {
@@ -75,7 +78,7 @@ function missing(path: string): DatabaseExamination {
   return { ...only(finding), lack: { what: `there is no database at ${path}`, isFileThere: false } };
 }
 
-function inspect(path: string): DatabaseExamination {
+async function inspect(path: string, clock: Clock): Promise<DatabaseExamination> {
   let found: ReturnType<typeof inspectSqliteFile>;
   try {
     found = inspectSqliteFile(path);
@@ -99,7 +102,8 @@ function inspect(path: string): DatabaseExamination {
   const checked = damage === null ? "too large to be checked as a whole" : "its pages hold together";
   const detail = `${path}: schema version ${schemaVersion}, ${Math.ceil(sizeBytes / KIB)} KiB, ${checked}`;
   const lack = isEmpty ? { what: `the database at ${path} is empty`, isFileThere: true } : null;
-  return { findings: [{ level: "ok", what: WHAT, detail }], lastWriteMs, clusterIdentity, lack };
+  const log = await readSqliteFile(path, (reader) => examineCommandLog(reader, clock));
+  return { findings: [{ level: "ok", what: WHAT, detail }, ...(log === null ? [] : [log])], lastWriteMs, clusterIdentity, lack };
 }
 
 function fail(detail: string): Finding {

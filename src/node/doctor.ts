@@ -5,7 +5,8 @@
  *
  * - `doctor-places.ts`: folders, free space, file systems, and whether a node runs on them.
  * - `doctor-buckets.ts`: buckets, credentials, and the store's clock.
- * - `doctor-database.ts`: the metadata.
+ * - `doctor-database.ts`: the database.
+ * - `doctor-metadata.ts`: the snapshot and the command log in it.
  * - `doctor-stores.ts`: whether the stores are those of this database, and allow a new one where there is none.
  * - `doctor-ports.ts`: the listeners' addresses.
  * - `doctor-system.ts`: open files, and the clock.

@@ -116,6 +116,9 @@ export interface Heartbeat {
   readonly isMarked: boolean;
 }
 
+/** The part of a store from which the state is loaded. It writes nothing. */
+export type MetadataReader = Pick<SqlStore, "description" | "readLog" | "readSnapshot">;
+
 export interface SqlStore {
   /** For messages, without secrets: `sqlite:data/meta.db`. */
   readonly description: string;

@@ -10,6 +10,9 @@ import { constants, Database } from "bun:sqlite";
 import fs from "node:fs";
 import { pathToFileURL } from "node:url";
 import { MIB, SQLITE_BUSY_MS } from "../lib/limits.ts";
+import type { MetadataReader } from "./sql-store.ts";
+import { SqliteSnapshotCursor } from "./sqlite-snapshot.ts";
+import { SqliteStatements } from "./sqlite-statements.ts";
 import { toNumber } from "./sqlite-transaction.ts";
 
 /** A larger file is not read as a whole: that takes long, and its readers keep SQLite's log from being cut. */
@@ -46,6 +49,31 @@ export function inspectSqliteFile(path: string): SqliteInspection | null {
       lastWriteMs: readLastWrite(database),
       damage: readDamage(database, sizeBytes),
     };
+  } finally {
+    database.close();
+  }
+}
+
+/** Calls `read` with a reader of the file, which stays unchanged. Returns null, and throws, as `inspectSqliteFile` does. */
+export async function readSqliteFile<T>(path: string, read: (reader: MetadataReader) => Promise<T>): Promise<T | null> {
+  const database = openUnchanged(path);
+  if (database === null) return null;
+  try {
+    database.run(`PRAGMA busy_timeout = ${SQLITE_BUSY_MS}`);
+    const statements = new SqliteStatements(database, () => Date.now());
+    return await read({
+      description: `sqlite:${path}`,
+      readLog: async (after, limit) => statements.readLog(after, limit),
+      readSnapshot: async (onRows) => {
+        const cursor = new SqliteSnapshotCursor(database);
+        try {
+          for (let rows = cursor.next(); rows.length > 0; rows = cursor.next()) await onRows(rows, cursor.head);
+          return cursor.head;
+        } finally {
+          cursor.close();
+        }
+      },
+    });
   } finally {
     database.close();
   }

@@ -330,7 +330,8 @@ export class SqliteStatements {
     let last = after;
     let bytes = 0n;
     for (const row of sizes) {
-      bytes += row.bytes;
+      // The immutable connection of `sqlite-inspection.ts` returns numbers: Bun cannot open a URI with `safeIntegers`.
+      bytes += BigInt(row.bytes);
       if (bytes > LOG_PAGE_BYTES && last > after) break;
       last = row.log_index;
     }
