@@ -6,6 +6,7 @@
 import { Database } from "bun:sqlite";
 import fs from "node:fs";
 import { dirname, resolve } from "node:path";
+import { canSyncDirectories } from "../lib/directory-sync.ts";
 import { messageOf, PicoError } from "../lib/errors.ts";
 import { SQLITE_BUSY_MS } from "../lib/limits.ts";
 import { mountKindOf } from "./mount-table.ts";
@@ -62,7 +63,7 @@ export function openSqliteReader(path: string): Database {
 /** SQLite syncs the folder of its file, but not the folders above, which are made here. */
 function makeFolder(folder: string): void {
   const firstMade = fs.mkdirSync(folder, { recursive: true });
-  if (firstMade === undefined) return;
+  if (firstMade === undefined || !canSyncDirectories(process.platform)) return;
   for (let made = folder; made.length >= firstMade.length; made = dirname(made)) {
     const parent = fs.openSync(dirname(made), "r");
     try {

@@ -36,7 +36,8 @@ export class SqliteSource {
   copyTo(path: string): void {
     try {
       this.#database.query("VACUUM INTO ?").run(path);
-      const file = fs.openSync(path, "r");
+      // Windows syncs only files that are open for writing.
+      const file = fs.openSync(path, "r+");
       try {
         fs.fsyncSync(file);
       } finally {

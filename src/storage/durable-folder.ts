@@ -4,6 +4,7 @@
  */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { canSyncDirectories } from "../lib/directory-sync.ts";
 import { messageOf, PicoError } from "../lib/errors.ts";
 import { errnoOf, isAbsence } from "./file-error.ts";
 
@@ -12,6 +13,8 @@ import { errnoOf, isAbsence } from "./file-error.ts";
  * and not where the folder could not be opened for it.
  */
 export async function syncFolder(path: string, onFailure?: (error: unknown) => void): Promise<void> {
+  // Callers also rely on the error for a missing directory.
+  if (!canSyncDirectories(process.platform)) return fs.access(path);
   const handle = await fs.open(path, "r");
   try {
     await handle.sync();
