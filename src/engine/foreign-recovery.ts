@@ -11,6 +11,7 @@
 import { sleep } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import { RECOVERY_END_MS, RECOVERY_WARM_BYTES_MAX } from "../lib/limits.ts";
+import type { Logger } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { formatRegistration, type RegistrationName } from "../lib/registration.ts";
 import { type BatchReplayComponents, replayInBatches } from "./batch-replay.ts";
@@ -21,6 +22,7 @@ import type { WalTrimmer } from "./wal-trimmer.ts";
 
 export interface ForeignRecoveryComponents extends BatchReplayComponents {
   readonly random: Random;
+  readonly log: Logger;
   readonly wal: WalStore;
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
@@ -57,7 +59,7 @@ export async function recoverForeign(
   self: RegistrationName,
   { signal, onProgress = () => {}, early = null }: RecoveryAttempt,
 ): Promise<RecoveredWal> {
-  const { wal: store, clock, random, metadata, trimmer, toldNumber, onOutrun } = components;
+  const { wal: store, clock, random, log, metadata, trimmer, toldNumber, onOutrun } = components;
   const position = metadata.view.registration(victim)?.fencedNumber ?? null;
   if (position === null) throw new PicoError("internal", `registration ${formatRegistration(victim)} is recovered before it is fenced`);
   const startedMs = clock.monotonicMs();
@@ -65,6 +67,7 @@ export async function recoverForeign(
     store,
     clock,
     random,
+    log,
     registration: victim,
     position,
     toldNumber,

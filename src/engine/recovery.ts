@@ -113,7 +113,7 @@ export class Recovery {
     const toldNumber = await this.#components.toldNumber(registration);
     const onSurveyed = this.#count("survey");
     const options = { store: wal, clock, random, registration, position, toldNumber, onSurveyed, onOutrun, signal };
-    const taken = await takeOverWal({ ...options, takenBy: self });
+    const taken = await takeOverWal({ ...options, log, takenBy: self });
     this.#tombstoneMs ??= clock.monotonicMs();
     const lastNumber = this.#isLong(taken) ? await this.#uploadInBatches(taken) : await this.#uploadAtOnce(taken);
     this.#tell({ step: "end" });

@@ -33,6 +33,7 @@ import {
   WAL_RETRY_MS_MAX,
   WAL_RETRY_MS_MIN,
 } from "../lib/limits.ts";
+import type { Logger } from "../lib/log.ts";
 import { mapConcurrently } from "../lib/map-concurrently.ts";
 import type { Random } from "../lib/random.ts";
 import { formatRegistration, type RegistrationName } from "../lib/registration.ts";
@@ -60,6 +61,8 @@ export interface TakeoverOptions {
   readonly onSurveyed?: (bytes: number) => void;
   /** Called again and again while the writer keeps being faster: it should be told of its fence by another way. */
   readonly onOutrun?: (() => void) | undefined;
+  /** Gets a warning if a takeover discards segments after the end. */
+  readonly log?: Logger;
   /** Once it aborts the store is asked for nothing more, and the takeover ends with `unavailable`. */
   readonly signal?: AbortSignal;
 }
@@ -95,7 +98,10 @@ export async function takeOverWal(options: TakeoverOptions & { readonly takenBy:
   for (let round = 0; round < TAKEOVER_ROUNDS_MAX; round++) {
     await survey.lookWhole();
     const end = survey.findEnd();
-    if (end.tombstoneGoesTo === null) return survey.result(end.lastNumber, true);
+    if (end.tombstoneGoesTo === null) {
+      survey.logDiscardedTail(end.lastNumber);
+      return survey.result(end.lastNumber, true);
+    }
     if (round > 0 && round % TAKEOVER_ROUNDS_OUTRUN === 0) options.onOutrun?.();
     await putTombstone(options, end.lastNumber, end.tombstoneGoesTo);
   }
@@ -326,6 +332,25 @@ class Survey {
       }
     }
     return { lastNumber: (firstBad ?? number) - 1, tombstoneGoesTo: number };
+  }
+
+  /** A crash during a write leaves such a tail, but so does a disk that corrupts the last segment, so the operator must see it. */
+  logDiscardedTail(lastNumber: number): void {
+    const { log, registration, store } = this.#options;
+    const discarded = [...this.#found]
+      .filter(([number, found]) => number > lastNumber && ("damage" in found || !found.isTombstone))
+      .sort(([left], [right]) => left - right);
+    const [first] = discarded;
+    if (first === undefined) return;
+    const [firstNumber, found] = first;
+    log?.warn("discarded a torn WAL tail that was not known to be durable", {
+      registration: formatRegistration(registration),
+      wal: store.description,
+      lastKeptNumber: lastNumber,
+      firstDiscardedNumber: firstNumber,
+      segments: discarded.length,
+      reason: "damage" in found ? found.damage : `segment ${lastNumber + 1} was not complete when the WAL was ended`,
+    });
   }
 
   result(lastNumber: number, isFenced: boolean): TakenWal {

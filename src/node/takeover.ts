@@ -78,7 +78,7 @@ async function recoverFenced(
   self: RegistrationName,
   attempt: RecoveryAttempt,
 ): Promise<RecoveredWal> {
-  const { clock, random, wal, metadata, engine, uploader, removalGate, settings, onFatal } = units;
+  const { clock, random, log, wal, metadata, engine, uploader, removalGate, settings, onFatal } = units;
   const markers = removalGate.assertReached().catch((error) => {
     if (isPicoError(error, "corrupt")) onFatal(error);
     throw error;
@@ -90,7 +90,7 @@ async function recoverFenced(
     void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
   const { trimmer } = engine;
   const onOutrun = fenceNoticePoster(units, victim);
-  const components = { clock, random, metadata, wal, toldNumber, onOutrun, uploader, trimmer, batchBytes, warm };
+  const components = { clock, random, log, metadata, wal, toldNumber, onOutrun, uploader, trimmer, batchBytes, warm };
   return recoverForeign(components, victim, self, attempt);
 }
 

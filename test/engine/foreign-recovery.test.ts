@@ -6,6 +6,7 @@ import { RECOVERY_BATCH_BYTES, RECOVERY_END_MS } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
 import { codeOf } from "../support/code-of.ts";
+import { noted } from "../support/noted-log.ts";
 import { TestNode } from "../support/test-node.ts";
 
 const VICTIM: RegistrationName = { nodeId: 1, nodeEpoch: 1 };
@@ -43,9 +44,10 @@ function takerOf(node: TestNode, { batchBytes = RECOVERY_BATCH_BYTES }: { readon
   const clock = new NotingClock();
   const { metadata, uploader } = taker;
   const stores = { metadata, wal: taker.wal, uploader, trimmer: taker.engine.trimmer, toldNumber: 0 };
-  const parts = { clock, random: systemRandom, ...stores, batchBytes };
+  const { log, lines } = noted();
+  const parts = { clock, random: systemRandom, log, ...stores, batchBytes };
   const run = (signal = new AbortController().signal) => recoverForeign(parts, VICTIM, SECOND, { signal });
-  return { taker, clock, run };
+  return { taker, clock, run, lines };
 }
 
 const producer = (seq: number) => ({ producer: { producerId: "p", producerEpoch: 0n, seq: BigInt(seq) } });
@@ -66,6 +68,16 @@ async function expectServed(taker: TestNode, count: number): Promise<void> {
 }
 
 describe("the recovery of another node", () => {
+  test("logs a torn tail that it discards", async () => {
+    const node = await fencedNode((victim) => fill(victim, 1));
+    const lastKeptNumber = (await node.wal.list(VICTIM, 0)).at(-1) ?? 0;
+    await node.wal.create(VICTIM, lastKeptNumber + 1, new Uint8Array(100));
+    const { taker, run, lines } = takerOf(node);
+    await run();
+    expect(lines).toMatchObject([{ text: expect.stringContaining("torn WAL tail"), fields: { lastKeptNumber, segments: 1 } }]);
+    await expectServed(taker, 1);
+  });
+
   test("brings all that it acknowledged into data objects, whatever the size of the batches, and inherits its streams", async () => {
     const objectCounts: number[] = [];
     for (const batchBytes of [1, 500, 1_000_000]) {

@@ -13,6 +13,7 @@ import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { codeOf } from "../support/code-of.ts";
 import { watchCloses } from "../support/commits.ts";
 import { holdUpload } from "../support/held-upload.ts";
+import { silentLog } from "../support/silent-log.ts";
 import { bodiesOf, record, TestNode, type TestNodeOptions } from "../support/test-node.ts";
 
 interface ForgedEntry {
@@ -362,4 +363,26 @@ describe("a log that closes more streams than one commit may", () => {
       heir.kill();
     });
   }
+});
+
+describe("the warning about a torn WAL tail", () => {
+  const next = (streamId: number): ForgedEntry => ({ streamId, baseOffset: 1, changeNumber: 2, base: null });
+
+  test.each([
+    ["is absent after an intact WAL", 2, 0, []],
+    ["names a segment that was cut short", 2, 5, [{ lastKeptNumber: 1, firstDiscardedNumber: 2, segments: 1 }]],
+    ["names an intact segment after a gap", 3, 0, [{ lastKeptNumber: 1, firstDiscardedNumber: 3, segments: 1 }]],
+  ])("%s", async (_, number, cutBytes, expected) => {
+    using warn = spyOn(silentLog, "warn");
+    const node = await new TestNode().start(1);
+    const { streamId } = (await node.create("/a")).info;
+    node.kill();
+    await node.wal.create(SELF, 1, segmentOf(1, first(streamId)));
+    const bytes = segmentOf(number, next(streamId));
+    encodeSegmentHeader(bytes, { registration: SELF, number, trimPoint: 0, durableNumber: 1 });
+    await node.wal.create(SELF, number, bytes.subarray(0, bytes.length - cutBytes));
+    await node.successor().start(2);
+    const warnings = warn.mock.calls.filter(([message]) => message.startsWith("discarded a torn WAL tail"));
+    expect(warnings.map(([, fields]) => fields)).toMatchObject(expected);
+  });
 });
