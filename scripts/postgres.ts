@@ -7,26 +7,13 @@
  * `PICO_TEST_POSTGRES` names another installation: the folder with `bin/initdb` and `bin/postgres`. The package has no
  * `pg_dump`, which wants a server no newer than itself: where one is needed Debian's installation has both. A server listens on
  * a free port of the loopback interface, and is ended by whoever started it. Postgres refuses to run as root, so there it
- * runs as `nobody`.
+ * runs as `nobody`, from a temporary copy of the installation if that user cannot reach it.
  */
-import {
-  chmodSync,
-  chownSync,
-  closeSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
-import { dirname, join, relative } from "node:path";
+import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { dirname, join, relative, resolve } from "node:path";
 import postgres from "postgres";
 import { freePort } from "./free-port.ts";
+import { copyForUnprivilegedUser, giveToUnprivilegedUser, isReachable, makeReachableDirectory, UNPRIVILEGED_USER } from "./unprivileged.ts";
 
 const root = dirname(import.meta.dir);
 const PACKAGE = join(
@@ -37,8 +24,6 @@ const PACKAGE = join(
 const START_MS_MAX = 60_000;
 const START_TRIES_MAX = 20;
 const START_PAUSE_MS = 250;
-/** Of `nobody` on Linux. */
-const UNPRIVILEGED_ID = 65_534;
 
 export const POSTGRES_HOME = process.env.PICO_TEST_POSTGRES ?? join(PACKAGE, "native");
 export const POSTGRES_MISSING = `no Postgres at ${POSTGRES_HOME}: install the packages (node scripts/bootstrap.mjs), or name an installation with PICO_TEST_POSTGRES=FOLDER`;
@@ -91,12 +76,14 @@ export async function startPostgres(
 ): Promise<PostgresServer> {
   if (!existsSync(join(home, "bin/postgres"))) throw new Error(POSTGRES_MISSING);
   linkLibraries();
-  const folder = mkdtempSync(join(tmpdir(), "pico-postgres-"));
-  const data = directory ?? join(folder, "data");
-  const server = new Server(folder, data, await freePort(), settings, home);
+  const folder = makeReachableDirectory("pico-postgres-");
+  const data = directory === null ? join(folder, "data") : resolve(directory);
+  const runnableHome = isReachable(join(home, "bin/postgres")) ? home : join(folder, "installation");
+  const server = new Server(folder, data, await freePort(), settings, runnableHome);
   try {
+    if (runnableHome !== home) copyForUnprivilegedUser(home, runnableHome);
     const isFresh = !existsSync(join(data, "PG_VERSION"));
-    if (isFresh) await initialize(home, folder, data);
+    if (isFresh) await initialize(runnableHome, folder, data);
     await server.resume();
     if (isFresh) await server.createDatabase(POSTGRES_DATABASE);
     return server;
@@ -206,13 +193,12 @@ class Server implements PostgresServer {
 }
 
 async function initialize(home: string, folder: string, data: string): Promise<void> {
-  // The unprivileged user passes through to its own folder, which alone it may write.
-  chmodSync(folder, 0o755);
   mkdirSync(data, { recursive: true, mode: 0o700 });
+  giveToUnprivilegedUser(data);
+  if (!isReachable(data)) throw new Error(`Postgres runs as nobody, who cannot reach ${data}; name a directory outside private ones`);
   const passwordPath = join(folder, "password");
   writeFileSync(passwordPath, POSTGRES_PASSWORD);
-  const { uid, gid } = asUnprivileged();
-  for (const path of uid === undefined || gid === undefined ? [] : [data, passwordPath]) chownSync(path, uid ?? 0, gid ?? 0);
+  giveToUnprivilegedUser(passwordPath);
   const words = ["-D", data, "--auth=scram-sha-256", `--username=${POSTGRES_USER}`, `--pwfile=${passwordPath}`];
   const child = Bun.spawn([join(home, "bin/initdb"), ...words, "--encoding=UTF8", "--locale=C", "--no-sync"], {
     ...asUnprivileged(),
@@ -227,7 +213,7 @@ async function initialize(home: string, folder: string, data: string): Promise<v
 /** Who runs the server, and with which variables: nothing of the person who runs the tests. */
 function asUnprivileged(): { readonly env: Record<string, string>; readonly uid?: number; readonly gid?: number } {
   const env = { PATH: process.env.PATH ?? "", LC_ALL: "C", TZ: "UTC" };
-  return process.getuid?.() === 0 ? { env, uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID } : { env };
+  return { env, ...UNPRIVILEGED_USER };
 }
 
 /** Packages carry no symbolic links; these would be the work of an install script, and none is run. */
@@ -253,8 +239,8 @@ async function main([verb, directory]: readonly string[]): Promise<number> {
   }
   const server = await startPostgres(directory ?? null);
   console.log(`Postgres at 127.0.0.1:${server.port}. A node on it:\n\npico serve --meta-url '${server.url()}'`);
-  await new Promise<void>((resolve) => {
-    for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => resolve());
+  await new Promise<void>((onSignal) => {
+    for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => onSignal());
   });
   await server.stop();
   return 0;

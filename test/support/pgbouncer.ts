@@ -1,16 +1,14 @@
 /** A real pgbouncer (Debian's package) before a Postgres. */
-import { chmodSync, chownSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import net from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
 import { POSTGRES_PASSWORD, POSTGRES_USER, type PostgresServer } from "../../scripts/postgres.ts";
+import { giveToUnprivilegedUser, isReachable, makeReachableDirectory, UNPRIVILEGED_USER } from "../../scripts/unprivileged.ts";
 
 export const PGBOUNCER_PATH = Bun.which("pgbouncer", { PATH: `${process.env.PATH ?? ""}:/usr/sbin` });
 export const PGBOUNCER_MISSING = "no pgbouncer: apt-get install pgbouncer";
 
-/** It refuses to run as root, as Postgres does. */
-const UNPRIVILEGED_ID = 65_534;
 const START_MS_MAX = 30_000;
 
 export interface Pgbouncer {
@@ -21,21 +19,25 @@ export interface Pgbouncer {
 /** `settings`: lines of its section `pgbouncer`. */
 export async function startPgbouncer(server: PostgresServer, settings: readonly string[]): Promise<Pgbouncer> {
   if (PGBOUNCER_PATH === null) throw new Error(PGBOUNCER_MISSING);
-  const folder = mkdtempSync(join(tmpdir(), "pico-pgbouncer-"));
+  const folder = makeReachableDirectory("pico-pgbouncer-");
   const [configPath, usersPath, logPath] = [join(folder, "pgbouncer.ini"), join(folder, "users"), join(folder, "log")];
   const port = await freePort();
   const own = ["listen_addr = 127.0.0.1", `listen_port = ${port}`, "unix_socket_dir =", "auth_type = plain", `auth_file = ${usersPath}`];
   writeFileSync(configPath, `[databases]\n* = host=127.0.0.1 port=${server.port}\n[pgbouncer]\n${[...own, ...settings].join("\n")}\n`);
   writeFileSync(usersPath, `"${POSTGRES_USER}" "${POSTGRES_PASSWORD}"\n`);
-  chmodSync(folder, 0o755);
-  const isRoot = process.getuid?.() === 0;
-  if (isRoot) for (const path of [configPath, usersPath]) chownSync(path, UNPRIVILEGED_ID, UNPRIVILEGED_ID);
+  // It refuses to run as root, as Postgres does.
+  for (const path of [configPath, usersPath]) giveToUnprivilegedUser(path);
+  const program = isReachable(PGBOUNCER_PATH) ? PGBOUNCER_PATH : join(folder, "pgbouncer");
+  if (program !== PGBOUNCER_PATH) {
+    copyFileSync(PGBOUNCER_PATH, program);
+    giveToUnprivilegedUser(program);
+  }
   const log = openSync(logPath, "a");
-  const child = Bun.spawn([PGBOUNCER_PATH, configPath], {
+  const child = Bun.spawn([program, configPath], {
     cwd: folder,
     env: { PATH: process.env.PATH ?? "" },
     stdio: ["ignore", log, log],
-    ...(isRoot ? { uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID } : {}),
+    ...UNPRIVILEGED_USER,
   });
   const stop = async () => {
     child.kill("SIGTERM");
