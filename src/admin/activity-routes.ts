@@ -1,15 +1,14 @@
-/** What the node did lately, for the dashboard's charts. */
+/** The node's recent activity, for the dashboard's charts. */
 import { Type as t } from "@sinclair/typebox";
+import { Elysia } from "elysia";
 import { OFFSET_MAX } from "../lib/limits.ts";
 import { queryOf } from "../protocol/exchange.ts";
 import { STRICT_U64_PATTERN } from "../protocol/integers.ts";
 import { type Activity, ActivityAnswer } from "./activity-schemas.ts";
-import { errorAnswer, jsonAnswer } from "./admin-answer.ts";
-import type { AdminRoute } from "./admin-route.ts";
-import { ErrorAnswer } from "./admin-schemas.ts";
 import type { AdminSource } from "./admin-source.ts";
-
-const SINCE_PATTERN = new RegExp(STRICT_U64_PATTERN);
+import { exchangeOf } from "./api-request.ts";
+import { failure } from "./order-answers.ts";
+import { response } from "./response-schema.ts";
 
 const CACHE_EXAMPLE: Activity["caches"]["log"] = {
   bytes: 1_048_576,
@@ -66,49 +65,45 @@ const ACTIVITY_EXAMPLE: Activity = {
       failures: 0,
     },
   ],
-  errors: [{ atMs: 1_760_000_004_000, level: "warn", message: "an upload failed and is tried again: no space is left", count: 2 }],
+  errors: [{ atMs: 1_760_000_004_000, level: "warn", message: "upload failed; retrying: no space left on device", count: 2 }],
   readers: { longPoll: 2, sse: 8, parked: 10 },
   streams: { count: 40, open: 12 },
   caches: { log: CACHE_EXAMPLE, block: { ...CACHE_EXAMPLE, bytesMax: 104_857_600 } },
   memory: { residentBytes: 134_217_728 },
 };
 
-export function activityRoute(source: AdminSource): AdminRoute {
-  return {
-    method: "GET",
-    path: "/admin/activity",
-    about: {
-      tag: "Node",
-      summary: "What this node did in the last ten minutes",
+const ActivityQuery = t.Object({
+  since: t.Optional(
+    t.String({
+      pattern: STRICT_U64_PATTERN,
       description:
-        "Rates and latencies in samples of two seconds, and the present state of backlog, command log, background loops, live reads and caches. " +
-        "Taken from memory, whatever there is in streams: made to be asked every two seconds with the `atMs` of the last sample as `since`.",
-      parameters: [
-        {
-          name: "since",
-          in: "query",
-          description: "Only samples that ended behind this, in ms since 1970; all of them without it, or where it lies in the future.",
-          schema: t.String({ pattern: STRICT_U64_PATTERN }),
-          example: "1760000008000",
-        },
-      ],
-      answers: {
-        200: { description: "The samples, and how things stand", schema: ActivityAnswer, example: ACTIVITY_EXAMPLE },
-        400: {
-          description: "`since` is no whole number",
-          schema: ErrorAnswer,
-          example: { error: 'since is "yesterday"; send a whole number of ms since 1970' },
-        },
+        "Return only the samples that ended after this time, in ms since 1970. All are returned if it is omitted or in the future.",
+      examples: ["1760000008000"],
+      error: "send a whole number of ms since 1970",
+    }),
+  ),
+});
+
+export function activityRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Node"] }).get(
+    "/admin/activity",
+    ({ query }) => source.activity(query.since === undefined ? null : Math.min(Number(query.since), OFFSET_MAX)),
+    {
+      query: ActivityQuery,
+      // As in the Pico protocol, the first value of a repeated parameter counts. Elysia would take the last.
+      transform(context) {
+        context.query = queryOf(exchangeOf(context.request)).pick(["since"]);
+      },
+      response: {
+        200: response(ActivityAnswer, "The samples and the current state", ACTIVITY_EXAMPLE),
+        400: failure("`since` is not a whole number", 'since of the query is "yesterday": send a whole number of ms since 1970'),
+      },
+      detail: {
+        summary: "Get this node's activity in the last ten minutes",
+        description:
+          "Returns rates and latencies in two-second samples, and the current state of the backlog, command log, background loops, live reads and caches. " +
+          "It is served from memory, at a cost that does not depend on the streams. Poll it every two seconds, passing the last sample's `atMs` as `since`.",
       },
     },
-    handle: (exchange) => {
-      const since = queryOf(exchange).get("since");
-      if (since === undefined) return jsonAnswer(exchange, 200, source.activity(null));
-      if (!SINCE_PATTERN.test(since)) {
-        return errorAnswer(exchange, 400, `since is ${JSON.stringify(since.slice(0, 40))}; send a whole number of ms since 1970`);
-      }
-      // However far in the future it lies.
-      return jsonAnswer(exchange, 200, source.activity(Math.min(Number(since), OFFSET_MAX)));
-    },
-  };
+  );
 }

@@ -1,10 +1,10 @@
-/** Words the figures of a node as the answer of `GET /admin/activity`. */
+/** Formats a node's statistics as the response of `GET /admin/activity`. */
 import { ACTIVITY_SAMPLE_MS } from "../lib/limits.ts";
 import type { LoopFigures } from "../lib/loop-record.ts";
 import type { Activity } from "./activity-schemas.ts";
 import type { CacheFigures, NodeFigures } from "./node-figures.ts";
 
-/** Before there is a cache. */
+/** Reported until the caches exist. */
 const NO_CACHE: CacheFigures = { bytes: 0, bytesMax: 0, entries: 0, hits: 0, misses: 0, evictions: 0 };
 
 export interface RecentActivity {
@@ -13,12 +13,12 @@ export interface RecentActivity {
   readonly errors: Activity["errors"];
 }
 
-export function describeActivity(figures: NodeFigures, { nowMs, samples, errors }: RecentActivity): Activity {
-  const { core, traffic } = figures;
-  const toWallMs = (monotonicMs: number | null) => (monotonicMs === null ? null : figures.toWallMs(monotonicMs));
+export function describeActivity(stats: NodeFigures, { nowMs, samples, errors }: RecentActivity): Activity {
+  const { core, traffic } = stats;
+  const toWallMs = (monotonicMs: number | null) => (monotonicMs === null ? null : stats.toWallMs(monotonicMs));
   return {
     nowMs,
-    startedAtMs: figures.startedAtMs,
+    startedAtMs: stats.startedAtMs,
     intervalMs: ACTIVITY_SAMPLE_MS,
     samples,
     backlog: describeBacklog(core?.engine),
@@ -39,13 +39,13 @@ export function describeActivity(figures: NodeFigures, { nowMs, samples, errors 
     },
     streams: { count: core?.streamCount ?? 0, open: core?.openCount ?? 0 },
     caches: core?.caches ?? { log: NO_CACHE, block: NO_CACHE },
-    memory: { residentBytes: figures.residentBytes },
+    memory: { residentBytes: stats.residentBytes },
   };
 }
 
-type EngineFigures = NonNullable<NodeFigures["core"]>["engine"];
+type EngineStats = NonNullable<NodeFigures["core"]>["engine"];
 
-function describeBacklog(engine: EngineFigures | undefined): Activity["backlog"] {
+function describeBacklog(engine: EngineStats | undefined): Activity["backlog"] {
   return {
     walBytes: engine?.backlogCostBytes ?? 0,
     walBytesMax: engine?.backlogBytesMax ?? 0,
@@ -57,7 +57,7 @@ function describeBacklog(engine: EngineFigures | undefined): Activity["backlog"]
   };
 }
 
-function describeUploads(engine: EngineFigures | undefined): Activity["uploads"] {
+function describeUploads(engine: EngineStats | undefined): Activity["uploads"] {
   const uploads = engine?.uploads;
   return {
     count: uploads?.uploadCount ?? 0,

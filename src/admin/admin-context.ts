@@ -1,4 +1,4 @@
-/** What the admin listener is made of. */
+/** The dependencies of the admin listener. */
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
 import type { OriginPolicy } from "../protocol/origin-policy.ts";
@@ -12,6 +12,6 @@ export interface AdminContext {
   readonly log: Logger;
   readonly clock: Clock;
   readonly pico: PicoMount;
-  /** The dashboard. */
+  /** The files of the dashboard and the API explorer. */
   readonly files: readonly ShippedFile[];
 }

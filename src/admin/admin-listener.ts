@@ -1,50 +1,51 @@
 /**
- * The operators' listener: health, readiness, the admin API, the dashboard, and the Pico protocol for its pages.
- * Order of decisions: `/pico`, whether the page may talk to us, the route of the path, the files. None of the
- * API's answers opens a stream or asks the database, so it answers from the first moment of a start, however
- * long the replay takes (contract, admin.md 1 and 2).
+ * The listener for operators: health and readiness probes, the admin API, the dashboard, and the Pico protocol for
+ * the dashboard's pages. No `GET` of the API opens a stream or queries the database, so the listener responds
+ * from the first moment of startup, however long the WAL replay takes.
  */
 import type { Exchange } from "../protocol/exchange.ts";
 import { createHttpListener, type HttpListener } from "../protocol/http-listener.ts";
 import { judgeExchange, refusing, withExchange } from "../protocol/protocol-edge.ts";
 import type { MaybePromise } from "../streams/stream-service.ts";
-import { errorAnswer, otherMethod, preflightAnswer, refusalAnswer } from "./admin-answer.ts";
+import { errorResponse, preflightResponse, thrownErrorResponse } from "./admin-answer.ts";
+import { createAdminApi } from "./admin-api.ts";
 import type { AdminContext } from "./admin-context.ts";
-import { adminRoutes } from "./admin-routes.ts";
+import { toApiRequest } from "./api-request.ts";
 import { isBelowPico } from "./pico-mount.ts";
-import { RouteTable } from "./route-table.ts";
 import { StaticFiles } from "./static-files.ts";
 
 export function createAdminListener(context: AdminContext): HttpListener {
   const { policy, log, pico } = context;
-  const routes = new RouteTable(adminRoutes(context));
+  const api = createAdminApi(context);
   const files = new StaticFiles(context.files);
 
   function handle(exchange: Exchange): MaybePromise<Response> {
-    if (isBelowPico(exchange.rawPath)) return pico.answer(exchange);
-    const verdict = judgeExchange(policy, exchange);
-    if (exchange.method === "OPTIONS") return preflightAnswer(exchange);
-    if (!verdict.isAllowed) {
-      const page = isOpenedByLink(exchange) ? files.answer(exchange) : null;
-      return page ?? errorAnswer(exchange, 403, `refused: the ${verdict.reason}`);
+    // The Pico protocol makes its own checks and has its own error format.
+    if (isBelowPico(exchange.rawPath)) return pico.handle(exchange);
+
+    const origin = judgeExchange(policy, exchange);
+    if (exchange.method === "OPTIONS") return preflightResponse(exchange);
+    if (!origin.isAllowed) {
+      const page = isLinkNavigation(exchange) ? files.handle(exchange) : null;
+      return page ?? errorResponse(exchange, 403, `refused: the ${origin.reason}`);
     }
-    const { methods, rest } = routes.find(exchange.rawPath);
-    const route = methods.get(exchange.method);
-    if (route !== undefined) return route.handle(exchange, rest);
-    if (methods.size > 0) return otherMethod(exchange, methods.keys());
-    return files.answer(exchange) ?? errorAnswer(exchange, 404, `there is nothing at ${exchange.rawPath}`);
+
+    // An authentication check belongs here: every route and file is served below, and no request body has been read yet.
+
+    return files.handle(exchange) ?? api.handle(toApiRequest(exchange));
   }
 
-  return createHttpListener(context, withExchange(refusing(handle, (exchange, error) => refusalAnswer(exchange, error, log))), (error) => {
-    log.error("an admin request failed before it was looked at", { error });
+  const handleError = (exchange: Exchange, error: unknown) => thrownErrorResponse(exchange, error, log);
+  return createHttpListener(context, withExchange(refusing(handle, handleError)), (error) => {
+    log.error("admin request failed before routing", { error });
     return Response.json({ error: "the server failed; its log has the cause" }, { status: 500 });
   });
 }
 
 /**
- * A link on any page may open the dashboard in a tab of its own: the files are the same for everybody, and the page
- * that linked can neither read nor frame them.
+ * A link on any site may open the dashboard in its own tab. That is safe because the files are the same for every
+ * user, and the linking page can neither read nor frame them.
  */
-function isOpenedByLink({ method, headers }: Exchange): boolean {
+function isLinkNavigation({ method, headers }: Exchange): boolean {
   return method === "GET" && headers["sec-fetch-mode"] === "navigate" && headers["sec-fetch-dest"] === "document";
 }

@@ -1,46 +1,41 @@
-/** What the admin API answers, as schemas: the types that the node fills, and what the API description shows. */
+/** Response schemas for readiness, the cluster, nodes and streams. They type the node's results and describe them in OpenAPI. */
 import { type TSchema, type TUnsafe, Type as t } from "@sinclair/typebox";
-import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX, NODE_ID_MAX, NODE_ID_MIN } from "../lib/limits.ts";
+import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../lib/limits.ts";
+import { Count, NodeId, Nullable, OneOf, Timestamp, TruncatedList } from "./common-schemas.ts";
+import { HeldUntil } from "./gc-schemas.ts";
+import { ScrubOutcome } from "./scrub-schemas.ts";
 
-export const Count = (description: string) => t.Integer({ minimum: 0, description });
-export const NodeId = (description: string) => t.Integer({ minimum: NODE_ID_MIN, maximum: NODE_ID_MAX, description });
-/** Names and ids that people chose are data: a page that shows one must not take it for markup. */
-const Chosen = (description: string) => t.String({ description });
-const OrNull = <T extends TSchema>(schema: T, description: string) => t.Union([schema, t.Null()], { description });
-/** The first of many, and how many there are. */
-export const FirstOf = <T extends TSchema>(item: T, description: string) =>
-  t.Object({ count: Count("All of them, those left out included"), items: t.Array(item, { maxItems: ADMIN_ITEMS_MAX }) }, { description });
-export const Millis = (description: string) => t.Integer({ minimum: 0, description: `${description}, in ms since 1970` });
+/** A name or id that a user chose. A page that shows it must treat it as text, never as markup. */
+const UserText = (description: string) => t.String({ description });
 
-export const ErrorAnswer = t.Object(
-  { error: t.String({ description: "What was refused, which value, and what to do" }) },
-  { $id: "AdminError", description: "An error of the admin API" },
-);
+const Registered = t.Boolean({ description: "The node is registered, and its previous incarnation has been recovered" });
+const RespondingNodeId = t.Integer({ description: "Id of the responding node" });
+const Level = Count("0 for objects as uploaded, higher for compacted ones");
 
 export const ReadyAnswer = t.Object(
   {
-    ready: t.Boolean({ description: "Serving and registered: requests may be sent here" }),
-    serving: t.Boolean({ description: "False from the begin of a graceful stop" }),
-    registered: t.Boolean({ description: "The registration stands and what its predecessor left is recovered" }),
+    ready: t.Boolean({ description: "The node is serving and registered, so requests may be sent to it" }),
+    serving: t.Boolean({ description: "Turns false when a graceful shutdown begins" }),
+    registered: Registered,
     appliedIndex: Count("Last applied row of the command log"),
-    nodeId: t.Integer({ description: "Of the node that answers" }),
+    nodeId: RespondingNodeId,
     phase: t.String({
-      description: "opening, starting, degraded (reads only, until the start can write), recovering, serving, stopping or stopped",
+      description: "opening, starting, degraded (read-only until startup is able to write), recovering, serving, stopping or stopped",
     }),
     stalled: t.Boolean({
       description:
-        "The WAL takes no writes now, or what waits for upload fills its memory, so that appends are refused. Reads go on, and `ready` does not fall for it",
+        "Appends are rejected because the WAL accepts no writes or the upload backlog fills its memory. Reads continue, and `ready` is not affected",
     }),
-    recovery: t.Union(
-      [
-        t.Object({
-          step: t.String({ description: "survey (all is read and checked), replay, upload, end or done" }),
-          segments: Count("WAL segments surveyed so far, and from the replay on replayed so far"),
-          bytes: Count("Their bytes"),
-        }),
-        t.Null(),
-      ],
-      { description: "How far the recovery of an earlier life of this node is; null without one" },
+    recovery: Nullable(
+      t.Object(
+        {
+          step: t.String({ description: "survey (reading and checking the whole WAL), replay, upload, end or done" }),
+          segments: Count("WAL segments scanned so far or, from the replay step on, replayed so far"),
+          bytes: Count("Their total size"),
+        },
+        { description: "Progress of the recovery of this node's previous incarnation" },
+      ),
+      "if there is no such recovery",
     ),
   },
   { $id: "Ready" },
@@ -49,154 +44,150 @@ export const ReadyAnswer = t.Object(
 export const ClusterAnswer = t.Object(
   {
     clusterId: t.String({ description: "First part of every key in the object store" }),
-    clusterIdentity: t.Union([t.String(), t.Null()], {
-      description: "Names the database: 32 hex digits, chosen when it was made; null before the node has opened it",
-    }),
-    nodeId: t.Integer({ description: "Of the node that answers" }),
-    nodeEpoch: Count("Of this node's registration; 0 before it is registered"),
-    advertisedAddress: t.String({ description: "Where clients reach this node's stream listener" }),
-    registered: t.Boolean({ description: "The registration stands and what its predecessor left is recovered" }),
+    clusterIdentity: Nullable(
+      t.String({ description: "Identifies the database: 32 hex digits, chosen when it was created" }),
+      "until the node has opened the database",
+    ),
+    nodeId: RespondingNodeId,
+    nodeEpoch: Count("Epoch of this node's registration; 0 until it is registered"),
+    advertisedAddress: t.String({ description: "Public URL of this node's stream listener" }),
+    registered: Registered,
     appliedIndex: Count("Last applied row of the command log"),
-    streamCount: Count("Streams, deleted ones that forks keep included"),
+    streamCount: Count("Streams, including deleted ones that are retained for their forks"),
     objectCount: Count("Live data objects"),
-    streamSetObjectCount: Count("Live data objects of level 0"),
+    streamSetObjectCount: Count("Live data objects at level 0"),
     streamObjectCount: Count("Live compacted data objects"),
-    preparedObjectCount: Count("Data objects being written, or given up and not yet destroyed"),
-    kvEntryCount: Count("0: nothing uses them"),
-    kvBytes: Count("0: nothing uses them"),
-    levels: t.Array(
-      t.Object({
-        level: Count("0: as uploaded; above: compacted"),
-        objects: Count("Live data objects"),
-        bytes: Count("Their size in bytes"),
-      }),
-      { description: "Live data objects by level, lowest first" },
-    ),
+    preparedObjectCount: Count("Data objects that are being written, or were abandoned and are not yet destroyed"),
+    kvEntryCount: Count("Unused; always 0"),
+    kvBytes: Count("Unused; always 0"),
+    levels: t.Array(t.Object({ level: Level, objects: Count("Live data objects"), bytes: Count("Their total size in bytes") }), {
+      description: "Live data objects by level, lowest first",
+    }),
     gc: t.Object({
-      backlog: Count("Destroyed data objects that the store still holds"),
-      oldestSeq: t.Union([Count("Index of the command"), t.Null()], { description: "Command that destroyed the oldest of them" }),
-      nextSeq: Count("As `appliedIndex`"),
-      heldUntilMs: t.Union([Count("In ms since 1970, by the time of the database"), t.Null()], {
-        description: "An operator holds back whatever leaves the store until then; null: nothing does",
-      }),
-      refused: Count("Those of them that the store refused to delete, as this node knows; the lease holder does"),
+      backlog: Count("Destroyed data objects that are still in the store"),
+      oldestSeq: Nullable(Count("Index of the command that destroyed the oldest of them"), "if there are none"),
+      nextSeq: Count("Same as `appliedIndex`"),
+      heldUntilMs: HeldUntil,
+      refused: Count("Objects in the backlog whose deletion the store rejected. Only the lease holder knows this number"),
       refusedSegments: Count(
-        "Segments that the store refused to delete for this node: of its own write-ahead log, of those that it recovered, and, for the lease holder, of what ended ones left",
+        "WAL segments that this node tried to delete and the store rejected: from its own WAL, from WALs it recovered and, on the lease holder, left by ended registrations",
       ),
-      refusedSinceMs: t.Union([t.Number({ minimum: 0 }), t.Null()], {
-        description: "Since when the store has been refusing without a break, in ms since 1970; null: it refuses none",
-      }),
-      lastRefusal: t.Union(
-        [
-          t.Object({
-            code: t.String({ description: "The store's own word" }),
+      refusedSinceMs: Nullable(
+        t.Number({ minimum: 0, description: "Since when the store has continuously rejected deletes, in ms since 1970" }),
+        "if it rejects none",
+      ),
+      lastRefusal: Nullable(
+        t.Object(
+          {
+            code: t.String({ description: "The store's error code" }),
             key: t.String({ description: "Key of the data object" }),
-            message: t.String({ description: "For people" }),
-          }),
-          t.Null(),
-        ],
-        { description: "The newest refusal that stands; null: there is none" },
+            message: t.String({ description: "Human-readable message" }),
+          },
+          { description: "The latest rejected delete that is still unresolved" },
+        ),
+        "if there is none",
       ),
     }),
-    destroyedObjectBacklog: Count("As `gc.backlog`"),
+    destroyedObjectBacklog: Count("Same as `gc.backlog`"),
     snapshot: t.Object({
-      lastAppliedIndex: Count("Index that the last snapshot written by this node stands for; 0: none yet"),
-      lastBytes: Count("Bytes that it wrote"),
-      lastDurationMs: t.Number({ minimum: 0, description: "Time that it took, in ms" }),
-      lastAtMs: t.Number({ minimum: 0, description: "When it was written, in ms since 1970; 0: none yet" }),
+      lastAppliedIndex: Count("Command index of the last snapshot that this node wrote; 0 if there is none yet"),
+      lastBytes: Count("Bytes written for that snapshot"),
+      lastDurationMs: t.Number({ minimum: 0, description: "How long that snapshot took, in ms" }),
+      lastAtMs: t.Number({ minimum: 0, description: "When it was written, in ms since 1970; 0 if there is none yet" }),
       taken: Count("Snapshots that this process wrote"),
-      failed: Count("Snapshots that it could not write"),
+      failed: Count("Snapshots that this process could not write"),
     }),
-    mirror: t.Union(
-      [
-        t.Object({
-          coveredIndex: Count("The command log is in the bucket up to here, as far as this node knows; 0 before it asked"),
-          behindRows: Count("Rows that are applied here and not in the bucket, as far as this node knows; the lease holder copies them"),
-          snapshotIndex: Count("Of the newest snapshot in the bucket that this node knows; 0: none"),
-          snapshotBytes: Count("Its size"),
-        }),
-        t.Null(),
-      ],
-      { description: "The copy of the command log in the object store, for `pico restore`; null: there is none" },
+    mirror: Nullable(
+      t.Object(
+        {
+          coveredIndex: Count("Last command index in the bucket, as far as this node knows; 0 until it has checked"),
+          behindRows: Count("Rows applied here but not yet in the bucket, as far as this node knows. The lease holder copies them"),
+          snapshotIndex: Count("Index of the newest snapshot in the bucket that this node knows of; 0 if there is none"),
+          snapshotBytes: Count("Size of that snapshot"),
+        },
+        { description: "The copy of the command log in the object store, used by `pico restore`" },
+      ),
+      "if there is no mirror",
     ),
-    scrub: t.Union(
-      [
-        t.Object({
-          endedAtMs: t.Union([Count("End, in ms since 1970"), t.Null()], { description: "Null while it runs" }),
-          outcome: t.Union([t.Literal("running"), t.Literal("sound"), t.Literal("damage"), t.Literal("failed")], {
-            description: "As in `/admin/scrub`",
-          }),
-          missing: Count("Live data objects that the store does not have"),
-          damaged: Count("Live data objects of a wrong size or with a wrong checksum"),
-          orphans: Count("Keys that are certainly nobody's"),
+    scrub: Nullable(
+      t.Object(
+        {
+          endedAtMs: Nullable(Timestamp("End time"), "while the scrub is running"),
+          outcome: ScrubOutcome,
+          missing: Count("Live data objects that are missing from the store"),
+          damaged: Count("Live data objects with a wrong size or checksum"),
+          orphans: Count("Keys that are certainly unreferenced"),
           unexplained: Count("Keys that the metadata cannot explain"),
-        }),
-        t.Null(),
-      ],
-      { description: "The last comparison of store and metadata by this node, or the one under way; null: none since its start" },
+        },
+        { description: "This node's running or last scrub, which compares the store with the metadata" },
+      ),
+      "if none has run since startup",
     ),
-    leaseHolder: t.Union([t.Boolean(), t.Null()], { description: "Whether this node runs maintenance; null where no lease is kept" }),
+    leaseHolder: Nullable(t.Boolean({ description: "Whether this node runs maintenance" }), "if no lease is in use"),
     pendingTransfers: t.Array(
       t.Object({
-        streamId: Count("The stream"),
-        fromNode: OrNull(NodeId("Node id"), "Its owner; null where nobody is"),
-        toNode: NodeId("Of the target"),
+        streamId: Count("Stream id"),
+        fromNode: Nullable(NodeId("Id of the current owner"), "if the stream is unowned"),
+        toNode: NodeId("Id of the target node"),
       }),
-      { maxItems: ADMIN_ITEMS_MAX, description: `Streams on their way to another node; the first ${ADMIN_ITEMS_MAX}` },
+      { maxItems: ADMIN_ITEMS_MAX, description: `The first ${ADMIN_ITEMS_MAX} streams that are moving to another node` },
     ),
     failovers: t.Array(
       t.Object({
-        nodeId: NodeId("Of the node that was silent, or was replaced by a later life of its own"),
-        nodeEpoch: Count("Of the life that ended"),
+        nodeId: NodeId("Id of the node that stopped sending heartbeats, or was replaced by its own next incarnation"),
+        nodeEpoch: Count("Epoch of the incarnation that ended"),
         streamCount: Count("Streams that it owned"),
-        fencedByNode: NodeId("Node that saw it"),
-        fencedAtMs: Millis("Since when it can do nothing more"),
-        recoveredAtMs: OrNull(Millis("Since when its streams are served again"), "Null: it is being recovered"),
-        heirNode: OrNull(NodeId("Node that serves them"), "Null: nobody yet"),
+        fencedByNode: NodeId("Id of the node that detected the failure"),
+        fencedAtMs: Timestamp("When the node was fenced, after which it can change nothing"),
+        recoveredAtMs: Nullable(Timestamp("When its streams were served again"), "while it is being recovered"),
+        heirNode: Nullable(NodeId("Id of the successor, which serves its streams"), "if there is none yet"),
       }),
-      { maxItems: HISTORY_EVENTS_MAX, description: `The last ${HISTORY_EVENTS_MAX} since this node started, the newest first` },
+      { maxItems: HISTORY_EVENTS_MAX, description: `The last ${HISTORY_EVENTS_MAX} failovers since this node started, newest first` },
     ),
     moves: t.Array(
       t.Object({
-        fromNode: NodeId("Node that let go of them"),
-        toNode: NodeId("Node that took them"),
-        streamCount: Count("Streams that have moved; it grows while they do"),
-        firstAtMs: Millis("The first of them"),
-        lastAtMs: Millis("The last of them"),
+        fromNode: NodeId("Id of the node that released the streams"),
+        toNode: NodeId("Id of the node that took them over"),
+        streamCount: Count("Streams moved so far; it grows while more are moving"),
+        firstAtMs: Timestamp("When the first stream moved"),
+        lastAtMs: Timestamp("When the last stream moved"),
       }),
       {
         maxItems: HISTORY_EVENTS_MAX,
-        description: `Streams that moved between two live nodes: the last ${HISTORY_EVENTS_MAX} times since this node started, the newest first`,
+        description: `The last ${HISTORY_EVENTS_MAX} moves of streams between two live nodes since this node started, newest first`,
       },
     ),
   },
   { $id: "Cluster" },
 );
 
+const NO_HEARTBEAT = "if no heartbeat is received from the node";
+
 export const NodeAnswer = t.Object(
   {
-    nodeId: NodeId("Chosen by the operator"),
-    nodeEpoch: Count("Of its last registration: one life of the node"),
-    advertisedAddress: OrNull(t.String(), "Where clients reach its stream listener; null where it has none"),
-    slots: Count("Its capacity weight; 0: it gets no streams, and those that it has move away"),
-    local: t.Boolean({ description: "It is the node that answers" }),
-    openingCount: Count("Streams that it owns"),
-    placedCount: Count("Streams on their way to it"),
-    state: t.Union([t.Literal("live"), t.Literal("fenced"), t.Literal("ended")], {
-      description: "Of its last registration: `fenced` while it is being recovered, `ended` after a graceful stop or a recovery",
-    }),
-    heartbeatAgeMs: OrNull(
-      Count("In ms"),
-      "How long the answering node has not heard of it, by its own clock; null where it does not listen, or it is not live",
+    nodeId: NodeId("Node id, chosen by the operator"),
+    nodeEpoch: Count("Epoch of the node's latest registration, which identifies one incarnation"),
+    advertisedAddress: Nullable(t.String({ description: "Public URL of the node's stream listener" }), "if it has none"),
+    slots: Count("Capacity weight. With 0 the node receives no streams, and its streams move to other nodes"),
+    local: t.Boolean({ description: "This is the responding node" }),
+    openingCount: Count("Streams that the node owns"),
+    placedCount: Count("Streams that are moving to the node"),
+    state: OneOf(
+      ["live", "fenced", "ended"],
+      "State of the latest registration: `fenced` while it is being recovered, `ended` after a graceful shutdown or a recovery",
     ),
-    failoverTimeoutMs: OrNull(Count("In ms"), "Others take over when its heartbeats stand still for so long; null: it never had any"),
-    appliedIndex: OrNull(
-      Count("Of the command log"),
-      "How far it has applied that; this and what follows is null where it is not heard of",
+    heartbeatAgeMs: Nullable(
+      Count("Time since the responding node last saw a heartbeat from the node, in ms by its own clock"),
+      "if the responding node does not watch heartbeats, or the node is not live",
     ),
-    openStreams: OrNull(Count("Streams"), "In use on it"),
-    backlogBytes: OrNull(Count("In bytes"), "In its write-ahead log and not uploaded: what others would have to recover"),
-    recoveringNode: OrNull(NodeId("Node id"), "Fenced node that it recovers now; null: none"),
+    failoverTimeoutMs: Nullable(
+      Count("Other nodes take over after this many ms without a heartbeat"),
+      "if the node has never sent heartbeats",
+    ),
+    appliedIndex: Nullable(Count("Last row of the command log that the node has applied"), NO_HEARTBEAT),
+    openStreams: Nullable(Count("Streams in use on the node"), NO_HEARTBEAT),
+    backlogBytes: Nullable(Count("Bytes in its WAL that are not yet uploaded, which another node would have to recover"), NO_HEARTBEAT),
+    recoveringNode: Nullable(NodeId("Id of the fenced node that it is recovering"), `if there is none, or ${NO_HEARTBEAT}`),
   },
   { $id: "Node" },
 );
@@ -205,94 +196,103 @@ export const NodesAnswer = t.Object(
   {
     nodes: t.Array(NodeAnswer, {
       maxItems: ADMIN_ITEMS_MAX,
-      description: `By node id; at most ${ADMIN_ITEMS_MAX}, of which ended ones are left out first`,
+      description: `At most ${ADMIN_ITEMS_MAX} nodes, ordered by id. Ended nodes are omitted first`,
     }),
-    nodeCount: Count("Nodes, those left out included, removed ones not"),
+    nodeCount: Count("Number of nodes, including omitted ones but not removed ones"),
   },
   { $id: "Nodes" },
 );
 
-/** An integer of JSON, which may have more digits than a number of JavaScript: a bigint here. */
-const U64 = t.Integer({ minimum: 0, description: "Seconds, from 0 to 2^64-1" }) as TSchema as TUnsafe<bigint>;
-/** Not a JSON number: those of JavaScript do not hold it. */
+/** A JSON integer that may be too large for a JavaScript number. It is a bigint in the code. */
+const U64 = (description: string) => t.Integer({ minimum: 0, description }) as TSchema as TUnsafe<bigint>;
+/** A 64-bit integer sent as a string, because a JavaScript number cannot hold it. */
 const U64Text = (description: string) => t.String({ pattern: "^[0-9]{1,20}$", description: `${description}, in decimal digits` });
 
-const ForkSource = t.Object({
-  name: OrNull(Chosen("Name"), "Of the source; null where it is not kept any more"),
-  streamId: Count("Of the source"),
-  offset: Count("First offset that is the fork's own: below it the source's records are read"),
-});
+const ForkSource = t.Object(
+  {
+    name: Nullable(UserText("Name of the source stream"), "if the source is no longer retained"),
+    streamId: Count("Id of the source stream"),
+    offset: Count("First offset of the fork's own records. Lower offsets are read from the source"),
+  },
+  { description: "The stream that this one was forked from" },
+);
 
 const Fork = t.Object({
-  name: Chosen("Of the fork"),
-  streamId: Count("Of the fork"),
-  offset: Count("First offset that is its own"),
-  deleted: t.Boolean({ description: "It is deleted, and kept for forks of its own" }),
+  name: UserText("Name of the fork"),
+  streamId: Count("Id of the fork"),
+  offset: Count("First offset of the fork's own records"),
+  deleted: t.Boolean({ description: "The fork is deleted, but retained for its own forks" }),
 });
 
-const HoldingObject = t.Object({
-  objectId: Count("Last part of its key in the object store"),
-  level: Count("0: as uploaded; above: compacted"),
-  startOffset: OrNull(Count("Offset"), "First record of the stream in it; null where it holds only the tail state"),
-  endOffset: OrNull(Count("Offset"), "The stream's tail as of this object; null where the stream goes on in another object of the level"),
-  bytes: Count("Of the whole object, in bytes"),
+const DataObject = t.Object({
+  objectId: Count("Last part of the object's key in the store"),
+  level: Level,
+  startOffset: Nullable(Count("Offset of the stream's first record in the object"), "if the object holds only the tail state"),
+  endOffset: Nullable(Count("The stream's tail as of this object"), "if the stream continues in another object of the same level"),
+  bytes: Count("Size of the whole object in bytes"),
 });
 
-const Serving = t.Object({
-  nextOffset: Count("Durable tail: where the next append lands"),
-  closed: t.Boolean({ description: "Closed for appends, durably" }),
-  liveReads: Count("Long polls and event streams that wait for records"),
-  producers: FirstOf(
-    t.Object({
-      id: Chosen("As the producer named itself"),
-      epoch: U64Text("Epoch of its last append"),
-      lastSeq: U64Text("Sequence of its last append"),
-      lastUsedMs: Millis("Time of its last append"),
-    }),
-    "Producers that the stream remembers",
-  ),
-});
+const Serving = t.Object(
+  {
+    nextOffset: Count("The durable tail: the offset of the next append"),
+    closed: t.Boolean({ description: "The stream is durably closed for appends" }),
+    liveReads: Count("Long polls and event streams waiting for records"),
+    producers: TruncatedList(
+      t.Object({
+        id: UserText("Producer id, chosen by the producer"),
+        epoch: U64Text("Epoch of its last append"),
+        lastSeq: U64Text("Sequence number of its last append"),
+        lastUsedMs: Timestamp("Time of its last append"),
+      }),
+      "Producers that the stream tracks",
+    ),
+  },
+  { description: "The state of the stream on the responding node" },
+);
 
 export const StreamAnswer = t.Object(
   {
-    name: Chosen("As stored, not encoded"),
-    streamId: Count("Unique for ever; a name that is created anew has another"),
+    name: UserText("Stream name as stored, not percent-encoded"),
+    streamId: Count("Never reused; a stream that is recreated under the same name gets a new id"),
     ownerNodeId: t.Integer({
-      description: "Node that serves a request now: the owner, the target of a transfer, or this node where nobody owns it",
+      description: "The node that would serve a request now: the owner, the target of a transfer, or this node if the stream is unowned",
     }),
-    ownerAdvertisedAddress: t.String({ description: "Where clients reach that node; empty where it is not known" }),
-    ownerLocal: t.Boolean({ description: "That node is the one that answers" }),
-    contentType: Chosen("As given at its creation"),
-    kafkaTopic: t.Null({ description: "Always null: there is no Kafka listener" }),
-    ttlSeconds: OrNull(U64, "Sliding life in seconds, as given at its creation; null without one"),
-    expiresAtMs: OrNull(Millis("Instant"), "Absolute end, as given at its creation; null without one"),
-    closed: t.Boolean({ description: "Closed for appends; where another node serves it, as of its last upload" }),
-    state: t.Union([t.Literal("opened"), t.Literal("closed")], { description: "`opened`: a node owns it" }),
-    epoch: Count("Rises with each change of owner, from 1"),
-    nodeId: OrNull(NodeId("Node id"), "Of the owner; null where nobody owns it"),
-    startOffset: Count("Trim point: first offset still readable"),
-    endOffset: Count("Tail as of the last upload; lags behind the stream's own HEAD"),
-    pendingTransfer: OrNull(
-      t.Object({ fromNode: OrNull(NodeId("Node id"), "Its owner"), toNode: NodeId("Node id") }),
-      "On its way to another node",
+    ownerAdvertisedAddress: t.String({ description: "Public URL of that node; empty if it is unknown" }),
+    ownerLocal: t.Boolean({ description: "That node is the responding node" }),
+    contentType: UserText("Content type, as given at creation"),
+    kafkaTopic: t.Null({ description: "Always null, because there is no Kafka listener" }),
+    ttlSeconds: Nullable(U64("Sliding TTL in seconds, from 0 to 2^64-1, as given at creation"), "if there is none"),
+    expiresAtMs: Nullable(Timestamp("Absolute expiry time, as given at creation"), "if there is none"),
+    closed: t.Boolean({ description: "The stream is closed for appends. If another node serves it, this is as of its last upload" }),
+    state: OneOf(["opened", "closed"], "`opened` if a node owns the stream"),
+    epoch: Count("Starts at 1 and increases with each change of owner"),
+    nodeId: Nullable(NodeId("Id of the owner"), "if the stream is unowned"),
+    startOffset: Count("The trim point: the first offset that is still readable"),
+    endOffset: Count("The tail as of the last upload. It lags behind the tail that a HEAD of the stream returns"),
+    pendingTransfer: Nullable(
+      t.Object(
+        { fromNode: Nullable(NodeId("Id of the current owner"), "if the stream is unowned"), toNode: NodeId("Id of the target node") },
+        { description: "The transfer of the stream to another node" },
+      ),
+      "if none is pending",
     ),
-    createdAtMs: Millis("When it was created"),
-    deadlineMs: OrNull(
-      Millis("Instant"),
-      "When it expires unless it is used before; where another node serves it, a lower bound of that; null: never",
+    createdAtMs: Timestamp("When the stream was created"),
+    deadlineMs: Nullable(
+      Timestamp("When the stream expires unless it is used first (a lower bound if another node serves it)"),
+      "if it never expires",
     ),
-    deleted: t.Boolean({ description: "Deleted, and kept for its forks; its name is taken" }),
-    fork: OrNull(ForkSource, "Where it was forked from; null where it is no fork"),
-    forks: FirstOf(Fork, "Forks that share its records"),
+    deleted: t.Boolean({ description: "The stream is deleted, but retained for its forks. Its name stays taken" }),
+    fork: Nullable(ForkSource, "if it is not a fork"),
+    forks: TruncatedList(Fork, "Forks that share the stream's records"),
     objects: t.Object(
       {
-        coveringCount: Count("Live data objects whose range covers the stream: at least as many as hold it"),
-        isComplete: t.Boolean({ description: "These are all that hold it; else only the newest" }),
-        items: t.Array(HoldingObject, { maxItems: ADMIN_ITEMS_MAX }),
+        coveringCount: Count("Live data objects whose range covers the stream; an upper bound on the objects that contain it"),
+        isComplete: t.Boolean({ description: "True if all objects that contain the stream are listed, false if only the newest are" }),
+        items: t.Array(DataObject, { maxItems: ADMIN_ITEMS_MAX }),
       },
-      { description: `Data objects that hold it, newest first; at most ${ADMIN_ITEMS_MAX}` },
+      { description: `At most ${ADMIN_ITEMS_MAX} data objects that contain the stream, newest first` },
     ),
-    serving: OrNull(Serving, "What the answering node knows as its server; null where the stream is not in use there"),
+    serving: Nullable(Serving, "if the stream is not in use there"),
   },
   { $id: "Stream" },
 );

@@ -1,4 +1,4 @@
-/** What the admin listener asks the node. Answers are of the moment; none opens or claims a stream. */
+/** What the admin API needs from the node. Each result is a point-in-time view. No method opens a stream or takes ownership of one. */
 import type { Static } from "@sinclair/typebox";
 import type { Activity } from "./activity-schemas.ts";
 import type { ClusterAnswer, NodeAnswer, NodesAnswer, ReadyAnswer, StreamAnswer } from "./admin-schemas.ts";
@@ -9,30 +9,36 @@ import type { RemovedNodeAnswer, TransferAnswer, TransferOrder } from "./transfe
 export interface AdminSource {
   ready(): typeof ReadyAnswer.static;
   cluster(): typeof ClusterAnswer.static;
-  /** With the samples that ended behind `sinceMs`; null: all of them. */
+  /** Includes the samples that ended after `sinceMs`, or all samples if it is null. */
   activity(sinceMs: number | null): Activity;
-  /** In the text format of Prometheus. */
+  /** Returns the metrics in the Prometheus text format. */
   metrics(): Promise<string>;
   nodes(): typeof NodesAnswer.static;
   /**
-   * Null where no stream has the name. Throws `unavailable` until the metadata is loaded. Rejects with `corrupt`
-   * and what the store throws, which it asks for the stream's data objects.
+   * Returns null if no stream has the name. Throws `unavailable` until the metadata is loaded. It reads the stream's
+   * data objects, so it also rejects with `corrupt` and with the store's errors.
    */
   stream(name: string): Promise<typeof StreamAnswer.static | null>;
   scrub(): Static<typeof ScrubAnswer>;
-  /** Null where one is under way. Throws `unavailable` while the node does not serve. */
-  startScrub(order: Static<typeof ScrubOrder>): Static<typeof ScrubAnswer> | null;
+  /** Returns null if a scrub is already running. Throws `unavailable` while the node is not serving. */
+  startScrub(request: Static<typeof ScrubOrder>): Static<typeof ScrubAnswer> | null;
   removalHold(): Static<typeof GcAnswer>;
-  /** Resolves when the hold, or its end, stands on this node. Rejects with `unavailable` while the node does not serve, and as a proposal does. */
-  holdRemoval(order: Static<typeof GcOrder>): Promise<Static<typeof GcAnswer>>;
   /**
-   * Orders that change the cluster. They resolve when the change stands on this node. Each rejects with `unavailable` while
-   * the node does not serve, and as a proposal does; with `not_found` for an unknown stream or node; with `bad_request`
-   * for a target that cannot be, and `conflict` where another transfer is pending, or the node to remove is not gone.
+   * Resolves once this node has applied the hold or its release. Rejects with `unavailable` while the node is not
+   * serving, and with any error of proposing a command.
    */
-  transfer(order: Static<typeof TransferOrder>): Promise<Static<typeof TransferAnswer>>;
+  holdRemoval(request: Static<typeof GcOrder>): Promise<Static<typeof GcAnswer>>;
+  /**
+   * This method and the next two change the cluster, and resolve once this node has applied the change. They reject with:
+   *
+   * - `unavailable` while the node is not serving, and any error of proposing a command;
+   * - `not_found` for an unknown stream or node;
+   * - `bad_request` for a node that cannot be the target;
+   * - `conflict` if another transfer is pending, or the node to remove has not ended.
+   */
+  transfer(request: Static<typeof TransferOrder>): Promise<Static<typeof TransferAnswer>>;
   setSlots(nodeId: number, slots: number): Promise<Static<typeof NodeAnswer>>;
   removeNode(nodeId: number): Promise<Static<typeof RemovedNodeAnswer>>;
-  /** Where clients reach the Durable Streams listener; null where there is none, or not yet. */
+  /** Returns the public URL of the Durable Streams listener, or null if there is none or it has not started yet. */
   durableStreamsUrl(): string | null;
 }

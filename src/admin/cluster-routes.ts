@@ -1,8 +1,8 @@
-/** The state of the cluster as this node has applied it, from memory. */
-import { jsonAnswer } from "./admin-answer.ts";
-import type { AdminRoute } from "./admin-route.ts";
-import { ClusterAnswer, type NodeAnswer, NodesAnswer } from "./admin-schemas.ts";
+/** The cluster state that this node has applied, served from memory. */
+import { Elysia } from "elysia";
+import { ClusterAnswer } from "./admin-schemas.ts";
 import type { AdminSource } from "./admin-source.ts";
+import { response } from "./response-schema.ts";
 
 const CLUSTER_EXAMPLE: typeof ClusterAnswer.static = {
   clusterId: "picomq",
@@ -53,48 +53,12 @@ const CLUSTER_EXAMPLE: typeof ClusterAnswer.static = {
   moves: [{ fromNode: 1, toNode: 2, streamCount: 60, firstAtMs: 1_760_000_200_000, lastAtMs: 1_760_000_201_300 }],
 };
 
-export function clusterRoute(source: AdminSource): AdminRoute {
-  return {
-    method: "GET",
-    path: "/admin/cluster",
-    about: {
-      tag: "Cluster",
-      summary: "The cluster as this node sees it",
-      description: "Counts of the metadata state that this node has applied, and the figures of its snapshots and its lease.",
-      answers: { 200: { description: "The state as applied up to `appliedIndex`", schema: ClusterAnswer, example: CLUSTER_EXAMPLE } },
+export function clusterRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Cluster"] }).get("/admin/cluster", () => source.cluster(), {
+    response: { 200: response(ClusterAnswer, "The state as of `appliedIndex`", CLUSTER_EXAMPLE) },
+    detail: {
+      summary: "Get the cluster state as this node sees it",
+      description: "Returns counts from the metadata that this node has applied, its snapshot statistics, and whether it holds the lease.",
     },
-    handle: (exchange) => jsonAnswer(exchange, 200, source.cluster()),
-  };
-}
-
-export const NODE_EXAMPLE: typeof NodeAnswer.static = {
-  nodeId: 1,
-  nodeEpoch: 1_760_000_000_000,
-  advertisedAddress: "http://127.0.0.1:4437",
-  slots: 1,
-  local: true,
-  openingCount: 1,
-  placedCount: 0,
-  state: "live",
-  heartbeatAgeMs: 412,
-  failoverTimeoutMs: 5000,
-  appliedIndex: 12,
-  openStreams: 1,
-  backlogBytes: 4096,
-  recoveringNode: null,
-};
-const NODES_EXAMPLE: typeof NodesAnswer.static = { nodes: [NODE_EXAMPLE], nodeCount: 1 };
-
-export function nodesRoute(source: AdminSource): AdminRoute {
-  return {
-    method: "GET",
-    path: "/admin/nodes",
-    about: {
-      tag: "Cluster",
-      summary: "The nodes of the cluster",
-      description: "Every node that was ever registered and not removed, with the streams that it owns.",
-      answers: { 200: { description: "By node id; empty until the metadata is loaded", schema: NodesAnswer, example: NODES_EXAMPLE } },
-    },
-    handle: (exchange) => jsonAnswer(exchange, 200, source.nodes()),
-  };
+  });
 }

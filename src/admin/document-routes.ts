@@ -1,37 +1,39 @@
-/** The description of the listener by itself. */
+/** Serves the OpenAPI document. */
 import { Type as t } from "@sinclair/typebox";
-import { adminAnswer } from "./admin-answer.ts";
-import type { AdminRoute } from "./admin-route.ts";
-import { openApiDocument } from "./openapi-document.ts";
+import { Elysia } from "elysia";
+import { adminResponse } from "./admin-answer.ts";
+import type { AdminSource } from "./admin-source.ts";
+import { exchangeOf } from "./api-request.ts";
+import { response } from "./response-schema.ts";
 
-const OpenApiAnswer = t.Object(
-  { openapi: t.String({ description: "Version of OpenAPI" }), info: t.Object({}), paths: t.Object({}) },
-  { $id: "OpenApi", description: "An OpenAPI document" },
+const OpenApi = t.Object(
+  { openapi: t.String({ description: "OpenAPI version" }), info: t.Object({}), paths: t.Object({}) },
+  { $id: "OpenApi" },
 );
 
-/** `routes`: those of the listener, this one included; they never change. */
-export function documentRoute(routes: () => readonly AdminRoute[], durableStreamsUrl: () => string | null): AdminRoute {
-  // To make it takes milliseconds, in which the node does nothing else: many that ask at once must not hold up appends.
-  let kept: { readonly url: string | null; readonly text: string } | null = null;
-  const textFor = (url: string | null): string => {
-    if (kept === null || kept.url !== url) kept = { url, text: JSON.stringify(openApiDocument(routes(), { durableStreamsUrl: url })) };
-    return kept.text;
-  };
-  return {
-    method: "GET",
-    path: "/openapi.json",
-    about: {
-      tag: "Description",
-      summary: "This description",
-      description: "Every route of this listener, and the streams of both protocols, as OpenAPI 3.1. Shown by the explorer at `/docs`.",
-      answers: {
-        200: {
-          description: "An OpenAPI document",
-          schema: OpenApiAnswer,
-          example: { openapi: "3.1.0", info: { title: "PicoMQ", version: "0.1.0" }, paths: {} },
-        },
+export function documentRoutes(
+  source: Pick<AdminSource, "durableStreamsUrl">,
+  buildDocument: (durableStreamsUrl: string | null) => unknown,
+) {
+  // Building the document blocks the event loop for milliseconds. The cache keeps a burst of requests from delaying appends.
+  let cached: { readonly url: string | null; readonly text: string } | null = null;
+  function documentText(): string {
+    const url = source.durableStreamsUrl();
+    if (cached === null || cached.url !== url) cached = { url, text: JSON.stringify(buildDocument(url)) };
+    return cached.text;
+  }
+
+  return new Elysia({ tags: ["Description"] }).get(
+    "/openapi.json",
+    ({ request }) => adminResponse(exchangeOf(request), 200, documentText(), { "content-type": "application/json" }),
+    {
+      response: {
+        200: response(OpenApi, "An OpenAPI document", { openapi: "3.1.0", info: { title: "PicoMQ", version: "0.1.0" }, paths: {} }),
+      },
+      detail: {
+        summary: "Get this OpenAPI document",
+        description: "Describes every route of this listener and both stream protocols in OpenAPI 3.1. The explorer at `/docs` shows it.",
       },
     },
-    handle: (exchange) => adminAnswer(exchange, 200, textFor(durableStreamsUrl()), { "content-type": "application/json" }),
-  };
+  );
 }

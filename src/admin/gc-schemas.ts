@@ -1,7 +1,7 @@
-/** What `/admin/gc` takes and answers, as schemas. */
+/** Request and response schemas of `/admin/gc`. */
 import { Type as t } from "@sinclair/typebox";
 import { REMOVAL_HOLD_SECONDS_MAX } from "../lib/limits.ts";
-import { Count } from "./admin-schemas.ts";
+import { Nullable, Timestamp } from "./common-schemas.ts";
 
 export const GcOrder = t.Union(
   [
@@ -10,7 +10,7 @@ export const GcOrder = t.Union(
         holdSeconds: t.Integer({
           minimum: 1,
           maximum: REMOVAL_HOLD_SECONDS_MAX,
-          description: "Nothing leaves the store for so long from now on, by the time of the database; replaces a hold that stands",
+          description: "Delete nothing from the store for this long from now, by the database's clock. Replaces the current hold",
         }),
       },
       { additionalProperties: false },
@@ -20,11 +20,9 @@ export const GcOrder = t.Union(
   { $id: "GcOrder" },
 );
 
-export const GcAnswer = t.Object(
-  {
-    heldUntilMs: t.Union([Count("In ms since 1970, by the time of the database"), t.Null()], {
-      description: "Nothing leaves the store before; null: nothing holds it back",
-    }),
-  },
-  { $id: "Gc" },
+export const HeldUntil = Nullable(
+  Timestamp("End of the operator's hold on all deletion from the store, by the database's clock"),
+  "if there is no hold",
 );
+
+export const GcAnswer = t.Object({ heldUntilMs: HeldUntil }, { $id: "Gc" });

@@ -1,9 +1,9 @@
-/** Whether the process lives, and whether requests may be sent to it. */
+/** The liveness and readiness probes. */
 import { Type as t } from "@sinclair/typebox";
-import { adminAnswer, jsonAnswer } from "./admin-answer.ts";
-import type { AdminRoute } from "./admin-route.ts";
+import { Elysia } from "elysia";
 import { ReadyAnswer } from "./admin-schemas.ts";
 import type { AdminSource } from "./admin-source.ts";
+import { response } from "./response-schema.ts";
 
 const READY_EXAMPLE: typeof ReadyAnswer.static = {
   ready: true,
@@ -16,49 +16,49 @@ const READY_EXAMPLE: typeof ReadyAnswer.static = {
   recovery: null,
 };
 
-/** Answers from the first moment of a start, however long the replay takes; a hung main loop answers nothing. */
-export function healthRoute(): AdminRoute {
-  return {
-    method: "GET",
-    path: "/health",
-    about: {
-      tag: "Health",
-      summary: "Whether the process lives",
-      description: "For a liveness probe. Answers during a start, a recovery and a graceful stop too: none of them is mended by a kill.",
-      answers: { 200: { description: "It lives", contentType: "text/plain; charset=utf-8", schema: t.Literal("ok"), example: "ok" } },
-    },
-    handle: (exchange) => adminAnswer(exchange, 200, "ok", { "content-type": "text/plain; charset=utf-8" }),
-  };
-}
+const NOT_READY_EXAMPLE: typeof ReadyAnswer.static = {
+  ...READY_EXAMPLE,
+  ready: false,
+  registered: false,
+  phase: "recovering",
+  recovery: { step: "replay", segments: 812, bytes: 104_857_600 },
+};
 
-export function readyRoute(source: AdminSource): AdminRoute {
-  return {
-    method: "GET",
-    path: "/ready",
-    about: {
-      tag: "Health",
-      summary: "Whether requests may be sent to this node",
-      description:
-        "For a readiness probe and a load balancer. Not ready during a start, a recovery and from the begin of a graceful stop. " +
-        "A WAL or a store that is away changes `stalled` and not the status: another node would have the same one, and reads go on while the database answers.",
-      answers: {
-        200: { description: "Ready", schema: ReadyAnswer, example: READY_EXAMPLE },
-        503: {
-          description: "Not ready; `phase` and `recovery` say how far it is",
-          schema: ReadyAnswer,
-          example: {
-            ...READY_EXAMPLE,
-            ready: false,
-            registered: false,
-            phase: "recovering",
-            recovery: { step: "replay", segments: 812, bytes: 104_857_600 },
-          },
+export function healthRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Health"] })
+    .get(
+      "/health",
+      ({ set }) => {
+        set.headers["content-type"] = "text/plain; charset=utf-8";
+        return "ok" as const;
+      },
+      {
+        response: { 200: response(t.Literal("ok"), "The process is alive", "ok") },
+        detail: {
+          summary: "Check that the process is alive",
+          description:
+            "For liveness probes. It also succeeds during startup, recovery and graceful shutdown, because killing the node would not help with any of them. " +
+            "A node whose event loop hangs does not respond.",
         },
       },
-    },
-    handle: (exchange) => {
-      const answer = source.ready();
-      return jsonAnswer(exchange, answer.ready ? 200 : 503, answer);
-    },
-  };
+    )
+    .get(
+      "/ready",
+      ({ status }) => {
+        const readiness = source.ready();
+        return readiness.ready ? readiness : status(503, readiness);
+      },
+      {
+        response: {
+          200: response(ReadyAnswer, "The node is ready", READY_EXAMPLE),
+          503: response(ReadyAnswer, "The node is not ready; `phase` and `recovery` show its progress", NOT_READY_EXAMPLE),
+        },
+        detail: {
+          summary: "Check that the node is ready for requests",
+          description:
+            "For readiness probes and load balancers. The node is not ready during startup and recovery, or once a graceful shutdown has begun. " +
+            "An outage of the WAL or the object store changes `stalled`, not the status: other nodes would have the same outage, and reads continue as long as the database responds.",
+        },
+      },
+    );
 }

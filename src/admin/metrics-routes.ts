@@ -1,10 +1,10 @@
-/** The metrics, for Prometheus. */
+/** The Prometheus endpoint. */
 import { Type as t } from "@sinclair/typebox";
-import { adminAnswer } from "./admin-answer.ts";
-import type { AdminRoute } from "./admin-route.ts";
+import { Elysia } from "elysia";
 import type { AdminSource } from "./admin-source.ts";
+import { response } from "./response-schema.ts";
 
-/** Of the text format that every version of Prometheus reads. */
+/** The text format that every version of Prometheus reads. */
 const CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
 const EXAMPLE = `# HELP pico_appended_records_total Records appended
@@ -12,16 +12,20 @@ const EXAMPLE = `# HELP pico_appended_records_total Records appended
 pico_appended_records_total 2048
 `;
 
-export function metricsRoute(source: AdminSource): AdminRoute {
-  return {
-    method: "GET",
-    path: "/metrics",
-    about: {
-      tag: "Node",
-      summary: "Metrics for Prometheus",
-      description: "Counts, durations and states of this node, in the text format of Prometheus. As many whatever there is in streams.",
-      answers: { 200: { description: "The metrics", contentType: CONTENT_TYPE, schema: t.String(), example: EXAMPLE } },
+export function metricsRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Node"] }).get(
+    "/metrics",
+    async ({ set }) => {
+      set.headers["content-type"] = CONTENT_TYPE;
+      return source.metrics();
     },
-    handle: async (exchange) => adminAnswer(exchange, 200, await source.metrics(), { "content-type": CONTENT_TYPE }),
-  };
+    {
+      response: { 200: response(t.String(), "The metrics", EXAMPLE) },
+      detail: {
+        summary: "Get metrics for Prometheus",
+        description:
+          "Returns this node's counters, durations and states in the Prometheus text format. The number of series does not depend on the streams.",
+      },
+    },
+  );
 }

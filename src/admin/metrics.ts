@@ -1,45 +1,45 @@
 /**
- * Words the metrics for Prometheus. Nothing is counted here: a scrape reads what the node's parts have
- * counted anyway, so its cost follows the number of metrics, and requests get their turns between two of them.
+ * Renders the metrics in the Prometheus text format. Nothing is counted here: a scrape reads the counts that the node's
+ * components already have. Its cost depends only on the number of metrics, and it yields to the event loop after each one.
  */
 import { Counter, Gauge, Histogram, Registry } from "prom-client";
 import type { Clock } from "../lib/clock.ts";
 import type { Durations, HistogramDefinition, Labels, MetricDefinition, ValueDefinition } from "./metric-definitions.ts";
 import type { NodeFigures } from "./node-figures.ts";
 
-/** Upper bounds of the buckets that are shown: powers of two, which the counted buckets meet exactly. */
-export const BUCKET_BOUNDS_MS: readonly number[] = Array.from({ length: 18 }, (_, at) => 2 ** (at - 2));
+/** Upper bounds of the exported buckets. They are powers of two, which align exactly with the buckets of `DurationHistogram`. */
+export const BUCKET_BOUNDS_MS: readonly number[] = Array.from({ length: 18 }, (_, index) => 2 ** (index - 2));
 
 export class MetricsText {
   readonly #registry = new Registry();
   readonly #definitions: readonly MetricDefinition[];
   readonly #clock: Pick<Clock, "soon">;
-  readonly #figures: () => Promise<NodeFigures>;
-  /** What the scrape under way words. */
+  readonly #stats: () => Promise<NodeFigures>;
+  /** The statistics that the scrape in progress renders. */
   #current: NodeFigures | null = null;
   #scrape: Promise<string> | null = null;
 
-  constructor(definitions: readonly MetricDefinition[], clock: Pick<Clock, "soon">, figures: () => Promise<NodeFigures>) {
+  constructor(definitions: readonly MetricDefinition[], clock: Pick<Clock, "soon">, stats: () => Promise<NodeFigures>) {
     this.#definitions = definitions;
     this.#clock = clock;
-    this.#figures = figures;
+    this.#stats = stats;
     const current = () => this.#current;
     for (const definition of definitions) {
-      if (definition.type === "histogram") new FigureHistogram(definition, this.#registry, current);
+      if (definition.type === "histogram") new PrecountedHistogram(definition, this.#registry, current);
       else registerValues(definition, this.#registry, current);
     }
   }
 
-  /** Those who ask while one answer is being made share it. */
+  /** Concurrent callers share one scrape. */
   text(): Promise<string> {
-    this.#scrape ??= this.#word().finally(() => {
+    this.#scrape ??= this.#render().finally(() => {
       this.#scrape = null;
     });
     return this.#scrape;
   }
 
-  async #word(): Promise<string> {
-    this.#current = await this.#figures();
+  async #render(): Promise<string> {
+    this.#current = await this.#stats();
     const texts: string[] = [];
     for (const { name } of this.#definitions) {
       texts.push(await this.#registry.getSingleMetricAsString(name));
@@ -52,17 +52,17 @@ export class MetricsText {
 function registerValues({ type, name, help, labels, read }: ValueDefinition, registry: Registry, current: () => NodeFigures | null): void {
   const base = { name, help, labelNames: [...labels], registers: [registry] };
   const values = () => {
-    const figures = current();
-    return figures === null ? [] : read(figures);
+    const stats = current();
+    return stats === null ? [] : read(stats);
   };
-  // A reset leaves a metric without labels at 0, which is not the same as no value: that is removed.
+  // `reset` sets a metric without labels to 0. That differs from having no value, so `remove` deletes the series.
   if (type === "gauge") {
     new Gauge({
       ...base,
       collect() {
         this.reset();
         this.remove({});
-        for (const { labels: of, value } of values()) this.set(of, value);
+        for (const series of values()) this.set(series.labels, series.value);
       },
     });
     return;
@@ -72,16 +72,16 @@ function registerValues({ type, name, help, labels, read }: ValueDefinition, reg
     collect() {
       this.reset();
       this.remove({});
-      for (const { labels: of, value } of values()) this.inc(of, value);
+      for (const series of values()) this.inc(series.labels, series.value);
     },
   });
 }
 
 /**
- * A histogram that was counted elsewhere. The registry takes what it words from `getForPromString`, which the
- * package's types leave out.
+ * A histogram whose observations were recorded elsewhere. The registry reads its values from `getForPromString`, which
+ * the type definitions of prom-client omit.
  */
-class FigureHistogram extends Histogram {
+class PrecountedHistogram extends Histogram {
   readonly #definition: HistogramDefinition;
   readonly #current: () => NodeFigures | null;
 
@@ -94,8 +94,8 @@ class FigureHistogram extends Histogram {
 
   async getForPromString() {
     const { name, help, read } = this.#definition;
-    const figures = this.#current();
-    const values = figures === null ? [] : read(figures).flatMap((one) => seriesOf(name, one));
+    const stats = this.#current();
+    const values = stats === null ? [] : read(stats).flatMap((durations) => seriesOf(name, durations));
     return { name, help, type: "histogram", values };
   }
 }
@@ -111,7 +111,7 @@ function seriesOf(name: string, { labels: sharedLabels, durations }: Durations):
   const counts = durations.cumulativeCounts(BUCKET_BOUNDS_MS);
   const bucket = (le: string, value: number) => ({ metricName: `${name}_bucket`, sharedLabels, labels: { le }, value });
   return [
-    ...BUCKET_BOUNDS_MS.map((boundMs, at) => bucket(String(boundMs / 1000), counts[at] ?? 0)),
+    ...BUCKET_BOUNDS_MS.map((boundMs, index) => bucket(String(boundMs / 1000), counts[index] ?? 0)),
     bucket("+Inf", durations.count),
     { metricName: `${name}_sum`, sharedLabels, labels: {}, value: durations.sumMs / 1000 },
     { metricName: `${name}_count`, sharedLabels, labels: {}, value: durations.count },

@@ -1,4 +1,4 @@
-/** The figures of a node as operators are shown them: plain numbers, taken from its parts when asked. */
+/** A node's statistics for operators: plain numbers, collected from its components on request. */
 import type { CompactionFigures } from "../engine/compactor.ts";
 import type { EngineFigures } from "../engine/engine.ts";
 import type { RemovalFigures } from "../engine/object-removal.ts";
@@ -12,24 +12,24 @@ import type { StoreFigures } from "../storage/counted-object-store.ts";
 import type { StreamFigures } from "../streams/counted-streams.ts";
 
 export interface CacheFigures {
-  /** Bytes held, with what their keeping costs, and the bound. */
+  /** Bytes cached, including overhead. `bytesMax` is the limit. */
   readonly bytes: number;
   readonly bytesMax: number;
   readonly entries: number;
-  /** Since the start. */
+  /** Hits, misses and evictions are counted since startup. */
   readonly hits: number;
   readonly misses: number;
   readonly evictions: number;
 }
 
-/** What there is once the metadata is loaded. */
+/** The statistics that exist once the metadata is loaded. */
 export interface CoreFigures {
   readonly streamCount: number;
   /** Streams in use on this node. */
   readonly openCount: number;
-  /** Live reads parked until a record comes. */
+  /** Live reads waiting for a record. */
   readonly waiterCount: number;
-  /** Streams whose deadlines are kept in mind here. */
+  /** Streams whose expiry deadlines this node tracks. */
   readonly watchedCount: number;
   readonly engine: EngineFigures;
   readonly metadata: MetadataFigures;
@@ -37,35 +37,35 @@ export interface CoreFigures {
   readonly removal: RemovalFigures;
   readonly compaction: CompactionFigures;
   readonly caches: Readonly<Record<"log" | "block", CacheFigures>>;
-  /** The last comparison of store and metadata that is over; null: none since the start. */
+  /** The last scrub that ended, or null if none has since startup. */
   readonly lastScrub: ScrubRun | null;
-  /** Wall clock of the end of the last one that looked at everything; null: none since the start. */
+  /** Wall-clock end time of the last complete scrub, or null if there was none since startup. */
   readonly scrubSucceededAtMs: number | null;
   readonly loops: readonly LoopFigures[];
 }
 
 export interface NodeFigures {
-  /** Wall clock of the start of the process. */
+  /** Wall-clock start time of the process. */
   readonly startedAtMs: number;
   readonly version: string;
   readonly bunVersion: string;
   readonly traffic: Readonly<Record<"pico" | "durable_streams", Traffic>>;
   readonly streams: StreamFigures;
-  /** How late timers were. */
+  /** How late timers fired. */
   readonly eventLoopDelays: DurationHistogram;
   readonly residentBytes: number;
-  /** Time that processors worked for the process. */
+  /** CPU time used by the process. */
   readonly cpuSeconds: number;
-  /** Null where nobody tells. */
+  /** Null if the platform does not report it. */
   readonly openFileDescriptors: number | null;
-  /** Requests may be sent here. */
+  /** Whether the node is ready for requests. */
   readonly isReady: boolean;
-  /** Warnings and errors logged since the start. */
+  /** Warnings and errors logged since startup. */
   readonly problems: Readonly<Record<"warn" | "error", number>>;
   /** Null while the metadata is being loaded. */
   readonly core: CoreFigures | null;
-  /** Calls to the object stores; null before they are opened. */
+  /** Calls to the object stores; null until the stores are opened. */
   readonly store: StoreFigures | null;
-  /** The wall clock's time of a monotonic one, in ms. */
+  /** Converts a monotonic time to wall-clock time, in ms. */
   toWallMs(monotonicMs: number): number;
 }

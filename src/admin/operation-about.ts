@@ -1,22 +1,22 @@
-/** An operation of a listener, for who reads the API description. */
+/** The hand-written description of one operation of a stream protocol, for the OpenAPI document. */
 import type { TSchema } from "@sinclair/typebox";
 
 export interface OperationAbout {
-  /** The group that it is shown in. */
+  /** The group that the explorer shows the operation in. */
   readonly tag: string;
   /** A few words, without a full stop. */
   readonly summary: string;
   readonly description: string;
   readonly parameters?: readonly ParameterAbout[];
   readonly body?: BodyAbout;
-  /** By status. What any request may get is added where the operations are put together. */
+  /** The responses by status. */
   readonly answers: Readonly<Record<number, AnswerAbout>>;
 }
 
 export interface ParameterAbout {
   readonly name: string;
   readonly in: "path" | "query" | "header";
-  /** With its unit and bounds. */
+  /** Includes the unit and the limits. */
   readonly description: string;
   readonly schema: TSchema;
   readonly example?: string;
@@ -24,25 +24,25 @@ export interface ParameterAbout {
 
 export interface BodyAbout {
   readonly description: string;
-  /** A request without one is refused. @default false */
+  /** Whether a request without a body is rejected. @default false */
   readonly isRequired?: boolean;
   readonly contents: Readonly<Record<string, ContentAbout>>;
 }
 
 export interface ContentAbout {
-  /** Absent where a schema cannot say it, as of event streams. */
+  /** Omitted if no schema can describe the content, as for event streams. */
   readonly schema?: TSchema;
   readonly example?: unknown;
 }
 
 export interface AnswerAbout {
   readonly description: string;
-  /** @default application/json where there is a schema */
+  /** The content type of `schema`. @default application/json */
   readonly contentType?: string;
-  /** Absent: no body, or the ones of `contents`. */
+  /** Omitted if there is no body, or if `contents` describes it. */
   readonly schema?: TSchema;
   readonly example?: unknown;
-  /** Where the body may be of several types. */
+  /** The bodies by content type, if there are several. */
   readonly contents?: Readonly<Record<string, ContentAbout>>;
   readonly headers?: Readonly<Record<string, HeaderAbout>>;
 }
@@ -50,6 +50,6 @@ export interface AnswerAbout {
 export interface HeaderAbout {
   readonly description: string;
   readonly schema: TSchema;
-  /** The answer has it always. */
+  /** Whether the response always has the header. */
   readonly isRequired?: boolean;
 }

@@ -1,25 +1,37 @@
-/** Refusals of routes that take an operator's order as a JSON body, for the API description. */
+/** Error responses that several admin routes declare. */
+import { withHeaders } from "@elysiajs/openapi/openapi";
+import { Type as t } from "@sinclair/typebox";
 import { ADMIN_BODY_BYTES_MAX } from "../lib/limits.ts";
-import { ErrorAnswer } from "./admin-schemas.ts";
-import type { AnswerAbout } from "./operation-about.ts";
-import { RETRY_AFTER } from "./stream-operation.ts";
+import { AdminError } from "./common-schemas.ts";
+import { response } from "./response-schema.ts";
 
-export interface OrderRefusals {
-  /** Example of what is said of a body that does not fit. */
-  readonly badBody: string;
-  /** When the order cannot be taken now. */
-  readonly unavailable: string;
+export function failure(description: string, exampleMessage: string): typeof AdminError {
+  return response(AdminError, description, { error: exampleMessage });
 }
 
-export function refusalsOfOrder({ badBody, unavailable }: OrderRefusals): Readonly<Record<400 | 413 | 503, AnswerAbout>> {
-  return {
-    400: refusal("The body is not JSON of the schema", badBody),
-    413: refusal("The body is too large", `the request body has 70000 bytes, the limit is ${ADMIN_BODY_BYTES_MAX}`),
-    503: { ...refusal(unavailable, "this node is starting; try again"), headers: RETRY_AFTER },
-  };
+/** Any route may return these. */
+export const COMMON_FAILURES = {
+  403: failure(
+    "The request comes from a web page whose origin or host is not allowed (`--admin-cors-origin`, `--allowed-host`)",
+    "refused: the origin is not allowed; name it with --admin-cors-origin",
+  ),
+  500: failure("The node failed; its log has the cause", "the server failed; its log has the cause"),
+};
+
+/** The 413 of a route with a JSON body. */
+export const BODY_TOO_LARGE = failure(
+  "The body is too large",
+  `request body has 70000 bytes or more, the limit is ${ADMIN_BODY_BYTES_MAX}`,
+);
+
+/** The 400 of a route with a JSON body. */
+export function invalidBody(exampleMessage: string): typeof AdminError {
+  return failure("The body is not JSON, or does not match the schema", exampleMessage);
 }
 
-/** An answer with an error in it. */
-export function refusal(description: string, error: string): AnswerAbout {
-  return { description, schema: ErrorAnswer, example: { error } };
+/** A 503 with `Retry-After`. */
+export function unavailable(description: string): typeof AdminError {
+  return withHeaders(failure(description, "this node is starting; try again"), {
+    "Retry-After": t.Integer({ minimum: 0, description: "Seconds to wait before retrying" }),
+  });
 }

@@ -1,6 +1,6 @@
 /**
- * The Pico protocol below `/pico` of the admin listener: the same handler as on its own listener, for pages
- * that are served here and so may ask nobody else. Which pages may, the admin listener's rules say.
+ * Serves the Pico protocol under `/pico` on the admin listener, with the same handler as the Pico listener. It exists
+ * for the pages served here, which may not call any other origin. The admin listener's origin policy applies.
  */
 import type { Clock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
@@ -17,33 +17,33 @@ import type { MaybePromise } from "../streams/stream-service.ts";
 
 export const PICO_PATH = "/pico";
 
-/** What a browser may want an answer for (`Sec-Fetch-Dest`): to hand it to a page's code, or to show it by itself, in a sandbox. */
-const DESTINATIONS: ReadonlySet<string> = new Set(["empty", "document"]);
+/** Allowed values of `Sec-Fetch-Dest`: a `fetch` by a script, or a navigation that shows the response in a sandbox. */
+const ALLOWED_DESTINATIONS: ReadonlySet<string> = new Set(["empty", "document"]);
 
 export function isBelowPico(rawPath: string): boolean {
   return rawPath.startsWith(PICO_PATH) && (rawPath.length === PICO_PATH.length || rawPath.charCodeAt(PICO_PATH.length) === 0x2f);
 }
 
-export interface PicoMountParts {
-  /** Which pages may ask. */
+export interface PicoMountDeps {
+  /** Decides which web pages may send requests. */
   readonly policy: OriginPolicy;
   readonly log: ProtocolContext["log"];
   readonly clock: Pick<Clock, "monotonicMs">;
-  /** Is told of each answer, also of those that come before the node serves. @default nobody is told */
+  /** Notified of every response, including those sent before the node is serving. */
   readonly observer?: RequestObserver | undefined;
 }
 
 export class PicoMount {
-  readonly #answer: ExchangeHandler;
+  readonly #handler: ExchangeHandler;
   #context: PicoContext | null = null;
   #isOpen = false;
 
-  constructor({ policy, log, clock, observer }: PicoMountParts) {
+  constructor({ policy, log, clock, observer }: PicoMountDeps) {
     const pico = createPicoHandler({
       policy,
       log,
       context: () => (this.#isOpen ? this.#context : null),
-      // What is being answered when the mount closes may find it too.
+      // A request that is in flight when the mount closes may still hit a broken invariant.
       onInvariantBroken: (error) => this.#context?.onInvariantBroken(error),
     });
     const handler = refusing(
@@ -53,32 +53,32 @@ export class PicoMount {
       },
       (exchange, error) => picoError(exchange, error, log),
     );
-    this.#answer = watched(handler, clock, observer);
+    this.#handler = watched(handler, clock, observer);
   }
 
-  /** Serves the node's streams from here on; before it everything is `unavailable`. */
+  /** Starts serving the node's streams. Until then, every request fails with `unavailable`. */
   open(base: ProtocolContext): void {
     this.#context = openPicoContext(base);
     this.#isOpen = true;
   }
 
-  /** What comes from here on is `unavailable`; what is being answered goes on. */
+  /** Makes new requests fail with `unavailable`. Requests in flight continue. */
   close(): void {
     this.#isOpen = false;
   }
 
-  /** For a path that `isBelowPico`. */
-  answer(exchange: Exchange): MaybePromise<Response> {
-    return this.#answer(mountedAt(exchange, PICO_PATH));
+  /** Handles a request whose path satisfies `isBelowPico`. */
+  handle(exchange: Exchange): MaybePromise<Response> {
+    return this.#handler(mountedAt(exchange, PICO_PATH));
   }
 }
 
 /**
- * Records are of this origin here, and what anybody wrote. Whatever gets into the markup of a page, its policy
- * must not be talked into running a record as one of the page's own scripts.
+ * Records are untrusted content, but here they share the dashboard's origin. Without this check, markup injected into
+ * a page could load a record as a script, and the page's Content-Security-Policy would allow it.
  */
 function checkDestination(exchange: Exchange): void {
   const destination = exchange.headers["sec-fetch-dest"];
-  if (destination === undefined || DESTINATIONS.has(destination)) return;
+  if (destination === undefined || ALLOWED_DESTINATIONS.has(destination)) return;
   throw new PicoError("forbidden_origin", `records are data: a page may fetch them, not load them as ${shorten(destination)}`);
 }

@@ -1,15 +1,15 @@
-/** Comparisons of store and metadata: to begin one, and to see how far it is and what it found. */
+/** Starts a scrub, which compares the object store with the metadata, and reports its progress and findings. */
 import type { Static } from "@sinclair/typebox";
+import { Elysia } from "elysia";
 import { SCRUB_AGE_SECONDS_DEFAULT } from "../lib/limits.ts";
-import type { Exchange } from "../protocol/exchange.ts";
-import { errorAnswer, jsonAnswer } from "./admin-answer.ts";
-import type { AdminRoute } from "./admin-route.ts";
 import type { AdminSource } from "./admin-source.ts";
-import { refusal, refusalsOfOrder } from "./order-answers.ts";
-import { JsonBodies } from "./request-json.ts";
+import { BODY_TOO_LARGE, failure, invalidBody, unavailable } from "./order-answers.ts";
+import { jsonBody } from "./request-json.ts";
+import { response } from "./response-schema.ts";
 import { ScrubAnswer, ScrubOrder, type ScrubRunTold } from "./scrub-schemas.ts";
 
-const UNDER_WAY = "a scrub is under way on this node; GET /admin/scrub tells how far it is";
+const ALREADY_RUNNING = "a scrub is under way on this node; GET /admin/scrub tells how far it is";
+
 const NONE = { count: 0, items: [] };
 const RUN_EXAMPLE: ScrubRunTold = {
   by: "operator",
@@ -40,7 +40,7 @@ const RUN_EXAMPLE: ScrubRunTold = {
   nothingDeletedBecause: null,
 };
 const DONE_EXAMPLE: Static<typeof ScrubAnswer> = { running: false, intervalSeconds: 86_400, run: RUN_EXAMPLE };
-const BEGUN_EXAMPLE: Static<typeof ScrubAnswer> = {
+const STARTED_EXAMPLE: Static<typeof ScrubAnswer> = {
   running: true,
   intervalSeconds: 86_400,
   run: {
@@ -57,52 +57,41 @@ const BEGUN_EXAMPLE: Static<typeof ScrubAnswer> = {
   },
 };
 
-export function scrubRoute(source: AdminSource): AdminRoute {
-  return {
-    method: "GET",
-    path: "/admin/scrub",
-    about: {
-      tag: "Cluster",
-      summary: "The last scrub of this node",
-      description:
-        "How far the comparison of store and metadata is that runs on this node, or what the last one found. Lists have the first hundred, and how many there are.",
-      answers: { 200: { description: "The scrub; `run` is null where there was none", schema: ScrubAnswer, example: DONE_EXAMPLE } },
-    },
-    handle: (exchange) => jsonAnswer(exchange, 200, source.scrub()),
-  };
-}
-
-export function startScrubRoute(source: AdminSource): AdminRoute {
-  const bodies = new JsonBodies(ScrubOrder);
-  return {
-    method: "POST",
-    path: "/admin/scrub",
-    about: {
-      tag: "Cluster",
-      summary: "Begin a scrub",
-      description:
-        "Compares all keys below the cluster's prefix with the metadata, on this node and in the background. With `verify` it reads every live data object, at most 64 MiB a second. " +
-        "Changes nothing, except that with `deleteOrphans` it deletes what is certainly nobody's.",
-      body: {
-        description: "What to do beyond the comparison. None is as good as an empty object.",
-        contents: { "application/json": { schema: ScrubOrder, example: { verify: true } } },
+export function scrubRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Cluster"] })
+    .get("/admin/scrub", () => source.scrub(), {
+      response: { 200: response(ScrubAnswer, "The scrub; `run` is null if none has run", DONE_EXAMPLE) },
+      detail: {
+        summary: "Get this node's latest scrub",
+        description:
+          "Returns the progress of the scrub that is running on this node, or the findings of the last one. Each list has its first 100 items and the total count.",
       },
-      answers: {
-        202: { description: "It has begun", schema: ScrubAnswer, example: BEGUN_EXAMPLE },
-        409: refusal("One is under way on this node", UNDER_WAY),
-        ...refusalsOfOrder({
-          badBody: "minAgeSeconds of the body is 5: Expected integer to be greater or equal to 1800",
-          unavailable: "This node does not serve yet, or not any more",
+    })
+    .post(
+      "/admin/scrub",
+      ({ body, status }) => {
+        const scrub = source.startScrub(body);
+        return scrub === null ? status(409, { error: ALREADY_RUNNING }) : status(202, scrub);
+      },
+      {
+        ...jsonBody(ScrubOrder, {
+          description: "What to do in addition to the comparison. An empty body is the same as `{}`.",
+          example: { verify: true },
+          ifEmpty: { default: {} },
         }),
+        response: {
+          202: response(ScrubAnswer, "The scrub has started", STARTED_EXAMPLE),
+          400: invalidBody("minAgeSeconds of the body is 5: Expected integer to be greater or equal to 1800"),
+          409: failure("A scrub is already running on this node", ALREADY_RUNNING),
+          413: BODY_TOO_LARGE,
+          503: unavailable("This node is not serving yet, or no longer serving"),
+        },
+        detail: {
+          summary: "Start a scrub",
+          description:
+            "Compares all keys under the cluster's prefix with the metadata, in the background on this node. With `verify` it reads every live data object, at up to 64 MiB per second. " +
+            "It changes nothing unless `deleteOrphans` is set, which deletes the keys that are certainly unreferenced.",
+        },
       },
-    },
-    handle: (exchange) => startScrub(source, exchange, bodies),
-  };
-}
-
-async function startScrub(source: AdminSource, exchange: Exchange, bodies: JsonBodies<typeof ScrubOrder>): Promise<Response> {
-  const order = await bodies.read(exchange, {});
-  const answer = source.startScrub(order);
-  if (answer === null) return errorAnswer(exchange, 409, UNDER_WAY);
-  return jsonAnswer(exchange, 202, answer);
+    );
 }

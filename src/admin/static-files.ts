@@ -1,13 +1,13 @@
 /**
- * The dashboard's files at `/`, and those of the API explorer at `/docs` (contract, admin.md 5). They are
- * served with a policy that lets them run nothing but themselves and reach nothing but this listener.
+ * Serves the dashboard at `/` and the API explorer at `/docs`. Their Content-Security-Policy lets them run only their
+ * own scripts and connect only to this listener.
  */
 
 import type { Body } from "../protocol/answer.ts";
 import type { Exchange, Head } from "../protocol/exchange.ts";
 import type { ShippedFile } from "../storage/shipped-files.ts";
 import type { MaybePromise } from "../streams/stream-service.ts";
-import { adminAnswer, otherMethod } from "./admin-answer.ts";
+import { adminResponse, methodNotAllowedResponse } from "./admin-answer.ts";
 
 const CONTENT_TYPES: Readonly<Record<string, string>> = {
   html: "text/html; charset=utf-8",
@@ -18,17 +18,17 @@ const CONTENT_TYPES: Readonly<Record<string, string>> = {
   map: "application/json",
 };
 
-/** Names and records that people stored are shown by these pages: whatever gets into their markup must not run. */
-const PAGE_POLICY =
+/** These pages show stream names and records from users, so injected markup must never run. */
+const CONTENT_SECURITY_POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 const SECURITY_HEADERS: Head = {
-  "content-security-policy": PAGE_POLICY,
+  "content-security-policy": CONTENT_SECURITY_POLICY,
   "referrer-policy": "no-referrer",
   "cross-origin-opener-policy": "same-origin",
 };
 
-const HINT_PAGE =
+const FALLBACK_PAGE =
   '<!doctype html><html lang="en"><meta charset="utf-8"><title>PicoMQ</title><p>This PicoMQ was built without its dashboard. The API answers at <a href="/admin/cluster">/admin/cluster</a>.';
 
 interface Content {
@@ -40,7 +40,7 @@ interface StaticFile {
   readonly contentType: string;
   readonly cacheControl: string;
   readonly load: () => Promise<Content>;
-  /** Kept from the first request on: what ships is small. */
+  /** Cached after the first request; the shipped files are small. */
   content: Content | null;
 }
 
@@ -48,37 +48,37 @@ export class StaticFiles {
   readonly #files = new Map<string, StaticFile>();
 
   constructor(files: readonly ShippedFile[]) {
-    for (const file of files) for (const path of pathsOf(file.path)) this.#files.set(path, describeFile(file));
+    for (const file of files) for (const path of pathsOf(file.path)) this.#files.set(path, toStaticFile(file));
     if (!this.#files.has("/"))
-      this.#files.set("/", describeFile({ path: "index.html", bytes: async () => new TextEncoder().encode(HINT_PAGE) }));
+      this.#files.set("/", toStaticFile({ path: "index.html", bytes: async () => new TextEncoder().encode(FALLBACK_PAGE) }));
   }
 
-  /** Null where there is no file at the path. */
-  answer(exchange: Exchange): MaybePromise<Response> | null {
+  /** Returns null if there is no file at the path. */
+  handle(exchange: Exchange): MaybePromise<Response> | null {
     const file = this.#files.get(exchange.rawPath);
     if (file === undefined) return null;
-    if (exchange.method !== "GET" && exchange.method !== "HEAD") return otherMethod(exchange, ["GET", "HEAD"]);
-    if (file.content !== null) return contentAnswer(exchange, file, file.content);
+    if (exchange.method !== "GET" && exchange.method !== "HEAD") return methodNotAllowedResponse(exchange, ["GET", "HEAD"]);
+    if (file.content !== null) return contentResponse(exchange, file, file.content);
     return file.load().then((content) => {
       file.content = content;
-      return contentAnswer(exchange, file, content);
+      return contentResponse(exchange, file, content);
     });
   }
 }
 
-/** `docs/index.html` is found at `/docs`, `/docs/` and its own path. */
+/** `docs/index.html` is served at `/docs`, `/docs/` and its own path. */
 function pathsOf(path: string): string[] {
   if (path === "index.html") return ["/", "/index.html"];
   if (!path.endsWith("/index.html")) return [`/${path}`];
-  const folder = `/${path.slice(0, -"/index.html".length)}`;
-  return [folder, `${folder}/`, `/${path}`];
+  const directory = `/${path.slice(0, -"/index.html".length)}`;
+  return [directory, `${directory}/`, `/${path}`];
 }
 
-function describeFile(file: ShippedFile): StaticFile {
+function toStaticFile(file: ShippedFile): StaticFile {
   const extension = file.path.slice(file.path.lastIndexOf(".") + 1);
   return {
     contentType: CONTENT_TYPES[extension] ?? "application/octet-stream",
-    // What changes under its name is asked for anew, and answered 304; names below `assets/` change with the content.
+    // Names under `assets/` change with the content. Browsers must revalidate all other files, and get 304 if they are unchanged.
     cacheControl: file.path.startsWith("assets/") ? "public, max-age=31536000, immutable" : "no-cache",
     load: async () => {
       const bytes = await file.bytes();
@@ -89,8 +89,8 @@ function describeFile(file: ShippedFile): StaticFile {
   };
 }
 
-function contentAnswer(exchange: Exchange, file: StaticFile, { body, etag }: Content): Response {
-  const head: Head = { ...SECURITY_HEADERS, "cache-control": file.cacheControl, etag };
-  if (exchange.headers["if-none-match"] === etag) return adminAnswer(exchange, 304, null, head);
-  return adminAnswer(exchange, 200, body, { ...head, "content-type": file.contentType });
+function contentResponse(exchange: Exchange, file: StaticFile, { body, etag }: Content): Response {
+  const headers: Head = { ...SECURITY_HEADERS, "cache-control": file.cacheControl, etag };
+  if (exchange.headers["if-none-match"] === etag) return adminResponse(exchange, 304, null, headers);
+  return adminResponse(exchange, 200, body, { ...headers, "content-type": file.contentType });
 }

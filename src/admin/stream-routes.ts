@@ -1,11 +1,12 @@
-/** One stream, as the replicated state and its data objects have it. */
-import type { Exchange } from "../protocol/exchange.ts";
+/** Describes one stream from the metadata and its data objects. */
+import { Type as t } from "@sinclair/typebox";
+import { Elysia } from "elysia";
 import { parseStreamName } from "../protocol/stream-name.ts";
-import { errorAnswer, jsonAnswer } from "./admin-answer.ts";
-import type { AdminRoute } from "./admin-route.ts";
-import { ErrorAnswer, StreamAnswer } from "./admin-schemas.ts";
+import { StreamAnswer } from "./admin-schemas.ts";
 import type { AdminSource } from "./admin-source.ts";
-import { NAME_PARAMETER, RETRY_AFTER } from "./stream-operation.ts";
+import { failure, unavailable } from "./order-answers.ts";
+import { response } from "./response-schema.ts";
+import { NAME_PARAMETER } from "./stream-operation.ts";
 
 const STREAM_EXAMPLE = {
   name: "/orders/live",
@@ -38,38 +39,33 @@ const STREAM_EXAMPLE = {
   },
 } satisfies typeof StreamAnswer.static;
 
-export function streamRoute(source: AdminSource): AdminRoute {
-  return {
-    method: "GET",
-    path: "/admin/streams/{name}",
-    about: {
-      tag: "Cluster",
-      summary: "One stream",
-      description:
-        "What the replicated state knows of the stream, which of its records are in data objects, and what this node serves of it. " +
-        "Opens and claims nothing. Looks into the object store, and so may be slow where that is.",
-      parameters: [NAME_PARAMETER],
-      answers: {
-        200: { description: "The stream", schema: StreamAnswer, example: STREAM_EXAMPLE },
-        400: {
-          description: "What follows cannot be a name",
-          schema: ErrorAnswer,
-          example: { error: 'stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8' },
-        },
-        404: { description: "No stream has the name", schema: ErrorAnswer, example: { error: "there is no stream /orders/live" } },
-        503: {
-          description: "The metadata is not loaded yet, or the store does not answer",
-          schema: ErrorAnswer,
-          example: { error: "this node is starting; try again" },
-          headers: RETRY_AFTER,
-        },
+/** `parseStreamName` validates the name, because the rules apply to its decoded bytes. */
+const StreamParams = t.Object(
+  { name: t.String({ ...NAME_PARAMETER.schema, description: NAME_PARAMETER.description, examples: [NAME_PARAMETER.example] }) },
+  { noValidate: true },
+);
+
+export function streamRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Cluster"] }).get(
+    "/admin/streams/:name",
+    async ({ params, status }) => {
+      const name = parseStreamName(`/${params.name}`);
+      return (await source.stream(name)) ?? status(404, { error: `there is no stream ${name}` });
+    },
+    {
+      params: StreamParams,
+      response: {
+        200: response(StreamAnswer, "The stream", STREAM_EXAMPLE),
+        400: failure("The name is invalid", 'stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),
+        404: failure("No stream has this name", "there is no stream /orders/live"),
+        503: unavailable("The metadata is not loaded yet, or the object store does not respond"),
+      },
+      detail: {
+        summary: "Inspect a stream",
+        description:
+          "Returns the stream's metadata, which of its records are in data objects, and its state on this node if it is served here. " +
+          "It neither opens the stream nor takes ownership of it. It reads from the object store, so it is slow if the store is.",
       },
     },
-    handle: (exchange, rest) => describeStream(source, exchange, parseStreamName(`/${rest}`)),
-  };
-}
-
-async function describeStream(source: AdminSource, exchange: Exchange, name: string): Promise<Response> {
-  const stream = await source.stream(name);
-  return stream === null ? errorAnswer(exchange, 404, `there is no stream ${name}`) : jsonAnswer(exchange, 200, stream);
+  );
 }

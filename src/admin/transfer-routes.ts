@@ -1,54 +1,44 @@
-/** Moving one stream to another node. */
-import { PicoError } from "../lib/errors.ts";
+/** Moves one stream to another node. */
+import { Elysia } from "elysia";
 import { STREAM_NAME_BYTES_MAX } from "../lib/limits.ts";
 import { shorten } from "../protocol/shorten.ts";
-import { jsonAnswer } from "./admin-answer.ts";
-import type { AdminRoute } from "./admin-route.ts";
 import type { AdminSource } from "./admin-source.ts";
-import { refusal, refusalsOfOrder } from "./order-answers.ts";
-import { JsonBodies } from "./request-json.ts";
+import { BODY_TOO_LARGE, failure, unavailable } from "./order-answers.ts";
+import { jsonBody } from "./request-json.ts";
+import { response } from "./response-schema.ts";
 import { TransferAnswer, TransferOrder } from "./transfer-schemas.ts";
 
-export function transferRoute(source: AdminSource): AdminRoute {
-  const bodies = new JsonBodies(TransferOrder);
-  return {
-    method: "POST",
-    path: "/admin/transfer",
-    about: {
-      tag: "Cluster",
-      summary: "Move a stream to another node",
-      description:
-        "The owner uploads what it has of the stream and lets go of it, and the target takes it over; clients are sent there, and wait for a moment. " +
-        "A transfer that does not happen within 30 s ends, and the stream stays where it is. Asking again while it is on its way is answered alike.",
-      body: {
-        description: "Which stream, and where to",
-        isRequired: true,
-        contents: { "application/json": { schema: TransferOrder, example: { stream: "/orders/live", toNode: 2 } } },
+export function transferRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Cluster"] }).post(
+    "/admin/transfer",
+    async ({ body, status }) => {
+      const stream = body.stream.startsWith("/") ? body.stream : `/${body.stream}`;
+      // No stream can have a name this long. Shortening it keeps the response from growing with the request.
+      if (stream.length > STREAM_NAME_BYTES_MAX) return status(404, { error: `there is no stream ${shorten(stream)}` });
+      return status(202, await source.transfer({ stream, toNode: body.toNode }));
+    },
+    {
+      ...jsonBody(TransferOrder, {
+        description: "The stream and the target node",
+        example: { stream: "/orders/live", toNode: 2 },
+        ifEmpty: { send: '{"stream": NAME, "toNode": NODE}' },
+      }),
+      response: {
+        202: response(TransferAnswer, "The transfer has started", { stream: "/orders/live", streamId: 7, toNode: 2, pending: true }),
+        400: failure("The body is invalid, or the node cannot be the target", "node 2 has 0 slots; give it some with set-slots first"),
+        404: failure("No stream has this name", "there is no stream /orders/live"),
+        409: failure("The stream is already moving to another node", "stream /orders/live is on its way to node 3 already"),
+        413: BODY_TOO_LARGE,
+        503: unavailable(
+          "This node is not serving, the target is not accepting streams, the stream is being recovered, or the database does not respond",
+        ),
       },
-      answers: {
-        202: {
-          description: "It is on its way",
-          schema: TransferAnswer,
-          example: { stream: "/orders/live", streamId: 7, toNode: 2, pending: true },
-        },
-        404: refusal("No stream has the name", "there is no stream /orders/live"),
-        409: refusal("It is on its way to another node", "stream /orders/live is on its way to node 3 already"),
-        ...refusalsOfOrder({
-          badBody: "node 2 has 0 slots; give it some with set-slots first",
-          unavailable:
-            "This node does not serve, the target takes no streams now, the stream is in recovery, or the database does not answer",
-        }),
+      detail: {
+        summary: "Move a stream to another node",
+        description:
+          "The owner uploads its pending records of the stream and releases it, and the target takes it over. Clients are sent to the target after a short wait. " +
+          "A transfer that does not complete within 30 s is cancelled, and the stream stays with its owner. Repeating the request during the transfer returns the same response.",
       },
     },
-    handle: async (exchange) => {
-      const order = await bodies.read(exchange, null);
-      if (order === null) {
-        throw new PicoError("bad_request", 'the request has no body; send {"stream": NAME, "toNode": NODE}', { what: "body" });
-      }
-      const stream = order.stream.startsWith("/") ? order.stream : `/${order.stream}`;
-      // No stream has such a name, and no answer is to grow with its request.
-      if (stream.length > STREAM_NAME_BYTES_MAX) throw new PicoError("not_found", `there is no stream ${shorten(stream)}`);
-      return jsonAnswer(exchange, 202, await source.transfer({ ...order, stream }));
-    },
-  };
+  );
 }

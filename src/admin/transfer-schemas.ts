@@ -1,33 +1,35 @@
-/** What orders to move streams, and to resize and remove nodes, take and answer, as schemas. */
+/** Request and response schemas for moving a stream, setting a node's slots, and removing a node. */
 import { Type as t } from "@sinclair/typebox";
 import { SLOTS_MAX } from "../lib/limits.ts";
-import { Count, NodeId } from "./admin-schemas.ts";
+import { Count, NodeId } from "./common-schemas.ts";
 
-/** Members that it does not know are ignored. */
+/** Unknown fields are ignored. */
 export const TransferOrder = t.Object(
   {
-    stream: t.String({ minLength: 1, description: "Name of the stream, as stored, not encoded; a slash is put before one without" }),
-    toNode: NodeId("Node id of the target"),
+    stream: t.String({ minLength: 1, description: "Stream name as stored, not percent-encoded. A missing leading slash is added" }),
+    toNode: NodeId("Id of the target node"),
   },
   { $id: "TransferOrder" },
 );
 
 export const TransferAnswer = t.Object(
   {
-    stream: t.String({ description: "Its name" }),
-    streamId: Count("Its id"),
-    toNode: NodeId("Node id of the target"),
-    pending: t.Literal(true, { description: "Accepted, not done: `pendingTransfer` of the stream turns null, and `nodeId` the target" }),
+    stream: t.String({ description: "Stream name" }),
+    streamId: Count("Stream id"),
+    toNode: NodeId("Id of the target node"),
+    pending: t.Literal(true, {
+      description: "The transfer is accepted. It is complete once the stream's `pendingTransfer` is null and its `nodeId` is the target",
+    }),
   },
   { $id: "Transfer" },
 );
 
 export const SlotsOrder = t.Object(
-  { slots: t.Integer({ minimum: 0, maximum: SLOTS_MAX, description: "Capacity weight; 0: no streams" }) },
+  { slots: t.Integer({ minimum: 0, maximum: SLOTS_MAX, description: "Capacity weight; a node with 0 slots gets no streams" }) },
   { $id: "SlotsOrder" },
 );
 
 export const RemovedNodeAnswer = t.Object(
-  { nodeId: NodeId("The node"), removed: t.Literal(true, { description: "It is not listed any more" }) },
+  { nodeId: NodeId("Id of the removed node"), removed: t.Literal(true, { description: "The node is no longer listed" }) },
   { $id: "RemovedNode" },
 );

@@ -1,29 +1,30 @@
 /**
- * The HTTP side that both stream protocols share: one Elysia app without routes, whose first hook answers
- * everything, HTTP/1.1 and cleartext HTTP/2 on one port. Method, name and body are the handler's; nothing runs before it.
+ * The HTTP server behind every listener: HTTP/1.1 and cleartext HTTP/2 on one port. Elysia's first hook passes each
+ * request to the handler with its method, path and body untouched. Stream requests never reach a router
+ * (`docs/dependencies.md` explains why); the admin listener passes its API requests on to its own routes.
  */
 
 import type { Server } from "bun";
 import { Elysia } from "elysia";
-import { type Clock, sleep } from "../lib/clock.ts";
+import { sleep } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import type { MaybePromise } from "../streams/stream-service.ts";
 import type { Exchange } from "./exchange.ts";
 import type { ProtocolContext } from "./protocol-context.ts";
 
 /**
- * Seconds that a connection may be idle, a stalled upload included. Live reads are exempt for as long
- * as they run (`keepAlive`), and have their own comments and end. More than the 60 s of most load balancers: where the node closes
- * first, a request may meet the close.
+ * The idle timeout of a connection, which also ends a stalled upload. Live reads are exempt (`suspendIdleTimer`): they
+ * send keep-alive comments and have their own time limit. The value exceeds the 60 s of most load balancers, because a
+ * request can race with the close if the node closes the connection first.
  */
 export const IDLE_SECONDS = 75;
 
-/** Between two looks at whether a listener is idle. */
-const IDLE_LOOK_MS = 10;
+/** How often `whenIdle` checks for pending requests. */
+const IDLE_POLL_MS = 10;
 
 /**
- * Bun answers a larger declared body by itself, without our error. Ours is refused from its
- * `Content-Length` or while counting, so Bun's own limit only has to stay out of the way.
+ * Effectively disables Bun's body limit, because Bun rejects a larger body itself, without our error response.
+ * `RequestBodies` enforces the real limit, from `Content-Length` or while reading.
  */
 const BUN_BODY_BYTES_MAX = Number.MAX_SAFE_INTEGER;
 
@@ -31,31 +32,25 @@ export type RequestHandler = (request: Request, server: Server<unknown> | null) 
 
 export interface ListenOptions {
   readonly hostname: string;
-  /** 0: any. */
+  /** 0 picks a free port. */
   readonly port: number;
 }
 
 export interface HttpListener {
-  /** Where it listens, as a URL without a trailing slash. Throws `settings` where it cannot. */
+  /** Starts listening and returns the URL, without a trailing slash. Throws `settings` if the address cannot be bound. */
   listen(options: ListenOptions): { readonly address: string };
-  /** Requests being answered. */
+  /** The number of requests in flight. */
   readonly pendingRequests: number;
-  /** Resolves when none is, or after `deadlineMs`; goes on accepting. */
+  /** Resolves once no request is in flight, or after `deadlineMs`. The listener keeps accepting requests. */
   whenIdle(deadlineMs: number): Promise<void>;
   /**
-   * Stops accepting, waits for running requests up to `deadlineMs`, then cuts what is left. Live reads
-   * must have been told to end.
+   * Stops accepting connections, waits up to `deadlineMs` for the requests in flight, then closes the remaining
+   * connections. The caller must signal live reads to end first.
    */
   stop(deadlineMs: number): Promise<void>;
 }
 
-/** As much of an Elysia app as listening takes. */
-export interface ListeningApp {
-  listen(options: ListenOptions & { readonly reusePort: boolean }): unknown;
-  readonly server: Server<unknown> | null;
-}
-
-/** `onFailure` answers what the handler threw: it should throw nothing. */
+/** `onFailure` turns an error that `handle` threw into a response. It must not throw. */
 export function createHttpListener(
   { clock, idleSeconds = IDLE_SECONDS }: Pick<ProtocolContext, "clock" | "idleSeconds">,
   handle: RequestHandler,
@@ -65,18 +60,13 @@ export function createHttpListener(
     serve: { idleTimeout: idleSeconds, maxRequestBodySize: BUN_BODY_BYTES_MAX, development: false, http2: true },
   })
     .onError(({ error }) => onFailure(error))
-    // A route for all paths would cost two searches of the router and two more promises a request.
+    // A catch-all route would cost two router lookups and two more promises per request.
     .onRequest(({ request, server }) => handle(request, server));
 
-  return listenerOf(app, clock);
-}
-
-/** The life of an app's socket. */
-export function listenerOf(app: ListeningApp, clock: Clock): HttpListener {
   return {
     listen({ hostname, port }) {
       try {
-        // Otherwise a second server would take half of the connections instead of being refused.
+        // With Elysia's default, a second server on this port would start and take half of the connections.
         app.listen({ hostname, port, reusePort: false });
       } catch (error) {
         throw new PicoError(
@@ -95,23 +85,23 @@ export function listenerOf(app: ListeningApp, clock: Clock): HttpListener {
       return app.server?.pendingRequests ?? 0;
     },
     async whenIdle(deadlineMs) {
-      // Bun tells the number, and not when it changes.
+      // Bun reports the count but has no event for changes, so this polls.
       const endMs = clock.monotonicMs() + deadlineMs;
-      while ((app.server?.pendingRequests ?? 0) > 0 && clock.monotonicMs() < endMs) await sleep(clock, IDLE_LOOK_MS);
+      while ((app.server?.pendingRequests ?? 0) > 0 && clock.monotonicMs() < endMs) await sleep(clock, IDLE_POLL_MS);
     },
     async stop(deadlineMs) {
       const { server } = app;
       if (server === null) return;
       const drained = server.stop();
-      const timeUp = new AbortController();
-      await Promise.race([drained, sleep(clock, deadlineMs, timeUp.signal)]);
-      timeUp.abort();
+      const timer = new AbortController();
+      await Promise.race([drained, sleep(clock, deadlineMs, timer.signal)]);
+      timer.abort();
       await server.stop(true);
     },
   };
 }
 
-/** Exempts a live read from the listener's idle timer; what is returned puts it back, so that a dead peer is noticed afterwards. */
+/** Exempts a live read from the idle timeout. The returned function restores the timeout, so that a dead peer is detected afterwards. */
 export function suspendIdleTimer(
   { idleSeconds = IDLE_SECONDS }: Pick<ProtocolContext, "idleSeconds">,
   { request, server }: Pick<Exchange, "request" | "server">,
@@ -122,7 +112,8 @@ export function suspendIdleTimer(
 
 function describeBindError(error: unknown): string {
   const code = error instanceof Error && "code" in error ? String(error.code) : "";
-  if (code === "EADDRINUSE") return "the address is in use; stop what listens there, or give another port (pico doctor tells which flag)";
-  if (code === "EACCES") return "no permission for this port";
+  if (code === "EADDRINUSE")
+    return "the address is in use; stop the process that listens there, or choose another port (pico doctor shows which flag to change)";
+  if (code === "EACCES") return "permission denied for this port";
   return error instanceof Error ? error.message : String(error);
 }

@@ -16,15 +16,15 @@ const NOT_READY = {
 const source: Partial<AdminSource> = {
   ready: () => NOT_READY,
   cluster: () => {
-    throw new Error("secret of the house");
+    throw new Error("secret detail");
   },
   activity: () => {
-    throw new Error("not asked for");
+    throw new Error("unexpected call");
   },
 };
 
-/** An answer of each kind: path, method, status. */
-const ANSWERS = [
+/** One request for each kind of response: path, method, status. */
+const CASES = [
   ["/health", "GET", 200],
   ["/health", "HEAD", 200],
   ["/ready", "GET", 503],
@@ -42,12 +42,12 @@ describe("the admin listener", () => {
   });
   afterAll(() => listener.stop(0));
 
-  test.each(ANSWERS)("%s %s is %i, and a page of an allowed origin may read it", async (path, method, status) => {
+  test.each(CASES)("%s %s returns %i, with CORS headers only for an allowed origin", async (path, method, status) => {
     for (const origin of ["https://ops.example", "http://localhost:3000"]) {
-      const answer = await fetch(address + path, { method, headers: { origin } });
-      expect(answer.status).toBe(status);
-      expect(answer.headers.get("access-control-allow-origin")).toBe(origin);
-      expect(answer.headers.get("vary")).toBe("Origin");
+      const response = await fetch(address + path, { method, headers: { origin } });
+      expect(response.status).toBe(status);
+      expect(response.headers.get("access-control-allow-origin")).toBe(origin);
+      expect(response.headers.get("vary")).toBe("Origin");
     }
     const plain = await fetch(address + path, { method });
     expect(plain.status).toBe(status);
@@ -55,18 +55,18 @@ describe("the admin listener", () => {
     expect(await plain.text()).not.toContain("secret");
   });
 
-  test("a foreign page gets 403 and no CORS header, on every method but OPTIONS", async () => {
-    for (const [path, method] of ANSWERS) {
-      const answer = await fetch(address + path, { method, headers: { origin: "https://evil.example" } });
-      expect(answer.status).toBe(method === "OPTIONS" ? 204 : 403);
-      expect(answer.headers.get("access-control-allow-origin")).toBeNull();
+  test("a disallowed origin gets no CORS header, and 403 for every method except OPTIONS", async () => {
+    for (const [path, method] of CASES) {
+      const response = await fetch(address + path, { method, headers: { origin: "https://evil.example" } });
+      expect(response.status).toBe(method === "OPTIONS" ? 204 : 403);
+      expect(response.headers.get("access-control-allow-origin")).toBeNull();
     }
   });
 
-  test("a refusal names the flag of this listener, and not that of the others", async () => {
+  test("the 403 for a disallowed origin suggests the admin listener's own flag", async () => {
     for (const path of ["/admin/cluster", "/pico/a"]) {
-      const answer = await fetch(address + path, { headers: { origin: "https://evil.example" } });
-      expect(await answer.text()).toContain("name it with --admin-cors-origin");
+      const response = await fetch(address + path, { headers: { origin: "https://evil.example" } });
+      expect(await response.text()).toContain("name it with --admin-cors-origin");
     }
   });
 });

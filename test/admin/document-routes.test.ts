@@ -1,25 +1,17 @@
 import { expect, test } from "bun:test";
-import { adminRoutes } from "../../src/admin/admin-routes.ts";
-import { documentRoute } from "../../src/admin/document-routes.ts";
+import { toApiRequest } from "../../src/admin/api-request.ts";
+import { documentRoutes } from "../../src/admin/document-routes.ts";
 import { openExchange } from "../../src/protocol/exchange.ts";
-import { testAdminContext } from "../support/admin-listener.ts";
 
-test("the description is made once, and anew when it names another Durable Streams listener", async () => {
-  const routes = adminRoutes(testAdminContext());
-  let made = 0;
+test("the document is cached, and rebuilt when the URL of the Durable Streams listener changes", async () => {
+  let builds = 0;
   let url: string | null = null;
-  const route = documentRoute(
-    () => {
-      made += 1;
-      return routes;
-    },
-    () => url,
-  );
-  const ask = async () => (await route.handle(openExchange(new Request("http://127.0.0.1/openapi.json"), null), "")).text();
-  const without = await ask();
-  expect([await ask(), made]).toEqual([without, 1]);
+  const app = documentRoutes({ durableStreamsUrl: () => url }, (durableStreamsUrl) => {
+    builds += 1;
+    return { durableStreamsUrl };
+  });
+  const get = async () => (await app.handle(toApiRequest(openExchange(new Request("http://127.0.0.1/openapi.json"), null)))).json();
+  expect([await get(), await get(), builds]).toEqual([{ durableStreamsUrl: null }, { durableStreamsUrl: null }, 1]);
   url = "http://127.0.0.1:4438";
-  const beside = await ask();
-  expect([await ask(), made]).toEqual([beside, 2]);
-  expect([without.includes(url), beside.includes(url)]).toEqual([false, true]);
+  expect([await get(), await get(), builds]).toEqual([{ durableStreamsUrl: url }, { durableStreamsUrl: url }, 2]);
 });

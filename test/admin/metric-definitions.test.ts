@@ -1,4 +1,4 @@
-/** Each metric shows the figure that it names, in its unit: every figure here has a value of its own. */
+/** Checks that each metric reports the right statistic in the right unit. Every statistic here has a distinct value. */
 import { expect, test } from "bun:test";
 import { METRICS } from "../../src/admin/metric-definitions.ts";
 import { MetricsText } from "../../src/admin/metrics.ts";
@@ -35,7 +35,7 @@ function scrubRun(): ScrubRun {
   return { request, startedAtMs: 0, endedAtMs: 1, progress: { phase: "done", done: 0, total: null }, report, error: null };
 }
 
-const FIGURES: NodeFigures = {
+const STATS: NodeFigures = {
   startedAtMs: 1_760_000_000_500,
   version: "9.8.7",
   bunVersion: "6.5.4",
@@ -111,7 +111,7 @@ const FIGURES: NodeFigures = {
   toWallMs: (monotonicMs) => monotonicMs + 1_000_000,
 };
 
-/** All of them but the traffic, histograms by count and sum. */
+/** Every series except the HTTP traffic. Histograms are listed by count and sum. */
 const EXPECTED = {
   pico_appended_records_total: 101,
   pico_appended_bytes_total: 102,
@@ -223,18 +223,18 @@ const EXPECTED = {
 const TRAFFIC = /^pico_(http|live)_/;
 
 async function scrape(): Promise<ParsedMetric["series"]> {
-  const text = await new MetricsText(METRICS, new ManualClock(), async () => FIGURES).text();
+  const text = await new MetricsText(METRICS, new ManualClock(), async () => STATS).text();
   return [...parsePrometheusText(text).values()].flatMap(({ series }) => series);
 }
 
-test("each metric shows its own figure, in the unit of its name", async () => {
+test("each metric reports its own statistic, in the unit that its name gives", async () => {
   const shown = (await scrape())
     .filter(({ name }) => !TRAFFIC.test(name) && !name.endsWith("_bucket"))
     .map(({ name, labels, value }) => [Object.keys(labels).length === 0 ? name : name + JSON.stringify(labels), value]);
   expect(Object.fromEntries(shown)).toEqual(EXPECTED);
 });
 
-test("buckets of a histogram are in seconds", async () => {
+test("histogram buckets are in seconds", async () => {
   const buckets = (await scrape()).filter(({ name }) => name === "pico_wal_flush_duration_seconds_bucket");
   const at = (le: string) => buckets.find(({ labels }) => labels.le === le)?.value;
   expect([at("0.512"), at("1.024"), at("32.768"), at("+Inf")]).toEqual([0, 3, 3, 3]);

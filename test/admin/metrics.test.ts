@@ -20,13 +20,13 @@ describe("the metrics of a node", () => {
   afterAll(() => node[Symbol.asyncDispose]());
 
   async function scrape(): Promise<ReadonlyMap<string, ParsedMetric>> {
-    const answer = await fetch(`${node.admin}/metrics`);
-    expect(answer.status).toBe(200);
-    expect(answer.headers.get("content-type")).toBe("text/plain; version=0.0.4; charset=utf-8");
-    return parsePrometheusText(await answer.text());
+    const response = await fetch(`${node.admin}/metrics`);
+    expect(response.status).toBe(200);
+    expect(response.headers.get("content-type")).toBe("text/plain; version=0.0.4; charset=utf-8");
+    return parsePrometheusText(await response.text());
   }
 
-  /** Sum of the series whose labels include these. */
+  /** Sums the series that have all of the given labels. */
   async function value(name: string, labels: Readonly<Record<string, string>> = {}, series = name): Promise<number> {
     const found = (await scrape()).get(name)?.series.filter((one) => one.name === series) ?? [];
     return found
@@ -34,7 +34,7 @@ describe("the metrics of a node", () => {
       .reduce((sum, one) => sum + one.value, 0);
   }
 
-  test("the answer is what Prometheus reads, each metric of the table once, with the labels that it names", async () => {
+  test("the response is valid Prometheus text and has each defined metric once, with its declared labels", async () => {
     const metrics = await scrape();
     expect([...metrics.keys()]).toEqual(METRICS.map(({ name }) => name));
     for (const { name, type, labels } of METRICS) {
@@ -47,18 +47,18 @@ describe("the metrics of a node", () => {
     }
   });
 
-  test("while the metadata is being loaded, what depends on it has no value, counters too", async () => {
+  test("gauges and counters that depend on the metadata have no value until it is loaded", async () => {
     const log = new ProblemLog(silentLog, systemClock);
     const watch = new NodeWatch({ clock: systemClock, log, core: () => null, storeFigures: () => null, isReady: () => false });
     const metrics = parsePrometheusText(await watch.metrics());
     const empty = [...metrics.values()].filter(({ series }) => series.length === 0).map(({ name }) => name);
     const full = await scrape();
-    const apart = /^(pico_(http|append|read|live|problems|event_loop|build|ready)|process_)/;
-    expect(empty.filter((name) => name !== "process_open_fds")).toEqual([...full.keys()].filter((name) => !apart.test(name)));
+    const independent = /^(pico_(http|append|read|live|problems|event_loop|build|ready)|process_)/;
+    expect(empty.filter((name) => name !== "process_open_fds")).toEqual([...full.keys()].filter((name) => !independent.test(name)));
     expect(metrics.get("pico_ready")?.series).toEqual([{ name: "pico_ready", labels: {}, value: 0 }]);
   });
 
-  test("names follow the conventions: prefix, lower case, base units, _total for counters and for nothing else", () => {
+  test("names follow the conventions: prefix, lower case, base units, _total only for counters", () => {
     for (const { name, type, help } of METRICS) {
       expect(name).toMatch(/^(pico|process)_[a-z]+(_[a-z]+)*$/);
       expect({ name, isTotal: name.endsWith("_total") }).toEqual({ name, isTotal: type === "counter" });
@@ -69,7 +69,7 @@ describe("the metrics of a node", () => {
     expect(METRICS.filter(({ name }) => UNITS.some((unit) => name.endsWith(`_${unit}`))).length).toBeGreaterThan(20);
   });
 
-  test("the page of the metrics lists exactly those that exist, with type and labels", () => {
+  test("docs/metrics.md lists exactly the metrics that exist, with their types and labels", () => {
     const page = readFileSync(join(import.meta.dir, "../../docs/metrics.md"), "utf8");
     const rows = [...page.matchAll(/^\| `([a-z_]+)` \| (\w+) \| [^|]+ \|([^|]*)\| [^|]+ \|$/gm)];
     const listed = rows.map(([, name = "", type = "", labels = ""]) => ({
@@ -80,13 +80,13 @@ describe("the metrics of a node", () => {
     const existing = METRICS.map(({ name, type, labels }) => ({ name, type, labels: [...labels] }));
     const byName = (left: { name: string }, right: { name: string }) => left.name.localeCompare(right.name);
     expect(listed.toSorted(byName)).toEqual(existing.toSorted(byName));
-    // What its text speaks of exists.
-    const spoken = [...page.matchAll(/\b(?:pico|process)_[a-z_]+/g)].map(([name]) => name.replace(/_(bucket|sum|count)$/, ""));
+    // Every metric that the text mentions exists.
+    const mentioned = [...page.matchAll(/\b(?:pico|process)_[a-z_]+/g)].map(([name]) => name.replace(/_(bucket|sum|count)$/, ""));
     const known = new Set(METRICS.map(({ name }) => name));
-    expect([...new Set(spoken)].filter((name) => !known.has(name))).toEqual([]);
+    expect([...new Set(mentioned)].filter((name) => !known.has(name))).toEqual([]);
   });
 
-  test("what is asked of a node is in its counters, by protocol, operation and status", async () => {
+  test("requests are counted by protocol, operation and status", async () => {
     for (const [protocol, base] of [
       ["pico", node.pico],
       ["durable_streams", node.durableStreams],
@@ -115,7 +115,7 @@ describe("the metrics of a node", () => {
     expect(await value("pico_ready")).toBe(1);
   });
 
-  test("HEAD has the head alone, another method is 405, and the address takes no more after it", async () => {
+  test("HEAD returns no body, POST returns 405, and a longer path returns 404", async () => {
     const head = await fetch(`${node.admin}/metrics`, { method: "HEAD" });
     expect([head.status, await head.text()]).toEqual([200, ""]);
     const post = await fetch(`${node.admin}/metrics`, { method: "POST" });

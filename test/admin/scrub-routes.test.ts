@@ -8,13 +8,13 @@ import { openAdmin, type TestAdmin } from "../support/admin-listener.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 const NOTHING: Static<typeof ScrubAnswer> = { running: false, intervalSeconds: 0, run: null };
-const asked: Static<typeof ScrubOrder>[] = [];
+const received: Static<typeof ScrubOrder>[] = [];
 let next: () => Static<typeof ScrubAnswer> | null;
 
 let admin: TestAdmin;
 beforeAll(() => {
-  const startScrub = (order: Static<typeof ScrubOrder>) => {
-    asked.push(order);
+  const startScrub = (request: Static<typeof ScrubOrder>) => {
+    received.push(request);
     return next();
   };
   admin = openAdmin({ source: { scrub: () => NOTHING, startScrub } });
@@ -22,24 +22,25 @@ beforeAll(() => {
 afterAll(() => admin.listener.stop(0));
 
 function post(body: string | null, headers: Record<string, string> = { "content-type": "application/json" }) {
-  asked.length = 0;
+  received.length = 0;
   next = () => NOTHING;
   return fetch(`${admin.address}/admin/scrub`, { method: "POST", headers, body });
 }
 
-test("an order is taken as it is, and none is the default", async () => {
-  for (const [body, order] of [
+test("a scrub request reaches the node unchanged, and an empty body counts as {}", async () => {
+  for (const [body, request] of [
     [null, {}],
     ["", {}],
     ["{}", {}],
+    ['{"verify":true}', { verify: true }],
     ['{"verify":true,"deleteOrphans":true,"minAgeSeconds":1800}', { verify: true, deleteOrphans: true, minAgeSeconds: 1800 }],
   ] as const) {
-    const answer = await post(body, body === null ? {} : { "content-type": "Application/JSON; charset=utf-8" });
-    expect([answer.status, await answer.json(), asked]).toEqual([202, NOTHING, [order]] as never);
+    const response = await post(body, body === null ? {} : { "content-type": "Application/JSON; charset=utf-8" });
+    expect([response.status, await response.json(), received]).toEqual([202, NOTHING, [request]] as never);
   }
 });
 
-test("what is no order is refused, and begins nothing", async () => {
+test("an invalid body is rejected and starts no scrub", async () => {
   for (const body of [
     "null",
     "[]",
@@ -52,18 +53,18 @@ test("what is no order is refused, and begins nothing", async () => {
     '{"minAgeSeconds":1800.5}',
     '{"minAgeSeconds":1e300}',
   ]) {
-    const answer = await post(body);
-    expect([body, answer.status, asked]).toEqual([body, 400, []]);
-    expect(await answer.json()).toEqual({ error: expect.any(String) });
+    const response = await post(body);
+    expect([body, response.status, received]).toEqual([body, 400, []]);
+    expect(await response.json()).toEqual({ error: expect.any(String) });
   }
   expect((await post("{}", { "content-type": "text/plain" })).status).toBe(400);
   expect((await post(" ".repeat(ADMIN_BODY_BYTES_MAX + 1))).status).toBe(413);
 });
 
-test("one at a time, and none before the node serves", async () => {
+test("starting a scrub returns 409 while one is running, and 503 before the node serves", async () => {
   next = () => null;
-  const answer = await fetch(`${admin.address}/admin/scrub`, { method: "POST" });
-  expect([answer.status, await answer.json()]).toEqual([409, { error: expect.stringContaining("under way") }]);
+  const response = await fetch(`${admin.address}/admin/scrub`, { method: "POST" });
+  expect([response.status, await response.json()]).toEqual([409, { error: expect.stringContaining("GET /admin/scrub") }]);
   next = () => {
     throw new PicoError("unavailable", "this node is starting; try again", { retryAfterSeconds: 1 });
   };
@@ -71,21 +72,21 @@ test("one at a time, and none before the node serves", async () => {
   expect([starting.status, starting.headers.get("retry-after")]).toEqual([503, "1"]);
 });
 
-test("a node scrubs when told, and tells of it, in the cluster's answer too", async () => {
+test("a node runs a requested scrub and reports it in /admin/scrub and /admin/cluster", async () => {
   await using node = await MemoryNode.start({ scrubIntervalSeconds: 77 });
   const get = async (path: string) => (await (await fetch(node.admin + path)).json()) as Record<string, unknown>;
   expect(await get("/admin/scrub")).toEqual({ running: false, intervalSeconds: 77, run: null });
   expect(await get("/admin/cluster")).toMatchObject({ scrub: null });
-  const begun = await fetch(`${node.admin}/admin/scrub`, {
+  const started = await fetch(`${node.admin}/admin/scrub`, {
     method: "POST",
     body: '{"verify":true}',
     headers: { "content-type": "application/json" },
   });
-  expect(begun.status).toBe(202);
-  let answer = (await begun.json()) as Static<typeof ScrubAnswer>;
-  while (answer.running) answer = (await get("/admin/scrub")) as Static<typeof ScrubAnswer>;
-  expect([...Value.Errors(ScrubAnswer, answer)]).toEqual([]);
-  expect(answer.run).toMatchObject({
+  expect(started.status).toBe(202);
+  let response = (await started.json()) as Static<typeof ScrubAnswer>;
+  while (response.running) response = (await get("/admin/scrub")) as Static<typeof ScrubAnswer>;
+  expect([...Value.Errors(ScrubAnswer, response)]).toEqual([]);
+  expect(response.run).toMatchObject({
     by: "operator",
     verify: true,
     deleteOrphans: false,

@@ -7,12 +7,12 @@ import { openAdmin } from "../support/admin-listener.ts";
 
 const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-const folder = join(import.meta.dir, "../../public");
+const directory = join(import.meta.dir, "../../public");
 function shipped(path: string, text: string): ShippedFile {
   return { path, bytes: async () => new TextEncoder().encode(text) };
 }
 
-describe("files that ship", () => {
+describe("the shipped files", () => {
   let listener: HttpListener;
   let address: string;
   beforeAll(() => {
@@ -20,19 +20,19 @@ describe("files that ship", () => {
   });
   afterAll(() => listener.stop(0));
 
-  test("every file below public/ is served as it is", async () => {
-    const paths = readdirSync(folder, { recursive: true, withFileTypes: true }).flatMap((entry) =>
-      entry.isFile() ? [join(entry.parentPath, entry.name).slice(folder.length + 1)] : [],
+  test("every file under public/ is served unchanged", async () => {
+    const paths = readdirSync(directory, { recursive: true, withFileTypes: true }).flatMap((entry) =>
+      entry.isFile() ? [join(entry.parentPath, entry.name).slice(directory.length + 1)] : [],
     );
     expect(paths).toContain("index.html");
     for (const path of paths) {
-      const answer = await fetch(`${address}/${path}`);
-      expect({ path, status: answer.status }).toEqual({ path, status: 200 });
-      expect(Buffer.from(await answer.arrayBuffer()).equals(readFileSync(join(folder, path)))).toBe(true);
+      const response = await fetch(`${address}/${path}`);
+      expect({ path, status: response.status }).toEqual({ path, status: 200 });
+      expect(Buffer.from(await response.arrayBuffer()).equals(readFileSync(join(directory, path)))).toBe(true);
     }
   });
 
-  test("the explorer and all that it loads are served, and name no other host", async () => {
+  test("the explorer and everything it loads are served by this listener", async () => {
     const page = await (await fetch(`${address}/docs`)).text();
     const loaded = [...page.matchAll(/(?:src|href)="([^"#][^"]*)"/g)].map(([, target = ""]) => target);
     expect(loaded).toContain("/docs/swagger-ui-bundle.js");
@@ -41,35 +41,35 @@ describe("files that ship", () => {
       expect((await fetch(address + target)).status).toBe(200);
     }
     for (const licence of ["LICENSE", "NOTICE", "swagger-ui-bundle.js.LICENSE.txt"]) {
-      const answer = await fetch(`${address}/docs/${licence}`);
-      expect(answer.status).toBe(200);
-      expect((await answer.text()).length).toBeGreaterThan(0);
+      const response = await fetch(`${address}/docs/${licence}`);
+      expect(response.status).toBe(200);
+      expect((await response.text()).length).toBeGreaterThan(0);
     }
   });
 
-  test("a link on a foreign page opens the pages in a tab, and nothing else of the listener", async () => {
-    const ask = async (path: string, mode: string, dest: string, method = "GET") => {
+  test("a cross-site link can open the pages in a tab, but nothing else", async () => {
+    const statusOf = async (path: string, mode: string, dest: string, method = "GET") => {
       const headers = { "sec-fetch-site": "cross-site", "sec-fetch-mode": mode, "sec-fetch-dest": dest };
       return (await fetch(address + path, { method, headers })).status;
     };
-    for (const path of ["/", "/docs"]) expect(await ask(path, "navigate", "document")).toBe(200);
+    for (const path of ["/", "/docs"]) expect(await statusOf(path, "navigate", "document")).toBe(200);
     for (const path of ["/health", "/admin/cluster", "/pico/", "/openapi.json", "/nothing"]) {
-      expect({ path, status: await ask(path, "navigate", "document") }).toEqual({ path, status: 403 });
+      expect({ path, status: await statusOf(path, "navigate", "document") }).toEqual({ path, status: 403 });
     }
-    expect(await ask("/", "navigate", "iframe")).toBe(403);
-    expect(await ask("/app/main.js", "no-cors", "script")).toBe(403);
-    expect(await ask("/", "navigate", "document", "POST")).toBe(403);
+    expect(await statusOf("/", "navigate", "iframe")).toBe(403);
+    expect(await statusOf("/app/main.js", "no-cors", "script")).toBe(403);
+    expect(await statusOf("/", "navigate", "document", "POST")).toBe(403);
   });
 
-  test("the first page is at /, with the headers that keep what it shows from running", async () => {
-    const answer = await fetch(`${address}/`);
-    expect(answer.headers.get("content-type")).toBe("text/html; charset=utf-8");
-    expect(answer.headers.get("content-security-policy")).toBe(POLICY);
-    expect(answer.headers.get("x-content-type-options")).toBe("nosniff");
-    expect(answer.headers.get("referrer-policy")).toBe("no-referrer");
-    expect(answer.headers.get("cross-origin-opener-policy")).toBe("same-origin");
-    expect(answer.headers.get("cross-origin-resource-policy")).toBe("same-origin");
-    expect(await answer.text()).toBe(readFileSync(join(folder, "index.html"), "utf8"));
+  test("the dashboard is served at / with security headers that block injected scripts", async () => {
+    const response = await fetch(`${address}/`);
+    expect(response.headers.get("content-type")).toBe("text/html; charset=utf-8");
+    expect(response.headers.get("content-security-policy")).toBe(POLICY);
+    expect(response.headers.get("x-content-type-options")).toBe("nosniff");
+    expect(response.headers.get("referrer-policy")).toBe("no-referrer");
+    expect(response.headers.get("cross-origin-opener-policy")).toBe("same-origin");
+    expect(response.headers.get("cross-origin-resource-policy")).toBe("same-origin");
+    expect(await response.text()).toBe(readFileSync(join(directory, "index.html"), "utf8"));
   });
 });
 
@@ -103,15 +103,15 @@ describe("static files", () => {
     ["/docs", "text/html; charset=utf-8"],
     ["/docs/", "text/html; charset=utf-8"],
     ["/docs/index.html", "text/html; charset=utf-8"],
-  ])("%s is %s, asked for anew each time", async (path, contentType) => {
-    const answer = await fetch(address + path);
-    expect(answer.status).toBe(200);
-    expect(answer.headers.get("content-type")).toBe(contentType);
-    expect(answer.headers.get("cache-control")).toBe("no-cache");
-    expect(answer.headers.get("content-security-policy")).toBe(POLICY);
+  ])("%s is served as %s and must be revalidated", async (path, contentType) => {
+    const response = await fetch(address + path);
+    expect(response.status).toBe(200);
+    expect(response.headers.get("content-type")).toBe(contentType);
+    expect(response.headers.get("cache-control")).toBe("no-cache");
+    expect(response.headers.get("content-security-policy")).toBe(POLICY);
   });
 
-  test("a file that the client has is 304 without a body, and another content has another ETag", async () => {
+  test("a matching ETag returns 304 without a body, and different contents have different ETags", async () => {
     const etags: string[] = [];
     for (const path of ["/app.js", "/style.css"]) {
       const etag = (await fetch(address + path)).headers.get("etag") ?? "";
@@ -125,40 +125,40 @@ describe("static files", () => {
     expect((await fetch(`${address}/app.js`, { headers: { "if-none-match": '"other"' } })).status).toBe(200);
   });
 
-  test("names below assets/ never change their content, so they are kept", async () => {
-    const answer = await fetch(`${address}/assets/chart-5f2a.js`);
-    expect(answer.headers.get("cache-control")).toBe("public, max-age=31536000, immutable");
+  test("files under assets/ are cached as immutable", async () => {
+    const response = await fetch(`${address}/assets/chart-5f2a.js`);
+    expect(response.headers.get("cache-control")).toBe("public, max-age=31536000, immutable");
   });
 
-  test("HEAD has the headers of GET, with the length, and no body", async () => {
-    const answer = await fetch(`${address}/style.css`, { method: "HEAD" });
-    expect(answer.status).toBe(200);
-    expect(answer.headers.get("content-length")).toBe("3");
-    expect(answer.headers.get("content-type")).toBe("text/css; charset=utf-8");
-    expect(await answer.text()).toBe("");
+  test("HEAD returns the headers of GET, including the length, and no body", async () => {
+    const response = await fetch(`${address}/style.css`, { method: "HEAD" });
+    expect(response.status).toBe(200);
+    expect(response.headers.get("content-length")).toBe("3");
+    expect(response.headers.get("content-type")).toBe("text/css; charset=utf-8");
+    expect(await response.text()).toBe("");
   });
 
-  test("another method is 405 with Allow", async () => {
-    const answer = await fetch(`${address}/app.js`, { method: "POST", body: "x" });
-    expect(answer.status).toBe(405);
-    expect(answer.headers.get("allow")).toBe("GET, HEAD, OPTIONS");
+  test("POST returns 405 with Allow", async () => {
+    const response = await fetch(`${address}/app.js`, { method: "POST", body: "x" });
+    expect(response.status).toBe(405);
+    expect(response.headers.get("allow")).toBe("GET, HEAD, OPTIONS");
   });
 
-  test("what is not there is a 404 in JSON that names the path", async () => {
+  test("a missing file returns a JSON 404 that names the path", async () => {
     for (const path of ["/missing.js", "/assets", "/docs/missing", "/%2e%2e/package.json", "/app.js/"]) {
-      const answer = await fetch(address + path);
-      expect(answer.status).toBe(404);
-      expect(answer.headers.get("content-type")).toBe("application/json");
-      expect(await answer.json()).toEqual({ error: expect.stringContaining("there is nothing at /") });
+      const response = await fetch(address + path);
+      expect(response.status).toBe(404);
+      expect(response.headers.get("content-type")).toBe("application/json");
+      expect(await response.json()).toEqual({ error: expect.stringContaining("there is nothing at /") });
     }
   });
 });
 
-test("a build without the dashboard says so at /", async () => {
+test("a build without the dashboard serves a fallback page at /", async () => {
   const { listener, address } = openAdmin();
-  const answer = await fetch(`${address}/`);
-  expect(answer.status).toBe(200);
-  expect(answer.headers.get("content-type")).toBe("text/html; charset=utf-8");
-  expect(await answer.text()).toContain("PicoMQ");
+  const response = await fetch(`${address}/`);
+  expect(response.status).toBe(200);
+  expect(response.headers.get("content-type")).toBe("text/html; charset=utf-8");
+  expect(await response.text()).toContain("PicoMQ");
   await listener.stop(0);
 });

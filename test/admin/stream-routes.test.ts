@@ -3,8 +3,8 @@ import type { StreamAnswer } from "../../src/admin/admin-schemas.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { openAdmin, type TestAdmin } from "../support/admin-listener.ts";
 
-/** The names that were asked for. */
-const asked: string[] = [];
+/** The names that the route looked up. */
+const requested: string[] = [];
 const STREAM: typeof StreamAnswer.static = {
   name: "/here",
   streamId: 1,
@@ -36,7 +36,7 @@ beforeAll(() => {
   admin = openAdmin({
     source: {
       stream: async (name) => {
-        asked.push(name);
+        requested.push(name);
         if (name === "/broken") throw new PicoError("corrupt", "data object c/data/ab/4 is missing from the store", { where: "" });
         if (name === "/starting") throw new PicoError("unavailable", "this node is starting; try again", { retryAfterSeconds: 3 });
         return name === "/here" ? STREAM : null;
@@ -55,27 +55,27 @@ test.each([
   ["a//b/", "/a//b/"],
   ["%2Fa", "//a"],
   ["%C3%BC", "/ü"],
-])("/admin/streams/%s is the stream %s, and one that is missing is named", async (path, name) => {
-  const answer = await get(`/admin/streams/${path}`);
-  expect(answer.status).toBe(404);
-  expect(await answer.json()).toEqual({ error: expect.stringContaining(name) });
-  expect(asked.at(-1)).toBe(name);
+])("/admin/streams/%s looks up the stream %s, and the 404 names it", async (path, name) => {
+  const response = await get(`/admin/streams/${path}`);
+  expect(response.status).toBe(404);
+  expect(await response.json()).toEqual({ error: expect.stringContaining(name) });
+  expect(requested.at(-1)).toBe(name);
 });
 
-test("what cannot be a name is refused", async () => {
+test("an invalid stream name returns 400", async () => {
   for (const path of ["%zz", "a%00", "%ff", "a/..%2Fb", "x".repeat(2000)]) {
-    const answer = await get(`/admin/streams/${path}`);
-    expect(answer.status).toBe(400);
-    expect(await answer.json()).toEqual({ error: expect.any(String) });
+    const response = await get(`/admin/streams/${path}`);
+    expect(response.status).toBe(400);
+    expect(await response.json()).toEqual({ error: expect.any(String) });
   }
 });
 
-test("numbers beyond those of JavaScript keep their digits", async () => {
+test("integers above 2^53 keep all their digits", async () => {
   const text = await (await get("/admin/streams/here")).text();
   expect(text).toContain('"ttlSeconds":18446744073709551615,');
 });
 
-test("damage is named, and a node that starts says when to ask again", async () => {
+test("a corrupt object is named in the 500, and a starting node returns 503 with Retry-After", async () => {
   const broken = await get("/admin/streams/broken");
   expect(broken.status).toBe(500);
   expect(await broken.json()).toEqual({ error: expect.stringContaining("c/data/ab/4") });
@@ -84,18 +84,18 @@ test("damage is named, and a node that starts says when to ask again", async () 
   expect(starting.headers.get("retry-after")).toBe("3");
 });
 
-test("methods of later versions are refused, and no name is no stream", async () => {
+test("unsupported methods return 405, and a path without a name returns 404", async () => {
   for (const method of ["PUT", "DELETE", "POST"]) {
-    const answer = await get("/admin/streams/here", method);
-    expect(answer.status).toBe(405);
-    expect(answer.headers.get("allow")).toBe("GET, HEAD, OPTIONS");
+    const response = await get("/admin/streams/here", method);
+    expect(response.status).toBe(405);
+    expect(response.headers.get("allow")).toBe("GET, HEAD, OPTIONS");
   }
   expect((await get("/admin/streams/")).status).toBe(404);
   expect((await get("/admin/streams")).status).toBe(404);
   expect((await get("/admin/tokens", "POST")).status).toBe(404);
 });
 
-test("HEAD has the length of GET and no body", async () => {
+test("HEAD returns the Content-Length of GET and no body", async () => {
   const [got, head] = [await get("/admin/streams/here"), await get("/admin/streams/here", "HEAD")];
   expect(head.status).toBe(200);
   expect(head.headers.get("content-length")).toBe(String((await got.arrayBuffer()).byteLength));

@@ -4,24 +4,24 @@ import { openAdmin, type TestAdmin } from "../support/admin-listener.ts";
 import { UNHEARD_NODE } from "../support/unheard-node.ts";
 
 const NODE = { ...UNHEARD_NODE, nodeId: 2, slots: 4, state: "live" as const };
-const asked: unknown[] = [];
+const received: unknown[] = [];
 
 let admin: TestAdmin;
 beforeAll(() => {
   admin = openAdmin({
     source: {
-      transfer: async (order) => {
-        asked.push(order);
-        if (order.stream === "/none") throw new PicoError("not_found", "there is no stream /none");
-        if (order.stream === "/moving") throw new PicoError("conflict", "stream /moving is on its way to node 3 already");
-        return { stream: order.stream, streamId: 7, toNode: order.toNode, pending: true };
+      transfer: async (request) => {
+        received.push(request);
+        if (request.stream === "/none") throw new PicoError("not_found", "there is no stream /none");
+        if (request.stream === "/moving") throw new PicoError("conflict", "stream /moving is on its way to node 3 already");
+        return { stream: request.stream, streamId: 7, toNode: request.toNode, pending: true };
       },
       setSlots: async (nodeId, slots) => {
-        asked.push([nodeId, slots]);
+        received.push([nodeId, slots]);
         return { ...NODE, nodeId, slots };
       },
       removeNode: async (nodeId) => {
-        asked.push(nodeId);
+        received.push(nodeId);
         if (nodeId === 1) throw new PicoError("conflict", "node 1 is live; stop it first");
         return { nodeId, removed: true };
       },
@@ -31,20 +31,20 @@ beforeAll(() => {
 afterAll(() => admin.listener.stop(0));
 
 async function send(method: string, path: string, body?: unknown): Promise<{ readonly status: number; readonly body: unknown }> {
-  asked.length = 0;
+  received.length = 0;
   const content = body === undefined ? {} : { body: JSON.stringify(body), headers: { "content-type": "application/json" } };
-  const answer = await fetch(admin.address + path, { method, ...content });
-  return { status: answer.status, body: await answer.json() };
+  const response = await fetch(admin.address + path, { method, ...content });
+  return { status: response.status, body: await response.json() };
 }
 
-test("a transfer is accepted, members that are not known are ignored", async () => {
-  const answer = await send("POST", "/admin/transfer", { stream: "/a b", toNode: 2, later: true });
-  expect(answer).toEqual({ status: 202, body: { stream: "/a b", streamId: 7, toNode: 2, pending: true } });
+test("a transfer is accepted, and unknown fields are ignored", async () => {
+  const response = await send("POST", "/admin/transfer", { stream: "/a b", toNode: 2, later: true });
+  expect(response).toEqual({ status: 202, body: { stream: "/a b", streamId: 7, toNode: 2, pending: true } });
 });
 
-test("a name gets its slash, and a refusal quotes the value that is wrong", async () => {
+test("a missing leading slash is added, and an error quotes the invalid value", async () => {
   expect((await send("POST", "/admin/transfer", { stream: "a", toNode: 2 })).body).toMatchObject({ stream: "/a" });
-  for (const [path, body, words] of [
+  for (const [path, body, message] of [
     ["/admin/transfer", { stream: "/a" }, "toNode of the body is missing:"],
     ["/admin/transfer", { stream: "/a", toNode: "2" }, 'toNode of the body is "2":'],
     ["/admin/nodes/2", { slots: null }, "slots of the body is null:"],
@@ -52,11 +52,11 @@ test("a name gets its slash, and a refusal quotes the value that is wrong", asyn
     ["/admin/nodes/2", [1], "the body is a list:"],
     ["/admin/nodes/x", { slots: 1 }, 'node id "x" is'],
   ] as const) {
-    expect((await send("POST", path, body)).body).toEqual({ error: expect.stringContaining(words) });
+    expect((await send("POST", path, body)).body).toEqual({ error: expect.stringContaining(message) });
   }
 });
 
-test("what is no transfer is refused, and so is one that cannot be", async () => {
+test("an invalid transfer body returns 400, an unknown stream 404, and a conflict 409", async () => {
   for (const body of [
     undefined,
     {},
@@ -66,7 +66,7 @@ test("what is no transfer is refused, and so is one that cannot be", async () =>
     { stream: "/a", toNode: "2" },
     { stream: "/a", toNode: 1.5 },
   ]) {
-    expect([body, (await send("POST", "/admin/transfer", body)).status, asked]).toEqual([body, 400, []]);
+    expect([body, (await send("POST", "/admin/transfer", body)).status, received]).toEqual([body, 400, []]);
   }
   expect((await send("POST", "/admin/transfer", { stream: "/none", toNode: 2 })).status).toBe(404);
   const long = await send("POST", "/admin/transfer", { stream: "x".repeat(5000), toNode: 2 });
@@ -74,7 +74,7 @@ test("what is no transfer is refused, and so is one that cannot be", async () =>
   expect((await send("POST", "/admin/transfer", { stream: "/moving", toNode: 2 })).status).toBe(409);
 });
 
-test("slots are whole numbers from 0, of a node with a whole number for its id", async () => {
+test("setting slots requires an integer node id and a non-negative integer", async () => {
   expect(await send("POST", "/admin/nodes/2", { slots: 0 })).toEqual({ status: 200, body: { ...NODE, slots: 0 } });
   expect((await send("POST", "/admin/nodes/-2", { slots: 4 })).body).toMatchObject({ nodeId: -2 });
   for (const [path, body] of [
@@ -86,11 +86,11 @@ test("slots are whole numbers from 0, of a node with a whole number for its id",
     ["/admin/nodes/2147483648", { slots: 1 }],
     ["/admin/nodes/2/3", { slots: 1 }],
   ] as const) {
-    expect([path, body, (await send("POST", path, body)).status, asked]).toEqual([path, body, 400, []]);
+    expect([path, body, (await send("POST", path, body)).status, received]).toEqual([path, body, 400, []]);
   }
 });
 
-test("a node is removed, and a live one is not", async () => {
+test("removing a node succeeds unless it is live or its id is invalid", async () => {
   expect(await send("DELETE", "/admin/nodes/3")).toEqual({ status: 200, body: { nodeId: 3, removed: true } });
   expect((await send("DELETE", "/admin/nodes/1")).status).toBe(409);
   expect((await send("DELETE", "/admin/nodes/%31")).status).toBe(400);

@@ -1,4 +1,4 @@
-/** An admin listener on loopback. What a test does not set is not there: asking for it is a failure of the request. */
+/** An admin listener on loopback. A request fails if it needs a source method that the test did not provide. */
 import type { AdminContext } from "../../src/admin/admin-context.ts";
 import { createAdminListener } from "../../src/admin/admin-listener.ts";
 import type { AdminSource } from "../../src/admin/admin-source.ts";
@@ -16,14 +16,14 @@ export interface TestAdminOptions {
   readonly files?: readonly ShippedFile[];
   readonly corsOrigins?: readonly string[];
   readonly log?: Logger;
-  /** Of the Pico protocol. */
+  /** Observes the requests under /pico. */
   readonly observer?: RequestObserver;
 }
 
 export interface TestAdmin {
   readonly listener: HttpListener;
   readonly address: string;
-  /** Not yet open. */
+  /** The test must open the mount to use it. */
   readonly pico: PicoMount;
 }
 
@@ -42,25 +42,25 @@ export function testAdminContext({
 }: TestAdminOptions = {}): AdminContext {
   const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins, allowedHosts: [], advertisedUrls: [] });
   const missing: AdminSource = {
-    ready: notThere,
-    cluster: notThere,
-    nodes: notThere,
-    stream: notThere,
-    activity: notThere,
-    scrub: notThere,
-    startScrub: notThere,
-    holdRemoval: notThere,
-    transfer: notThere,
-    setSlots: notThere,
-    removeNode: notThere,
-    removalHold: notThere,
-    metrics: notThere,
+    ready: notProvided,
+    cluster: notProvided,
+    nodes: notProvided,
+    stream: notProvided,
+    activity: notProvided,
+    scrub: notProvided,
+    startScrub: notProvided,
+    holdRemoval: notProvided,
+    transfer: notProvided,
+    setSlots: notProvided,
+    removeNode: notProvided,
+    removalHold: notProvided,
+    metrics: notProvided,
     durableStreamsUrl: () => null,
   };
   const pico = new PicoMount({ policy, log, clock: systemClock, observer });
   return { source: { ...missing, ...source }, policy, log, clock: systemClock, files, pico };
 }
 
-function notThere(): never {
-  throw new Error("the test did not say what the node tells here");
+function notProvided(): never {
+  throw new Error("the test did not provide this method of the admin source");
 }

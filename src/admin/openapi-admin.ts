@@ -1,0 +1,64 @@
+/** Generates the OpenAPI paths of the admin API from its routes, with Elysia's OpenAPI plugin. */
+import { toOpenAPISchema } from "@elysiajs/openapi/openapi";
+import type { AnyElysia } from "elysia";
+
+export type Json = Record<string, unknown>;
+
+/** OpenAPI operations by path and lower-case method. */
+export type Paths = Record<string, Record<string, Json>>;
+
+/** A parameter, a header or a media type. */
+interface WithSchema {
+  readonly schema: Json;
+}
+
+type GeneratedOperation = {
+  readonly parameters?: readonly WithSchema[];
+  readonly requestBody?: { readonly content: Record<string, WithSchema> };
+  readonly responses: Record<string, { readonly content: Record<string, WithSchema>; readonly headers?: Record<string, WithSchema> }>;
+};
+
+/**
+ * This calls the plugin's generator instead of mounting `openapi()`. The plugin's own route serves one fixed document,
+ * whereas ours names the Durable Streams listener, whose address is not known until later in startup.
+ */
+export function adminPaths(routes: AnyElysia): Paths {
+  // Without `staticFile: false`, the plugin skips paths that contain a dot, such as /openapi.json.
+  const { paths } = toOpenAPISchema(routes, { staticFile: false });
+  return mapValues(paths as Record<string, Record<string, GeneratedOperation>>, (operations) => mapValues(operations, liftAnnotations));
+}
+
+/** The plugin leaves descriptions and examples inside the schemas. This moves them to where OpenAPI viewers look for them. */
+function liftAnnotations({ parameters, requestBody, responses, ...operation }: GeneratedOperation): Json {
+  return {
+    ...operation,
+    parameters: parameters?.map((parameter) => ({ ...parameter, ...splitSchema(parameter) })),
+    requestBody: requestBody && {
+      ...requestBody,
+      // The plugin marks every body as required.
+      required: Object.values(requestBody.content).every(({ schema }) => schema.default === undefined),
+      content: mapValues(requestBody.content, toMediaType),
+    },
+    responses: mapValues(responses, ({ content, headers, ...response }) => ({
+      ...response,
+      headers: headers && mapValues(headers, (header) => ({ ...splitSchema(header), required: true })),
+      content: mapValues(content, toMediaType),
+    })),
+  };
+}
+
+function toMediaType(content: WithSchema): Json {
+  const { schema, example } = splitSchema(content);
+  return { schema, example };
+}
+
+/** Separates a schema from its annotations. Also removes the options that are only meant for Elysia. */
+function splitSchema({ schema: annotated }: WithSchema): Json {
+  const { description, examples, noValidate: _noValidate, error: _error, ...schema } = annotated;
+  if (schema.additionalProperties === true) delete schema.additionalProperties;
+  return { description, schema, example: Array.isArray(examples) ? examples[0] : undefined };
+}
+
+export function mapValues<From, To>(record: Readonly<Record<string, From>>, map: (value: From, key: string) => To): Record<string, To> {
+  return Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value, key)]));
+}
