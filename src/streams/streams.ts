@@ -359,7 +359,7 @@ export class Streams implements StreamService {
   }
 
   list(request: ListRequest): MaybePromise<ListResult> {
-    if (!this.#hasOthers()) return this.#list(request);
+    if (request.isContinuation === true || !this.#hasOthers()) return this.#list(request);
     const list = () => this.#list(request);
     return this.#metadata.catchUp().then(list, list);
   }
