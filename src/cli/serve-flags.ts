@@ -91,7 +91,12 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
 
   defineFlag("--long-poll-timeout-sec", "SECONDS", "how long a long poll waits for data", LONG_POLL_SECONDS_DEFAULT),
   defineFlag("--sse-max-duration-sec", "SECONDS", "how long an SSE response lasts before the client comes back", SSE_SECONDS_DEFAULT),
-  defineFlag("--max-chunk-size", "BYTES", "page of a read that names none, and chunk of SSE; 0 is the default", PAGE_BYTES_DEFAULT),
+  defineFlag(
+    "--max-chunk-size",
+    "BYTES",
+    "size of a read that names none, and of an SSE event; if not given, Durable Streams catch-up reads return 16 MiB",
+    PAGE_BYTES_DEFAULT,
+  ),
   defineFlag("--max-request-size", "BYTES", "largest request body; 0 is the default", REQUEST_BYTES_DEFAULT),
 
   defineFlag("--wal-cache-size", "BYTES", "memory for recent records", LOG_CACHE_BYTES_DEFAULT),

@@ -6,6 +6,7 @@ import { join, resolve } from "node:path";
 import { PicoError } from "../lib/errors.ts";
 import {
   BLOCK_CACHE_BYTES_DEFAULT,
+  CATCH_UP_BYTES,
   FAILOVER_TIMEOUT_MS_DEFAULT,
   FAILOVER_TIMEOUT_MS_MAX,
   FAILOVER_TIMEOUT_MS_MIN,
@@ -88,6 +89,7 @@ export function readServeSettings(values: FlagValues, workingDirectory: string):
     longPollSeconds: values.number("--long-poll-timeout-sec", 0, SECONDS_MAX) ?? LONG_POLL_SECONDS_DEFAULT,
     sseSeconds: values.number("--sse-max-duration-sec", 1, SECONDS_MAX) ?? SSE_SECONDS_DEFAULT,
     pageBytesDefault: values.numberOrDefault("--max-chunk-size", PAGE_BYTES_MAX, PAGE_BYTES_DEFAULT),
+    catchUpBytes: values.numberOrDefault("--max-chunk-size", PAGE_BYTES_MAX, 0) === 0 ? CATCH_UP_BYTES : null,
     requestBytesMax: values.numberOrDefault("--max-request-size", REQUEST_BYTES_MAX, REQUEST_BYTES_DEFAULT),
     logCacheBytes: values.number("--wal-cache-size", 0, CACHE_BYTES_MAX) ?? LOG_CACHE_BYTES_DEFAULT,
     blockCacheBytes: values.number("--block-cache-size", 0, CACHE_BYTES_MAX) ?? BLOCK_CACHE_BYTES_DEFAULT,

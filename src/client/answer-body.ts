@@ -1,9 +1,13 @@
 /** Bodies of answers: read whole within a bound, or given up. */
 import { concatBytes, EMPTY_BYTES } from "../lib/bytes.ts";
+import { MIB } from "../lib/limits.ts";
 import { malformed } from "./stream-error.ts";
 
-/** The whole body. Throws `malformed_answer` beyond `bytesMax`, and whatever the network throws if it is cut. */
-export async function readWhole(response: Response, bytesMax: number): Promise<Uint8Array> {
+/**
+ * Reads the whole body, and calls `onMebibyte` after each MiB. Throws `malformed_answer` beyond `bytesMax`, and whatever the
+ * network throws if the body is cut off.
+ */
+export async function readWhole(response: Response, bytesMax: number, onMebibyte: () => void): Promise<Uint8Array> {
   const reader = response.body?.getReader();
   if (reader === undefined) return EMPTY_BYTES;
   const chunks: Uint8Array[] = [];
@@ -11,6 +15,7 @@ export async function readWhole(response: Response, bytesMax: number): Promise<U
   for (;;) {
     const { done, value } = await reader.read();
     if (done) return chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : concatBytes(chunks);
+    if ((size % MIB) + value.length >= MIB) onMebibyte();
     size += value.length;
     if (size > bytesMax) {
       giveUp(reader.cancel());

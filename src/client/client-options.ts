@@ -11,7 +11,7 @@ export interface ClientOptions {
    */
   readonly token?: string;
   /**
-   * One attempt of a request, until its whole answer; also of a long poll, which a server ends after 25 s. Less makes the pause shorter
+   * One attempt of a request, until its whole response or the next MiB of it; also of a long poll, which a server ends after 25 s. Less makes the pause shorter
    * where the node that has the request stands still, and leaves less time to upload a batch. In milliseconds. @default 65000
    */
   readonly timeoutMs?: number;

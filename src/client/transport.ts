@@ -111,7 +111,8 @@ export class Transport {
     deadline.set(this.#timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
-      const body = await readWhole(response, CLIENT_ANSWER_BYTES_MAX);
+      // A large page on a slow link would otherwise time out on every attempt.
+      const body = await readWhole(response, CLIENT_ANSWER_BYTES_MAX, () => deadline.set(this.#timeoutMs));
       return { status: response.status, headers: response.headers, body };
     } catch (error) {
       throw this.#failure(error, request, deadline, trail);

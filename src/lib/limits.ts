@@ -36,6 +36,8 @@ export const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
 // Reads.
 /** Default page and SSE chunk (`--max-chunk-size`). */
 export const PAGE_BYTES_DEFAULT = 64 * KIB;
+/** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
+export const CATCH_UP_BYTES = 16 * MIB;
 /** What one read may collect in memory, whatever the client asks for. */
 export const PAGE_BYTES_MAX = 4 * MIB;
 /** Of a page, what is stored beside names, values and bodies: at least two bytes a record, so 65,536 records at most. */

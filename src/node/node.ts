@@ -182,6 +182,7 @@ class Node implements RunningNode {
         longPollSeconds,
         sseSeconds,
         pageBytes: pageBytesDefault,
+        catchUpBytes: this.#settings.catchUpBytes,
         corsOrigins: streamOrigins.allowedOrigins,
         allowedHosts: streamOrigins.allowedHosts,
         advertisedUrls: { pico: pico?.advertisedUrl ?? null, durableStreams: durableStreams?.advertisedUrl ?? null, admin: bound.admin },

@@ -115,6 +115,8 @@ export interface Settings {
   readonly sseSeconds: number;
   /** Page of a read that asks for none, and chunk of SSE. @default 65536 */
   readonly pageBytesDefault: number;
+  /** Size of a Durable Streams catch-up response. Null: one page, because `--max-chunk-size` was given. */
+  readonly catchUpBytes: number | null;
   /** Largest request body. @default 33554432 */
   readonly requestBytesMax: number;
 

@@ -7,6 +7,7 @@
 import type { Server, UnderlyingSource } from "bun";
 import { PicoError } from "../lib/errors.ts";
 import { LARGE_ANSWERS_BYTES_MAX, PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX, PAGES_BYTES_MAX } from "../lib/limits.ts";
+import type { MaybePromise } from "../streams/stream-service.ts";
 import type { Exchange } from "./exchange.ts";
 
 /** Gives back what was taken; again, it does nothing. Null: nothing was taken, since it fits a share. */
@@ -91,6 +92,23 @@ export function roomOf({ server }: Pick<Exchange, "server">): AnswerRoom {
   const room = new AnswerRoom(server);
   rooms.set(server, room);
   return room;
+}
+
+/** Calls `respond` with a body that may still be encoding. Meanwhile its page of `bytes` takes room. */
+export function respondWhenEncoded<T>(
+  exchange: Exchange,
+  bytes: number,
+  encode: () => MaybePromise<T>,
+  respond: (body: T) => Response,
+): MaybePromise<Response> {
+  const giveBack = roomOf(exchange).take(bytes);
+  let body: MaybePromise<T> | undefined;
+  try {
+    body = encode();
+  } finally {
+    if (!(body instanceof Promise)) giveBack?.();
+  }
+  return body instanceof Promise ? body.finally(giveBack).then(respond) : respond(body);
 }
 
 /** For a body that is answered whole: takes room until it has left. Throws `unavailable`. */

@@ -22,6 +22,11 @@ export function answer(exchange: Exchange, status: number, body: Body, head: Hea
   return new Response(body, { status, headers: head });
 }
 
+/** The body of a 200 to HEAD. For a null body the runtime would send `Content-Length: 0`, which claims that a GET returns nothing. */
+export function bodyOfUnknownLength(): Body {
+  return new ReadableStream({ pull: (controller) => controller.close() }, { highWaterMark: 0 });
+}
+
 /** Near enough for text; 0 for a stream, which has its own ways. */
 function sizeOf(body: Body): number {
   if (body === null || body instanceof ReadableStream) return 0;

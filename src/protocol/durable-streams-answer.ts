@@ -7,12 +7,11 @@ import { padOffset } from "./etag.ts";
 import type { Exchange, Head } from "./exchange.ts";
 import { formatInstant } from "./instant.ts";
 import { NO_STORE } from "./pico-answer.ts";
+import { preflightHeaders, STREAM_METHODS } from "./preflight.ts";
 import type { ProtocolContext } from "./protocol-context.ts";
 
-export const DURABLE_STREAMS_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
-
 const ALLOWED_HEADERS =
-  "content-type, authorization, If-None-Match, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read";
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read";
 const EXPOSED_HEADERS =
   "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
 
@@ -27,12 +26,7 @@ export function durableStreamsRedirect(exchange: Exchange, location: string): Re
 }
 
 export function durableStreamsOptions(exchange: Exchange): Response {
-  return durableStreamsAnswer(exchange, 204, null, {
-    "cache-control": NO_STORE,
-    "access-control-allow-methods": DURABLE_STREAMS_METHODS,
-    "access-control-allow-headers": ALLOWED_HEADERS,
-    "access-control-expose-headers": EXPOSED_HEADERS,
-  });
+  return durableStreamsAnswer(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
 }
 
 /** Any error as an answer. What is not the client's doing is logged, with its cause. */
@@ -92,7 +86,7 @@ function factHeaders({ headers }: Exchange, { errorCode, facts, status }: Refusa
       head["Producer-Epoch"] = String(facts.producerEpoch);
       break;
     case "method_not_allowed":
-      head.allow = DURABLE_STREAMS_METHODS;
+      head.allow = STREAM_METHODS;
       break;
     default:
       break;

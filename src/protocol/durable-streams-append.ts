@@ -1,7 +1,7 @@
 /** `POST {stream}`: append and close (Durable Streams 5.2, 5.3). */
 import type { NewRecords } from "../engine/packed-records.ts";
 import type { NewRecord } from "../engine/record.ts";
-import { PicoError } from "../lib/errors.ts";
+import { isPicoError, PicoError } from "../lib/errors.ts";
 import { isJsonMime, mimeOf } from "../lib/mime.ts";
 import type { AppendRequest, AppendResult, MaybePromise } from "../streams/stream-service.ts";
 import { durableStreamsAnswer } from "./durable-streams-answer.ts";
@@ -13,7 +13,9 @@ import { isFlagSet } from "./field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS } from "./header-names.ts";
 import { readProducer } from "./header-values.ts";
 import { splitJsonBody } from "./json-split.ts";
+import { appendInOrder } from "./ordered-append.ts";
 import { NO_STORE } from "./pico-answer.ts";
+import { preconditionOf } from "./preconditions.ts";
 import { checkPart } from "./schema-check.ts";
 import { parseBody } from "./work-queue.ts";
 
@@ -37,17 +39,27 @@ export function recordsOf({ work }: DurableStreamsContext, body: Uint8Array, mim
 function append(context: DurableStreamsContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
   checkPart(durableStreamsAppendHeaders, exchange.headers);
   const request = readAppendRequest(exchange.headers, name, body);
-  const records = request.mimeType === null ? [] : recordsOf(context, body, request.mimeType);
-  const result = records instanceof Promise ? records.then((ready) => submit(context, request, ready)) : submit(context, request, records);
+  const attempt = () => {
+    const records = request.mimeType === null ? [] : recordsOf(context, body, request.mimeType);
+    return records instanceof Promise ? records.then((ready) => submit(context, request, ready)) : submit(context, request, records);
+  };
   // The callback does not refer to the records, so they can be collected while the append waits for the WAL.
-  return result.then((done) => appendAnswer(exchange, request.producer, done));
+  return appendInOrder(context.clock, request.producer, attempt).then((done) => appendAnswer(exchange, request.producer, done));
 }
 
 function submit({ service }: DurableStreamsContext, request: Omit<AppendRequest, "records">, records: NewRecords): Promise<AppendResult> {
   if (request.mimeType !== null && records.length === 0) {
     throw new PicoError("bad_request", "body is an empty array: nothing to append", { what: "body" });
   }
-  return service.append({ ...request, records });
+  const result = service.append({ ...request, records });
+  return request.producer === null ? result : result.catch(rethrowUnknownProducerAsGap);
+}
+
+/** A new producer's second batch can overtake its first. The official clients retry a gap, but drop a batch that gets 400. */
+function rethrowUnknownProducerAsGap(error: unknown): never {
+  if (isPicoError(error, "bad_request") && error.facts.isUnknownProducer === true)
+    throw new PicoError("sequence_gap", error.message, error.facts);
+  throw error;
 }
 
 function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): Omit<AppendRequest, "records"> {
@@ -64,6 +76,7 @@ function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array
     name,
     close,
     producer: readProducer(headers, DURABLE_STREAMS_HEADERS, PRODUCER_NUMBER_MAX),
+    precondition: preconditionOf(headers),
     matchTail: null,
     streamSeq: headers[DURABLE_STREAMS_HEADERS.seq] ?? null,
     // A close without data says nothing of a type, whatever a client's library adds (5.2).

@@ -5,7 +5,7 @@ import type { CreateRequest } from "../streams/stream-service.ts";
 import { durableStreamsAnswer, streamHeaders } from "./durable-streams-answer.ts";
 import { recordsOf } from "./durable-streams-append.ts";
 import type { DurableStreamsContext } from "./durable-streams-listener.ts";
-import { parseMintedOffset } from "./durable-streams-offset.ts";
+import { parseIssuedOffset } from "./durable-streams-offset.ts";
 import { durableStreamsCreateHeaders } from "./durable-streams-schemas.ts";
 import { type Exchange, type HeaderRecord, reachedAt } from "./exchange.ts";
 import { isFlagSet } from "./field-schemas.ts";
@@ -13,8 +13,9 @@ import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS as NAMES } from "./header
 import { readU64 } from "./header-values.ts";
 import { parseInstant } from "./instant.ts";
 import { toCount } from "./integers.ts";
+import { createConditionally } from "./preconditions.ts";
 import { badPart, checkPart } from "./schema-check.ts";
-import { encodeStreamPath, parseStreamName } from "./stream-name.ts";
+import { encodeStreamPath, parseStreamReference } from "./stream-name.ts";
 
 export async function createDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
   const body = await context.bodies.read(exchange);
@@ -27,7 +28,7 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   const request = { name, contentType, ...readLifetime(headers), isClosed: isFlagSet(headers[NAMES.closed]), fork };
   // The records get no variable here, which would keep them in memory while the create waits for the WAL.
   const { isNew, info } = await Promise.resolve(contentType === null ? [] : recordsOf(context, body, mimeOf(contentType))).then((records) =>
-    context.service.create({ ...request, records }),
+    createConditionally(context.service, headers, { ...request, records }),
   );
   const head = streamHeaders(info);
   if (isNew) head.location = absoluteLocation(context, exchange, name);
@@ -79,8 +80,8 @@ function readFork(headers: HeaderRecord): CreateRequest["fork"] {
     });
   }
   return {
-    sourceName: parseStreamName(source),
-    offset: offset === undefined ? null : parseMintedOffset("header", NAMES.forkOffset, offset),
+    sourceName: parseStreamReference(source),
+    offset: offset === undefined ? null : parseIssuedOffset("header", NAMES.forkOffset, offset).from,
     subOffset: past,
   };
 }

@@ -4,7 +4,8 @@
  */
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { WAITERS_MAX } from "../lib/limits.ts";
-import type { MaybePromise } from "../streams/stream-service.ts";
+import type { MaybePromise, StreamInfo } from "../streams/stream-service.ts";
+import { bodyOfUnknownLength } from "./answer.ts";
 import { asksForCommitted, markCommitted } from "./committed-read.ts";
 import {
   durableStreamsAnswer,
@@ -16,15 +17,19 @@ import {
 import { appendToDurableStream } from "./durable-streams-append.ts";
 import { createDurableStream } from "./durable-streams-create.ts";
 import { readCommittedDurableStream, readDurableStream } from "./durable-streams-read.ts";
+import { durableStreamsTailEtag } from "./etag.ts";
 import type { Exchange } from "./exchange.ts";
 import { DURABLE_STREAMS_HEADERS } from "./header-names.ts";
 import { createHttpListener, type HttpListener } from "./http-listener.ts";
 import { LiveReads } from "./live-reads.ts";
+import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "./misspellings.ts";
 import { NO_STORE } from "./pico-answer.ts";
+import { isNotModified, preconditionOf } from "./preconditions.ts";
 import type { ProtocolContext } from "./protocol-context.ts";
 import { judgeExchange, methodNotAllowed, originPolicyOf, refusing, watched, withExchange } from "./protocol-edge.ts";
 import { RoutedStreams } from "./routed-streams.ts";
-import { parseStreamName, reservedSegmentOf } from "./stream-name.ts";
+import { parseStreamName, parseStreamReference, reservedSegmentOf } from "./stream-name.ts";
+import { normalizeWriteHeaders } from "./write-headers.ts";
 
 /** What the handlers of the protocol share. */
 export interface DurableStreamsContext extends ProtocolContext {
@@ -65,6 +70,10 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
 
 function dispatch(context: DurableStreamsContext, exchange: Exchange, name: string): MaybePromise<Response> {
   checkReserved(exchange, name);
+  if (exchange.method === "POST" || exchange.method === "PUT") {
+    normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
+    rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
+  }
   switch (exchange.method) {
     case "POST":
       return appendToDurableStream(context, exchange, name);
@@ -75,7 +84,9 @@ function dispatch(context: DurableStreamsContext, exchange: Exchange, name: stri
     case "PUT":
       return createDurableStream(context, exchange, name);
     case "DELETE":
-      return context.service.delete(name).then(() => durableStreamsAnswer(exchange, 204, null, { "cache-control": NO_STORE }));
+      return context.service
+        .delete(name, preconditionOf(exchange.headers))
+        .then(() => durableStreamsAnswer(exchange, 204, null, { "cache-control": NO_STORE }));
     default:
       throw methodNotAllowed(exchange);
   }
@@ -84,13 +95,13 @@ function dispatch(context: DurableStreamsContext, exchange: Exchange, name: stri
 async function dispatchCommitted(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
   checkReserved(exchange, name);
   if (exchange.method === "GET") return markCommitted(await readCommittedDurableStream(context, exchange, name));
-  return markCommitted(durableStreamsAnswer(exchange, 200, null, streamHeaders(await context.committed.head(name))));
+  return markCommitted(headResponse(exchange, await context.committed.head(name)));
 }
 
 /** A fork is created where its source is owned, unless its own name is taken: then the owner of that answers. */
 async function dispatchFork(context: DurableStreamsContext, routed: RoutedStreams, exchange: Exchange, name: string): Promise<Response> {
   const serve = () => dispatch(context, exchange, name);
-  const sourceName = parseStreamName(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? "");
+  const sourceName = parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? "");
   const route = await context.router.route(sourceName, "durableStreams");
   if (route.kind === "here" || (await isTaken(context, name))) return serve();
   return routed.follow(exchange, sourceName, serve);
@@ -108,7 +119,13 @@ async function isTaken(context: DurableStreamsContext, name: string): Promise<bo
 }
 
 async function headOfDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
-  return durableStreamsAnswer(exchange, 200, null, streamHeaders(await context.service.head(name)));
+  return headResponse(exchange, await context.service.head(name));
+}
+
+function headResponse(exchange: Exchange, info: StreamInfo): Response {
+  const head = { ...streamHeaders(info), etag: durableStreamsTailEtag(info) };
+  if (isNotModified(exchange.headers, head.etag)) return durableStreamsAnswer(exchange, 304, null, head);
+  return durableStreamsAnswer(exchange, 200, bodyOfUnknownLength(), head);
 }
 
 /** Reads below `/_sys` are allowed; the other reserved paths stand for what is not there. */

@@ -1,49 +1,35 @@
-/** Live reads of the Durable Streams protocol: long poll (5.7) and server-sent events (5.8). */
-import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../lib/bytes.ts";
+/** Live reads of the Durable Streams protocol: long polls and server-sent events. */
 import { PicoError, unavailable } from "../lib/errors.ts";
-import { mimeOf } from "../lib/mime.ts";
 import type { ReadPage, ReadRequest } from "../streams/stream-service.ts";
 import { roomOf } from "./answer-room.ts";
-import { base64Pieces, type Pieces } from "./byte-pieces.ts";
 import { cursorFor, DURABLE_STREAMS_CURSOR } from "./cursor.ts";
 import { durableStreamsAnswer } from "./durable-streams-answer.ts";
+import { DurableStreamsEvents } from "./durable-streams-events.ts";
 import type { DurableStreamsContext } from "./durable-streams-listener.ts";
-import { type DurableStreamsRead, dataAnswer, dataParts, pageHeaders } from "./durable-streams-read.ts";
-import { padOffset } from "./etag.ts";
+import { carryOf, type DurableStreamsRead, pageHeaders, pageResponse, resumedPageHeaders } from "./durable-streams-page.ts";
+import { durableStreamsEtag } from "./etag.ts";
 import type { Exchange, Head } from "./exchange.ts";
 import { suspendIdleTimer } from "./http-listener.ts";
-import { makePageSource, measureEvents, type PageEvents } from "./live-pages.ts";
-import { joinParts, PageCache } from "./page-encoding.ts";
+import { makePageSource, measureEvents } from "./live-pages.ts";
 import { EVENT_STREAM_CACHING } from "./pico-answer.ts";
-import { encodeSseEvent, sseEventPieces, writeSseEvent } from "./sse-encoder.ts";
-
-/** Events of a page, and of the cursor that its readers have at present: the same bytes for nearly all of them. */
-const sharedEvents = new PageCache(startEvents);
-
-/** More than a control event takes. */
-const CONTROL_EVENT_BYTES = 256;
-
-interface SharedEvents {
-  /** The data event; null for an empty page. */
-  readonly data: Uint8Array | null;
-  cursor: bigint | null;
-  /** Data and control event for `cursor`. */
-  chunk: Uint8Array;
-}
+import { hasUnsentBytes } from "./text-carry.ts";
 
 export async function longPollDurableStream(
   context: DurableStreamsContext,
   exchange: Exchange,
-  { request, cursor }: DurableStreamsRead,
+  read: DurableStreamsRead,
 ): Promise<Response> {
+  const { request, cursor } = read;
   exchange.operation = "long_poll";
   const first = await context.service.read(request);
-  const isAnswer = first.next > first.from || first.isEnd;
+  const carry = carryOf(read, first);
+  const isAnswer = first.next > first.from || first.isEnd || hasUnsentBytes(carry);
   const page = isAnswer ? first : await waitForPage(context, exchange, request, first);
-  const head = pageHeaders(page);
+  const head = resumedPageHeaders(page, carry);
   head["Stream-Cursor"] = String(cursorFor(DURABLE_STREAMS_CURSOR, context.clock.nowMs(), cursor, context.random));
-  if (page.next === page.from) return durableStreamsAnswer(exchange, 204, null, head);
-  return dataAnswer(exchange, page, head);
+  if (page.next === page.from && !hasUnsentBytes(carry)) return durableStreamsAnswer(exchange, 204, null, head);
+  if (request.from !== "tail") head.etag = durableStreamsEtag(page.info.streamId, page.from, page.next, page.isEnd);
+  return pageResponse(context.work, exchange, page, carry, head);
 }
 
 async function waitForPage(context: DurableStreamsContext, exchange: Exchange, request: ReadRequest, empty: ReadPage): Promise<ReadPage> {
@@ -64,24 +50,24 @@ async function waitForPage(context: DurableStreamsContext, exchange: Exchange, r
   }
 }
 
-export async function followDurableStream(
-  context: DurableStreamsContext,
-  exchange: Exchange,
-  { request, cursor }: DurableStreamsRead,
-): Promise<Response> {
+export async function followDurableStream(context: DurableStreamsContext, exchange: Exchange, read: DurableStreamsRead): Promise<Response> {
+  const { request, cursor } = read;
   exchange.operation = "sse";
   const { service, clock, liveReads, settings } = context;
   const first = await service.read(request);
+  const carry = carryOf(read, first);
+  // 204 stops `EventSource`, which reconnects after every 200.
+  if (read.isReconnect && first.isEnd && first.next === first.from && !hasUnsentBytes(carry)) {
+    return durableStreamsAnswer(exchange, 204, null, pageHeaders(first));
+  }
   let lastCursor = cursorFor(DURABLE_STREAMS_CURSOR, clock.nowMs(), cursor, context.random);
   const presentCursor = () => {
     const present = cursorFor(DURABLE_STREAMS_CURSOR, clock.nowMs(), undefined, context.random);
     if (present > lastCursor) lastCursor = present;
     return lastCursor;
   };
-  const events: PageEvents = {
-    encode: (page) => encodeEvents(page, presentCursor()),
-    pieces: (page) => eventPieces(page, presentCursor()),
-  };
+  const mayHoldPartialCharacter = typeof request.from === "number" && request.from > 0 && canSwitchEncoding(exchange);
+  const events = new DurableStreamsEvents({ first, carry, cursor: presentCursor, mayHoldPartialCharacter });
   // Behind the head of an event stream nothing can be refused, and its readers may take one that is over at once for their end.
   const room = roomOf(exchange);
   const giveBack = room.take(first.sizeBytes);
@@ -90,46 +76,14 @@ export async function followDurableStream(
   liveReads.checkOpen();
   const source = makePageSource(context, first, request, events, firstBytes);
   const head: Head = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
-  if (isBase64(first)) head["Stream-SSE-Data-Encoding"] = "base64";
+  if (events.isBase64) head["Stream-SSE-Data-Encoding"] = "base64";
   liveReads.checkRoom();
   const resume = suspendIdleTimer(context, exchange);
   const body = liveReads.stream(source, { clock, durationMs: settings.sseSeconds * 1000, room, onEnd: resume });
   return durableStreamsAnswer(exchange, 200, body, head);
 }
 
-/** Texts and JSON go as they are; other types could not stand in an event stream (5.8). */
-function isBase64(page: ReadPage): boolean {
-  const mime = mimeOf(page.info.settings.contentType);
-  return !mime.startsWith("text/") && mime !== "application/json";
-}
-
-function payloadOf(page: ReadPage): Pieces {
-  return isBase64(page) ? base64Pieces(dataParts(page)) : dataParts(page);
-}
-
-function startEvents(page: ReadPage): SharedEvents {
-  const data = page.next === page.from ? null : encodeSseEvent("data", null, joinParts([...payloadOf(page)]));
-  return { data, cursor: null, chunk: EMPTY_BYTES };
-}
-
-function encodeEvents(page: ReadPage, cursor: bigint): Uint8Array {
-  const events = sharedEvents.get(page);
-  if (events.cursor === cursor) return events.chunk;
-  const out = new ByteWriter((events.data?.length ?? 0) + CONTROL_EVENT_BYTES);
-  if (events.data !== null) out.bytes(events.data);
-  writeSseEvent(out, "control", null, utf8Encoder.encode(encodeControl(page, cursor)));
-  events.cursor = cursor;
-  events.chunk = out.copy();
-  return events.chunk;
-}
-
-function* eventPieces(page: ReadPage, cursor: bigint): Pieces {
-  yield* sseEventPieces("data", null, payloadOf(page));
-  yield encodeSseEvent("control", null, utf8Encoder.encode(encodeControl(page, cursor)));
-}
-
-function encodeControl(page: ReadPage, cursor: bigint): string {
-  const offset = `"streamNextOffset":"${padOffset(page.next)}"`;
-  if (page.isEnd) return `{${offset},"upToDate":true,"streamClosed":true}`;
-  return `{${offset},"streamCursor":"${cursor}"${page.isUpToDate ? ',"upToDate":true' : ""}}`;
+/** `EventSource` says that it accepts an event stream, and cannot see response headers. */
+function canSwitchEncoding({ headers }: Exchange): boolean {
+  return !headers.accept?.toLowerCase().includes("text/event-stream");
 }

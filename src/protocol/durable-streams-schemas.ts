@@ -1,12 +1,9 @@
 /** Headers and query of the Durable Streams protocol, as schemas. */
 import { Type } from "@sinclair/typebox";
+import { ISSUED_OFFSET_PATTERN, READ_OFFSET_PATTERN } from "./durable-streams-offset.ts";
 import { ContentTypeField, FlagField, ProducerIdField, RequiredU64Field, StreamSeqField, TextField, U64Field } from "./field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "./header-names.ts";
 import { compilePart } from "./schema-check.ts";
-
-/** A position as we mint it, the suite's zero, a negative number for the start, or `now`. */
-export const OFFSET_PATTERN = "^([0-9]{1,20}|0{16}_0{16}|-[0-9]{1,20}|now)$";
-const MINTED_OFFSET_PATTERN = "^([0-9]{1,20}|0{16}_0{16})$";
 
 export const durableStreamsCreateHeaders = compilePart(
   "header",
@@ -18,7 +15,7 @@ export const durableStreamsCreateHeaders = compilePart(
     [NAMES.forkedFrom]: TextField("Path of the stream whose records the new one shares."),
     [NAMES.forkOffset]: Type.Optional(
       Type.String({
-        pattern: MINTED_OFFSET_PATTERN,
+        pattern: ISSUED_OFFSET_PATTERN,
         description: "an offset that this server returned",
         title: "Where the fork parts from its source.",
       }),
@@ -45,7 +42,11 @@ export const durableStreamsReadQuery = compilePart(
   "parameter",
   Type.Object({
     offset: Type.Optional(
-      Type.String({ pattern: OFFSET_PATTERN, description: "an offset that this server returned, -1 or now", title: "Where to read from." }),
+      Type.String({
+        pattern: READ_OFFSET_PATTERN,
+        description: "an offset that this server returned, -1 or now",
+        title: "Where to read from.",
+      }),
     ),
     live: Type.Optional(
       Type.Union([Type.Literal("long-poll"), Type.Literal("sse")], {

@@ -88,12 +88,15 @@ export function reachedAt({ request, headers, authority }: Exchange): string | n
   return `${scheme?.toLowerCase()}://${authority}`;
 }
 
+/** Set by a forwarding node whose own client needs a length. */
+export const NEEDS_LENGTH_HEADER = "pico-needs-length";
+
 /**
- * The connection ends behind the answer. The runtime tells nobody that a request is one of HTTP/1.0, as proxies send them, with
- * this word; and to those, an answer without a length is whole wherever the connection ends.
+ * True if the response should have a `Content-Length`. Proxies that speak HTTP/1.0 send `Connection: close`, and take a response
+ * without a length for complete wherever the connection ends. The runtime does not reveal the HTTP version.
  */
-export function isLastOfConnection({ headers }: Pick<Exchange, "headers">): boolean {
-  return /\bclose\b/i.test(headers.connection ?? "");
+export function needsContentLength({ headers }: Pick<Exchange, "headers">): boolean {
+  return /\bclose\b/i.test(headers.connection ?? "") || headers[NEEDS_LENGTH_HEADER] !== undefined;
 }
 
 export function queryOf(exchange: Exchange): QueryParameters {

@@ -97,6 +97,21 @@ export function* findMemberArrays(body: Uint8Array, valuesMax: number): Steps<nu
   return arrays;
 }
 
+const CHECK_ONLY: ScanOptions = { arrayDepth: -1, onArrayMark: () => {} };
+
+/** True if `bytes` is exactly one JSON value in UTF-8. */
+export function* isJsonValue(bytes: Uint8Array): Steps<boolean> {
+  if (!isUtf8(bytes)) return false;
+  const scanner = new JsonScanner(bytes, 0, CHECK_ONLY);
+  try {
+    while (!scanner.step()) yield;
+    return true;
+  } catch (error) {
+    if (error instanceof PicoError) return false;
+    throw error;
+  }
+}
+
 /** Where the JSON text starts: after the byte order mark, if there is one. Throws `bad_request` unless the body is UTF-8. */
 function startOfJson(body: Uint8Array): number {
   const encoding = wideEncodingOf(body);

@@ -9,6 +9,7 @@ import { PAGE_BYTES_MAX } from "../lib/limits.ts";
 import type { MaybePromise, ReadPage, ReadRequest, StreamService, Waiter, WaitOutcome } from "../streams/stream-service.ts";
 import { forEachPiece, type Pieces } from "./byte-pieces.ts";
 import type { EventSource, NextChunk, TakeRoom } from "./live-reads.ts";
+import { takeTurn, type WorkQueue } from "./work-queue.ts";
 
 /** How a protocol writes a page as events. */
 export interface PageEvents {
@@ -16,11 +17,17 @@ export interface PageEvents {
   encode(page: ReadPage): Uint8Array;
   /** The same for a page above `PAGE_BYTES_MAX`, which is one record: made anew for each walk. */
   pieces(page: ReadPage): Pieces;
+  /** True ends the response before `page`, and the client reconnects. */
+  needsNewResponse?(page: ReadPage): boolean;
+  /** Called once per page, after its last encoding. */
+  onSent?(page: ReadPage): void;
 }
 
 export interface PageSourceParts {
   readonly service: StreamService;
   readonly clock: Clock;
+  /** Paces readers that are catching up, so that they do not hold up appends. @default no pacing */
+  readonly work?: WorkQueue;
 }
 
 /**
@@ -94,6 +101,12 @@ class PageSource implements EventSource, Waiter {
 
   next(wake: () => void, takeRoom: TakeRoom): MaybePromise<NextChunk> {
     this.#wakeReader = wake;
+    const { work } = this.parts;
+    const isCatchingUp = work !== undefined && this.#first === null && !this.#isUpToDate;
+    return isCatchingUp ? takeTurn(work).then(() => this.#nextChunk(takeRoom)) : this.#nextChunk(takeRoom);
+  }
+
+  #nextChunk(takeRoom: TakeRoom): MaybePromise<NextChunk> {
     const page = this.#refusedBytes > 0 ? this.#findAgain(takeRoom) : this.#find();
     return page instanceof Promise ? page.then((found) => this.#encode(found, takeRoom)) : this.#encode(page, takeRoom);
   }
@@ -146,9 +159,11 @@ class PageSource implements EventSource, Waiter {
   /** Where there is no room for a page, the position stays before it. */
   #encode(page: ReadPage | "wait" | null, takeRoom: TakeRoom): MaybePromise<NextChunk> {
     if (page === null || page === "wait") return page;
+    if (this.events.needsNewResponse?.(page)) return null;
     if (isLarge(page)) return this.#encodeLarge(page, takeRoom);
     const chunk = this.events.encode(page);
     this.#take(chunk.length, takeRoom);
+    this.events.onSent?.(page);
     this.#note(page);
     return chunk;
   }
@@ -163,6 +178,7 @@ class PageSource implements EventSource, Waiter {
     this.#take(this.#eventsBytes, takeRoom);
     const chunk = new ByteWriter(this.#eventsBytes);
     await forEachPiece(events.pieces(page), parts.clock, (piece) => chunk.bytes(piece));
+    events.onSent?.(page);
     this.#note(page);
     return chunk.written();
   }

@@ -5,12 +5,11 @@ import { addCorsHeaders, answer, type Body } from "./answer.ts";
 import { type Refusal, toRefusal } from "./error-table.ts";
 import type { Exchange, Head } from "./exchange.ts";
 import { formatInstant } from "./instant.ts";
+import { preflightHeaders, STREAM_METHODS } from "./preflight.ts";
 import type { ProtocolContext } from "./protocol-context.ts";
 
-export const PICO_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
-
 const ALLOWED_HEADERS =
-  "content-type, authorization, If-None-Match, Last-Event-ID, Pico-Key, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read";
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Key, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read";
 const EXPOSED_HEADERS =
   "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
 
@@ -34,13 +33,7 @@ export function picoRedirect(exchange: Exchange, location: string): Response {
 }
 
 export function picoOptions(exchange: Exchange): Response {
-  const head: Head = {
-    "cache-control": NO_STORE,
-    "access-control-allow-methods": PICO_METHODS,
-    "access-control-allow-headers": ALLOWED_HEADERS,
-    "access-control-expose-headers": EXPOSED_HEADERS,
-  };
-  return picoAnswer(exchange, 204, null, head);
+  return picoAnswer(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
 }
 
 /** Any error as an answer. What is not the client's doing is logged, with its cause. */
@@ -108,7 +101,7 @@ function factHeaders({ errorCode, facts, status }: Refusal): Head {
       head["Pico-Start-Seq"] = String(facts.start);
       break;
     case "method_not_allowed":
-      head.allow = PICO_METHODS;
+      head.allow = STREAM_METHODS;
       break;
     default:
       break;

@@ -8,13 +8,16 @@ import { isFlagSet } from "./field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "./header-names.ts";
 import { headerBytes, readProducer, readU64 } from "./header-values.ts";
 import { U64_MAX } from "./integers.ts";
+import { appendInOrder } from "./ordered-append.ts";
 import { NO_STORE, picoAnswer } from "./pico-answer.ts";
 import { decodePicoBinaryBatch } from "./pico-binary-batch.ts";
 import type { PicoContext } from "./pico-context.ts";
-import { decodePicoJsonBatch } from "./pico-json-batch.ts";
+import { picoJsonBatchSteps } from "./pico-json-batch.ts";
 import { picoAppendHeaders } from "./pico-schemas.ts";
 import { refuseUnbuiltHeaders } from "./pico-unbuilt.ts";
+import { preconditionOf } from "./preconditions.ts";
 import { checkPart } from "./schema-check.ts";
+import { parseBody, type WorkQueue } from "./work-queue.ts";
 
 const NO_HEADERS: NewRecord["headers"] = [];
 
@@ -25,13 +28,13 @@ export function appendToPico(context: PicoContext, exchange: Exchange, name: str
 }
 
 /** The records of a body, by its content type (Pico 4.1); none for an empty body. */
-export function decodePicoBody(headers: HeaderRecord, body: Uint8Array): readonly NewRecord[] {
+export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly NewRecord[]> {
   if (body.length === 0) return [];
   const contentType = headers["content-type"];
   // Batches are told from the rest by their prefix, so that the usual append takes no type apart.
   if (contentType?.slice(0, 28).toLowerCase().trimStart().startsWith("application/vnd.picomq.") === true) {
     const mime = mimeOf(contentType);
-    if (mime === PICO_JSON_BATCH_TYPE) return decodePicoJsonBatch(body);
+    if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, picoJsonBatchSteps);
     if (mime === PICO_BINARY_BATCH_TYPE) return decodePicoBinaryBatch(body);
   }
   const key = headers[PICO_HEADERS.key];
@@ -44,23 +47,28 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   if (trimSeq !== null) return trim(context, exchange, name, trimSeq, body);
   checkPart(picoAppendHeaders, headers);
   refuseUnbuiltHeaders(headers);
-  const request = readAppendRequest(headers, name, body);
-  const { producer } = request;
-  // Who waits for the answer keeps no records: decoded ones may be a hundred times the body.
-  return context.service.append(request).then((result) => appendAnswer(exchange, producer, result));
+  const request = readAppendRequest(headers, name);
+  const attempt = () => {
+    const records = decodePicoBody(context.work, headers, body);
+    return records instanceof Promise ? records.then((ready) => submit(context, request, ready)) : submit(context, request, records);
+  };
+  // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
+  return appendInOrder(context.clock, request.producer, attempt).then((result) => appendAnswer(exchange, request.producer, result));
 }
 
-function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): AppendRequest {
-  const records = decodePicoBody(headers, body);
-  const close = isFlagSet(headers[PICO_HEADERS.closed]);
-  if (records.length === 0 && !close) {
+function submit({ service }: PicoContext, request: Omit<AppendRequest, "records">, records: readonly NewRecord[]): Promise<AppendResult> {
+  if (records.length === 0 && !request.close) {
     throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the stream", { what: "body" });
   }
+  return service.append({ ...request, records });
+}
+
+function readAppendRequest(headers: HeaderRecord, name: string): Omit<AppendRequest, "records"> {
   return {
     name,
-    records,
-    close,
+    close: isFlagSet(headers[PICO_HEADERS.closed]),
     producer: readProducer(headers, PICO_HEADERS, U64_MAX),
+    precondition: preconditionOf(headers),
     matchTail: readU64("header", PICO_HEADERS.matchSeq, headers[PICO_HEADERS.matchSeq]),
     streamSeq: null,
     mimeType: null,
@@ -83,6 +91,6 @@ function trim(context: PicoContext, exchange: Exchange, name: string, offset: bi
   exchange.operation = "trim";
   if (body.length > 0) throw new PicoError("bad_request", "body must be empty with Pico-Trim-Seq", { what: "body" });
   return context.service
-    .trim(name, offset)
+    .trim(name, offset, preconditionOf(exchange.headers))
     .then(({ startOffset }) => picoAnswer(exchange, 200, null, { "cache-control": NO_STORE, "Pico-Start-Seq": String(startOffset) }));
 }

@@ -11,19 +11,23 @@ import { decodePicoBody } from "./pico-append.ts";
 import type { PicoContext } from "./pico-context.ts";
 import { picoCreateHeaders } from "./pico-schemas.ts";
 import { refuseUnbuiltHeaders } from "./pico-unbuilt.ts";
+import { createConditionally } from "./preconditions.ts";
 import { badPart, checkPart } from "./schema-check.ts";
 import { encodeStreamPath } from "./stream-name.ts";
 
 export async function createInPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   const body = await context.bodies.read(exchange);
-  const request = readCreateRequest(exchange.headers, name, body);
-  const { isNew, info } = await context.service.create(request);
+  const request = readCreateRequest(exchange.headers, name);
+  // Not awaited on their own, so the decoded records can be collected while the create waits.
+  const { isNew, info } = await Promise.resolve(decodePicoBody(context.work, exchange.headers, body)).then((records) =>
+    createConditionally(context.service, exchange.headers, { ...request, records }),
+  );
   const head = stateHeaders(info);
   if (isNew) head.location = (exchange.forwarded ?? exchange).basePath + encodeStreamPath(name);
   return picoAnswer(exchange, isNew ? 201 : 200, null, head);
 }
 
-function readCreateRequest(headers: HeaderRecord, name: string, body: Uint8Array): CreateRequest {
+function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
   checkPart(picoCreateHeaders, headers);
   refuseUnbuiltHeaders(headers);
   const ttlSeconds = readU64("header", PICO_HEADERS.ttl, headers[PICO_HEADERS.ttl]);
@@ -38,7 +42,6 @@ function readCreateRequest(headers: HeaderRecord, name: string, body: Uint8Array
     ttlSeconds,
     expiresAtMs,
     isClosed: isFlagSet(headers[PICO_HEADERS.closed]),
-    records: decodePicoBody(headers, body),
     fork: null,
     mayBeFork: true,
   };

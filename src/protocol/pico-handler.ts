@@ -7,6 +7,8 @@ import { PicoError, unavailable } from "../lib/errors.ts";
 import type { MaybePromise } from "../streams/stream-service.ts";
 import { asksForCommitted, markCommitted } from "./committed-read.ts";
 import type { Exchange } from "./exchange.ts";
+import { PICO_HEADERS } from "./header-names.ts";
+import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "./misspellings.ts";
 import type { OriginPolicy } from "./origin-policy.ts";
 import { bodylessNotFound, picoError, picoOptions } from "./pico-answer.ts";
 import { appendToPico } from "./pico-append.ts";
@@ -19,6 +21,7 @@ import { refuseUnbuilt } from "./pico-unbuilt.ts";
 import type { ProtocolContext } from "./protocol-context.ts";
 import { type ExchangeHandler, judgeExchange, methodNotAllowed, refusing } from "./protocol-edge.ts";
 import { parseStreamName, reservedSegmentOf } from "./stream-name.ts";
+import { normalizeWriteHeaders } from "./write-headers.ts";
 
 export interface PicoHandlerParts {
   /** Which pages may ask. */
@@ -53,6 +56,10 @@ export function createPicoHandler({ policy, log, context, onInvariantBroken }: P
 function dispatch(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   const reserved = reservedSegmentOf(name);
   if (reserved !== null) refuseReserved(exchange, reserved);
+  if (exchange.method === "POST" || exchange.method === "PUT") {
+    normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
+    rejectMisspelledHeaders(exchange.headers, IGNORED_BY_PICO);
+  }
   switch (exchange.method) {
     case "POST":
       return appendToPico(context, exchange, name);
@@ -80,11 +87,11 @@ async function dispatchCommitted(context: PicoContext, exchange: Exchange, name:
 function handleRoot(context: PicoContext, exchange: Exchange): MaybePromise<Response> {
   switch (exchange.method) {
     case "GET":
+    case "HEAD":
       return listPico(context, exchange);
     case "PUT":
     case "POST":
       throw new PicoError("bad_request", "/ is not a stream; name one in the path", { what: "path" });
-    case "HEAD":
     case "DELETE":
       throw bodylessNotFound();
     default:

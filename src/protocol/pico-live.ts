@@ -2,7 +2,7 @@
 import { ByteWriter, utf8Encoder } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../lib/limits.ts";
-import type { ReadPage, StreamService } from "../streams/stream-service.ts";
+import type { MaybePromise, ReadPage, StreamService } from "../streams/stream-service.ts";
 import { roomOf } from "./answer-room.ts";
 import type { Pieces } from "./byte-pieces.ts";
 import { cursorFor, PICO_CURSOR } from "./cursor.ts";
@@ -13,8 +13,9 @@ import type { EventSource } from "./live-reads.ts";
 import { encodePicoJsonPage, PageCache, picoJsonPieces } from "./page-encoding.ts";
 import { bodylessNotFound, EVENT_STREAM_CACHING, NO_STORE, picoAnswer } from "./pico-answer.ts";
 import type { PicoContext } from "./pico-context.ts";
-import { encodePage, type PicoRead, pageHeaders, pageRequest } from "./pico-read.ts";
+import { type PicoRead, pageHeaders, pageRequest, pageResponse } from "./pico-read.ts";
 import { encodeSseEvent, SSE_COMMENT, sseEventPieces, writeSseEvent } from "./sse-encoder.ts";
+import { runAtOnce } from "./work-queue.ts";
 
 export async function longPollPico(context: PicoContext, exchange: Exchange, name: string, read: PicoRead): Promise<Response> {
   exchange.operation = "long_poll";
@@ -52,15 +53,12 @@ async function readAgain(service: StreamService, empty: ReadPage, read: PicoRead
   }
 }
 
-function livePageAnswer(context: PicoContext, exchange: Exchange, read: PicoRead, page: ReadPage): Response {
+function livePageAnswer(context: PicoContext, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
   const head = pageHeaders(page.next, page.isUpToDate, page.isEnd);
   head["cache-control"] = NO_STORE;
   head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), read.cursor, context.random));
   if (page.next === page.from) return picoAnswer(exchange, 204, null, head);
-  const { body, contentType } = encodePage(exchange, page, read.format);
-  head["content-type"] = contentType;
-  if (read.format === "raw") head["content-security-policy"] = "sandbox";
-  return picoAnswer(exchange, 200, body, head);
+  return pageResponse(context.work, exchange, page, read.format, head);
 }
 
 /** A page as its two events: the same bytes for all who tail the stream. */
@@ -71,7 +69,12 @@ export async function followPico(context: PicoContext, exchange: Exchange, name:
   exchange.operation = "sse";
   const request = { ...pageRequest(name, read), recordsMax: 0, bytesMax: Math.min(context.settings.pageBytes, PAGE_BYTES_MAX) };
   const head: Head = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
-  const source = await openSource(context, request);
+  const first = await readFirstPage(context, request);
+  // 204 stops `EventSource`, which reconnects after every 200.
+  if (read.isHeaderPosition && first?.isEnd && first.next === first.from) {
+    return picoAnswer(exchange, 204, null, { ...pageHeaders(first.next, true, true), "cache-control": NO_STORE });
+  }
+  const source = first === null ? endAfterComment() : makePageSource(context, first, request, EVENTS);
   context.liveReads.checkRoom();
   const resume = suspendIdleTimer(context, exchange);
   const body = context.liveReads.stream(source, {
@@ -83,13 +86,13 @@ export async function followPico(context: PicoContext, exchange: Exchange, name:
   return picoAnswer(exchange, 200, body, head);
 }
 
-async function openSource(context: PicoContext, request: ReturnType<typeof pageRequest>): Promise<EventSource> {
+/** Returns null for a position above the tail. */
+async function readFirstPage(context: PicoContext, request: ReturnType<typeof pageRequest>): Promise<ReadPage | null> {
   try {
-    return makePageSource(context, await context.service.read(request), request, EVENTS);
+    return await context.service.read(request);
   } catch (error) {
     if (isPicoError(error, "not_found")) throw bodylessNotFound();
-    // A position above the tail ends the stream behind its head (Pico 9).
-    if (isPicoError(error, "bad_request")) return endAfterComment();
+    if (isPicoError(error, "bad_request")) return null;
     throw error;
   }
 }
@@ -108,7 +111,7 @@ function endAfterComment(): EventSource {
 
 function encodeEvents(page: ReadPage): Uint8Array {
   const out = new ByteWriter(1024);
-  if (page.next > page.from) writeSseEvent(out, "data", String(page.next), utf8Encoder.encode(encodePicoJsonPage(page)));
+  if (page.next > page.from) writeSseEvent(out, "data", String(page.next), utf8Encoder.encode(runAtOnce(encodePicoJsonPage(page))));
   out.bytes(encodeControl(page));
   return out.copy();
 }

@@ -3,21 +3,25 @@ import { PicoError } from "../lib/errors.ts";
 import { OFFSET_MAX, PAGE_BYTES_MAX } from "../lib/limits.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../streams/stream-service.ts";
 import { type Body, sharedBody } from "./answer.ts";
-import { roomOf } from "./answer-room.ts";
+import { respondWhenEncoded, roomOf } from "./answer-room.ts";
 import { refuseLive } from "./committed-read.ts";
 import { picoEtag } from "./etag.ts";
 import { type Exchange, type Head, queryOf } from "./exchange.ts";
 import { readU64 } from "./header-values.ts";
 import { parsePosition, toCount } from "./integers.ts";
-import { encodePicoBinaryPage, encodePicoJsonPage, PageCache, partsOf } from "./page-encoding.ts";
+import { rejectMisspelledPosition } from "./misspellings.ts";
+import { encodePicoBinaryItems, encodePicoJsonPage, PageCache, partsOf, SteppedPageCache } from "./page-encoding.ts";
 import { CACHEABLE, NO_STORE, picoAnswer } from "./pico-answer.ts";
 import type { PicoContext } from "./pico-context.ts";
 import { followPico, longPollPico } from "./pico-live.ts";
 import { PICO_READ_PARAMETERS, picoReadQuery } from "./pico-schemas.ts";
-import { lastOffsetOf, type PagedRead, type PageSources, type PicoFormat, streamPages } from "./pico-unbounded-read.ts";
+import { lastOffsetOf, type PicoFormat, picoPartEncoder } from "./pico-unbounded-read.ts";
 import { refuseUnbuiltParameters } from "./pico-unbuilt.ts";
+import { isNotModified } from "./preconditions.ts";
 import { badPart, checkPart } from "./schema-check.ts";
 import { shorten } from "./shorten.ts";
+import { type PagedRead, type PageSources, streamPages } from "./streamed-pages.ts";
+import type { WorkQueue } from "./work-queue.ts";
 
 const FORMATS: readonly string[] = ["json", "binary", "raw"] satisfies PicoFormat[];
 
@@ -51,8 +55,8 @@ export function readFromPico(context: PicoContext, exchange: Exchange, name: str
 export async function readCommittedFromPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   const read = parseRead(context, exchange);
   refuseLive(read.live);
-  const { committed } = context;
-  return pageAnswer({ service: committed, committed }, exchange, read, await committed.read(pageRequest(name, read)));
+  const { committed, work } = context;
+  return pageAnswer({ service: committed, committed, work }, exchange, read, await committed.read(pageRequest(name, read)));
 }
 
 /** The first page of a read. */
@@ -69,42 +73,50 @@ export function pageHeaders(next: number, isUpToDate: boolean, isEnd: boolean): 
 }
 
 /** Pages as bodies, made once for all who are answered with the same page. */
-const pageBodies = {
-  json: new PageCache(encodePicoJsonPage),
-  binary: new PageCache((page) => sharedBody([encodePicoBinaryPage(page)])),
-  raw: new PageCache((page) => sharedBody(partsOf(page))),
-} as const satisfies Record<PicoFormat, PageCache<Body>>;
+const jsonBodies = new SteppedPageCache(encodePicoJsonPage);
+const binaryBodies = new SteppedPageCache(function* (page) {
+  return sharedBody([yield* encodePicoBinaryItems(page, page.next - page.from)]);
+});
+const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
 
-/** A page in the format asked for. Throws `bad_request` for a format that is none, `unavailable` where there is no room for a large page. */
-export function encodePage(exchange: Exchange, page: ReadPage, format: string): { readonly body: Body; readonly contentType: string } {
-  const checked = checkFormat(format);
-  roomOf(exchange).check(page.sizeBytes);
-  return {
-    body: pageBodies[checked].get(page),
-    contentType: checked === "raw" ? page.info.settings.contentType : FORMAT_TYPES[checked],
-  };
+/** A 200 response with one page. Throws `bad_request` for an unknown format, and `unavailable` if a large page does not fit in memory. */
+export function pageResponse(work: WorkQueue, exchange: Exchange, page: ReadPage, formatName: string, head: Head): MaybePromise<Response> {
+  const format = checkFormat(formatName);
+  addContentHeaders(head, page, format);
+  const encode = (): MaybePromise<Body> =>
+    format === "raw" ? rawBodies.get(page) : (format === "json" ? jsonBodies : binaryBodies).get(work, page);
+  return respondWhenEncoded(exchange, page.sizeBytes, encode, (body) => picoAnswer(exchange, 200, body, head));
+}
+
+function addContentHeaders(head: Head, page: ReadPage, format: PicoFormat): void {
+  head["content-type"] = format === "raw" ? page.info.settings.contentType : FORMAT_TYPES[format];
+  if (format === "raw") head["content-security-policy"] = "sandbox";
 }
 
 function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
   const pageBytes = Math.min(context.settings.pageBytes, PAGE_BYTES_MAX);
-  const lastEventId = exchange.headers["last-event-id"];
+  const lastEventId = exchange.headers["last-event-id"] ?? "";
   const query = queryOf(exchange);
   if (query.raw !== "") {
     checkPart(picoReadQuery, query.pick(PICO_READ_PARAMETERS));
     refuseUnbuiltParameters(query);
+    if (lastEventId === "") rejectMisspelledPosition(query, "seq");
   }
   const seq = query.get("seq");
+  const live = query.get("live");
+  // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
+  const isHeaderPosition = lastEventId !== "" && (seq === undefined || live === "sse");
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
   const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : roomOf(exchange).shareBytes;
   return {
-    from: seq !== undefined ? readSeq(seq) : readLastEventId(lastEventId),
+    from: isHeaderPosition ? readLastEventId(lastEventId) : seq === undefined ? 0 : readSeq(seq),
     recordsMax: toCount(readU64("parameter", "count", query.get("count")) ?? 0n),
     bytesMax: bytes === null ? pageBytes : Math.min(toCount(bytes), pageBytesMax),
     pageBytesMax,
     format: query.get("format") || "json",
-    live: query.get("live"),
+    live,
     cursor: query.get("cursor"),
-    isHeaderPosition: seq === undefined && lastEventId !== undefined && lastEventId !== "",
+    isHeaderPosition,
   };
 }
 
@@ -116,24 +128,20 @@ function readSeq(text: string): ReadRequest["from"] {
   return position;
 }
 
-function readLastEventId(text: string | undefined): number {
-  if (text === undefined || text === "") return 0;
+function readLastEventId(text: string): number {
   const position = parsePosition(text);
   if (position === null) throw badPart("header", "last-event-id", "a position in signed 64-bit decimal digits", text);
   return Math.min(position, OFFSET_MAX);
 }
 
-function pageAnswer(sources: PageSources, exchange: Exchange, read: PicoRead, page: ReadPage): Response {
+function pageAnswer(sources: PageSources, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
   if (read.bytesMax === 0 && !page.isUpToDate) {
     const last = lastOffsetOf(page, read.recordsMax, read.format);
     if (last > page.next) return unboundedAnswer(sources, exchange, read, { page, last });
   }
   const head = pageHeaders(page.next, page.isUpToDate, page.isEnd);
   if (isUnchanged(exchange, read, page, page.next, head)) return picoAnswer(exchange, 304, null, head);
-  const { body, contentType } = encodePage(exchange, page, read.format);
-  head["content-type"] = contentType;
-  if (read.format === "raw") head["content-security-policy"] = "sandbox";
-  return picoAnswer(exchange, 200, body, head);
+  return pageResponse(sources.work, exchange, page, read.format, head);
 }
 
 /** The whole rest of the stream, page by page, never gathered in memory. */
@@ -143,9 +151,8 @@ function unboundedAnswer(sources: PageSources, exchange: Exchange, read: PicoRea
   const head = pageHeaders(last, isUpToDate, isUpToDate && page.info.isClosed);
   if (isUnchanged(exchange, read, page, last, head)) return picoAnswer(exchange, 304, null, head);
   const format = checkFormat(read.format);
-  head["content-type"] = format === "raw" ? page.info.settings.contentType : FORMAT_TYPES[format];
-  if (format === "raw") head["content-security-policy"] = "sandbox";
-  return picoAnswer(exchange, 200, streamPages(sources, paged, format, roomOf(exchange)), head);
+  addContentHeaders(head, page, format);
+  return picoAnswer(exchange, 200, streamPages(sources, paged, picoPartEncoder(format, page.from, last), roomOf(exchange)), head);
 }
 
 const FORMAT_TYPES = { json: "application/json", binary: "application/vnd.picomq.batch" } as const;
@@ -158,7 +165,7 @@ function isUnchanged(exchange: Exchange, read: PicoRead, page: ReadPage, next: n
   const isClosedEmpty = page.isEnd && next === page.from;
   const etag = picoEtag(page.info.name, read.format, { streamId: page.info.streamId, from: page.from, next, isClosedEmpty });
   head.etag = etag;
-  return exchange.headers["if-none-match"] === etag;
+  return isNotModified(exchange.headers, etag);
 }
 
 function checkFormat(format: string): PicoFormat {

@@ -1,18 +1,29 @@
-import type { MaybePromise } from "../streams/stream-service.ts";
+/** `HEAD` and `DELETE` of a stream. */
+import type { MaybePromise, StreamInfo } from "../streams/stream-service.ts";
+import { bodyOfUnknownLength } from "./answer.ts";
+import { picoTailEtag } from "./etag.ts";
 import type { Exchange } from "./exchange.ts";
 import { NO_STORE, picoAnswer, stateHeaders } from "./pico-answer.ts";
 import type { PicoContext } from "./pico-context.ts";
+import { isNotModified, preconditionOf } from "./preconditions.ts";
 
 export function headOfPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   const info = context.service.head(name);
-  if (info instanceof Promise) return info.then((ready) => picoAnswer(exchange, 200, null, stateHeaders(ready)));
-  return picoAnswer(exchange, 200, null, stateHeaders(info));
+  return info instanceof Promise ? info.then((ready) => headResponse(exchange, ready)) : headResponse(exchange, info);
 }
 
 export async function committedHeadOfPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
-  return picoAnswer(exchange, 200, null, stateHeaders(await context.committed.head(name)));
+  return headResponse(exchange, await context.committed.head(name));
 }
 
-export function deleteFromPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
-  return context.service.delete(name).then(() => picoAnswer(exchange, 204, null, { "cache-control": NO_STORE }));
+export async function deleteFromPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
+  await context.service.delete(name, preconditionOf(exchange.headers));
+  return picoAnswer(exchange, 204, null, { "cache-control": NO_STORE });
+}
+
+function headResponse(exchange: Exchange, info: StreamInfo): Response {
+  const head = { ...stateHeaders(info), etag: picoTailEtag(info) };
+  return isNotModified(exchange.headers, head.etag)
+    ? picoAnswer(exchange, 304, null, head)
+    : picoAnswer(exchange, 200, bodyOfUnknownLength(), head);
 }

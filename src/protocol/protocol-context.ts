@@ -19,6 +19,8 @@ export interface ProtocolSettings {
   readonly sseSeconds: number;
   /** Default page, and chunk of live reads: larger ones cost fewer requests, and more memory each. @default 64 KiB */
   readonly pageBytes: number;
+  /** A Durable Streams catch-up response ends with the record that reaches this size. Null: it is one page. */
+  readonly catchUpBytes: number | null;
   /** Origins of pages that may use the listener beside loopback ones; `*`: all. */
   readonly corsOrigins: readonly string[];
   /** Hosts that such pages may name beside loopback ones and those advertised; `*`: all. */

@@ -32,6 +32,10 @@ export class QueryParameters {
     return this.#values.get(key);
   }
 
+  names(): Iterable<string> {
+    return this.#values.keys();
+  }
+
   isRepeated(key: string): boolean {
     return this.#repeated.has(key);
   }

@@ -14,10 +14,10 @@ import { FORWARD_LOOK_MS, FORWARD_SILENCE_MS, FORWARDED_REQUESTS_MAX } from "../
 import type { Logger } from "../lib/log.ts";
 import type { RegistrationName } from "../lib/registration.ts";
 import type { RouteElsewhere, Router } from "../ownership/router.ts";
-import { bodyOf } from "./answer.ts";
+import { bodyOf, bodyOfUnknownLength } from "./answer.ts";
 import { type AnswerHead, MalformedAnswer } from "./answer-parser.ts";
 import { roomOf, takeRoom } from "./answer-room.ts";
-import { type Exchange, isLastOfConnection } from "./exchange.ts";
+import { type Exchange, NEEDS_LENGTH_HEADER, needsContentLength } from "./exchange.ts";
 import { FORWARD_HEADERS, type ForwardMarks } from "./forward-marks.ts";
 import { suspendIdleTimer } from "./http-listener.ts";
 import { LostConnection, NoConnection, type OwnerAnswer, type OwnerConnection } from "./owner-connection.ts";
@@ -69,7 +69,13 @@ const NOT_PASSED_ON: ReadonlySet<string> = new Set([
   "content-length",
 ]);
 /** Of requests. What a browser says of its page is judged here; bodies are answered as to any client. */
-const REQUEST_FIELDS_NOT_PASSED_ON: ReadonlySet<string> = new Set(["host", "expect", "origin", ...Object.values(FORWARD_HEADERS)]);
+const REQUEST_FIELDS_NOT_PASSED_ON: ReadonlySet<string> = new Set([
+  "host",
+  "expect",
+  "origin",
+  NEEDS_LENGTH_HEADER,
+  ...Object.values(FORWARD_HEADERS),
+]);
 const FETCH_FIELD = /^sec-fetch-/;
 
 export class RequestForwarder {
@@ -171,9 +177,12 @@ export class RequestForwarder {
 
   async #toResponse(forward: Forward, answer: OwnerAnswer): Promise<Response> {
     const { head } = answer;
-    const body = isLastOfConnection(forward.exchange) ? await wholeIfBounded(forward.exchange, answer) : answer.body;
+    const body = needsContentLength(forward.exchange) ? await wholeIfBounded(forward.exchange, answer) : answer.body;
     const headers = answerHeaders(head, forward.exchange.method === "HEAD");
     forward.isEventStream = head.headers.some(([name, value]) => name === "content-type" && value.startsWith("text/event-stream"));
+    if (forward.exchange.method === "HEAD" && !headers.has("content-length") && head.status === 200) {
+      return new Response(bodyOfUnknownLength(), { headers });
+    }
     return new Response(body instanceof Uint8Array ? bodyOf(body) : body, { status: head.status, headers });
   }
 
@@ -188,6 +197,7 @@ export class RequestForwarder {
       lines.push(`${name}: ${value}`);
     }
     for (const [name, value] of Object.entries(marks)) lines.push(`${name}: ${value}`);
+    if (needsContentLength(exchange)) lines.push(`${NEEDS_LENGTH_HEADER}: true`);
     if (body !== null) lines.push(body.length === null ? "transfer-encoding: chunked" : `content-length: ${body.length}`);
     return `${lines.join("\r\n")}\r\n\r\n`;
   }

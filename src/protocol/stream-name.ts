@@ -2,7 +2,7 @@
  * Stream names on the wire. A name is the request path, percent-decoded exactly once; that one value is
  * routed, authorised, stored and logged, so that no two parts of the server can mean different streams.
  */
-import { utf8Encoder } from "../lib/bytes.ts";
+import { decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
 import { PicoError } from "../lib/errors.ts";
 import { STREAM_NAME_BYTES_MAX } from "../lib/limits.ts";
 import { shorten } from "./shorten.ts";
@@ -35,6 +35,15 @@ export function parseStreamName(rawPath: string): string {
   }
   checkStreamName(name);
   return name;
+}
+
+/**
+ * The name that a header refers to: a path, or a URL as `Location` returns it. Header values arrive as one character per byte.
+ * curl sends a name in UTF-8 and `fetch` in Latin-1, so bytes that are valid UTF-8 are read as such. Throws as `parseStreamName`.
+ */
+export function parseStreamReference(headerValue: string): string {
+  const text = decodeUtf8(Buffer.from(headerValue, "latin1")) ?? headerValue;
+  return parseStreamName(text.replace(/^https?:\/\/[^/]+/i, ""));
 }
 
 /** Refuses with `bad_request` what cannot be a name; takes a name that is decoded already. */

@@ -20,7 +20,8 @@ export const LANE_JOBS_MAX = {
   /** The budget for request bodies already bounds these, and some producers drop a batch that gets 503. */
   parse: Number.POSITIVE_INFINITY,
   list: 256,
-  page: 1024,
+  /** The budget for responses already bounds these, and a response that has begun cannot be rejected. */
+  page: Number.POSITIVE_INFINITY,
 } as const;
 
 export type Lane = keyof typeof LANE_JOBS_MAX;
@@ -125,6 +126,13 @@ export function* waitFor<T>(value: MaybePromise<T>): Job<T> {
   );
   return outcome();
 }
+
+/** Resolves in the caller's turn. For a short piece of work that many requests repeat, such as reading the next page. */
+export function takeTurn(queue: WorkQueue): Promise<void> {
+  return queue.run("page", noSteps());
+}
+
+function* noSteps(): Steps<void> {}
 
 /** Runs all steps now, for input that is too small to be worth queueing. */
 export function runAtOnce<T>(steps: Steps<T>): T {

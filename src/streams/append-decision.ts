@@ -88,6 +88,7 @@ function decideProducer(state: AppendState, { producerId, producerEpoch, seq }: 
         what: "producer sequence",
         expected: "0",
         received: seq.toString(),
+        isUnknownProducer: known === undefined,
         ...closeFacts(state),
       }),
     );

@@ -34,9 +34,8 @@ function matchesLifetime(requested: Lifetime, existing: Lifetime): boolean {
 
 function matchesFork(requested: CreateRequest["fork"], existing: ForkOrigin | null): boolean {
   if (requested === null || existing === null) return requested === existing;
-  return (
-    requested.sourceName === existing.sourceName &&
-    requested.offset === existing.requestedOffset &&
-    requested.subOffset === existing.requestedSubOffset
-  );
+  // A fork that was made at the tail may be repeated with the offset that the tail had.
+  const isSameOffset =
+    requested.offset === existing.requestedOffset || (existing.requestedOffset === null && requested.offset === existing.offset);
+  return requested.sourceName === existing.sourceName && isSameOffset && requested.subOffset === existing.requestedSubOffset;
 }

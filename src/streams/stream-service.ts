@@ -71,7 +71,7 @@ export interface AppendRequest {
   /** Refused with `match_failed` unless this is the tail, records under way included. */
   readonly matchTail: bigint | null;
   /** Checked just before `matchTail`, so not for a producer's duplicate or on a closed stream. */
-  readonly precondition?: Precondition;
+  readonly precondition?: Precondition | undefined;
   /** Durable Streams `Stream-Seq`: must rise (`stream_seq_conflict`). */
   readonly streamSeq: string | null;
   /** Durable Streams: refused with `content_type_mismatch` unless the stream's MIME type is this. */

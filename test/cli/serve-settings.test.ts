@@ -49,6 +49,7 @@ test("without flags and variables a node has the defaults", () => {
     longPollSeconds: 25,
     sseSeconds: 55,
     pageBytesDefault: 65_536,
+    catchUpBytes: 16 * MIB,
     requestBytesMax: 32 * MIB,
     logCacheBytes: 200 * MIB,
     blockCacheBytes: 100 * MIB,

@@ -6,6 +6,7 @@ import { RecordBatchView } from "../../src/engine/record-batch-view.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 import { KIB, MIB } from "../../src/lib/limits.ts";
 import { encodePicoJsonPage } from "../../src/protocol/page-encoding.ts";
+import { runAtOnce } from "../../src/protocol/work-queue.ts";
 import { record, TestNode } from "../support/test-node.ts";
 
 class Holder {
@@ -104,6 +105,6 @@ test.each([
   await node.append("/a", "", { records });
   const page = await node.streams.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 64 * KIB });
   expect(page.next).toBe(records.length);
-  expect(node.engine.keptPages.sizeBytes).toBeGreaterThanOrEqual(encodePicoJsonPage(page).length);
+  expect(node.engine.keptPages.sizeBytes).toBeGreaterThanOrEqual(runAtOnce(encodePicoJsonPage(page)).length);
   node.kill();
 });

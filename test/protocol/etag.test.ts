@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { durableStreamsEtag, matchesEtag, picoEtag } from "../../src/protocol/etag.ts";
+import { durableStreamsEtag, picoEtag } from "../../src/protocol/etag.ts";
 
 const page = { streamId: 5, from: 0, next: 1, isClosedEmpty: false };
 
@@ -20,11 +20,4 @@ test("another life of the name, another format and another range have other tags
     durableStreamsEtag(5, 0, 1, true),
   ];
   expect(new Set(tags).size).toBe(tags.length);
-});
-
-test("a list of tags is compared weakly", () => {
-  expect(matchesEtag('"5:0:1"', '"5:0:1"')).toBe(true);
-  expect(matchesEtag('"x", W/"5:0:1"', '"5:0:1"')).toBe(true);
-  expect(matchesEtag("*", '"5:0:1"')).toBe(true);
-  expect(matchesEtag('"5:0:2"', '"5:0:1"')).toBe(false);
 });

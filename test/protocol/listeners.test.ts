@@ -44,6 +44,7 @@ function start(create: (context: ProtocolContext) => HttpListener, setup: Setup 
       longPollSeconds: 60,
       sseSeconds: 60,
       pageBytes: 64 * 1024,
+      catchUpBytes: null,
       corsOrigins: [],
       allowedHosts: [],
       advertisedUrls: { pico: null, durableStreams: null, admin: null },
@@ -148,8 +149,8 @@ describe.each(LISTENERS)("the %s listener", (kind, create) => {
   test("a stop ends live reads cleanly, answers waiting polls, and leaves no request behind", async () => {
     const stopping = new AbortController();
     const { listener, fetch } = start(create, { stopping });
-    const events = await fetch("/s?offset=now&live=sse");
-    const poll = fetch("/s?offset=now&live=long-poll");
+    const events = await fetch("/s?offset=now&seq=now&live=sse");
+    const poll = fetch("/s?offset=now&seq=now&live=long-poll");
     while (listener.pendingRequests < 2) await Bun.sleep(1);
     stopping.abort();
     const stopped = listener.stop(10_000);
@@ -178,7 +179,7 @@ describe.each(LISTENERS)("the %s listener", (kind, create) => {
     stream.push("a");
     stream.isClosed = true;
     const { fetch } = start(create, { stream });
-    const answer = await fetch("/s?offset=-1&live=sse", { headers: { "accept-encoding": "gzip, br" } });
+    const answer = await fetch("/s?offset=-1&seq=0&live=sse", { headers: { "accept-encoding": "gzip, br" } });
     expect(answer.headers.get("content-encoding")).toBeNull();
     expect(answer.headers.get("x-accel-buffering")).toBe("no");
     expect(await answer.text()).toContain("event: data");

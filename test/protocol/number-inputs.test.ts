@@ -154,7 +154,12 @@ const INPUTS: readonly Input[] = [
     expected: { "2^53-1": 200 },
     echo: "producer-epoch",
   },
-  { what: "Producer-Seq", kind: "durableStreams", send: posted("durableStreams", (v) => producer("0", v), "x"), expected: {} },
+  {
+    what: "Producer-Seq",
+    kind: "durableStreams",
+    send: posted("durableStreams", (v) => producer("0", v), "x"),
+    expected: { "2^53-1": 409 },
+  },
   { what: "offset", kind: "durableStreams", send: read("durableStreams", (v) => `?offset=${v}`), expected: { "-1": 200 } },
   {
     what: "cursor",

@@ -1,6 +1,9 @@
 import { expect, test } from "bun:test";
+import { systemClock } from "../../src/lib/clock.ts";
 import { AnswerRoom } from "../../src/protocol/answer-room.ts";
-import { lastOffsetOf, streamPages } from "../../src/protocol/pico-unbounded-read.ts";
+import { lastOffsetOf, picoPartEncoder } from "../../src/protocol/pico-unbounded-read.ts";
+import { streamPages } from "../../src/protocol/streamed-pages.ts";
+import { WorkQueue } from "../../src/protocol/work-queue.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { FakeStream } from "./fake-streams.ts";
 
@@ -10,7 +13,12 @@ function openAnswer() {
   service.push("first");
   service.push("second");
   const page = service.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 1 });
-  const body = streamPages({ service, committed: service }, { page, last: 2 }, "json", new AnswerRoom({ pendingRequests: 1 }));
+  const body = streamPages(
+    { service, committed: service, work: new WorkQueue(systemClock) },
+    { page, last: 2 },
+    picoPartEncoder("json", 0, 2),
+    new AnswerRoom({ pendingRequests: 1 }),
+  );
   return { reader: body.getReader(), firstPage: new WeakRef(page) };
 }
 

@@ -1,6 +1,13 @@
 /** A whole node in this process: memory stores, and real listeners on any free ports of loopback. */
 
-import { BACKLOG_BYTES_DEFAULT, MIB, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import {
+  BACKLOG_BYTES_DEFAULT,
+  CATCH_UP_BYTES,
+  MIB,
+  PAGE_BYTES_DEFAULT,
+  REQUEST_BYTES_DEFAULT,
+  SEGMENT_BYTES_DEFAULT,
+} from "../../src/lib/limits.ts";
 import type { Logger } from "../../src/lib/log.ts";
 import { type RunningNode, startNode } from "../../src/node/node.ts";
 import type { Settings } from "../../src/node/settings.ts";
@@ -56,6 +63,7 @@ function memorySettings(): Settings {
     longPollSeconds: 25,
     sseSeconds: 55,
     pageBytesDefault: PAGE_BYTES_DEFAULT,
+    catchUpBytes: CATCH_UP_BYTES,
     requestBytesMax: REQUEST_BYTES_DEFAULT,
     logCacheBytes: MIB,
     blockCacheBytes: MIB,

@@ -3,7 +3,7 @@
  * depends on beside the service (clock, limits of live reads) can be set.
  */
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import { CATCH_UP_BYTES, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { createDurableStreamsListener } from "../../src/protocol/durable-streams-listener.ts";
 import { createPicoListener } from "../../src/protocol/pico-listener.ts";
@@ -57,6 +57,7 @@ export function testContext(
       longPollSeconds: 25,
       sseSeconds: 55,
       pageBytes: PAGE_BYTES_DEFAULT,
+      catchUpBytes: settings.pageBytes === undefined ? CATCH_UP_BYTES : null,
       corsOrigins: [],
       allowedHosts: [],
       advertisedUrls: { pico: null, durableStreams: null, admin: null },
