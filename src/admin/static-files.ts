@@ -29,7 +29,7 @@ const SECURITY_HEADERS: Head = {
 };
 
 const FALLBACK_PAGE =
-  '<!doctype html><html lang="en"><meta charset="utf-8"><title>PicoMQ</title><p>This PicoMQ was built without its dashboard. The API answers at <a href="/admin/cluster">/admin/cluster</a>.';
+  '<!doctype html><html lang="en"><meta charset="utf-8"><title>PicoMQ</title><p>This PicoMQ was built without its dashboard. The API is at <a href="/admin/cluster">/admin/cluster</a>.';
 
 interface Content {
   readonly body: Body;
