@@ -95,12 +95,14 @@ const TIMESTAMP_GROWTH_BYTES = 7;
 const OBJECT_FIXED_BYTES = 256;
 const FILTER_BYTES_PER_STREAM = 2;
 
-/** Rewriting one record takes about as long as copying this many bytes. */
-const RECORD_WORK_BYTES = 128;
+/** What one record costs, in bytes copied: in a small batch, which is taken whole, and in a large one, which is split. */
+const WHOLE_RECORD_WORK_BYTES = 12;
+const SPLIT_RECORD_WORK_BYTES = 128;
 
 /** What `add` costs for a batch, in bytes of a work slice. Tiny records cost far more than their size suggests. */
 export function workBytesOf(batch: RecordBatchView): number {
-  return batch.byteLength + batch.count * RECORD_WORK_BYTES;
+  const isSmall = batch.byteLength + 2 * batch.count < BLOCK_BYTES_TARGET / 2;
+  return batch.byteLength + batch.count * (isSmall ? WHOLE_RECORD_WORK_BYTES : SPLIT_RECORD_WORK_BYTES);
 }
 
 /** The object being built. */

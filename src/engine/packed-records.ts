@@ -3,8 +3,16 @@
  * Packed records have a body, but no key and no headers.
  */
 import { ByteWriter } from "../lib/bytes.ts";
-import { BATCH_RECORDS_MAX } from "../lib/limits.ts";
+import { KIB } from "../lib/limits.ts";
 import type { NewRecord } from "./record.ts";
+
+/**
+ * A batch ends at this size. Finding a record means walking its batch from the start, and an upload copies a batch whole only
+ * if it takes less than half a block.
+ */
+const BATCH_BYTES_TARGET = 16 * KIB;
+/** What an upload reserves per record beside its body. */
+const RECORD_FRAMING_BYTES = 4;
 
 /** The records of one append. `length` is their number in both forms. */
 export type NewRecords = readonly NewRecord[] | PackedRecords;
@@ -25,7 +33,6 @@ export class PackedRecords {
   readonly bodyBytes: number;
   readonly metaBytes: number;
 
-  /** Finding a record means walking its batch from the start, so no batch has more than `BATCH_RECORDS_MAX`. */
   constructor(readonly batches: readonly PackedBatch[]) {
     this.length = batches.reduce((sum, batch) => sum + batch.length, 0);
     this.bodyBytes = batches.reduce((sum, batch) => sum + batch.bodies.length, 0);
@@ -50,7 +57,7 @@ export class RecordPacker {
     this.#meta.varint(end - this.#recordStart + 1);
     this.#recordStart = end;
     this.#count += 1;
-    if (this.#count === BATCH_RECORDS_MAX) this.#endBatch();
+    if (end - this.#batchStart + this.#count * RECORD_FRAMING_BYTES >= BATCH_BYTES_TARGET) this.#endBatch();
   }
 
   finish(): PackedRecords {

@@ -65,11 +65,23 @@ export function mergeRecordBatches(
   for (const batch of parts) {
     assert(offset === fromOffset || batch.baseOffset === offset, "the batches follow each other");
     const cursor = batch.cursorAt(offset);
+    if (isPlain) {
+      assert(cursor.timestampMs >= timestampMs, "timestamps do not fall within a stream");
+      out.varint(cursor.timestampMs - timestampMs);
+      out.varint(cursor.bodyLength + 1);
+      // Only the first record's timestamp delta changes, so the rest of the meta section is copied.
+      const restStart = cursor.extrasStart;
+      while (cursor.offset + 1 < toOffset && cursor.next());
+      if (cursor.extrasStart > restStart) out.bytes(batch.bytes.subarray(restStart, cursor.extrasStart));
+      timestampMs = cursor.timestampMs;
+      offset = cursor.offset + 1;
+      continue;
+    }
     do {
       assert(cursor.timestampMs >= timestampMs, "timestamps do not fall within a stream");
       out.varint(cursor.timestampMs - timestampMs);
       out.varint(cursor.bodyLength + 1);
-      if (!isPlain) cursor.copyExtras(out);
+      cursor.copyExtras(out);
       timestampMs = cursor.timestampMs;
       offset += 1;
     } while (offset < toOffset && cursor.next());

@@ -12,7 +12,7 @@ export const MIB = 1024 * KIB;
 export const STREAM_NAME_BYTES_MAX = 1024;
 /** Content type as stored, in bytes. */
 export const CONTENT_TYPE_BYTES_MAX = 1024;
-/** Records of one Pico batch, and of one record batch in the WAL. A Durable Streams array is limited only by the request size. */
+/** Records of one Pico batch. A Durable Streams array is limited only by the request size. */
 export const BATCH_RECORDS_MAX = 10_000;
 export const RECORD_HEADERS_MAX = 256;
 /** Headers of all records of one append: each costs half a microsecond, in which the node does nothing else. */

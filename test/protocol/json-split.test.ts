@@ -83,10 +83,11 @@ describe("JSON bodies", () => {
     for (const [encoding, body] of Object.entries(bodies)) expect(() => runAtOnce(splitJsonBody(body))).toThrow(`body is ${encoding}`);
   });
 
-  test("a long array is packed into batches of 10,000", () => {
+  test("a long array is packed into small batches", () => {
     const values = Array.from({ length: 20_001 }, (_, index) => String(index));
     const text = `[${values.join(", ")}]`;
-    expect(runAtOnce(splitJsonBody(encoder.encode(text))).batches.map(({ length }) => length)).toEqual([10_000, 10_000, 1]);
+    const { batches } = runAtOnce(splitJsonBody(encoder.encode(text)));
+    for (const { meta, bodies } of batches) expect(meta.length + bodies.length).toBeLessThan(16 * 1024);
     expect(split(text)).toEqual(values);
   });
 

@@ -74,7 +74,8 @@ describe("a JSON array with more values than one record batch holds", () => {
     const response = send(url, "POST", digits(25_000));
     await eventually("the append is in the WAL", async () => node.engine.cache.entryCount > 0, 30_000);
     const entries = [...(node.engine.cache.log(info.streamId)?.from(0) ?? [])];
-    expect(entries.map((entry) => entry.nextOffset - entry.baseOffset)).toEqual([BATCH_RECORDS_MAX, BATCH_RECORDS_MAX, 5000]);
+    expect(entries.at(-1)?.nextOffset).toBe(25_000);
+    for (const entry of entries) expect(entry.nextOffset - entry.baseOffset).toBeLessThanOrEqual(BATCH_RECORDS_MAX);
     expect(new Set(entries.map((entry) => entry.segment)).size).toBe(1);
     expect(await readAll(url)).toBe("");
     gated().release();
