@@ -57,6 +57,7 @@ const SEPARATE_FOLDERS = [
   "test/client",
   "test/cluster",
   "test/conformance",
+  "test/interop",
   "test/long",
   "test/openapi",
   "test/pico",
@@ -92,10 +93,13 @@ const processes: Stage = [
   bunTests("real processes", ["test/cluster"], 94, 17),
   program("simulation, 200 seeds", "test/simulation/run.ts", ["--seeds", "200", "--jobs", "1"], 200, 10),
   program("simulation of clusters, 300 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "300", "--jobs", "1"], 300, 12),
+  bunTests("official Durable Streams clients", ["test/interop/clients"], 69, 10),
   program("schemathesis", "test/openapi/run.ts", [], 20, 6),
   program("dashboard in Chromium", "test/browser/run.ts", [], 32, 8),
   // One a fault, and the look behind a kill.
   program("store faults, 10 s each", "test/store-faults/run.ts", ["--seconds", "10"], 8, 8),
+  // One per seed, and two checks of the list of differences.
+  program("differences from the reference server, 1,000 seeds", "test/interop/differential/run.ts", [], 1002, 8),
   bunTests("reverse proxies", ["test/proxies"], 13, 5),
   program("1 GiB into pico append, over two kills", "test/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
   // The faults themselves, the time without an owner, what clients saw, and the last look over each node.

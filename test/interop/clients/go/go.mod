@@ -1,0 +1,5 @@
+module picomq/interop
+
+go 1.23
+
+require github.com/durable-streams/durable-streams/packages/client-go v0.2.0
