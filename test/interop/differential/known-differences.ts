@@ -45,7 +45,7 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
   {
     name: "json-suffix",
     matches: (d) =>
-      /\+json/i.test(d.stream?.contentType ?? d.step.headers["content-type"] ?? "") &&
+      /\+json/i.test((d.stream ?? d.source)?.contentType ?? d.step.headers["content-type"] ?? "") &&
       (d.field === "body" || d.field === "events" || d.field === "position" || isSubOffset(d) || (hasStatuses(d, "400") && hasBadJson(d))),
     diverges: true,
   },
