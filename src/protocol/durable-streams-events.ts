@@ -7,7 +7,7 @@ import { formatOffset } from "./durable-streams-offset.ts";
 import { dataParts, isText } from "./durable-streams-page.ts";
 import type { PageEvents } from "./live-pages.ts";
 import { PageCache } from "./page-encoding.ts";
-import { encodeSseEvent, sseEventPieces } from "./sse-encoder.ts";
+import { sseEventPiecesIdLast } from "./sse-encoder.ts";
 import { type CarriedText, resumeText, startsInsideCharacter } from "./text-carry.ts";
 
 /** The last encoding of a page. Readers at the tail nearly always need the same one. */
@@ -68,7 +68,7 @@ export class DurableStreamsEvents implements PageEvents {
     const events = this.#shared(page);
     const cursor = this.#cursor();
     if (events.cursor !== cursor) {
-      events.chunk = collect([events.data, controlEvent(page, events.nextCarry, cursor)]);
+      events.chunk = collect([events.data, ...controlEvent(page, events.nextCarry, cursor)]);
       events.cursor = cursor;
     }
     return events.chunk;
@@ -77,7 +77,7 @@ export class DurableStreamsEvents implements PageEvents {
   *pieces(page: ReadPage): Pieces {
     const payload = this.#payload(page);
     yield* this.#dataEvent(page, payload);
-    yield controlEvent(page, payload.carry, this.#cursor());
+    yield* controlEvent(page, payload.carry, this.#cursor());
   }
 
   onSent(page: ReadPage): void {
@@ -106,16 +106,16 @@ export class DurableStreamsEvents implements PageEvents {
 
   #dataEvent(page: ReadPage, { parts, carry }: CarriedText): Pieces {
     if (parts.every((part) => part.length === 0)) return [];
-    return sseEventPieces("data", formatOffset(page.next, carry), this.isBase64 ? base64Pieces(parts) : parts);
+    return sseEventPiecesIdLast("data", formatOffset(page.next, carry), this.isBase64 ? base64Pieces(parts) : parts);
   }
 }
 
-function controlEvent(page: ReadPage, carry: Uint8Array, cursor: bigint): Uint8Array {
+function controlEvent(page: ReadPage, carry: Uint8Array, cursor: bigint): Pieces {
   const offset = formatOffset(page.next, carry);
   const state = page.isEnd
     ? `"upToDate":true,"streamClosed":true`
     : `"streamCursor":"${cursor}"${page.isUpToDate ? ',"upToDate":true' : ""}`;
-  return encodeSseEvent("control", offset, utf8Encoder.encode(`{"streamNextOffset":"${offset}",${state}}`));
+  return sseEventPiecesIdLast("control", offset, [utf8Encoder.encode(`{"streamNextOffset":"${offset}",${state}}`)]);
 }
 
 /** Copies each piece before the next is made, because a piece may reuse the buffer of the previous one. */

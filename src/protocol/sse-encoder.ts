@@ -34,6 +34,18 @@ export function encodeSseEvent(name: string, id: string | null, payload: Uint8Ar
 /** As `writeSseEvent`, of a payload in parts. */
 export function* sseEventPieces(name: string, id: string | null, payload: Pieces): Pieces {
   yield encodeHead(name, id);
+  yield* dataLines(payload);
+  yield END;
+}
+
+/** The same with the id last, for clients that expect `data` directly after `event`, as the Durable Streams conformance suite does. */
+export function* sseEventPiecesIdLast(name: string, id: string, payload: Pieces): Pieces {
+  yield encodeHead(name, null);
+  yield* dataLines(payload);
+  yield utf8Encoder.encode(`\nid: ${id}\n\n`);
+}
+
+function* dataLines(payload: Pieces): Pieces {
   const lines = new ByteWriter(0);
   let before = LF;
   for (const part of payload) {
@@ -44,7 +56,6 @@ export function* sseEventPieces(name: string, id: string | null, payload: Pieces
       yield isAsItIs ? piece : lines.written();
     }
   }
-  yield END;
 }
 
 /** All before the payload, the name of its first line included. */

@@ -117,10 +117,10 @@ test("a large record of line ends is followed whole, with the control event behi
   };
   const listeners = listenTo(stream, { clock: { ...systemClock, soon } });
   const text = await (await fetch(`${listeners.durableStreams}/a?offset=-1&live=sse`)).text();
-  const data = `event: data\nid: 00000000000000000001\ndata:${"\ndata:".repeat(lines)}\n\n`;
+  const data = `event: data\ndata:${"\ndata:".repeat(lines)}\nid: 00000000000000000001\n\n`;
   expect(text.startsWith(data)).toBe(true);
   expect(text.slice(data.length)).toMatch(
-    /^event: control\nid: 0*1\ndata:\{"streamNextOffset":"0*1","upToDate":true,"streamClosed":true\}\n\n$/,
+    /^event: control\ndata:\{"streamNextOffset":"0*1","upToDate":true,"streamClosed":true\}\nid: 0*1\n\n$/,
   );
   expect(turns).toBeGreaterThanOrEqual((2 * PAGE_BYTES_MAX) / WORK_SLICE_BYTES);
   await listeners.stop();

@@ -8,13 +8,16 @@ const TEXT = { "content-type": "text/plain" };
 export const commonCases: CaseList = [
   {
     sections: ["1.1"],
-    name: "the root is no stream: PUT and POST 400, HEAD and DELETE 404 without body",
+    name: "the root is no stream: PUT and POST 400, DELETE 404 without body, HEAD as the list",
     async run({ pico }) {
       refused(await pico.put("/"), 400, "bad_request", "PUT");
       refused(await pico.post("/", "x"), 400, "bad_request", "POST");
-      for (const method of ["HEAD", "DELETE"]) {
+      for (const [method, expected] of [
+        ["HEAD", 200],
+        ["DELETE", 404],
+      ] as const) {
         const answer = await pico.request(method, "/");
-        status(answer, 404, method);
+        status(answer, expected, method);
         equal(answer.text, "", `${method} body`);
       }
     },

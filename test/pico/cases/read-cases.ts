@@ -217,7 +217,7 @@ export const readCases: CaseList = [
       equal(same.text, "", "body");
       equal([same.headers.get("pico-next-seq"), same.headers.get("etag"), same.headers.get("content-type")], ["1", etag, null], "headers");
       for (const other of [`W/${etag}`, `${etag}, "x"`, "*"])
-        status(await pico.get(`${name}?count=1`, { "if-none-match": other }), 200, other);
+        status(await pico.get(`${name}?count=1`, { "if-none-match": other }), 304, other);
       status(await pico.get(`${name}?count=1&format=raw`, { "if-none-match": etag }), 200, "another format");
       status(await pico.get(name, { "if-none-match": etag }), 200, "another range");
     },
