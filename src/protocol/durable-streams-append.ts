@@ -33,7 +33,8 @@ export function appendToDurableStream(context: DurableStreamsContext, exchange: 
 export function recordsOf({ work }: DurableStreamsContext, body: Uint8Array, mime: string): MaybePromise<NewRecords> {
   if (body.length === 0) return [];
   if (!isJsonMime(mime)) return [{ key: null, headers: NO_HEADERS, body }];
-  return parseBody(work, body, splitJsonBody);
+  // The official producers build an array only for application/json. For a +json type they put the values one after another.
+  return parseBody(work, body, (bytes) => splitJsonBody(bytes, mime !== "application/json"));
 }
 
 function append(context: DurableStreamsContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {

@@ -46,9 +46,9 @@ type Expected = "value" | "firstValue" | "key" | "firstKey" | "colon" | "commaOr
 /**
  * The records of a Durable Streams JSON body (9.1): one per element of a top-level array, so none for `[]`, and one for any
  * other value. Only white space between tokens is removed, so member order, repeated members and the text of numbers stay
- * as sent. Throws `bad_request` unless the body is one JSON value in UTF-8.
+ * as sent. Throws `bad_request` unless the body is one JSON value in UTF-8, or with `allowsSequence` several in a row.
  */
-export function* splitJsonBody(body: Uint8Array): Steps<PackedRecords> {
+export function* splitJsonBody(body: Uint8Array, allowsSequence = false): Steps<PackedRecords> {
   const start = startOfJson(body);
   const bodies = new Uint8Array(body.length);
   const packer = new RecordPacker(bodies);
@@ -70,7 +70,16 @@ export function* splitJsonBody(body: Uint8Array): Steps<PackedRecords> {
     if (length > recordStart) packer.add(length);
     recordStart = length;
   };
-  const scanner = new JsonScanner(body, start, { arrayDepth: 1, onSpace: drop, onArrayMark: endRecord });
+  const onNextValue = (at: number) => {
+    endRecord(at);
+    copiedTo = at;
+  };
+  const scanner = new JsonScanner(body, start, {
+    arrayDepth: 1,
+    onSpace: drop,
+    onArrayMark: endRecord,
+    ...(allowsSequence ? { onNextValue } : {}),
+  });
   while (!scanner.step()) yield;
   endRecord(body.length);
   return packer.finish();
@@ -137,6 +146,8 @@ interface ScanOptions {
   readonly onArrayMark: (at: number) => void;
   /** Called with the position of each byte of white space between tokens. */
   readonly onSpace?: (at: number) => void;
+  /** Allows further top-level values, and is called with the position of each. */
+  readonly onNextValue?: (at: number) => void;
   readonly valuesMax?: number;
 }
 
@@ -159,7 +170,7 @@ class JsonScanner {
   /** Scans the next few KiB. Returns true at the end of the body. */
   step(): boolean {
     const { body } = this;
-    const { arrayDepth, onArrayMark, onSpace, valuesMax = Number.POSITIVE_INFINITY } = this.options;
+    const { arrayDepth, onArrayMark, onSpace, onNextValue, valuesMax = Number.POSITIVE_INFINITY } = this.options;
     const stop = Math.min(body.length, this.at + STEP_BYTES);
     let at = this.#isInString ? this.#scanString(this.at, stop) : this.at;
     while (at < stop) {
@@ -179,6 +190,9 @@ class JsonScanner {
         this.#depth -= 1;
         this.#expected = "commaOrEnd";
         at += 1;
+      } else if (expected === "commaOrEnd" && depth === 0 && onNextValue !== undefined) {
+        onNextValue(at);
+        this.#expected = "value";
       } else if (expected === "commaOrEnd") {
         if (byte !== COMMA || depth === 0) throw unexpected(body, at);
         if (depth === arrayDepth && !isInObject) onArrayMark(at);

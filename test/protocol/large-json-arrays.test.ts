@@ -114,3 +114,11 @@ describe("a JSON array with more values than one record batch holds", () => {
     expect((await readAll(url)) === inOrder.join(",")).toBeTrue();
   });
 });
+
+test("the official producer's batch on a +json stream, which is not an array, is stored value by value", async () => {
+  const url = urlOf(await new TestNode().start(1));
+  const producer = new IdempotentProducer(await DurableStream.create({ url, contentType: "application/cloudevents+json" }), "p");
+  for (const value of ['{"a":1}', ' {"a": 2}\n', "[3,4]", '"five"']) producer.append(value);
+  await producer.flush();
+  expect(await readAll(url)).toBe('{"a":1},{"a":2},3,4,"five"');
+});
