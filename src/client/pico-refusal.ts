@@ -36,7 +36,9 @@ export function picoError(refusal: Refusal): StreamError {
   const body = parseErrorBody(text);
   const wireCode = typeof body.error === "string" ? body.error : codeByStatus(status);
   const code = isKnown(wireCode) ? wireCode : codeByStatus(status);
-  const message = typeof body.message === "string" ? body.message : "";
+  // A Durable Streams listener that was given by mistake explains itself in plain text.
+  const plainText = status === 400 && headers.get("content-type")?.startsWith("text/plain") ? text.trim() : "";
+  const message = typeof body.message === "string" ? body.message : plainText;
   return refusalError(refusal, { code, wireCode, message, facts: readFacts(headers) });
 }
 

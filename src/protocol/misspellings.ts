@@ -46,9 +46,13 @@ export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | 
   for (const name of query.names()) {
     if (!POSITION_NAMES.has(name.toLowerCase())) continue;
     const given = `${name}=${query.get(name)}`;
-    throw new PicoError("bad_request", `unknown parameter ${shorten(given)}: on this listener the position is called ${right}`, {
-      what: name,
-    });
+    throw new PicoError(
+      "bad_request",
+      `unknown parameter ${shorten(given)}: on the ${right === "seq" ? "Pico" : "Durable Streams"} listener the position is called ${right}`,
+      {
+        what: name,
+      },
+    );
   }
 }
 

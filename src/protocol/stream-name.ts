@@ -42,7 +42,7 @@ export function parseStreamName(rawPath: string): string {
  * curl sends a name in UTF-8 and `fetch` in Latin-1, so bytes that are valid UTF-8 are read as such. Throws as `parseStreamName`.
  */
 export function parseStreamReference(headerValue: string): string {
-  const text = decodeUtf8(Buffer.from(headerValue, "latin1")) ?? headerValue;
+  const text = decodeUtf8(Uint8Array.from(headerValue, (character) => character.charCodeAt(0))) ?? headerValue;
   return parseStreamName(text.replace(/^https?:\/\/[^/]+/i, ""));
 }
 

@@ -267,7 +267,8 @@ export const picoCases: readonly ClientCase[] = [
       const { PicoClient } = await import("../../../src/client/index.ts");
       const wrong = new PicoClient({ url: server.durableStreamsUrl }).stream(name);
       await refusal(wrong.head(), "malformed_answer");
-      await refusal(wrong.read(), "malformed_answer");
+      const { message } = await refusal(wrong.read(), "bad_request");
+      equal(message.includes("Durable Streams listener"), true, message);
     },
   },
 ];

@@ -411,9 +411,9 @@ export const producerCases: readonly ClientCase[] = [
       const other = await refusal(durable.stream(name).producer({ id: "p", firstSeq: 3 }).append("b"), "sequence_gap");
       equal([other.facts, other.wireCode], [{ expectedSeq: 1, receivedSeq: 3 }, "sequence_conflict"], "durable");
       const unknown = { producer: { id: "new", epoch: 0, seq: 2 } };
-      for (const append of [stream.append("x", unknown), durable.stream(name).append("x", unknown)]) {
-        equal((await refusal(append, "bad_request")).facts, { expectedSeq: 0, receivedSeq: 2 }, "a producer that the stream does not know");
-      }
+      const expected = { expectedSeq: 0, receivedSeq: 2 };
+      equal((await refusal(stream.append("x", unknown), "bad_request")).facts, expected, "an unknown producer over Pico");
+      equal((await refusal(durable.stream(name).append("x", unknown), "sequence_gap")).facts, expected, "and over Durable Streams");
     },
   },
   {
