@@ -7,7 +7,9 @@ import {
   COMMITTED_READ,
   FlagValue,
   header,
+  IF_MATCH,
   IF_NONE_MATCH,
+  LAST_EVENT_ID,
   NAME_PARAMETER,
   parametersOf,
   REDIRECT,
@@ -19,7 +21,7 @@ const TAG = "Durable Streams protocol";
 export const DURABLE_STREAMS_PATH = "/{name}";
 const TEXT = "text/plain; charset=utf-8";
 
-const Token = t.String({ pattern: "^[0-9]{20}$", description: "Opaque; sorts as text" });
+const Token = t.String({ pattern: "^[0-9]{20}(_[0-9a-f]{2,6})?$", description: "Opaque; sorts as text" });
 const UnavailableAnswer = t.Object({ error: t.String(), message: t.String() }, { $id: "DurableStreamsUnavailable" });
 
 const refusal = (description: string, message: string, headers: Readonly<Record<string, HeaderAbout>> = {}): AnswerAbout => ({
@@ -47,6 +49,7 @@ const STREAM_ANSWERS: Readonly<Record<number, AnswerAbout>> = {
   307: REDIRECT,
   403: refusal("A web page that is not allowed", "origin is not allowed; name it with --cors-origin"),
   404: NOT_FOUND,
+  412: refusal("`If-Match` or `If-None-Match` does not hold", "If-Match failed: the tag is not the current ETag"),
   500: refusal("It is open whether anything was written", "the node stopped before the outcome was known"),
   503: {
     description: "Not now; ask again",
@@ -88,7 +91,7 @@ function createAbout(): StreamOperation["about"] {
     summary: "Create a stream, or a fork of one",
     description:
       "Or find it as it was created. A body becomes its first data. With `Stream-Forked-From` it shares the source's data up to an offset.",
-    parameters: [NAME_PARAMETER, ...parametersOf(durableStreamsCreateHeaders, { "stream-ttl": "86400" })],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsCreateHeaders, { "stream-ttl": "86400" })],
     body: DATA_BODY,
     answers: {
       ...STREAM_ANSWERS,
@@ -114,7 +117,7 @@ function appendAbout(): StreamOperation["about"] {
     tag: TAG,
     summary: "Append or close",
     description: "The answer comes when the data is durable. With `Stream-Closed: true` the stream is closed behind it, or without data.",
-    parameters: [NAME_PARAMETER, ...parametersOf(durableStreamsAppendHeaders)],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsAppendHeaders)],
     body: DATA_BODY,
     answers: {
       ...STREAM_ANSWERS,
@@ -160,9 +163,16 @@ function readAbout(): StreamOperation["about"] {
     tag: TAG,
     summary: "Read, wait for or follow data",
     description:
-      "Data from `offset` on, at most a page; repeat with `Stream-Next-Offset` until `Stream-Up-To-Date`. " +
+      "Data from `offset` on, about 16 MiB at most; repeat with `Stream-Next-Offset` until `Stream-Up-To-Date`. " +
       "With `live=long-poll` a read at the tail waits for data; with `live=sse` the answer goes on as server-sent events.",
-    parameters: [NAME_PARAMETER, ...parametersOf(durableStreamsReadQuery, { offset: "-1" }), IF_NONE_MATCH, COMMITTED_READ],
+    parameters: [
+      NAME_PARAMETER,
+      IF_MATCH,
+      IF_NONE_MATCH,
+      ...parametersOf(durableStreamsReadQuery, { offset: "-1" }),
+      LAST_EVENT_ID,
+      COMMITTED_READ,
+    ],
     answers: {
       ...STREAM_ANSWERS,
       200: {
@@ -171,7 +181,7 @@ function readAbout(): StreamOperation["about"] {
         // Of any type: no schema fits all of them.
         contents: { "*/*": {}, "text/event-stream": {} },
       },
-      204: { description: "Long polls: no data came in time, or none will", headers: pageHeaders },
+      204: { description: "A long poll that got no data, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
       304: { description: "The client has this page", headers: pageHeaders },
       400: badRequest("parameter offset is missing: a live read needs one"),
       410: refusal(
@@ -187,13 +197,15 @@ function headAbout(): StreamOperation["about"] {
     tag: TAG,
     summary: "The state of a stream",
     description: "Its tail, type and life. Renews no sliding life.",
-    parameters: [NAME_PARAMETER, COMMITTED_READ],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
     answers: {
-      200: { description: "The stream", headers: STATE_HEADERS },
+      200: { description: "The stream", headers: { ...STATE_HEADERS, ETag: header("The stream's current state, for `If-Match`") } },
+      304: { description: "`If-None-Match` names the current state" },
       307: REDIRECT,
       400: { description: "The path cannot be a name" },
       403: { description: "A web page that is not allowed" },
       404: { description: "No such stream" },
+      412: { description: "`If-Match` does not hold" },
       410: { description: "Deleted, and kept for its forks" },
       500: { description: "The node failed" },
       503: { description: "Not now; ask again", headers: RETRY_AFTER },
@@ -206,7 +218,7 @@ function deleteAbout(): StreamOperation["about"] {
     tag: TAG,
     summary: "Delete a stream",
     description: "For good, durably. Its name is free at once, unless forks live: they keep its data.",
-    parameters: [NAME_PARAMETER],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH],
     answers: {
       ...STREAM_ANSWERS,
       204: { description: "Deleted" },

@@ -10,7 +10,9 @@ import {
   COMMITTED_READ,
   FlagValue,
   header,
+  IF_MATCH,
   IF_NONE_MATCH,
+  LAST_EVENT_ID,
   NAME_PARAMETER,
   Offset,
   parametersOf,
@@ -120,6 +122,7 @@ const STREAM_ANSWERS: Readonly<Record<number, AnswerAbout>> = {
   307: REDIRECT,
   403: FORBIDDEN,
   404: NOT_FOUND,
+  412: refusal("`If-Match` or `If-None-Match` does not hold", "match_failed", "If-Match failed: the tag is not the current ETag"),
   500: FAILED,
   503: UNAVAILABLE,
 };
@@ -160,13 +163,6 @@ const KEY_PARAMETER: ParameterAbout = {
   schema: t.String(),
 };
 
-const LAST_EVENT_ID: ParameterAbout = {
-  name: "Last-Event-ID",
-  in: "header",
-  description: "Position to read from, as `EventSource` sends it: signed 64-bit decimal digits. Looked at only where `seq` is absent.",
-  schema: t.String(),
-};
-
 export function picoOperations(): readonly StreamOperation[] {
   return [
     { path: PICO_PATH, method: "GET", about: listAbout() },
@@ -200,7 +196,7 @@ function createAbout(): StreamOperation["about"] {
     tag: TAG,
     summary: "Create a stream",
     description: "Or find it as it was created: with the same type, life and closed flag. A body becomes its first records if it is new.",
-    parameters: [NAME_PARAMETER, ...parametersOf(picoCreateHeaders, { "pico-ttl": "86400" }), KEY_PARAMETER],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoCreateHeaders, { "pico-ttl": "86400" }), KEY_PARAMETER],
     body: RECORDS_BODY,
     answers: {
       ...STREAM_ANSWERS,
@@ -233,7 +229,7 @@ function appendAbout(): StreamOperation["about"] {
       "All records of a request are appended one behind the other, or none; the answer comes when they are durable. " +
       "With `Pico-Closed: true` the stream is closed behind them. With `Pico-Trim-Seq` and no body its oldest records go away. " +
       "The three producer headers make a repeat safe: a request that is sent again is taken once.",
-    parameters: [NAME_PARAMETER, ...parametersOf(picoAppendHeaders)],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoAppendHeaders)],
     body: RECORDS_BODY,
     answers: {
       ...STREAM_ANSWERS,
@@ -268,7 +264,12 @@ function appendAbout(): StreamOperation["about"] {
         },
       ),
       410: GONE,
-      412: refusal("`Pico-Match-Seq` is not the tail", "match_failed", "the tail is 7, not 5", { "Pico-Next-Seq": NEXT_SEQ }),
+      412: refusal(
+        "`Pico-Match-Seq` is not the tail, or `If-Match` or `If-None-Match` does not hold",
+        "match_failed",
+        "the tail is 7, not 5",
+        { "Pico-Next-Seq": NEXT_SEQ },
+      ),
       413: TOO_LARGE,
       429: refusal("The stream remembers as many producers as it may", "capacity_exceeded", "the stream remembers 10000 producers"),
     },
@@ -292,8 +293,9 @@ function readAbout(): StreamOperation["about"] {
       "with `live=sse` the answer goes on as server-sent events, whose `data` events hold records as in `json`, and whose `control` events hold the next position.",
     parameters: [
       NAME_PARAMETER,
-      ...parametersOf(picoReadQuery, { seq: "0", count: "100", bytes: "65536", format: "json" }),
+      IF_MATCH,
       IF_NONE_MATCH,
+      ...parametersOf(picoReadQuery, { seq: "0", count: "100", bytes: "65536", format: "json" }),
       COMMITTED_READ,
       LAST_EVENT_ID,
     ],
@@ -310,7 +312,7 @@ function readAbout(): StreamOperation["about"] {
           "*/*": {},
         },
       },
-      204: { description: "Long polls: no record came in time, or none will", headers: pageHeaders },
+      204: { description: "A long poll that got no record, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
       304: { description: "The client has this page", headers: pageHeaders },
       // No schema, as a body is not there always.
       404: { description: 'No such stream: `{"error", "message"}` as everywhere, but no body with `live=sse`' },
@@ -339,10 +341,11 @@ function headAbout(): StreamOperation["about"] {
     tag: TAG,
     summary: "The state of a stream",
     description: "Where it begins and ends, its type and its life. Renews no sliding life.",
-    parameters: [NAME_PARAMETER, COMMITTED_READ],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
     answers: {
       ...withoutBodies(STREAM_ANSWERS),
-      200: { description: "The stream", headers: STATE_HEADERS },
+      200: { description: "The stream", headers: { ...STATE_HEADERS, ETag: header("The stream's current state, for `If-Match`") } },
+      304: { description: "`If-None-Match` names the current state" },
       400: bodyless("The path cannot be a name"),
       410: bodyless("Deleted, and kept for its forks"),
     },
@@ -354,7 +357,7 @@ function deleteAbout(): StreamOperation["about"] {
     tag: TAG,
     summary: "Delete a stream",
     description: "For good, durably. Its name is free at once, unless forks live: they keep its records.",
-    parameters: [NAME_PARAMETER],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH],
     answers: {
       ...STREAM_ANSWERS,
       204: bodyless("Deleted"),
