@@ -167,7 +167,7 @@ async function putInPlace(unfinished: string, path: string): Promise<void> {
     throw new PicoError("database_failed", `nothing restored: the disk of ${unfinished} was too slow to close the database; restore again`);
   }
   await inFiles("link", path, async () => {
-    const file = await fs.open(unfinished, "r");
+    const file = await fs.open(unfinished, "r+");
     try {
       await file.sync();
     } finally {
