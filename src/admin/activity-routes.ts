@@ -7,7 +7,7 @@ import { STRICT_U64_PATTERN } from "../protocol/integers.ts";
 import { type Activity, ActivityAnswer } from "./activity-schemas.ts";
 import type { AdminSource } from "./admin-source.ts";
 import { exchangeOf } from "./api-request.ts";
-import { failure } from "./order-answers.ts";
+import { failure, unavailable } from "./order-answers.ts";
 import { response } from "./response-schema.ts";
 
 const CACHE_EXAMPLE: Activity["caches"]["log"] = {
@@ -97,6 +97,7 @@ export function activityRoutes(source: AdminSource) {
       response: {
         200: response(ActivityAnswer, "The samples and the current state", ACTIVITY_EXAMPLE),
         400: failure("`since` is not a whole number", 'since of the query is "yesterday": send a whole number of ms since 1970'),
+        503: unavailable("Too many of these requests are waiting"),
       },
       detail: {
         summary: "Get this node's activity in the last ten minutes",

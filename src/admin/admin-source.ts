@@ -10,7 +10,7 @@ export interface AdminSource {
   ready(): typeof ReadyAnswer.static;
   cluster(): typeof ClusterAnswer.static;
   /** Includes the samples that ended after `sinceMs`, or all samples if it is null. */
-  activity(sinceMs: number | null): Activity;
+  activity(sinceMs: number | null): Promise<Activity>;
   /** Returns the metrics in the Prometheus text format. */
   metrics(): Promise<string>;
   nodes(): typeof NodesAnswer.static;

@@ -10,6 +10,7 @@ import type { ObjectFigures } from "../metadata/object-tally.ts";
 import { isRemovalHeld } from "../metadata/removal-hold.ts";
 import type { View } from "../metadata/view.ts";
 import type { FailoverEvent, MoveEvent } from "../ownership/cluster-history.ts";
+import { takeTurn, type WorkQueue } from "../protocol/work-queue.ts";
 import { describeNodes, hearingOf } from "./admin-nodes.ts";
 import { orderRemoval, orderSlots, orderTransfer } from "./admin-orders.ts";
 import { describeScrub, summarizeScrub, toScrubRequest } from "./admin-scrub.ts";
@@ -25,6 +26,7 @@ export interface AdminSourceParts {
   readonly core: () => NodeCore | null;
   readonly isServing: () => boolean;
   readonly watch: NodeWatch;
+  readonly work: WorkQueue;
   readonly advertisedAddress: () => string;
   readonly durableStreamsUrl: () => string | null;
 }
@@ -36,7 +38,7 @@ export function createAdminSource(parts: AdminSourceParts): AdminSource {
   return {
     ready: () => describeReadiness(parts),
     cluster: () => describeCluster(parts),
-    activity: (sinceMs) => parts.watch.activity(sinceMs),
+    activity: (sinceMs) => takeTurn(parts.work, "admin").then(() => parts.watch.activity(sinceMs)),
     metrics: () => parts.watch.metrics(),
     durableStreamsUrl: parts.durableStreamsUrl,
     nodes: () => {

@@ -73,6 +73,7 @@ class Node implements RunningNode {
   readonly #settings: Settings;
   readonly #log: Logger;
   readonly #watch: NodeWatch;
+  readonly #work = new WorkQueue(systemClock);
   readonly #stopping = new AbortController();
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
   #bound: { pico: string | null; durableStreams: string | null; admin: string | null } = { pico: null, durableStreams: null, admin: null };
@@ -151,6 +152,7 @@ class Node implements RunningNode {
       core: () => this.#core,
       isServing: () => this.#isServing,
       watch: this.#watch,
+      work: this.#work,
       advertisedAddress: () => this.#advertised("pico") ?? this.#advertised("durableStreams") ?? "",
       durableStreamsUrl: () => this.#advertised("durableStreams"),
     });
@@ -188,7 +190,7 @@ class Node implements RunningNode {
         advertisedUrls: { pico: pico?.advertisedUrl ?? null, durableStreams: durableStreams?.advertisedUrl ?? null, admin: bound.admin },
       },
       bodies,
-      work: new WorkQueue(systemClock),
+      work: this.#work,
       forwardMarks,
       forwarder: this.#settings.routing === "proxy" ? forwarder : null,
       onInvariantBroken: (error) => core.fail(error),

@@ -10,7 +10,7 @@ import { headerBytes, readProducer, readU64 } from "./header-values.ts";
 import { U64_MAX } from "./integers.ts";
 import { appendInOrder } from "./ordered-append.ts";
 import { NO_STORE, picoAnswer } from "./pico-answer.ts";
-import { decodePicoBinaryBatch } from "./pico-binary-batch.ts";
+import { picoBinaryBatchSteps } from "./pico-binary-batch.ts";
 import type { PicoContext } from "./pico-context.ts";
 import { picoJsonBatchSteps } from "./pico-json-batch.ts";
 import { picoAppendHeaders } from "./pico-schemas.ts";
@@ -35,7 +35,7 @@ export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uin
   if (contentType?.slice(0, 28).toLowerCase().trimStart().startsWith("application/vnd.picomq.") === true) {
     const mime = mimeOf(contentType);
     if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, picoJsonBatchSteps);
-    if (mime === PICO_BINARY_BATCH_TYPE) return decodePicoBinaryBatch(body);
+    if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(work, body, picoBinaryBatchSteps);
   }
   const key = headers[PICO_HEADERS.key];
   return [{ key: key === undefined ? null : headerBytes(key), headers: NO_HEADERS, body }];

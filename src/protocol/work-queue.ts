@@ -20,6 +20,7 @@ export const LANE_JOBS_MAX = {
   /** The budget for request bodies already bounds these, and some producers drop a batch that gets 503. */
   parse: Number.POSITIVE_INFINITY,
   list: 256,
+  admin: 256,
   /** The budget for responses already bounds these, and a response that has begun cannot be rejected. */
   page: Number.POSITIVE_INFINITY,
 } as const;
@@ -42,7 +43,7 @@ interface Entry {
 export class WorkQueue {
   /** Runnable jobs. The lane whose turn is next comes first; an empty lane is absent. */
   readonly #runnable = new Map<Lane, Set<Entry>>();
-  readonly #counts: Record<Lane, number> = { parse: 0, list: 0, page: 0 };
+  readonly #counts: Record<Lane, number> = { parse: 0, list: 0, admin: 0, page: 0 };
   #isScheduled = false;
   #scheduledMs = 0;
 
@@ -128,8 +129,8 @@ export function* waitFor<T>(value: MaybePromise<T>): Job<T> {
 }
 
 /** Resolves in the caller's turn. For a short piece of work that many requests repeat, such as reading the next page. */
-export function takeTurn(queue: WorkQueue): Promise<void> {
-  return queue.run("page", noSteps());
+export function takeTurn(queue: WorkQueue, lane: Lane = "page"): Promise<void> {
+  return queue.run(lane, noSteps());
 }
 
 function* noSteps(): Steps<void> {}

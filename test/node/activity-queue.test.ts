@@ -1,0 +1,17 @@
+import { expect, test } from "bun:test";
+import { type AdminSourceParts, createAdminSource } from "../../src/node/admin-source.ts";
+import { LANE_JOBS_MAX, WorkQueue } from "../../src/protocol/work-queue.ts";
+import { quiet } from "../support/manual-clock.ts";
+import { SteppedLoop } from "../support/stepped-loop.ts";
+
+test("activity is described for one request per turn, and requests beyond the lane's limit are shed", async () => {
+  const loop = new SteppedLoop();
+  const described: (number | null)[] = [];
+  const watch = { activity: (sinceMs: number | null) => described.push(sinceMs) };
+  const source = createAdminSource({ watch, work: new WorkQueue(loop) } as unknown as AdminSourceParts);
+  for (let index = 0; index < LANE_JOBS_MAX.admin; index++) void source.activity(index);
+  expect(await source.activity(null).catch((error: unknown) => error)).toMatchObject({ code: "unavailable" });
+  loop.turn();
+  await quiet();
+  expect(described).toEqual([0]);
+});
