@@ -9,6 +9,8 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { BUN_VERSION, isRequiredBun, PACKAGE_ROOT, runBun } from "./bun-process.mjs";
 
+const SHELL_POLL_MS = 200;
+
 const require = createRequire(import.meta.url);
 
 function resolveOrNull(specifier) {
@@ -32,6 +34,21 @@ function findBun() {
   return [...installed, "bun"].find((path) => path !== null && isRequiredBun(path));
 }
 
+/**
+ * npx and `npm run` start this file through a shell, and forward SIGTERM only to that shell. Some shells die without
+ * passing it on, which would leave the server running, so the death of that shell is treated as SIGTERM.
+ */
+function stopWithNpmShell() {
+  // A script with `&` may intend the command to outlive its shell.
+  if (!/^['"]?pico['"]?( [^&]*)?$/.test(process.env.npm_lifecycle_script ?? "")) return;
+  const shell = process.ppid;
+  const timer = setInterval(() => {
+    if (process.ppid !== shell) process.kill(process.pid, "SIGTERM");
+  }, SHELL_POLL_MS);
+  // A second signal would cut a graceful stop short.
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => clearInterval(timer));
+}
+
 const bun = findBun();
 if (bun === undefined) {
   process.stderr.write(
@@ -49,6 +66,7 @@ const bunFlags = [
   // SIGKILL cannot be forwarded. Without this flag, the server would outlive a killed launcher and keep its lock.
   "--no-orphans",
 ];
+stopWithNpmShell();
 runBun(bun, [...bunFlags, join(PACKAGE_ROOT, "src", "cli", "main.ts"), ...process.argv.slice(2)], {
   ...process.env,
   NODE_ENV: "production",

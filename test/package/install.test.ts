@@ -130,6 +130,12 @@ describe.each(["tarball", "git"])("installed from %s", (source) => {
     expect(await server.stdout).toContain("shutting down");
   });
 
+  test("SIGTERM to npx stops the server gracefully", async () => {
+    await using server = await serve([...NPX_PICO, "serve"], project);
+    server.child.kill("SIGTERM");
+    expect(await server.stdout).toContain("shutting down");
+  });
+
   test("SIGKILL to the pico command does not leave the server running", async () => {
     await using server = await serve([pico, "serve"], project);
     server.child.kill("SIGKILL");
