@@ -56,10 +56,12 @@ const SEPARATE_FOLDERS = [
   "test/browser",
   "test/client",
   "test/cluster",
+  "test/compatibility",
   "test/conformance",
   "test/interop",
   "test/long",
   "test/openapi",
+  "test/package",
   "test/pico",
   "test/proxies",
   "test/quickstart",
@@ -100,6 +102,7 @@ const processes: Stage = [
   program("store faults, 10 s each", "test/store-faults/run.ts", ["--seconds", "10"], 8, 8),
   // One per seed, and two checks of the list of differences.
   program("differences from the reference server, 1,000 seeds", "test/interop/differential/run.ts", [], 1002, 8),
+  bunTests("npm package", ["test/package"], 22, 12),
   bunTests("reverse proxies", ["test/proxies"], 13, 5),
   program("1 GiB into pico append, over two kills", "test/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
   // The faults themselves, the time without an owner, what clients saw, and the last look over each node.
@@ -134,6 +137,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       bunTests("nodes and databases", NODE_FOLDERS, 300, 8),
       program("Durable Streams conformance", "test/conformance/run.ts", [], 332, 4),
       bunTests("client under Bun", ["test/client"], 89, 4),
+      bunTests("compatibility with the release", ["test/compatibility"], 33, 6),
       program("Pico protocol", "test/pico/run.ts", [], 135, 4),
       program("client under Node", "test/client/run-node.ts", [], 81, 4),
     ],
