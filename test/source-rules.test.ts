@@ -8,22 +8,28 @@ const sources = await readSources();
 /** Imports go down only; folders of one level do not know each other. The operators' listener shares the protocols' HTTP parts. */
 const levels: Readonly<Record<string, number>> = {
   lib: 0,
-  sql: 1,
   storage: 1,
-  metadata: 2,
-  engine: 3,
-  mirror: 3,
-  streams: 4,
-  ownership: 5,
-  protocol: 6,
-  admin: 7,
-  client: 7,
-  node: 8,
-  cli: 9,
+  sql: 2,
+  metadata: 3,
+  engine: 4,
+  mirror: 5,
+  streams: 6,
+  ownership: 7,
+  protocol: 8,
+  config: 9,
+  backends: 10,
+  backup: 11,
+  restore: 12,
+  core: 13,
+  admin: 14,
+  doctor: 15,
+  node: 16,
+  client: 17,
+  cli: 18,
 };
 
 /** The client runs in programs that have no seams of ours; its defaults are the globals, all in one file. */
-const CLIENT_SEAMS = "client/client-seams.ts";
+const CLIENT_SEAMS = "client/core/environment.ts";
 
 /** Calls that the linter cannot tell by a global's name (timers, `fetch` and `process` are its part), and where they may be. */
 const edges: readonly { readonly call: RegExp; readonly allowed: readonly string[] }[] = [
@@ -48,7 +54,8 @@ test("imports between the folders of src follow the design, never back", () => {
   const wrong: string[] = [];
   for (const [path, text] of sources) {
     const from = path.split("/")[0] ?? "";
-    for (const [, to = ""] of text.matchAll(/(?:from|import)\s*\(?\s*"\.\.\/([a-z]+)\//g)) {
+    for (const [, relative = ""] of text.matchAll(/(?:from|import)\s*\(?\s*"(\.[^"]*\.ts)"/g)) {
+      const to = join(path, "..", relative).split("/")[0] ?? "";
       const [above, below] = [levels[from], levels[to]];
       if (from !== to && (above === undefined || below === undefined || above <= below)) wrong.push(`${path} imports ${to}/`);
     }

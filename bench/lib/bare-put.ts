@@ -1,5 +1,5 @@
 /** Conditional creates of objects by a signed `fetch`, and nothing besides. */
-import { S3Signer } from "../../src/storage/s3-signature.ts";
+import { S3Signer } from "../../src/storage/s3/transport/sigv4.ts";
 
 const REGION = "us-east-1";
 

@@ -1,12 +1,12 @@
 /** The database of the metadata benchmark, as one word, so that a child process finds the same one. */
 import { POSTGRES_DATABASE, POSTGRES_PASSWORD, POSTGRES_USER } from "../../scripts/postgres.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { silentLogger } from "../../src/lib/log.ts";
 import { systemRandom } from "../../src/lib/random.ts";
+import { silentLogger } from "../../src/lib/telemetry/log.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";
-import { openPostgresStore } from "../../src/sql/postgres-opener.ts";
+import { openPostgresStore } from "../../src/sql/postgres/open.ts";
 import type { SqlStore } from "../../src/sql/sql-store.ts";
-import { SqliteStore } from "../../src/sql/sqlite-store.ts";
+import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 
 /** `postgres:PORT` of a server of `scripts/postgres.ts`, or the path of an SQLite file. */
 export type MetadataPlace = string;

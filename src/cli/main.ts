@@ -1,12 +1,12 @@
 /** Entry of the executable: joins the command line to the process. */
 import { systemClock } from "../lib/clock.ts";
-import { fileDescriptorDestination } from "../lib/log.ts";
 import { systemRandom } from "../lib/random.ts";
+import { fileDescriptorDestination } from "../lib/telemetry/log.ts";
 import { type StartNode, startNode } from "../node/node.ts";
-import { failureLine } from "./failure.ts";
-import { LineQueue } from "./line-queue.ts";
+import { failureLine } from "./framework/format-error.ts";
+import { LineQueue } from "./framework/log-buffer.ts";
+import { standardInput, standardOutput } from "./framework/standard-streams.ts";
 import { runProgram } from "./program.ts";
-import { standardInput, standardOutput } from "./standard-streams.ts";
 
 /** Where lines go: a command waits for whoever reads them. */
 let errors = fileDescriptorDestination(2);

@@ -4,38 +4,11 @@
  */
 // The package's door: whoever imports it sees these names and no file behind them.
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
-export type { CallOptions, ClientOptions } from "./client-options.ts";
-export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit } from "./client-seams.ts";
-export { DurablePage } from "./durable-page.ts";
-export {
-  type DurableAck,
-  type DurableAppendOptions,
-  type DurableCreateOptions,
-  type DurableForkOptions,
-  type DurableProducer,
-  DurableStream,
-  type DurableStreamOptions,
-} from "./durable-stream.ts";
-export { DurableStreamsClient } from "./durable-streams-client.ts";
-export { PicoClient, type PicoListOptions } from "./pico-client.ts";
-export type { PicoListItem, PicoListPage } from "./pico-list.ts";
-export { type BytesInput, type PicoHeader, type PicoHeaderInput, PicoRecord, type PicoRecordInput } from "./pico-records.ts";
-export {
-  type PicoAck,
-  type PicoAppendOptions,
-  type PicoAppendResult,
-  type PicoCreateResult,
-  type PicoFollowOptions,
-  type PicoPage,
-  type PicoPageOptions,
-  type PicoProducer,
-  type PicoReadOptions,
-  PicoStream,
-  type PicoStreamState,
-} from "./pico-stream.ts";
-export { Producer, type ProducerLink, type ProducerOptions, type TakenBatch } from "./producer.ts";
-export type { RetryOptions, RetryPause } from "./retry.ts";
-export { isStreamError, StreamError, type StreamErrorCode, type StreamErrorFacts, type StreamErrorOptions } from "./stream-error.ts";
+
+export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit } from "./core/environment.ts";
+export type { CallOptions, ClientOptions } from "./core/options.ts";
+export type { RetryOptions, RetryPause } from "./core/retry.ts";
+export { isStreamError, StreamError, type StreamErrorCode, type StreamErrorFacts, type StreamErrorOptions } from "./core/stream-error.ts";
 export type {
   AppendOptions,
   AppendResult,
@@ -49,5 +22,33 @@ export type {
   ReadOptions,
   StreamHandle,
   StreamState,
-} from "./stream-handle.ts";
+} from "./core/stream-handle.ts";
+export { DurableStreamsClient } from "./durable-streams/client.ts";
+export { DurablePage } from "./durable-streams/page.ts";
+export {
+  type DurableAck,
+  type DurableAppendOptions,
+  type DurableCreateOptions,
+  type DurableForkOptions,
+  type DurableProducer,
+  DurableStream,
+  type DurableStreamOptions,
+} from "./durable-streams/stream.ts";
+export { PicoClient, type PicoListOptions } from "./pico/client.ts";
+export type { PicoListItem, PicoListPage } from "./pico/list.ts";
+export { type BytesInput, type PicoHeader, type PicoHeaderInput, PicoRecord, type PicoRecordInput } from "./pico/records.ts";
+export {
+  type PicoAck,
+  type PicoAppendOptions,
+  type PicoAppendResult,
+  type PicoCreateResult,
+  type PicoFollowOptions,
+  type PicoPage,
+  type PicoPageOptions,
+  type PicoProducer,
+  type PicoReadOptions,
+  PicoStream,
+  type PicoStreamState,
+} from "./pico/stream.ts";
+export { Producer, type ProducerLink, type ProducerOptions, type TakenBatch } from "./producer/producer.ts";
 // biome-ignore-end lint/performance/noBarrelFile: see above

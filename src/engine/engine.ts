@@ -1,6 +1,6 @@
 /**
  * The engine of one registration: appends through the WAL, reads through the caches. What the WAL holds goes
- * to data objects in `upload-loop.ts`, and from the WAL in `wal-trimmer.ts`.
+ * to data objects in `engine/upload/loop.ts`, and from the WAL in `wal-trimmer.ts`.
  *
  * ```
  *  append ─▶ open WAL segment ─▶ durable ─▶ completion
@@ -16,35 +16,35 @@
  */
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
-import { DurationHistogram } from "../lib/duration-histogram.ts";
+import { NEVER_SENT, type SentAt } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
+import type { RegistrationName } from "../lib/identity/registration.ts";
 import { STALL_ANSWER_MS, STORE_CALM_MS } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
-import type { LoopFigures } from "../lib/loop-record.ts";
-import { OutageLog } from "../lib/outage-log.ts";
 import type { Random } from "../lib/random.ts";
-import type { RegistrationName } from "../lib/registration.ts";
-import { NEVER_SENT, type SentAt } from "../lib/sent-at.ts";
-import type { StreamEntry } from "../metadata/entries.ts";
-import type { Metadata } from "../metadata/metadata.ts";
-import { type EncodedEntry, encodeAppend, type StreamAppend } from "./append-entries.ts";
-import { Backlog } from "./backlog.ts";
-import type { DataObjectReaders } from "./data-object-readers.ts";
-import { KeptPages } from "./kept-pages.ts";
-import { type CachedSegment, type EntryCompletion, LogCache, LogEntry, type StreamLog } from "./log-cache.ts";
-import type { PageBuilder } from "./page-builder.ts";
-import type { RemovalGate } from "./removal-gate.ts";
-import { findStreamHoldings, type StreamHoldings } from "./stream-holdings.ts";
-import { type PageBounds, StreamReader } from "./stream-reader.ts";
-import type { TailFold } from "./tail-fold.ts";
-import type { TailState } from "./tail-state.ts";
-import { UndurableSegments } from "./undurable-segments.ts";
-import { UploadLoop } from "./upload-loop.ts";
-import type { Uploader, UploadFigures } from "./uploader.ts";
-import type { WalSegment } from "./wal-segment.ts";
-import { ALL_NUMBERS, type WalStore } from "./wal-store.ts";
-import { WalTrimmer } from "./wal-trimmer.ts";
-import { type WalFigures, WalWriter } from "./wal-writer.ts";
+import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
+import { OutageLog } from "../lib/telemetry/outage-log.ts";
+import type { Metadata } from "../metadata/log/metadata.ts";
+import type { StreamEntry } from "../metadata/state/entries.ts";
+import type { RemovalGate } from "./gc/delete-guard.ts";
+import { WalTrimmer } from "./gc/wal-trimmer.ts";
+import { Backlog } from "./log-cache/backlog.ts";
+import { type CachedSegment, type EntryCompletion, LogCache, LogEntry, type StreamLog } from "./log-cache/log-cache.ts";
+import { UndurableSegments } from "./log-cache/pending-segments.ts";
+import type { DataObjectReaders } from "./read/object-reader.ts";
+import type { PageBuilder } from "./read/page-builder.ts";
+import { KeptPages } from "./read/page-cache.ts";
+import { findStreamHoldings, type StreamHoldings } from "./read/stream-objects.ts";
+import { type PageBounds, StreamReader } from "./read/stream-reader.ts";
+import type { TailFold } from "./records/tail-fold.ts";
+import type { TailState } from "./records/tail-state.ts";
+import { UploadLoop } from "./upload/loop.ts";
+import type { Uploader, UploadFigures } from "./upload/uploader.ts";
+import { type EncodedEntry, encodeAppend, type StreamAppend } from "./wal/append-entries.ts";
+import type { WalSegment } from "./wal/segment.ts";
+import { ALL_NUMBERS, type WalStore } from "./wal/wal-store.ts";
+import { type WalFigures, WalWriter } from "./wal/writer.ts";
 
 export interface EngineSettings {
   readonly clusterId: string;

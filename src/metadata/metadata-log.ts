@@ -12,34 +12,34 @@
  *   throws stops neither the others nor the log (FAULTS A5).
  */
 import { assert } from "../lib/assert.ts";
+import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
-import { DurationHistogram } from "../lib/duration-histogram.ts";
+import type { SentAt } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
-import { fencedNode } from "../lib/fenced-node.ts";
+import { fencedNode } from "../lib/identity/fenced-error.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { LOG_POLL_MS } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
-import type { LoopFigures } from "../lib/loop-record.ts";
 import { type Random, randomHex } from "../lib/random.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/registration.ts";
-import type { SentAt } from "../lib/sent-at.ts";
+import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
 import type { Lease, SqlStore } from "../sql/sql-store.ts";
-import type { CommandRow } from "./apply.ts";
-import { BackgroundLoop } from "./background-loop.ts";
-import type { Command, Outcome } from "./command.ts";
-import { commandVersionOf } from "./command-format.ts";
-import { DatabaseClock } from "./database-clock.ts";
-import type { HeartbeatWatch } from "./heartbeat-watch.ts";
-import type { LeaseKeeper } from "./lease-keeper.ts";
-import { LogTailer } from "./log-tailer.ts";
-import { Membership, type MembershipSources } from "./membership.ts";
-import type { Metadata, Proposal } from "./metadata.ts";
-import { type CommandOf, refused } from "./outcome.ts";
-import type { FenceMark, Proposer } from "./proposer.ts";
-import { loadState } from "./snapshot-loader.ts";
-import { type SnapshotFigures, Snapshotter } from "./snapshotter.ts";
-import type { MetadataState } from "./state.ts";
-import type { HashedRows } from "./state-hash.ts";
-import type { View } from "./view.ts";
+import type { CommandRow } from "./apply/apply.ts";
+import type { Command, Outcome } from "./commands/command.ts";
+import { commandVersionOf } from "./commands/command-format.ts";
+import { type CommandOf, refused } from "./commands/outcome.ts";
+import type { Metadata, Proposal } from "./log/metadata.ts";
+import type { FenceMark, Proposer } from "./log/proposer.ts";
+import { loadState } from "./log/snapshot-loader.ts";
+import { type SnapshotFigures, Snapshotter } from "./log/snapshotter.ts";
+import { LogTailer } from "./log/tailer.ts";
+import { DatabaseClock } from "./membership/database-clock.ts";
+import type { HeartbeatWatch } from "./membership/heartbeat-monitor.ts";
+import type { LeaseKeeper } from "./membership/lease-keeper.ts";
+import { Membership, type MembershipSources } from "./membership/membership.ts";
+import type { MetadataState } from "./state/state.ts";
+import type { HashedRows } from "./state/state-hash.ts";
+import type { View } from "./state/view.ts";
 
 export interface MetadataLogOptions {
   readonly store: SqlStore;

@@ -11,11 +11,11 @@
 import { assert } from "../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { MIRROR_CHUNK_ROWS_MAX, MIRROR_CHUNKS_MAX, MIRROR_CHUNKS_WALKED_MAX, MIRROR_REPAIRS_MAX } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
 import type { LogRow, SqlStore } from "../sql/sql-store.ts";
 import { listAll, type ObjectStore } from "../storage/object-store.ts";
-import { decodeLogChunk, encodeLogChunk, type LogChunk } from "./log-chunk.ts";
-import { logKey, logPrefix, type MirroredCluster, parseLogKey } from "./mirror-object.ts";
+import { decodeLogChunk, encodeLogChunk, type LogChunk } from "./chunk-format.ts";
+import { logKey, logPrefix, type MirroredCluster, parseLogKey } from "./object-format.ts";
 
 export interface LogMirrorOptions {
   readonly store: ObjectStore;

@@ -1,11 +1,12 @@
 /** What a mirror holds, for a restore: its snapshots, and the log behind one of them, verified row by row. */
+
+import { mapConcurrently } from "../lib/async/map-concurrently.ts";
 import { isPicoError } from "../lib/errors.ts";
 import { MIRROR_READS_MAX } from "../lib/limits.ts";
-import { mapConcurrently } from "../lib/map-concurrently.ts";
 import type { LogRow } from "../sql/sql-store.ts";
 import { listAll, type ObjectStore } from "../storage/object-store.ts";
-import { decodeLogChunk, type LogChunk } from "./log-chunk.ts";
-import { logPrefix, parseLogKey, parseSnapshotKey, snapshotPrefix } from "./mirror-object.ts";
+import { decodeLogChunk, type LogChunk } from "./chunk-format.ts";
+import { logPrefix, parseLogKey, parseSnapshotKey, snapshotPrefix } from "./object-format.ts";
 
 interface MirroredChunk {
   readonly key: string;

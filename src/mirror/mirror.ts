@@ -5,7 +5,9 @@
  *
  * What leaves the store waits for `cover`: so everything that a restore of the mirror names is there.
  */
-import { backOffMs } from "../lib/back-off.ts";
+
+import { BackgroundLoop } from "../lib/async/background-loop.ts";
+import { backOffMs } from "../lib/async/backoff.ts";
 import type { Clock } from "../lib/clock.ts";
 import {
   MIRROR_CHUNKS_MAX,
@@ -16,12 +18,11 @@ import {
   REMOVAL_RETRY_MS_MAX,
   REMOVAL_RETRY_MS_MIN,
 } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
-import type { LoopFigures } from "../lib/loop-record.ts";
 import { boundedText } from "../lib/plain-text.ts";
-import { BackgroundLoop } from "../metadata/background-loop.ts";
-import { type HeldLog, isRemovalHeld } from "../metadata/removal-hold.ts";
-import type { View } from "../metadata/view.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
+import { type HeldLog, isRemovalHeld } from "../metadata/log/gc-hold.ts";
+import type { View } from "../metadata/state/view.ts";
 import type { SqlStore } from "../sql/sql-store.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import { LogMirror } from "./log-mirror.ts";

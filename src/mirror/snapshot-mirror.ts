@@ -12,7 +12,7 @@
 import { equalBytes } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { MIRROR_PART_BYTES, OBJECT_DELETE_KEYS_MAX } from "../lib/limits.ts";
-import { RowSum } from "../metadata/state-hash.ts";
+import { RowSum } from "../metadata/state/state-hash.ts";
 import type { SnapshotHead, SnapshotRow, SqlStore } from "../sql/sql-store.ts";
 import { type DeleteRefusal, listAll, type ObjectStore } from "../storage/object-store.ts";
 import {
@@ -24,8 +24,8 @@ import {
   parseSnapshotKey,
   partKey,
   snapshotPrefix,
-} from "./mirror-object.ts";
-import { encodeSnapshotManifest, encodeSnapshotPart, type SnapshotManifest } from "./mirrored-snapshot.ts";
+} from "./object-format.ts";
+import { encodeSnapshotManifest, encodeSnapshotPart, type SnapshotManifest } from "./snapshot-format.ts";
 import { readSnapshotManifest, verifyMirroredSnapshot } from "./snapshot-reader.ts";
 
 export interface SnapshotMirrorOptions {

@@ -1,10 +1,10 @@
 /** Reading a snapshot out of the mirror, whole and verified. */
 import { PicoError } from "../lib/errors.ts";
-import { RowSum } from "../metadata/state-hash.ts";
+import { RowSum } from "../metadata/state/state-hash.ts";
 import type { SnapshotRow } from "../sql/sql-store.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
-import { checksumOf, damaged, manifestKey, partKey } from "./mirror-object.ts";
-import { decodeSnapshotManifest, decodeSnapshotPart, type SnapshotManifest } from "./mirrored-snapshot.ts";
+import { checksumOf, damaged, manifestKey, partKey } from "./object-format.ts";
+import { decodeSnapshotManifest, decodeSnapshotPart, type SnapshotManifest } from "./snapshot-format.ts";
 
 /** Null where there is none. Throws `corrupt` or `incompatible`, and as the store does. */
 export async function readSnapshotManifest(

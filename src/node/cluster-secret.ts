@@ -3,11 +3,11 @@
  * start, or made there. A database that cannot be written, as on a full disk, keeps no node from starting; until it can,
  * nothing is passed on and nothing that others pass on is believed.
  */
-import { backOffMs } from "../lib/back-off.ts";
+import { backOffMs } from "../lib/async/backoff.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { CLUSTER_SECRET_BYTES, START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
 import { type Random, randomHex } from "../lib/random.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
 import type { SqlStore } from "../sql/sql-store.ts";
 
 export interface ClusterSecretParts {

@@ -8,34 +8,35 @@
  * then as after a crash. A node of a cluster answers `503` until its end is known to the others, and only then
  * stops accepting.
  */
-import { createAdminListener } from "../admin/admin-listener.ts";
-import { PicoMount } from "../admin/pico-mount.ts";
+
+import { PicoMount } from "../admin/http/pico-mount.ts";
+import { createAdminListener } from "../admin/listener.ts";
+import { NodeWatch } from "../admin/metrics/collector.ts";
+import { ProblemLog } from "../admin/metrics/recent-errors.ts";
+import { createAdminSource } from "../admin/service/node-admin-service.ts";
+import { awaitDatabase } from "../backends/await-database.ts";
+import { type NodeParts, openParts } from "../backends/open.ts";
+import { adminUrlsOf, findUnreachable, type ListenAddress, type Settings, type StreamListenerSettings } from "../config/settings.ts";
+import { NodeCore } from "../core/node-core.ts";
+import type { NodeCoreSettings } from "../core/options.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import { assertLimitsAgree, END_NOTICE_MS, UPLOAD_SEGMENTS_DEFAULT } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
 import { systemRandom } from "../lib/random.ts";
-import type { Addresses } from "../metadata/command.ts";
-import { createDurableStreamsListener } from "../protocol/durable-streams-listener.ts";
-import { ForwardMarks } from "../protocol/forward-marks.ts";
-import type { HttpListener } from "../protocol/http-listener.ts";
-import { makeOriginPolicy } from "../protocol/origin-policy.ts";
-import { createPicoListener } from "../protocol/pico-listener.ts";
-import type { ProtocolContext } from "../protocol/protocol-context.ts";
-import { RequestBodies } from "../protocol/request-body.ts";
-import { RequestForwarder } from "../protocol/request-forwarder.ts";
-import { WorkQueue } from "../protocol/work-queue.ts";
-import { findShippedFiles } from "../storage/shipped-files.ts";
-import { CountedStreams } from "../streams/counted-streams.ts";
-import { createAdminSource } from "./admin-source.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import type { Addresses } from "../metadata/commands/command.ts";
+import { WorkQueue } from "../protocol/codec/work-queue.ts";
+import { createDurableStreamsListener } from "../protocol/durable-streams/listener.ts";
+import { ForwardMarks } from "../protocol/http/forward-headers.ts";
+import type { HttpListener } from "../protocol/http/listener.ts";
+import { makeOriginPolicy } from "../protocol/http/origin-policy.ts";
+import { RequestBodies } from "../protocol/http/request-body.ts";
+import { createPicoListener } from "../protocol/pico/listener.ts";
+import type { ProtocolContext } from "../protocol/pipeline/context.ts";
+import { RequestForwarder } from "../protocol/proxy/forwarder.ts";
+import { findShippedFiles } from "../storage/file/embedded-assets.ts";
+import { CountedStreams } from "../streams/service/metered-streams.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
-import { awaitDatabase } from "./database-admission.ts";
-import type { NodeCoreSettings } from "./node-components.ts";
-import { NodeCore } from "./node-core.ts";
-import { type NodeParts, openParts } from "./node-parts.ts";
-import { NodeWatch } from "./node-watch.ts";
-import { ProblemLog } from "./problem-log.ts";
-import { adminUrlsOf, findUnreachable, type ListenAddress, type Settings, type StreamListenerSettings } from "./settings.ts";
 
 export interface RunningNode {
   /** `host:port` as bound (IPv6 in brackets); null where there is no such listener. */

@@ -6,7 +6,10 @@
  * A node that finishes a transfer without letting go (its store does not take the upload) is left alone for a while:
  * clients wait at the target of a transfer for as long as it is pending.
  */
+
+import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
+import type { RegistrationName } from "../lib/identity/registration.ts";
 import {
   BALANCE_INTERVAL_MS,
   BALANCE_MOVES_MAX,
@@ -18,14 +21,12 @@ import {
   TRANSFER_TIMEOUT_MS,
   TRANSFERS_PROPOSED_MAX,
 } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
-import type { RegistrationName } from "../lib/registration.ts";
-import { isTransferPending } from "../metadata/apply-ownership.ts";
-import { BackgroundLoop } from "../metadata/background-loop.ts";
-import type { Command, Outcome } from "../metadata/command.ts";
-import type { RegistrationEntry, StreamEntry } from "../metadata/entries.ts";
-import type { Metadata } from "../metadata/metadata.ts";
-import { isRemovalHeld } from "../metadata/removal-hold.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import { isTransferPending } from "../metadata/apply/ownership.ts";
+import type { Command, Outcome } from "../metadata/commands/command.ts";
+import { isRemovalHeld } from "../metadata/log/gc-hold.ts";
+import type { Metadata } from "../metadata/log/metadata.ts";
+import type { RegistrationEntry, StreamEntry } from "../metadata/state/entries.ts";
 import { type BalanceBounds, type BalanceNode, type Move, planMoves } from "./balance-plan.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 import { LISTENER_KINDS } from "./router.ts";

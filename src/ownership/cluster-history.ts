@@ -2,11 +2,12 @@
  * The last failovers and moves of streams, for operators: read from the applied commands, so that every node tells the same of the
  * time since its start. Streams that move between the same two nodes within a while are one move.
  */
+
+import { RecentMap } from "../lib/collections/lru-map.ts";
+import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { HISTORY_EVENTS_MAX, MOVE_GROUP_MS, RELEASES_SEEN_MAX } from "../lib/limits.ts";
-import { RecentMap } from "../lib/recent-map.ts";
-import { type RegistrationName, sameRegistration } from "../lib/registration.ts";
-import type { Command, Outcome } from "../metadata/command.ts";
-import type { Metadata } from "../metadata/metadata.ts";
+import type { Command, Outcome } from "../metadata/commands/command.ts";
+import type { Metadata } from "../metadata/log/metadata.ts";
 
 /** Times are the database's. */
 export interface FailoverEvent {

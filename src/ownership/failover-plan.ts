@@ -2,6 +2,9 @@
  * What to do about nodes that are silent: whom to fence, and which of the fenced ones to recover. Pure; each node decides
  * by itself, and two that decide alike do no harm: a fence is applied once, and of two recoverers one gives way.
  */
+
+import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
+import { isSameWal } from "../lib/identity/wal-identity.ts";
 import {
   OWNER_SILENCE_MS,
   RECOVERIES_MAX,
@@ -10,11 +13,9 @@ import {
   RECOVERY_STUCK_MS,
   RECOVERY_UNNAMED_MS,
 } from "../lib/limits.ts";
-import { type RegistrationName, sameRegistration } from "../lib/registration.ts";
-import { isSameWal } from "../lib/wal-identity.ts";
-import type { RegistrationEntry } from "../metadata/entries.ts";
-import type { RecoveryNews } from "../metadata/heartbeat-watch.ts";
-import { isSilent, type Sighting } from "../metadata/sighting.ts";
+import { isSilent, type Sighting } from "../metadata/membership/failure-detector.ts";
+import type { RecoveryNews } from "../metadata/membership/heartbeat-monitor.ts";
+import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import { LISTENER_KINDS } from "./router.ts";
 
 /** What is known of a registration beside its entry; times are monotonic. */

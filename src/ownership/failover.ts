@@ -8,17 +8,17 @@
  * again, here or elsewhere, until the registration has ended.
  */
 import { InvariantError } from "../lib/assert.ts";
+import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError } from "../lib/errors.ts";
+import { formatRegistration, type RegistrationName } from "../lib/identity/registration.ts";
 import { HEARTBEAT_LOOK_MS } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
-import type { LoopFigures } from "../lib/loop-record.ts";
-import { formatRegistration, type RegistrationName } from "../lib/registration.ts";
-import { BackgroundLoop } from "../metadata/background-loop.ts";
-import type { Outcome } from "../metadata/command.ts";
-import type { RegistrationEntry } from "../metadata/entries.ts";
-import type { HeartbeatWatch } from "../metadata/heartbeat-watch.ts";
-import type { View } from "../metadata/view.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
+import type { Outcome } from "../metadata/commands/command.ts";
+import type { HeartbeatWatch } from "../metadata/membership/heartbeat-monitor.ts";
+import type { RegistrationEntry } from "../metadata/state/entries.ts";
+import type { View } from "../metadata/state/view.ts";
 import { type PlannedRecovery, planFailover, type RunningRecovery } from "./failover-plan.ts";
 import { whileGettingOn } from "./recovery-attempt.ts";
 

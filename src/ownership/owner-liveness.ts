@@ -1,5 +1,5 @@
 /** What a node knows of the lives of the others: enough to send nobody into the void. */
-import type { RegistrationName } from "../lib/registration.ts";
+import type { RegistrationName } from "../lib/identity/registration.ts";
 
 export interface OwnerLiveness {
   /**

@@ -1,7 +1,7 @@
 /**
  * Which node serves a request: asked before the body is read and before the method is looked at.
  */
-import type { RegistrationName } from "../lib/registration.ts";
+import type { RegistrationName } from "../lib/identity/registration.ts";
 
 /** The listener a request came in by; a redirect leads to the owner's listener of the same protocol. */
 export type ListenerKind = "pico" | "durableStreams";

@@ -3,8 +3,8 @@
  * changed, or a bounded time has passed. What holds then, the view says.
  */
 import { type Clock, settlesWithin } from "../lib/clock.ts";
-import type { Command } from "../metadata/command.ts";
-import type { Metadata } from "../metadata/metadata.ts";
+import type { Command } from "../metadata/commands/command.ts";
+import type { Metadata } from "../metadata/log/metadata.ts";
 
 /** A transfer ends with either side. */
 const ENDS_LIVES: ReadonlySet<Command["type"]> = new Set(["register", "fence", "end", "remove_node"]);

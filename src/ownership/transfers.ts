@@ -8,15 +8,16 @@
  * - A transfer that cannot happen any more (its deadline has passed, or its target is gone) is finished by the owner, and the
  *   stream stays.
  */
+
+import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
+import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { TRANSFER_LOOK_MS, TRANSFERS_PER_CUT_MAX, TRANSFERS_PROPOSED_MAX } from "../lib/limits.ts";
-import type { Logger } from "../lib/log.ts";
-import { type RegistrationName, sameRegistration } from "../lib/registration.ts";
-import { isTransferPending } from "../metadata/apply-ownership.ts";
-import { BackgroundLoop } from "../metadata/background-loop.ts";
-import type { Command, Outcome } from "../metadata/command.ts";
-import type { StreamEntry } from "../metadata/entries.ts";
-import type { Metadata } from "../metadata/metadata.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import { isTransferPending } from "../metadata/apply/ownership.ts";
+import type { Command, Outcome } from "../metadata/commands/command.ts";
+import type { Metadata } from "../metadata/log/metadata.ts";
+import type { StreamEntry } from "../metadata/state/entries.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 
 export interface TransfersOptions {

@@ -8,7 +8,7 @@
  */
 import { type Clock, sleep } from "../lib/clock.ts";
 import { ROUTE_CATCH_UP_MS, TRANSFER_NOTICE_MS } from "../lib/limits.ts";
-import type { Metadata } from "../metadata/metadata.ts";
+import type { Metadata } from "../metadata/log/metadata.ts";
 
 export class ViewFreshness {
   /** Monotonic time until which the database is not asked again. */

@@ -9,12 +9,12 @@
  *   view that is older than that moment.
  */
 import type { Clock } from "../lib/clock.ts";
+import { RecentMap } from "../lib/collections/lru-map.ts";
+import type { RegistrationName } from "../lib/identity/registration.ts";
 import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS, TRANSFER_HOLD_MS, TRANSFER_NOTICE_MS, TRANSFERS_SEEN_MAX } from "../lib/limits.ts";
-import { RecentMap } from "../lib/recent-map.ts";
-import type { RegistrationName } from "../lib/registration.ts";
-import { isTransferPending } from "../metadata/apply-ownership.ts";
-import type { RegistrationEntry, StreamEntry } from "../metadata/entries.ts";
-import type { Metadata } from "../metadata/metadata.ts";
+import { isTransferPending } from "../metadata/apply/ownership.ts";
+import type { Metadata } from "../metadata/log/metadata.ts";
+import type { RegistrationEntry, StreamEntry } from "../metadata/state/entries.ts";
 import { servesClientsOf } from "./failover-plan.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 import type { ListenerKind, Route, Router, RoutingMode } from "./router.ts";

@@ -11,7 +11,7 @@
  *   have. `insertBatch` is safe to repeat, so its unknown outcome is settled by repeating it.
  * - All times are the database's own clock, ms since 1970.
  */
-import type { RegistrationName } from "../lib/registration.ts";
+import type { RegistrationName } from "../lib/identity/registration.ts";
 
 /** One row of the command log: a batch of commands of one registration. */
 export interface LogRow {
@@ -24,7 +24,7 @@ export interface LogRow {
   readonly proposer: RegistrationName;
   /** Number of the batch in its registration, from 0 (the registration's own `register`). */
   readonly batch: number;
-  /** Encoded commands (`metadata/command-format.ts`). */
+  /** Encoded commands (`metadata/commands/command-format.ts`). */
   readonly payload: Uint8Array;
 }
 
@@ -73,7 +73,7 @@ export interface SnapshotHead {
   /** Row id of the log row at `index`; empty for 0. */
   readonly rowId: string;
   readonly rowCount: number;
-  /** Order-free sum of the rows' checksums, modulo 2^64 (`metadata/state-hash.ts`). */
+  /** Order-free sum of the rows' checksums, modulo 2^64 (`metadata/state/state-hash.ts`). */
   readonly rowSum: bigint;
 }
 

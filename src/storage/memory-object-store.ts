@@ -4,8 +4,8 @@
  */
 
 import type { Clock } from "../lib/clock.ts";
+import { SortedMap } from "../lib/collections/sorted-map.ts";
 import { PicoError } from "../lib/errors.ts";
-import { SortedMap } from "../lib/sorted-map.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "./object-key.ts";
 import type { DeleteOutcome, ListedObject, ListPage, ObjectStore } from "./object-store.ts";
 

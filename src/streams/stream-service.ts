@@ -10,10 +10,10 @@
  * - Where a value is at hand without waiting it is returned as such, not as a promise.
  */
 
-import type { NewRecords } from "../engine/packed-records.ts";
-import type { PageSlice } from "../engine/page-builder.ts";
-import type { ProducerStamp } from "../engine/tail-state.ts";
-import type { ForkOrigin, StreamSettings } from "../metadata/command.ts";
+import type { PageSlice } from "../engine/read/page-builder.ts";
+import type { NewRecords } from "../engine/records/packed-records.ts";
+import type { ProducerStamp } from "../engine/records/tail-state.ts";
+import type { ForkOrigin, StreamSettings } from "../metadata/commands/command.ts";
 
 export type MaybePromise<T> = T | Promise<T>;
 

@@ -1,8 +1,8 @@
 /** Covers the cases in which Elysia's defaults differ from the behaviour of the admin API. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { connect } from "node:net";
-import { adminRoutes } from "../../src/admin/admin-routes.ts";
-import type { AdminSource } from "../../src/admin/admin-source.ts";
+import { adminRoutes } from "../../src/admin/routes/all.ts";
+import type { AdminSource } from "../../src/admin/service/admin-service.ts";
 import { openAdmin, type TestAdmin, testAdminContext } from "../support/admin-listener.ts";
 
 /** These results do not match their schemas. */

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import type { AdminSource } from "../../src/admin/admin-source.ts";
-import type { HttpListener } from "../../src/protocol/http-listener.ts";
+import type { AdminSource } from "../../src/admin/service/admin-service.ts";
+import type { HttpListener } from "../../src/protocol/http/listener.ts";
 import { openAdmin } from "../support/admin-listener.ts";
 
 const NOT_READY = {

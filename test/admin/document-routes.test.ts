@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { toApiRequest } from "../../src/admin/api-request.ts";
-import { documentRoutes } from "../../src/admin/document-routes.ts";
-import { openExchange } from "../../src/protocol/exchange.ts";
+import { toApiRequest } from "../../src/admin/http/api-request.ts";
+import { documentRoutes } from "../../src/admin/routes/openapi.ts";
+import { openExchange } from "../../src/protocol/http/exchange.ts";
 
 test("the document is cached, and rebuilt when the URL of the Durable Streams listener changes", async () => {
   let builds = 0;

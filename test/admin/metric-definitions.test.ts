@@ -1,13 +1,13 @@
 /** Checks that each metric reports the right statistic in the right unit. Every statistic here has a distinct value. */
 import { expect, test } from "bun:test";
-import { METRICS } from "../../src/admin/metric-definitions.ts";
-import { MetricsText } from "../../src/admin/metrics.ts";
-import type { NodeFigures } from "../../src/admin/node-figures.ts";
-import { ScrubReport, type ScrubRun } from "../../src/engine/scrub-report.ts";
-import { DurationHistogram } from "../../src/lib/duration-histogram.ts";
-import { Traffic } from "../../src/protocol/traffic.ts";
-import type { StoreCallFigures } from "../../src/storage/counted-object-store.ts";
-import { StreamFigures } from "../../src/streams/counted-streams.ts";
+import { METRICS } from "../../src/admin/metrics/definitions.ts";
+import type { NodeFigures } from "../../src/admin/metrics/node-stats.ts";
+import { MetricsText } from "../../src/admin/metrics/prometheus.ts";
+import { ScrubReport, type ScrubRun } from "../../src/engine/scrub/report.ts";
+import { DurationHistogram } from "../../src/lib/telemetry/duration-histogram.ts";
+import { Traffic } from "../../src/protocol/http/request-stats.ts";
+import type { StoreCallFigures } from "../../src/storage/metered-object-store.ts";
+import { StreamFigures } from "../../src/streams/service/metered-streams.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { type ParsedMetric, parsePrometheusText } from "../support/prometheus-text.ts";
 

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { METRICS } from "../../src/admin/metric-definitions.ts";
+import { NodeWatch } from "../../src/admin/metrics/collector.ts";
+import { METRICS } from "../../src/admin/metrics/definitions.ts";
+import { ProblemLog } from "../../src/admin/metrics/recent-errors.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { NodeWatch } from "../../src/node/node-watch.ts";
-import { ProblemLog } from "../../src/node/problem-log.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 import { type ParsedMetric, parsePrometheusText } from "../support/prometheus-text.ts";
 import { silentLog } from "../support/silent-log.ts";

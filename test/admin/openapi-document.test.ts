@@ -2,16 +2,16 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { Validator } from "@seriousme/openapi-schema-validator";
 import type { TSchema } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
-import { adminRoutes } from "../../src/admin/admin-routes.ts";
-import { durableStreamsOperations } from "../../src/admin/openapi-durable-streams.ts";
-import { picoOperations } from "../../src/admin/openapi-pico.ts";
+import { durableStreamsOperations } from "../../src/admin/openapi/durable-streams.ts";
+import { picoOperations } from "../../src/admin/openapi/pico.ts";
+import { adminRoutes } from "../../src/admin/routes/all.ts";
 import {
   durableStreamsAppendHeaders,
   durableStreamsCreateHeaders,
   durableStreamsReadQuery,
-} from "../../src/protocol/durable-streams-schemas.ts";
-import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../src/protocol/pico-schemas.ts";
-import type { CheckedPart } from "../../src/protocol/schema-check.ts";
+} from "../../src/protocol/durable-streams/schemas.ts";
+import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../src/protocol/pico/schemas.ts";
+import type { CheckedPart } from "../../src/protocol/wire/schema-check.ts";
 import { openAdmin, type TestAdmin, testAdminContext } from "../support/admin-listener.ts";
 import { listenTo, type TestListeners, testContext } from "../support/test-listener.ts";
 import { TestNode } from "../support/test-node.ts";

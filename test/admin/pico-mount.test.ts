@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { connect } from "node:net";
-import { isBelowPico } from "../../src/admin/pico-mount.ts";
+import { isBelowPico } from "../../src/admin/http/pico-mount.ts";
 import { InvariantError } from "../../src/lib/assert.ts";
 import type { Route } from "../../src/ownership/router.ts";
-import { Traffic } from "../../src/protocol/traffic.ts";
+import { Traffic } from "../../src/protocol/http/request-stats.ts";
 import type { StreamService } from "../../src/streams/stream-service.ts";
 import { openAdmin, type TestAdmin } from "../support/admin-listener.ts";
 import { quiet } from "../support/manual-clock.ts";

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { HttpListener } from "../../src/protocol/http-listener.ts";
-import { findShippedFiles, type ShippedFile } from "../../src/storage/shipped-files.ts";
+import type { HttpListener } from "../../src/protocol/http/listener.ts";
+import { findShippedFiles, type ShippedFile } from "../../src/storage/file/embedded-assets.ts";
 import { openAdmin } from "../support/admin-listener.ts";
 
 const POLICY =

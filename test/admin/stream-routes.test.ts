@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import type { StreamAnswer } from "../../src/admin/admin-schemas.ts";
+import type { StreamAnswer } from "../../src/admin/schemas/cluster.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { openAdmin, type TestAdmin } from "../support/admin-listener.ts";
 

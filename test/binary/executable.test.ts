@@ -9,8 +9,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Value } from "@sinclair/typebox/value";
 import { version } from "../../package.json";
-import { ActivityAnswer } from "../../src/admin/activity-schemas.ts";
-import { METRICS } from "../../src/admin/metric-definitions.ts";
+import { METRICS } from "../../src/admin/metrics/definitions.ts";
+import { ActivityAnswer } from "../../src/admin/schemas/activity.ts";
 import { parsePrometheusText } from "../support/prometheus-text.ts";
 
 const root = join(import.meta.dir, "../..");

@@ -1,7 +1,7 @@
 /** Texts that people store try to become script: names, records, keys, headers, content types, errors. Nothing of it may run. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
-import { encodeStreamPath } from "../../src/protocol/stream-name.ts";
+import { encodeStreamPath } from "../../src/protocol/wire/stream-name.ts";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";

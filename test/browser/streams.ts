@@ -1,5 +1,5 @@
 /** Streams for the pages to show, made through the Pico listener. */
-import { encodeStreamPath } from "../../src/protocol/stream-name.ts";
+import { encodeStreamPath } from "../../src/protocol/wire/stream-name.ts";
 
 /** Requests under way at once, for many names. */
 const IN_FLIGHT = 64;

@@ -1,9 +1,9 @@
 /** `pico admin`: what it asks, what it prints, and how it tells what went wrong. */
 import { describe, expect, test } from "bun:test";
-import type { ClusterAnswer } from "../../src/admin/admin-schemas.ts";
-import type { AdminSource } from "../../src/admin/admin-source.ts";
-import type { ScrubRunTold } from "../../src/admin/scrub-schemas.ts";
-import { describeProgress } from "../../src/cli/admin-scrub.ts";
+import type { ClusterAnswer } from "../../src/admin/schemas/cluster.ts";
+import type { ScrubRunTold } from "../../src/admin/schemas/scrub.ts";
+import type { AdminSource } from "../../src/admin/service/admin-service.ts";
+import { describeProgress } from "../../src/cli/admin/scrub.ts";
 import { runProgram } from "../../src/cli/program.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { openAdmin } from "../support/admin-listener.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { AppendAcks } from "../../src/cli/append-acks.ts";
+import { AppendAcks } from "../../src/cli/append/acks.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { FakeProcess } from "./fake-process.ts";
 

@@ -1,7 +1,7 @@
 /** Each flag and variable of the verbs, absent, empty, 0, at its default and at its maximum: five cases (and what lies beyond). */
 import { afterAll, beforeEach, expect, test } from "bun:test";
-import { type ClientSettings, parseEndpoint, readClientSettings, readRetryMs } from "../../src/cli/client-flags.ts";
-import { type Environment, FlagValues, type GivenText, parseAdvertisedUrl, parseOrigin } from "../../src/cli/flag-values.ts";
+import { type ClientSettings, parseEndpoint, readClientSettings, readRetryMs } from "../../src/cli/connection/client-flags.ts";
+import { type Environment, FlagValues, type GivenText, parseAdvertisedUrl, parseOrigin } from "../../src/cli/framework/flag-values.ts";
 import { runProgram } from "../../src/cli/program.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { FakeProcess } from "./fake-process.ts";

@@ -1,6 +1,6 @@
 /** A process of the command line in a test's hands, with the real time. */
-import type { Environment } from "../../src/cli/flag-values.ts";
-import type { DataInput, ProgramProcess } from "../../src/cli/program-process.ts";
+import type { Environment } from "../../src/cli/framework/flag-values.ts";
+import type { DataInput, ProgramProcess } from "../../src/cli/framework/program-process.ts";
 import { utf8Decoder, utf8Encoder } from "../../src/lib/bytes.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import type { StartNode } from "../../src/node/node.ts";

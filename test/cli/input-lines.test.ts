@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { detectWideEncoding } from "../../src/cli/input-encoding.ts";
-import { InputLines, type InputOptions } from "../../src/cli/input-lines.ts";
+import { detectWideEncoding } from "../../src/cli/append/input-encoding.ts";
+import { InputLines, type InputOptions } from "../../src/cli/append/input-lines.ts";
 
 function linesOf(bytes: Uint8Array, chunkBytes: number, options: Partial<InputOptions> = {}): string[] {
   const lines = new InputLines({ encoding: null, fromLine: 1, ...options });

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { InvalidInput } from "../../src/cli/invalid-input.ts";
-import { JsonValues } from "../../src/cli/json-values.ts";
+import { InvalidInput } from "../../src/cli/append/invalid-input.ts";
+import { JsonValues } from "../../src/cli/append/json-values.ts";
 import { randomBelow } from "../../src/lib/random.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { LineQueue } from "../../src/cli/line-queue.ts";
+import { LineQueue } from "../../src/cli/framework/log-buffer.ts";
 import { utf8Decoder } from "../../src/lib/bytes.ts";
 import { LINE_QUEUE_LEAVE_MS, LINE_QUEUE_LENGTH_MAX } from "../../src/lib/limits.ts";
 import { ManualClock, quiet, settled } from "../support/manual-clock.ts";
@@ -72,8 +72,8 @@ test("two outputs share one write at a time, in the order of the lines", async (
 test("the last lines of a process that ends without its event loop come out, behind one that is being written", async () => {
   const from = (path: string) => JSON.stringify(join(import.meta.dir, "../../src", path));
   const script = `
-    const { LineQueue } = await import(${from("cli/line-queue.ts")});
-    const { standardOutput } = await import(${from("cli/standard-streams.ts")});
+    const { LineQueue } = await import(${from("cli/framework/log-buffer.ts")});
+    const { standardOutput } = await import(${from("cli/framework/standard-streams.ts")});
     const { systemClock } = await import(${from("lib/clock.ts")});
     const queue = new LineQueue(systemClock, () => {});
     const log = queue.to(standardOutput(1, systemClock));

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { LineSplitter, LineTooLong } from "../../src/cli/line-splitter.ts";
+import { LineSplitter, LineTooLong } from "../../src/cli/append/line-splitter.ts";
 
 /** The lines of a text that comes in pieces of `size` bytes. */
 function split(text: string, size: number, bytesMax = 100): string[] {

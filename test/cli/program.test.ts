@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
-import type { Environment } from "../../src/cli/flag-values.ts";
+import type { Environment } from "../../src/cli/framework/flag-values.ts";
+import { OutputClosed, type ProgramProcess } from "../../src/cli/framework/program-process.ts";
 import { runProgram } from "../../src/cli/program.ts";
-import { OutputClosed, type ProgramProcess } from "../../src/cli/program-process.ts";
+import type { Settings } from "../../src/config/settings.ts";
 import { utf8Decoder } from "../../src/lib/bytes.ts";
 import type { Timer } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import type { RunningNode, StartNode } from "../../src/node/node.ts";
-import type { Settings } from "../../src/node/settings.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 /** Resolves behind everything that is ready to run. */

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { failureLine } from "../../src/cli/failure.ts";
-import { toOutputLines, toTerminalText } from "../../src/cli/terminal-text.ts";
+import { failureLine } from "../../src/cli/framework/format-error.ts";
+import { toOutputLines, toTerminalText } from "../../src/cli/framework/terminal-text.ts";
 import { utf8Decoder, utf8Encoder } from "../../src/lib/bytes.ts";
 
 const TITLE = "\u001b]0;owned\u0007";

@@ -1,6 +1,6 @@
 /** A clock whose pauses are over at once, for cases about how long a client would wait. Time-outs never come. */
 
-import { globalSeams } from "../../src/client/client-seams.ts";
+import { globalSeams } from "../../src/client/core/environment.ts";
 import type { ClientClock, ClientSeams, Fetch } from "../../src/client/index.ts";
 
 /** Longer ones are time-outs of requests, not pauses. */

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { followPages, type LiveSource } from "../../src/client/live-reader.ts";
-import { RetryBudget, type RetryOptions } from "../../src/client/retry.ts";
-import { StreamError } from "../../src/client/stream-error.ts";
-import type { Page } from "../../src/client/stream-handle.ts";
-import type { Transport } from "../../src/client/transport.ts";
+import { RetryBudget, type RetryOptions } from "../../src/client/core/retry.ts";
+import { StreamError } from "../../src/client/core/stream-error.ts";
+import type { Page } from "../../src/client/core/stream-handle.ts";
+import type { Transport } from "../../src/client/http/transport.ts";
+import { followPages, type LiveSource } from "../../src/client/live/live-reader.ts";
 import { ManualClock, quiet } from "../support/manual-clock.ts";
 
 const TOTAL_MS = 60_000;

@@ -1,8 +1,8 @@
 /** Events from bytes, however the network cuts them. */
 import { expect, test } from "bun:test";
-import { SseParser } from "../../src/client/sse-parser.ts";
-import { isStreamError } from "../../src/client/stream-error.ts";
-import { encodeSseEvent, SSE_COMMENT } from "../../src/protocol/sse-encoder.ts";
+import { isStreamError } from "../../src/client/core/stream-error.ts";
+import { SseParser } from "../../src/client/live/sse-parser.ts";
+import { encodeSseEvent, SSE_COMMENT } from "../../src/protocol/codec/sse-encoder.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 const bytesOf = (text: string) => new TextEncoder().encode(text);

@@ -1,7 +1,7 @@
 /** Three real nodes on a real Postgres and a real bucket: one is killed, one stands still, one is cut off, the database goes away. */
 import { afterAll, expect, test } from "bun:test";
 import type { PostgresServer } from "../../scripts/postgres.ts";
-import type { ClusterAnswer } from "../../src/admin/admin-schemas.ts";
+import type { ClusterAnswer } from "../../src/admin/schemas/cluster.ts";
 import { startLongWire } from "../sql/wire.ts";
 import { describeOnMinio } from "../support/minio.ts";
 import { describeOnPostgres } from "../support/postgres.ts";

@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import { cpSync, existsSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
 import { Value } from "@sinclair/typebox/value";
-import { ClusterAnswer } from "../../src/admin/admin-schemas.ts";
+import { ClusterAnswer } from "../../src/admin/schemas/cluster.ts";
 import { pinFile } from "../storage/pinned-file.ts";
 import { eventually } from "./eventually.ts";
 import { TestNode } from "./test-node.ts";

@@ -1,6 +1,6 @@
 /** Three real nodes on one host: streams that move under appends, a drain, and a rolling restart. */
 import { expect, test } from "bun:test";
-import type { ClusterAnswer } from "../../src/admin/admin-schemas.ts";
+import type { ClusterAnswer } from "../../src/admin/schemas/cluster.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { TestNode } from "./test-node.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { BloomFilter } from "../../src/engine/bloom-filter.ts";
+import { BloomFilter } from "../../src/engine/objects/bloom-filter.ts";
 import { ByteReader, ByteWriter } from "../../src/lib/bytes.ts";
 import { Chance } from "./record-fixtures.ts";
 

@@ -1,13 +1,13 @@
 /** Entries in a log cache, encoded and placed as a WAL leaves them: durable, and with a tail state behind each cut. */
-import { type CachedSegment, type LogCache, LogEntry } from "../../src/engine/log-cache.ts";
-import { TailFold } from "../../src/engine/tail-fold.ts";
-import type { ProducerStamp, TailState } from "../../src/engine/tail-state.ts";
-import { emptyTailState } from "../../src/engine/tail-state-format.ts";
-import { encodeWalEntry } from "../../src/engine/wal-entry.ts";
-import { WalSegment } from "../../src/engine/wal-segment.ts";
-import { reserveSegmentHeader } from "../../src/engine/wal-segment-format.ts";
+import { type CachedSegment, type LogCache, LogEntry } from "../../src/engine/log-cache/log-cache.ts";
+import { TailFold } from "../../src/engine/records/tail-fold.ts";
+import type { ProducerStamp, TailState } from "../../src/engine/records/tail-state.ts";
+import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
+import { encodeWalEntry } from "../../src/engine/wal/entry.ts";
+import { WalSegment } from "../../src/engine/wal/segment.ts";
+import { reserveSegmentHeader } from "../../src/engine/wal/segment-format.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { bodyName } from "./data-object-fixtures.ts";
 import { plainRecord } from "./record-fixtures.ts";
 

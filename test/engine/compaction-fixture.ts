@@ -1,15 +1,16 @@
 /** Live data objects in a memory store, made as uploads make them, and compaction over them; all in the test's hands. */
-import { BlockCache } from "../../src/engine/block-cache.ts";
-import { CompactionLoop } from "../../src/engine/compaction-loop.ts";
-import type { CompactionPlan } from "../../src/engine/compaction-plan.ts";
-import { COMPACTION_SETTINGS, type CompactionSettings } from "../../src/engine/compaction-settings.ts";
-import { Compactor, type CompactorComponents, type PlanResult } from "../../src/engine/compactor.ts";
-import { DataObjectReaders } from "../../src/engine/data-object-readers.ts";
-import { LogCache } from "../../src/engine/log-cache.ts";
-import { StreamReader } from "../../src/engine/stream-reader.ts";
-import type { TailState } from "../../src/engine/tail-state.ts";
-import type { Command } from "../../src/metadata/command.ts";
-import { type ObjectEntry, objectKey } from "../../src/metadata/entries.ts";
+
+import { Compactor, type CompactorComponents, type PlanResult } from "../../src/engine/compaction/compactor.ts";
+import { CompactionLoop } from "../../src/engine/compaction/loop.ts";
+import type { CompactionPlan } from "../../src/engine/compaction/plan.ts";
+import { COMPACTION_SETTINGS, type CompactionSettings } from "../../src/engine/compaction/settings.ts";
+import { LogCache } from "../../src/engine/log-cache/log-cache.ts";
+import { BlockCache } from "../../src/engine/read/block-cache.ts";
+import { DataObjectReaders } from "../../src/engine/read/object-reader.ts";
+import { StreamReader } from "../../src/engine/read/stream-reader.ts";
+import type { TailState } from "../../src/engine/records/tail-state.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
+import { type ObjectEntry, objectKey } from "../../src/metadata/state/entries.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { DirectMetadata } from "../support/direct-metadata.ts";
 import { ManualClock } from "../support/manual-clock.ts";

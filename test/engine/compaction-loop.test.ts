@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
-import type { CompactionLoop } from "../../src/engine/compaction-loop.ts";
+import type { CompactionLoop } from "../../src/engine/compaction/loop.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { COMPACTION_DAMAGE_RETRY_MS, PREPARED_OBJECT_TTL_MS } from "../../src/lib/limits.ts";
-import type { ObjectEntry } from "../../src/metadata/entries.ts";
+import type { ObjectEntry } from "../../src/metadata/state/entries.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { CompactionBench, named, SMALL } from "./compaction-fixture.ts";
 import { namedStream } from "./data-object-fixtures.ts";

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "bun:test";
-import { type CompactionLimits, type CompactionPlan, depthOf, planCompaction } from "../../src/engine/compaction-plan.ts";
+import { type CompactionLimits, type CompactionPlan, depthOf, planCompaction } from "../../src/engine/compaction/plan.ts";
 import { OFFSET_MAX } from "../../src/lib/limits.ts";
-import type { ObjectSummary, RecordPlace } from "../../src/metadata/command.ts";
-import type { ObjectEntry } from "../../src/metadata/entries.ts";
-import { comparePlaces } from "../../src/metadata/object-index.ts";
+import type { ObjectSummary, RecordPlace } from "../../src/metadata/commands/command.ts";
+import type { ObjectEntry } from "../../src/metadata/state/entries.ts";
+import { comparePlaces } from "../../src/metadata/state/object-index.ts";
 import { Chance } from "./record-fixtures.ts";
 
 const LIMITS: CompactionLimits = { depthMax: 8, inputsMax: 64, inputBytesMax: 1000, smallBytes: 0, levelMax: 20 };

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
-import { BlockCache } from "../../src/engine/block-cache.ts";
-import { DataObjectReaders } from "../../src/engine/data-object-readers.ts";
-import { LogCache } from "../../src/engine/log-cache.ts";
-import { StreamReader } from "../../src/engine/stream-reader.ts";
+import { LogCache } from "../../src/engine/log-cache/log-cache.ts";
+import { BlockCache } from "../../src/engine/read/block-cache.ts";
+import { DataObjectReaders } from "../../src/engine/read/object-reader.ts";
+import { StreamReader } from "../../src/engine/read/stream-reader.ts";
 import { KIB, MIB } from "../../src/lib/limits.ts";
 import { settled } from "../support/manual-clock.ts";
 import { bodiesOf } from "../support/test-node.ts";

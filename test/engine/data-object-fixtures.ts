@@ -1,11 +1,11 @@
 /** Data objects for tests: built from plain descriptions, stored where a test can damage and count. */
 
-import { BlockCache } from "../../src/engine/block-cache.ts";
-import { DataObjectReaders, type ReadableObject } from "../../src/engine/data-object-readers.ts";
-import { DataObjectWriter, type DataObjectWriterOptions, type SealedDataObject } from "../../src/engine/data-object-writer.ts";
-import type { RecordBatchView } from "../../src/engine/record-batch-view.ts";
-import type { TailState } from "../../src/engine/tail-state.ts";
-import { emptyTailState } from "../../src/engine/tail-state-format.ts";
+import { DataObjectWriter, type DataObjectWriterOptions, type SealedDataObject } from "../../src/engine/objects/writer.ts";
+import { BlockCache } from "../../src/engine/read/block-cache.ts";
+import { DataObjectReaders, type ReadableObject } from "../../src/engine/read/object-reader.ts";
+import type { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
+import type { TailState } from "../../src/engine/records/tail-state.ts";
+import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { OFFSET_MAX } from "../../src/lib/limits.ts";
 import type { ObjectStore } from "../../src/storage/object-store.ts";

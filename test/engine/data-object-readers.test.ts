@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
-import type { DataObjectReaders, ReadableObject } from "../../src/engine/data-object-readers.ts";
-import type { SealedDataObject } from "../../src/engine/data-object-writer.ts";
-import { emptyTailState } from "../../src/engine/tail-state-format.ts";
+import type { SealedDataObject } from "../../src/engine/objects/writer.ts";
+import type { DataObjectReaders, ReadableObject } from "../../src/engine/read/object-reader.ts";
+import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
 import { isPicoError, PicoError } from "../../src/lib/errors.ts";
 import { LARGE_READ_BYTES_MIN, LARGE_READ_WAIT_MS, OBJECT_HEAD_READ_BYTES } from "../../src/lib/limits.ts";
 import { ManualClock, quiet, settled } from "../support/manual-clock.ts";

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "bun:test";
-import { decodeFooter, IndexEntries } from "../../src/engine/data-object-format.ts";
-import type { ReadableObject } from "../../src/engine/data-object-readers.ts";
-import type { DataObjectWriterOptions } from "../../src/engine/data-object-writer.ts";
-import { DataObjectWriter } from "../../src/engine/data-object-writer.ts";
-import { emptyTailState } from "../../src/engine/tail-state-format.ts";
+import { decodeFooter, IndexEntries } from "../../src/engine/objects/format.ts";
+import type { DataObjectWriterOptions } from "../../src/engine/objects/writer.ts";
+import { DataObjectWriter } from "../../src/engine/objects/writer.ts";
+import type { ReadableObject } from "../../src/engine/read/object-reader.ts";
+import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
 import { utf8Decoder } from "../../src/lib/bytes.ts";
-import type { RecordPlace } from "../../src/metadata/command.ts";
+import type { RecordPlace } from "../../src/metadata/commands/command.ts";
 import { bodyName, buildObjects, CLUSTER_ID, namedStream, ReadOnlyStore, readersOf, type StreamInput } from "./data-object-fixtures.ts";
 import { batchOf, Chance, plainRecord, readable } from "./record-fixtures.ts";
 

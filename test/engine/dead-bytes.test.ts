@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { OffsetRange } from "../../src/engine/data-object-writer.ts";
-import { type DeadBytes, estimateDeadBytes, type IndexedObject, type ObjectStreams } from "../../src/engine/dead-bytes.ts";
+import { type DeadBytes, estimateDeadBytes, type IndexedObject, type ObjectStreams } from "../../src/engine/compaction/dead-bytes.ts";
+import type { OffsetRange } from "../../src/engine/objects/writer.ts";
 import { OFFSET_MAX } from "../../src/lib/limits.ts";
 
 const LIVE = { start: 0, end: OFFSET_MAX };

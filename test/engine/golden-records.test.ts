@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ReadableObject } from "../../src/engine/data-object-readers.ts";
-import { RecordBatchView } from "../../src/engine/record-batch-view.ts";
-import { decodeTailState } from "../../src/engine/tail-state-format.ts";
-import { decodeWalEntries } from "../../src/engine/wal-entry.ts";
+import type { ReadableObject } from "../../src/engine/read/object-reader.ts";
+import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
+import { decodeTailState } from "../../src/engine/records/tail-state-format.ts";
+import { decodeWalEntries } from "../../src/engine/wal/entry.ts";
 import { ByteReader } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { ReadOnlyStore, readersOf } from "./data-object-fixtures.ts";

@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
-import { KeptPages } from "../../src/engine/kept-pages.ts";
-import type { PageSlice } from "../../src/engine/page-builder.ts";
-import { encodeRecordBatch } from "../../src/engine/record-batch.ts";
-import { RecordBatchView } from "../../src/engine/record-batch-view.ts";
+import type { PageSlice } from "../../src/engine/read/page-builder.ts";
+import { KeptPages } from "../../src/engine/read/page-cache.ts";
+import { encodeRecordBatch } from "../../src/engine/records/record-batch.ts";
+import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 import { KIB, MIB } from "../../src/lib/limits.ts";
-import { encodePicoJsonPage } from "../../src/protocol/page-encoding.ts";
-import { runAtOnce } from "../../src/protocol/work-queue.ts";
+import { encodePicoJsonPage } from "../../src/protocol/codec/page-encoding.ts";
+import { runAtOnce } from "../../src/protocol/codec/work-queue.ts";
 import { record, TestNode } from "../support/test-node.ts";
 
 class Holder {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { keptRangeOf } from "../../src/engine/kept-range.ts";
+import { keptRangeOf } from "../../src/engine/objects/retained-range.ts";
 import { OFFSET_MAX } from "../../src/lib/limits.ts";
 import { CompactionBench } from "./compaction-fixture.ts";
 

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "bun:test";
-import { ObjectRemoval } from "../../src/engine/object-removal.ts";
-import { RemovalGate } from "../../src/engine/removal-gate.ts";
+import { ObjectRemoval } from "../../src/engine/gc/collector.ts";
+import { RemovalGate } from "../../src/engine/gc/delete-guard.ts";
 import {
   LATE_WRITE_MS,
   OBJECT_DELETE_KEYS_MAX,
@@ -8,15 +8,15 @@ import {
   REMOVAL_RETRY_MS_MAX,
   REMOVAL_RETRY_MS_MIN,
 } from "../../src/lib/limits.ts";
-import type { LogFields } from "../../src/lib/log.ts";
-import { objectKey } from "../../src/metadata/entries.ts";
-import { checkInvariants } from "../../src/metadata/invariants.ts";
+import type { LogFields } from "../../src/lib/telemetry/log.ts";
+import { objectKey } from "../../src/metadata/state/entries.ts";
 import { codeOf } from "../support/code-of.ts";
 import { DirectMetadata } from "../support/direct-metadata.ts";
 import { FaultyStore, failure, lostAnswer } from "../support/faulty-store.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 import { silentLog } from "../support/silent-log.ts";
+import { checkInvariants } from "../support/state-invariants.ts";
 
 let clock: ManualClock;
 let store: FaultyStore;

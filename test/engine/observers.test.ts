@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
-import { TailFold } from "../../src/engine/tail-fold.ts";
-import { emptyTailState } from "../../src/engine/tail-state-format.ts";
+import { TailFold } from "../../src/engine/records/tail-fold.ts";
+import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { createLogger } from "../../src/lib/log.ts";
+import { createLogger } from "../../src/lib/telemetry/log.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { codeOf } from "../support/code-of.ts";
 import { gate } from "../support/gated-wal.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { PacedWork } from "../../src/engine/paced-work.ts";
+import { PacedWork } from "../../src/lib/async/throttled-slicer.ts";
 import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../src/lib/limits.ts";
 import { ManualClock, quiet, settled } from "../support/manual-clock.ts";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { PageBuilder } from "../../src/engine/page-builder.ts";
-import { encodeRecordBatch } from "../../src/engine/record-batch.ts";
-import { RecordBatchView } from "../../src/engine/record-batch-view.ts";
+import { PageBuilder } from "../../src/engine/read/page-builder.ts";
+import { encodeRecordBatch } from "../../src/engine/records/record-batch.ts";
+import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 import { PAGE_BYTES_MAX } from "../../src/lib/limits.ts";
 import { record } from "../support/test-node.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
-import type { NewRecord } from "../../src/engine/record.ts";
-import { encodeRecordBatch, encodeSingleBody, mergeRecordBatches } from "../../src/engine/record-batch.ts";
-import { BATCH_HEADER_BYTES, RecordBatchView } from "../../src/engine/record-batch-view.ts";
+import type { NewRecord } from "../../src/engine/records/record.ts";
+import { encodeRecordBatch, encodeSingleBody, mergeRecordBatches } from "../../src/engine/records/record-batch.ts";
+import { BATCH_HEADER_BYTES, RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { ByteWriter, concatBytes } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { batchOf, Chance, plainRecord, readable, stored } from "./record-fixtures.ts";

@@ -1,7 +1,7 @@
 /** Random records from a seed, and how tests compare them. */
-import type { NewRecord, StoredRecord } from "../../src/engine/record.ts";
-import { encodeRecordBatch } from "../../src/engine/record-batch.ts";
-import { RecordBatchView } from "../../src/engine/record-batch-view.ts";
+import type { NewRecord, StoredRecord } from "../../src/engine/records/record.ts";
+import { encodeRecordBatch } from "../../src/engine/records/record-batch.ts";
+import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 
 /** Uniform in [0, 1), the same run for the same seed (mulberry32). */

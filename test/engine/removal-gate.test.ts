@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "bun:test";
-import { RemovalGate, type RemovalGateOptions } from "../../src/engine/removal-gate.ts";
-import { encodeMarker, listMarkers, markerKey } from "../../src/engine/store-marker.ts";
+import { RemovalGate, type RemovalGateOptions } from "../../src/engine/gc/delete-guard.ts";
+import { encodeMarker, listMarkers, markerKey } from "../../src/engine/gc/markers.ts";
 import { codeOf } from "../support/code-of.ts";
 import { DirectMetadata } from "../support/direct-metadata.ts";
 import { FaultyStore, failure, lostAnswer } from "../support/faulty-store.ts";

@@ -1,6 +1,6 @@
 /** The verification of a data object: nothing of it goes unlooked at. */
 import { expect, test } from "bun:test";
-import { verifyObject } from "../../src/engine/scrub-object.ts";
+import { verifyObject } from "../../src/engine/scrub/verify-object.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { OBJECT_HEAD_READ_BYTES, SCRUB_READ_BYTES } from "../../src/lib/limits.ts";
 import { codeOf } from "../support/code-of.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { SequentialRead, SequentialReads } from "../../src/engine/sequential-reads.ts";
+import { SequentialRead, SequentialReads } from "../../src/engine/read/read-ahead-tracker.ts";
 import { READ_AHEAD_WINDOW_BYTES } from "../../src/lib/limits.ts";
 
 function readOf(readBytes: number, aheadUntil = 0): SequentialRead {

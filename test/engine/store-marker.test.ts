@@ -9,7 +9,7 @@ import {
   markerKey,
   parseMarkerKey,
   readMarker,
-} from "../../src/engine/store-marker.ts";
+} from "../../src/engine/gc/markers.ts";
 import { codeOf } from "../support/code-of.ts";
 import { FaultyStore } from "../support/faulty-store.ts";
 import { GOLDEN_MARKER, goldenFiles } from "./golden/write-marker.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { StreamGaps } from "../../src/engine/stream-gaps.ts";
+import { StreamGaps } from "../../src/engine/read/object-range-cache.ts";
 
 const INFINITE = Number.POSITIVE_INFINITY;
 

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
-import type { DataObjectReaders } from "../../src/engine/data-object-readers.ts";
-import { findStreamHoldings } from "../../src/engine/stream-holdings.ts";
-import { emptyTailState } from "../../src/engine/tail-state-format.ts";
+import type { DataObjectReaders } from "../../src/engine/read/object-reader.ts";
+import { findStreamHoldings } from "../../src/engine/read/stream-objects.ts";
+import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
 import { HOLDING_LOOKS_MAX, OBJECT_READS_MAX } from "../../src/lib/limits.ts";
-import type { ObjectEntry } from "../../src/metadata/entries.ts";
-import type { View } from "../../src/metadata/view.ts";
+import type { ObjectEntry } from "../../src/metadata/state/entries.ts";
+import type { View } from "../../src/metadata/state/view.ts";
 import { codeOf } from "../support/code-of.ts";
 
 /** So many live objects, newest first, of which one holds the stream's tail state. */

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { WalStore } from "../../src/engine/wal-store.ts";
+import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { assert } from "../../src/lib/assert.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { CLOSES_PER_COMMIT_MAX, WAL_RETRY_MS_MAX } from "../../src/lib/limits.ts";

@@ -1,12 +1,13 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { BlockCache } from "../../src/engine/block-cache.ts";
-import { DataObjectReaders } from "../../src/engine/data-object-readers.ts";
-import { DataObjectWriter } from "../../src/engine/data-object-writer.ts";
-import { type CachedSegment, LogCache } from "../../src/engine/log-cache.ts";
-import { StreamReader } from "../../src/engine/stream-reader.ts";
-import type { TailState } from "../../src/engine/tail-state.ts";
-import { Uploader, type UploadSource } from "../../src/engine/uploader.ts";
+import { type CachedSegment, LogCache } from "../../src/engine/log-cache/log-cache.ts";
+import { DataObjectWriter } from "../../src/engine/objects/writer.ts";
+import { BlockCache } from "../../src/engine/read/block-cache.ts";
+import { DataObjectReaders } from "../../src/engine/read/object-reader.ts";
+import { StreamReader } from "../../src/engine/read/stream-reader.ts";
+import type { TailState } from "../../src/engine/records/tail-state.ts";
+import { Uploader, type UploadSource } from "../../src/engine/upload/uploader.ts";
 import { type ErrorCode, PicoError } from "../../src/lib/errors.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import {
   MIB,
   OBJECT_BYTES_TARGET,
@@ -17,9 +18,8 @@ import {
   UPLOADS_FAILING_MS,
   WORK_SLICE_STEPS,
 } from "../../src/lib/limits.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
-import type { Command } from "../../src/metadata/command.ts";
-import type { ObjectEntry } from "../../src/metadata/entries.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
+import type { ObjectEntry } from "../../src/metadata/state/entries.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { codeOf } from "../support/code-of.ts";
 import { DirectMetadata } from "../support/direct-metadata.ts";

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "bun:test";
-import type { NewRecord } from "../../src/engine/record.ts";
-import { type TailChange, TailFold } from "../../src/engine/tail-fold.ts";
-import type { ProducerState, TailState } from "../../src/engine/tail-state.ts";
-import { decodeTailState, emptyTailState, encodeTailState } from "../../src/engine/tail-state-format.ts";
-import { decodeWalEntries, encodeWalEntry, type WalEntry, type WalEntryHead } from "../../src/engine/wal-entry.ts";
+import type { NewRecord } from "../../src/engine/records/record.ts";
+import { type TailChange, TailFold } from "../../src/engine/records/tail-fold.ts";
+import type { ProducerState, TailState } from "../../src/engine/records/tail-state.ts";
+import { decodeTailState, emptyTailState, encodeTailState } from "../../src/engine/records/tail-state-format.ts";
+import { decodeWalEntries, encodeWalEntry, type WalEntry, type WalEntryHead } from "../../src/engine/wal/entry.ts";
 import { ByteReader, ByteWriter } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { PRODUCER_IDLE_MS, PRODUCER_PLACE_BYTES, PRODUCERS_MAX } from "../../src/lib/limits.ts";

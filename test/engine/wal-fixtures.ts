@@ -1,11 +1,11 @@
 /** Components of the WAL tests: a seeded random, a clock moved by hand, segments, and stores that misbehave on request. */
-import { encodeSegmentHeader, encodeTombstone, reserveSegmentHeader, type SegmentMarks } from "../../src/engine/wal-segment-format.ts";
-import type { WalStore } from "../../src/engine/wal-store.ts";
+import { encodeSegmentHeader, encodeTombstone, reserveSegmentHeader, type SegmentMarks } from "../../src/engine/wal/segment-format.ts";
+import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { ByteWriter, utf8Encoder } from "../../src/lib/bytes.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
+import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import type { Random } from "../../src/lib/random.ts";
-import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
 
 export const OWNER: RegistrationName = { nodeId: 3, nodeEpoch: 1_760_000_000_000 };
 export const TAKER: RegistrationName = { nodeId: 4, nodeEpoch: 1_760_000_000_500 };

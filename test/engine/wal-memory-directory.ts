@@ -1,7 +1,7 @@
 /** A `LocalDirectory` in memory that counts what is synced: it can fail a call, fill up, or lose its power. */
 import { PicoError } from "../../src/lib/errors.ts";
 import type { Random } from "../../src/lib/random.ts";
-import type { LocalDirectory, LocalFile } from "../../src/storage/local-directory.ts";
+import type { LocalDirectory, LocalFile } from "../../src/storage/file/wal-directory.ts";
 
 const PAGE_BYTES = 4096;
 

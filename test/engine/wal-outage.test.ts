@@ -1,6 +1,6 @@
 /** What the log is told while the WAL takes no writes. */
 import { expect, test } from "bun:test";
-import { UPLOAD_LOOK_MS } from "../../src/engine/uploader.ts";
+import { UPLOAD_LOOK_MS } from "../../src/engine/upload/uploader.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { SEGMENTS_IN_FLIGHT_OBJECT, STALL_ANSWER_MS, WAL_RETRY_MS_MAX } from "../../src/lib/limits.ts";
 import { codeOf } from "../support/code-of.ts";

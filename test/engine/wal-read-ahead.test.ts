@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { WalReadAhead } from "../../src/engine/wal-read-ahead.ts";
+import { WalReadAhead } from "../../src/engine/recovery/wal-prefetch.ts";
 import { InvariantError } from "../../src/lib/assert.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { TAKEOVER_READS_MAX } from "../../src/lib/limits.ts";

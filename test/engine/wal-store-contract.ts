@@ -1,8 +1,8 @@
 /** The contract of `WalStore`, run against every implementation. */
 import { afterEach, describe, expect, test } from "bun:test";
-import { TOMBSTONE_BYTES } from "../../src/engine/wal-segment-format.ts";
-import { ALL_NUMBERS, type WalStore } from "../../src/engine/wal-store.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
+import { TOMBSTONE_BYTES } from "../../src/engine/wal/segment-format.ts";
+import { ALL_NUMBERS, type WalStore } from "../../src/engine/wal/wal-store.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { OWNER, segmentBytes, tombstoneBytes } from "./wal-fixtures.ts";
 
 /** A place that keeps a WAL. Each `open` is a process that finds what the one before left. */

@@ -1,11 +1,11 @@
 import { expect, spyOn, test } from "bun:test";
 import fs from "node:fs/promises";
-import { encodeFrameHeader, scanWalFile, WAL_PAGE_BYTES } from "../../src/engine/wal-file.ts";
-import { ALL_NUMBERS } from "../../src/engine/wal-store.ts";
-import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
+import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
+import { encodeFrameHeader, scanWalFile, WAL_PAGE_BYTES } from "../../src/engine/wal/stores/local-file-format.ts";
+import { ALL_NUMBERS } from "../../src/engine/wal/wal-store.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { NodeLocalDirectory } from "../../src/storage/local-directory-node.ts";
+import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 import { codeOf, OWNER, seededRandom, segmentBytes, tombstoneBytes, turn, until } from "./wal-fixtures.ts";
 import { MemoryDirectory } from "./wal-memory-directory.ts";

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { FileObjectStore } from "../../src/storage/file-object-store.ts";
+import { FileObjectStore } from "../../src/storage/file/file-object-store.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import type { DeleteOutcome, ListPage, ObjectStore } from "../../src/storage/object-store.ts";
 import { makeTemporaryFolder } from "../storage/temporary-folder.ts";

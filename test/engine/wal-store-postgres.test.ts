@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
 import { startPostgres } from "../../scripts/postgres.ts";
-import { PostgresWal } from "../../src/engine/wal-store-postgres.ts";
+import { PostgresWal } from "../../src/engine/wal/stores/postgres.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
+import { isSameWal } from "../../src/lib/identity/wal-identity.ts";
 import { MIB } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
-import { isSameWal } from "../../src/lib/wal-identity.ts";
-import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
-import { PostgresSegmentTable } from "../../src/sql/postgres-segment-table.ts";
+import type { PostgresPlace } from "../../src/sql/postgres/config.ts";
+import { PostgresSegmentTable } from "../../src/sql/postgres/segment-table.ts";
 import { blocksTouched, clearDatabase, testPlace } from "../sql/postgres-place.ts";
 import { startSlowWire } from "../sql/wire.ts";
 import { HastyClock } from "../support/hasty-clock.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { WorkSlices } from "../../src/engine/work-slices.ts";
+import { WorkSlices } from "../../src/lib/async/time-slicer.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../src/lib/limits.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { backOffMs } from "../../src/lib/back-off.ts";
+import { backOffMs } from "../../src/lib/async/backoff.ts";
 
 const lowest = { bytes: (length: number) => new Uint8Array(length), fraction: () => 0 };
 const highest = { bytes: (length: number) => new Uint8Array(length), fraction: () => 1 - Number.EPSILON };

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { DurationHistogram, DurationWindow } from "../../src/lib/duration-histogram.ts";
+import { DurationHistogram, DurationWindow } from "../../src/lib/telemetry/duration-histogram.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 function recorded(...durationsMs: number[]): DurationHistogram {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { IdMap } from "../../src/lib/id-map.ts";
+import { IdMap } from "../../src/lib/collections/paged-id-map.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 /** Few enough to meet again, in clusters that lie far apart, also beyond 32 bits. */

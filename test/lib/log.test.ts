@@ -1,7 +1,14 @@
 import { expect, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { PicoError } from "../../src/lib/errors.ts";
-import { createLogger, fileDescriptorDestination, type LogFormat, type Logger, type LogLevel, silentLogger } from "../../src/lib/log.ts";
+import {
+  createLogger,
+  fileDescriptorDestination,
+  type LogFormat,
+  type Logger,
+  type LogLevel,
+  silentLogger,
+} from "../../src/lib/telemetry/log.ts";
 
 const clock = {
   nowMs: () => Date.UTC(2026, 0, 2, 3, 4, 5, 678),

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { PROBLEM_CHARACTERS_MAX } from "../../src/lib/limits.ts";
-import { LoopRecord } from "../../src/lib/loop-record.ts";
+import { LoopRecord } from "../../src/lib/telemetry/loop-stats.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 test("a loop's record tells when it last succeeded and failed, and what the failure said, bounded", async () => {

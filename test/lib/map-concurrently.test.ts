@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { mapConcurrently } from "../../src/lib/map-concurrently.ts";
+import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
 
 const ITEMS = Array.from({ length: 20 }, (_, at) => at);
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { RecentMap } from "../../src/lib/recent-map.ts";
+import { RecentMap } from "../../src/lib/collections/lru-map.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 test("the entry set longest ago makes room, and setting it again makes it the youngest", () => {

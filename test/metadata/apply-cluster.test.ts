@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { STREAM_IDS_PER_RESERVATION } from "../../src/lib/limits.ts";
-import { checkInvariants } from "../../src/metadata/invariants.ts";
+import { checkInvariants } from "../support/state-invariants.ts";
 import { nodeName, registerCommand, StateFixture, verdict } from "./state-fixture.ts";
 
 const A = nodeName(1);

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { STREAM_IDS_PER_RESERVATION } from "../../src/lib/limits.ts";
-import { checkInvariants } from "../../src/metadata/invariants.ts";
+import { checkInvariants } from "../support/state-invariants.ts";
 import { nodeName, registerCommand, StateFixture, summaryOf, verdict } from "./state-fixture.ts";
 
 test("a node that nobody knows registers and gets a block of stream ids", () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import type { Command, ObjectSummary } from "../../src/metadata/command.ts";
-import { checkInvariants } from "../../src/metadata/invariants.ts";
+import type { Command, ObjectSummary } from "../../src/metadata/commands/command.ts";
+import { checkInvariants } from "../support/state-invariants.ts";
 import { nodeName, StateFixture, summaryOf, verdict } from "./state-fixture.ts";
 
 const A = nodeName(1);

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { StreamSettings } from "../../src/metadata/command.ts";
-import { checkInvariants } from "../../src/metadata/invariants.ts";
+import type { StreamSettings } from "../../src/metadata/commands/command.ts";
+import { checkInvariants } from "../support/state-invariants.ts";
 import { nodeName, PLAIN, START_MS, StateFixture, summaryOf, verdict } from "./state-fixture.ts";
 
 const A = nodeName(1);

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { BackgroundLoop } from "../../src/metadata/background-loop.ts";
+import { BackgroundLoop } from "../../src/lib/async/background-loop.ts";
 import { ManualClock, quiet } from "../support/manual-clock.ts";
 import { silentLog } from "../support/silent-log.ts";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { CHECKSUM_BYTES, checksum64 } from "../../src/lib/checksum.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import type { Command } from "../../src/metadata/command.ts";
-import { decodeBatch, encodeBatch, encodeCommand } from "../../src/metadata/command-format.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
+import { decodeBatch, encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
 
 const node = { nodeId: -7, nodeEpoch: 1_760_000_000_000 };
 const summary = {

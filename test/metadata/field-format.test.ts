@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { ByteReader, ByteWriter } from "../../src/lib/bytes.ts";
-import type { Outcome, RefusalCode, WalLocation } from "../../src/metadata/command.ts";
-import { readOutcome, readWalLocation, writeOutcome, writeWalLocation } from "../../src/metadata/field-format.ts";
+import type { Outcome, RefusalCode, WalLocation } from "../../src/metadata/commands/command.ts";
+import { readOutcome, readWalLocation, writeOutcome, writeWalLocation } from "../../src/metadata/commands/field-format.ts";
 
 /** The number that each has for ever. */
 const REFUSALS: Readonly<Record<RefusalCode, string>> = {

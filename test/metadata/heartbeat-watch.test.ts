@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { RegistrationName } from "../../src/lib/registration.ts";
-import { HeartbeatWatch } from "../../src/metadata/heartbeat-watch.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
+import { HeartbeatWatch } from "../../src/metadata/membership/heartbeat-monitor.ts";
 import type { Heartbeat } from "../../src/sql/sql-store.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock } from "../support/manual-clock.ts";

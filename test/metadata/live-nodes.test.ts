@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { HEARTBEAT_LIVE_MS } from "../../src/lib/limits.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
-import { LiveNodes } from "../../src/metadata/live-nodes.ts";
+import { LiveNodes } from "../../src/metadata/state/live-nodes.ts";
 import type { Heartbeat } from "../../src/sql/sql-store.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { nodeName, registerCommand, StateFixture } from "./state-fixture.ts";

@@ -1,7 +1,8 @@
 /** Nodes' metadata logs on one database in memory and one manual clock. */
-import { silentLogger } from "../../src/lib/log.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
-import type { Command, Outcome } from "../../src/metadata/command.ts";
+
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
+import { silentLogger } from "../../src/lib/telemetry/log.ts";
+import type { Command, Outcome } from "../../src/metadata/commands/command.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { SeededRandom } from "../support/seeded-random.ts";

@@ -2,7 +2,7 @@
 import type { Database } from "bun:sqlite";
 import type { Clock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import type {
   BatchInsert,
   BatchOutcome,
@@ -15,8 +15,8 @@ import type {
   SnapshotWrite,
   SqlStore,
 } from "../../src/sql/sql-store.ts";
-import { openMemoryDatabase } from "../../src/sql/sqlite-database.ts";
-import { SqliteStatements } from "../../src/sql/sqlite-statements.ts";
+import { openMemoryDatabase } from "../../src/sql/sqlite/open.ts";
+import { SqliteStatements } from "../../src/sql/sqlite/statements.ts";
 
 /** `refuse`: it did not happen. `lose_request`, `lose_answer`: unknown to the caller; it did not, or did, happen. `hang`: no answer before `unhang`. */
 export type Fault = "refuse" | "lose_request" | "lose_answer" | "hang";

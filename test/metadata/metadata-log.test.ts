@@ -7,8 +7,8 @@ import {
   LOG_TRUNCATE_INTERVAL_MS,
   PROPOSAL_TRIES_MAX,
 } from "../../src/lib/limits.ts";
-import type { Command } from "../../src/metadata/command.ts";
-import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../src/metadata/command-format.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
+import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { A, B, createCommand, LogFixture, watch } from "./log-fixture.ts";
 import { PLAIN, registerCommand } from "./state-fixture.ts";

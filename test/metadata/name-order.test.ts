@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { NameOrder, sortKeyOf } from "../../src/metadata/name-order.ts";
+import { NameOrder, sortKeyOf } from "../../src/metadata/state/name-index.ts";
 
 const names = [
   "",

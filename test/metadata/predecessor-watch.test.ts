@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { sleep } from "../../src/lib/clock.ts";
-import type { RegistrationEntry } from "../../src/metadata/entries.ts";
-import { awaitStandstill } from "../../src/metadata/predecessor-watch.ts";
+import { awaitStandstill } from "../../src/metadata/membership/predecessor-monitor.ts";
+import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
 import type { Heartbeat } from "../../src/sql/sql-store.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock } from "../support/manual-clock.ts";

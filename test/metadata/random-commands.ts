@@ -2,9 +2,9 @@
  * Random command sequences for properties of apply: mostly commands that make sense in the present state,
  * some that cannot, batches repeated now and then, time that mostly goes on.
  */
-import type { Command, ObjectSummary, StreamSettings } from "../../src/metadata/command.ts";
-import { COMMAND_VERSION } from "../../src/metadata/command-format.ts";
-import type { ObjectEntry, RegistrationEntry } from "../../src/metadata/entries.ts";
+import type { Command, ObjectSummary, StreamSettings } from "../../src/metadata/commands/command.ts";
+import { COMMAND_VERSION } from "../../src/metadata/commands/command-format.ts";
+import type { ObjectEntry, RegistrationEntry } from "../../src/metadata/state/entries.ts";
 import type { SeededRandom } from "../support/seeded-random.ts";
 import { registerCommand, StateFixture } from "./state-fixture.ts";
 

@@ -1,5 +1,5 @@
 import { expect, spyOn, test } from "bun:test";
-import type { Command } from "../../src/metadata/command.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
 import { nodeName, PLAIN, StateFixture } from "./state-fixture.ts";
 
 const A = nodeName(1);

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { isSilent, type Look, type Sighting, sight } from "../../src/metadata/sighting.ts";
+import { isSilent, type Look, type Sighting, sight } from "../../src/metadata/membership/failure-detector.ts";
 
 const LIMIT_MS = 5000;
 const LOOK_MS = 500;

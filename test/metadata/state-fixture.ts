@@ -1,10 +1,10 @@
 /** A state under test: applies single commands as rows of a log that this fixture numbers, and keeps the rows. */
-import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
-import { apply, type CommandRow } from "../../src/metadata/apply.ts";
-import type { Command, ObjectSummary, Outcome, StreamSettings } from "../../src/metadata/command.ts";
-import { decodeBatch, encodeBatch, encodeCommand } from "../../src/metadata/command-format.ts";
-import type { StreamEntry } from "../../src/metadata/entries.ts";
-import { MetadataState } from "../../src/metadata/state.ts";
+import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
+import { apply, type CommandRow } from "../../src/metadata/apply/apply.ts";
+import type { Command, ObjectSummary, Outcome, StreamSettings } from "../../src/metadata/commands/command.ts";
+import { decodeBatch, encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
+import type { StreamEntry } from "../../src/metadata/state/entries.ts";
+import { MetadataState } from "../../src/metadata/state/state.ts";
 
 export const START_MS = 1_700_000_000_000;
 export const PLAIN: StreamSettings = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null };

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { decodeRow, encodeRowValue, type StateRow } from "../../src/metadata/state-format.ts";
-import { rowChecksum } from "../../src/metadata/state-hash.ts";
+import { decodeRow, encodeRowValue, type StateRow } from "../../src/metadata/state/state-format.ts";
+import { rowChecksum } from "../../src/metadata/state/state-hash.ts";
 
 const owner = { nodeId: -7, nodeEpoch: 300 };
 

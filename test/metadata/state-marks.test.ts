@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { STATE_MARK_ROWS } from "../../src/lib/limits.ts";
-import { decodeLoad, encodeLoad } from "../../src/metadata/heartbeat-load.ts";
-import type { MetadataState } from "../../src/metadata/state.ts";
-import { StateMarks } from "../../src/metadata/state-marks.ts";
+import { StateMarks } from "../../src/metadata/membership/divergence-check.ts";
+import { decodeLoad, encodeLoad } from "../../src/metadata/membership/heartbeat-payload.ts";
+import type { MetadataState } from "../../src/metadata/state/state.ts";
 import { A, B, createCommand, LogFixture, type TestNode } from "./log-fixture.ts";
 import { nodeName } from "./state-fixture.ts";
 

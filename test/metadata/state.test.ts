@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
-import { apply, type CommandRow, isRepeat } from "../../src/metadata/apply.ts";
-import { checkInvariants } from "../../src/metadata/invariants.ts";
-import { comparePlaces } from "../../src/metadata/object-index.ts";
-import { MetadataState } from "../../src/metadata/state.ts";
-import { decodeRow, encodeRowValue } from "../../src/metadata/state-format.ts";
+import { apply, type CommandRow, isRepeat } from "../../src/metadata/apply/apply.ts";
+import { comparePlaces } from "../../src/metadata/state/object-index.ts";
+import { MetadataState } from "../../src/metadata/state/state.ts";
+import { decodeRow, encodeRowValue } from "../../src/metadata/state/state-format.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
+import { checkInvariants } from "../support/state-invariants.ts";
 import { RandomCommands } from "./random-commands.ts";
 
 const SEEDS = 24;

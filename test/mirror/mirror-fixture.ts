@@ -1,11 +1,11 @@
 /** A database with a log, a store, and mirrors between them. */
-import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
-import type { Command } from "../../src/metadata/command.ts";
-import { encodeBatch, encodeCommand } from "../../src/metadata/command-format.ts";
-import { LogTailer } from "../../src/metadata/log-tailer.ts";
-import { loadState } from "../../src/metadata/snapshot-loader.ts";
-import { Snapshotter } from "../../src/metadata/snapshotter.ts";
-import type { MetadataState } from "../../src/metadata/state.ts";
+import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
+import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
+import { loadState } from "../../src/metadata/log/snapshot-loader.ts";
+import { Snapshotter } from "../../src/metadata/log/snapshotter.ts";
+import { LogTailer } from "../../src/metadata/log/tailer.ts";
+import type { MetadataState } from "../../src/metadata/state/state.ts";
 import { Mirror, type MirroredLog } from "../../src/mirror/mirror.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { PLAIN, registerCommand } from "../metadata/state-fixture.ts";

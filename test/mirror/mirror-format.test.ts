@@ -1,13 +1,13 @@
 /** The bytes that the objects of the mirror have for ever. */
 import { expect, test } from "bun:test";
-import { decodeLogChunk, encodeLogChunk } from "../../src/mirror/log-chunk.ts";
-import { logKey, manifestKey, parseLogKey, parseSnapshotKey, partKey } from "../../src/mirror/mirror-object.ts";
+import { decodeLogChunk, encodeLogChunk } from "../../src/mirror/chunk-format.ts";
+import { logKey, manifestKey, parseLogKey, parseSnapshotKey, partKey } from "../../src/mirror/object-format.ts";
 import {
   decodeSnapshotManifest,
   decodeSnapshotPart,
   encodeSnapshotManifest,
   encodeSnapshotPart,
-} from "../../src/mirror/mirrored-snapshot.ts";
+} from "../../src/mirror/snapshot-format.ts";
 import { codeOf } from "../support/code-of.ts";
 
 const cluster = { clusterId: "c", clusterIdentity: "0123456789abcdef0123456789abcdef" };

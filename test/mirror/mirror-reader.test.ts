@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from "bun:test";
-import { encodeLogChunk } from "../../src/mirror/log-chunk.ts";
-import { logKey, manifestKey, partKey } from "../../src/mirror/mirror-object.ts";
+import { encodeLogChunk } from "../../src/mirror/chunk-format.ts";
 import { findMirror, type MirroredLogEnd, readMirroredLog } from "../../src/mirror/mirror-reader.ts";
+import { logKey, manifestKey, partKey } from "../../src/mirror/object-format.ts";
 import { CLUSTER, IDENTITY, MirrorFixture } from "./mirror-fixture.ts";
 
 let f: MirrorFixture;

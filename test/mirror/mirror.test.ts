@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { MIRROR_CHUNKS_MAX, MIRROR_SNAPSHOT_INTERVAL_MS, REMOVAL_RETRY_MS_MAX } from "../../src/lib/limits.ts";
-import { encodeLogChunk } from "../../src/mirror/log-chunk.ts";
-import { logKey, manifestKey } from "../../src/mirror/mirror-object.ts";
+import { encodeLogChunk } from "../../src/mirror/chunk-format.ts";
+import { logKey, manifestKey } from "../../src/mirror/object-format.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { noted } from "../support/noted-log.ts";
 import { CLUSTER, IDENTITY, MirrorFixture } from "./mirror-fixture.ts";

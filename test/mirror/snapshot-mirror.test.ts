@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from "bun:test";
 import { MIRROR_SNAPSHOT_INTERVAL_MS, OBJECT_DELETE_KEYS_MAX } from "../../src/lib/limits.ts";
-import { logKey, manifestKey, partKey } from "../../src/mirror/mirror-object.ts";
-import { encodeSnapshotPart, type SnapshotManifest } from "../../src/mirror/mirrored-snapshot.ts";
+import { logKey, manifestKey, partKey } from "../../src/mirror/object-format.ts";
+import { encodeSnapshotPart, type SnapshotManifest } from "../../src/mirror/snapshot-format.ts";
 import { SnapshotMirror } from "../../src/mirror/snapshot-mirror.ts";
 import { mirroredRows, readSnapshotManifest } from "../../src/mirror/snapshot-reader.ts";
 import type { SnapshotRow } from "../../src/sql/sql-store.ts";

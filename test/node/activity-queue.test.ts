@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { type AdminSourceParts, createAdminSource } from "../../src/node/admin-source.ts";
-import { LANE_JOBS_MAX, WorkQueue } from "../../src/protocol/work-queue.ts";
+import { type AdminSourceParts, createAdminSource } from "../../src/admin/service/node-admin-service.ts";
+import { LANE_JOBS_MAX, WorkQueue } from "../../src/protocol/codec/work-queue.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { SteppedLoop } from "../support/stepped-loop.ts";
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
+import { ActivitySampler } from "../../src/admin/metrics/activity-sampler.ts";
 import { ACTIVITY_SAMPLE_MS, ACTIVITY_SAMPLES_MAX } from "../../src/lib/limits.ts";
-import { ActivitySampler } from "../../src/node/activity-sampler.ts";
-import { Traffic } from "../../src/protocol/traffic.ts";
-import { StreamFigures } from "../../src/streams/counted-streams.ts";
+import { Traffic } from "../../src/protocol/http/request-stats.ts";
+import { StreamFigures } from "../../src/streams/service/metered-streams.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 function startSampler() {

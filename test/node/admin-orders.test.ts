@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
+import { type AdminSourceParts, createAdminSource } from "../../src/admin/service/node-admin-service.ts";
+import { describeNodes } from "../../src/admin/service/nodes.ts";
+import { orderRemoval, orderSlots, orderTransfer } from "../../src/admin/service/operations.ts";
 import { messageOf } from "../../src/lib/errors.ts";
 import { PROPOSAL_WAIT_MS } from "../../src/lib/limits.ts";
-import { describeNodes } from "../../src/node/admin-nodes.ts";
-import { orderRemoval, orderSlots, orderTransfer } from "../../src/node/admin-orders.ts";
-import { type AdminSourceParts, createAdminSource } from "../../src/node/admin-source.ts";
 import { MemoryWal } from "../engine/wal-fixtures.ts";
 import { bodies, create, NodeGroup, ownerOf, propose } from "../ownership/node-group.ts";
 import { codeOf } from "../support/code-of.ts";

@@ -1,10 +1,10 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { Value } from "@sinclair/typebox/value";
-import { NodesAnswer, StreamAnswer } from "../../src/admin/admin-schemas.ts";
+import { NodesAnswer, StreamAnswer } from "../../src/admin/schemas/cluster.ts";
+import { describeNodes } from "../../src/admin/service/nodes.ts";
+import { describeStream } from "../../src/admin/service/stream.ts";
 import { ADMIN_ITEMS_MAX } from "../../src/lib/limits.ts";
-import { objectKey } from "../../src/metadata/entries.ts";
-import { describeNodes } from "../../src/node/admin-nodes.ts";
-import { describeStream } from "../../src/node/admin-stream.ts";
+import { objectKey } from "../../src/metadata/state/entries.ts";
 import { nodeName, StateFixture, verdict } from "../metadata/state-fixture.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { TestNode, type TestNodeOptions } from "../support/test-node.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
-import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
+import { WalSource } from "../../src/backup/wal-copy.ts";
+import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { WalSource } from "../../src/node/backup-wal.ts";
-import { NodeLocalDirectory } from "../../src/storage/local-directory-node.ts";
+import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { OWNER, segmentBytes } from "../engine/wal-fixtures.ts";
 import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 

@@ -2,11 +2,11 @@
 import { expect, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
-import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
-import { takeOverWal } from "../../src/engine/wal-takeover.ts";
+import { takeOverWal } from "../../src/engine/recovery/wal-takeover.ts";
+import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom as random } from "../../src/lib/random.ts";
-import { NodeLocalDirectory } from "../../src/storage/local-directory-node.ts";
+import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 import { runCommand, type ServingNode, serveNode } from "../support/command.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { hideCredentials, parseBucketUri, readWalParameters } from "../../src/config/bucket-uri.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { hideCredentials, parseBucketUri, readWalParameters } from "../../src/node/bucket-uri.ts";
 
 function parse(text: string) {
   return parseBucketUri(text, "--storage");

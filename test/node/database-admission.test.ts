@@ -1,6 +1,6 @@
 import { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
-import type { Logger } from "../../src/lib/log.ts";
+import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { startAnswerCutter } from "../sql/answer-cutter.ts";
 import { testPlace } from "../sql/postgres-place.ts";
 import { makeTemporaryFolder } from "../storage/temporary-folder.ts";

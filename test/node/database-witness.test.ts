@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { encodeMarker, markerKey, type StoreMarker } from "../../src/engine/store-marker.ts";
+import { assertDatabaseFitsStores } from "../../src/backends/consistency-check.ts";
+import { encodeMarker, markerKey, type StoreMarker } from "../../src/engine/gc/markers.ts";
 import { WITNESS_OBJECTS } from "../../src/lib/limits.ts";
-import type { Command } from "../../src/metadata/command.ts";
-import { objectKey } from "../../src/metadata/entries.ts";
-import { assertDatabaseFitsStores } from "../../src/node/database-witness.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
+import { objectKey } from "../../src/metadata/state/entries.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { codeOf, MemoryWal, OWNER, segmentBytes } from "../engine/wal-fixtures.ts";
 import { PLAIN, summaryOf } from "../metadata/state-fixture.ts";

@@ -4,13 +4,13 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { FlagValues } from "../../src/cli/flag-values.ts";
-import { readServeSettings } from "../../src/cli/serve-settings.ts";
-import { encodeMarker, markerKey } from "../../src/engine/store-marker.ts";
+import { FlagValues } from "../../src/cli/framework/flag-values.ts";
+import { readServeSettings } from "../../src/cli/server/serve-settings.ts";
+import { examine, type Finding } from "../../src/doctor/doctor.ts";
+import { describeOpenFiles, examineClock } from "../../src/doctor/system.ts";
+import { encodeMarker, markerKey } from "../../src/engine/gc/markers.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { examine, type Finding } from "../../src/node/doctor.ts";
-import { describeOpenFiles, examineClock } from "../../src/node/doctor-system.ts";
-import { SqliteStore } from "../../src/sql/sqlite-store.ts";
+import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 
 const ANY_PORTS = { "--listen": "127.0.0.1:0", "--ds-listen": "127.0.0.1:0", "--admin-listen": "127.0.0.1:0" };
 

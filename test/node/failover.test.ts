@@ -1,14 +1,14 @@
 /** Whole nodes without sockets on one database and one store, some of which die, stand still or lose the database. */
 import { afterEach, expect, spyOn, test } from "bun:test";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { UNPROVEN_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { ANSWER_PROOF_WAIT_MS, RECOVERY_END_MS } from "../../src/lib/limits.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
-import type { Command } from "../../src/metadata/command.ts";
-import { encodeBatch, encodeCommand } from "../../src/metadata/command-format.ts";
-import { UNPROVEN_LIFE } from "../../src/node/life-lock.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
+import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import type { AppendRequest } from "../../src/streams/stream-service.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
-import { EXCLUSIVE_LIFE } from "../../src/node/life-lock.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
+import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../support/core-settings.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { NodeCore } from "../../src/node/node-core.ts";
+import type { NodeCore } from "../../src/core/node-core.ts";
 import { NodeGroup, propose } from "../ownership/node-group.ts";
 
 function slotsOf(node: NodeCore): number | undefined {

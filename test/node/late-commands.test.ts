@@ -3,12 +3,12 @@
  * reads while it cannot register, and until it has, that life is not fenced.
  */
 import { expect, spyOn, test } from "bun:test";
-import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
+import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import type { Command } from "../../src/metadata/command.ts";
-import { decodeBatch } from "../../src/metadata/command-format.ts";
-import { EXCLUSIVE_LIFE } from "../../src/node/life-lock.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
+import { decodeBatch } from "../../src/metadata/commands/command-format.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { MemoryDirectory } from "../engine/wal-memory-directory.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";

@@ -1,14 +1,14 @@
 /** A node whose database is set back to an earlier state, and what its starts do on that one. */
 import type { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
-import { encodeMarker, listMarkers, markerKey } from "../../src/engine/store-marker.ts";
-import type { WalStore } from "../../src/engine/wal-store.ts";
-import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import { encodeMarker, listMarkers, markerKey } from "../../src/engine/gc/markers.ts";
+import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
+import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { LOG_POLL_MS, LOST_HISTORY_MARK_MS } from "../../src/lib/limits.ts";
-import { EXCLUSIVE_LIFE } from "../../src/node/life-lock.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
 import { MemoryDirectory } from "../engine/wal-memory-directory.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { codeOf } from "../support/code-of.ts";

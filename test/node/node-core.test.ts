@@ -1,11 +1,11 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { EXCLUSIVE_LIFE, type LifeLock } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { encodeBatch, encodeCommand } from "../../src/metadata/command-format.ts";
-import { objectKey } from "../../src/metadata/entries.ts";
-import { EXCLUSIVE_LIFE, type LifeLock } from "../../src/node/life-lock.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
+import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
+import { objectKey } from "../../src/metadata/state/entries.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { MemoryDirectory } from "../engine/wal-memory-directory.ts";
 import { type Fault, MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";

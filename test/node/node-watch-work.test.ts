@@ -1,11 +1,11 @@
 /** What it costs to watch a node: nothing that grows with what is in it, and nothing of its stores (FAULTS Z4). */
 import { expect, spyOn, test } from "bun:test";
-import { METRICS } from "../../src/admin/metric-definitions.ts";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
-import { EXCLUSIVE_LIFE } from "../../src/node/life-lock.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
-import { NodeWatch } from "../../src/node/node-watch.ts";
-import { ProblemLog } from "../../src/node/problem-log.ts";
+import { NodeWatch } from "../../src/admin/metrics/collector.ts";
+import { METRICS } from "../../src/admin/metrics/definitions.ts";
+import { ProblemLog } from "../../src/admin/metrics/recent-errors.ts";
+import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../support/core-settings.ts";
 import { CountingStore } from "../support/counting-store.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { Value } from "@sinclair/typebox/value";
-import { type Activity, ActivityAnswer } from "../../src/admin/activity-schemas.ts";
+import { type Activity, ActivityAnswer } from "../../src/admin/schemas/activity.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 const TEXT = { "content-type": "text/plain" };

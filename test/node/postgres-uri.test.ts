@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
+import { postgresPlaceFromUrl } from "../../src/config/postgres-uri.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { postgresPlaceFromUrl } from "../../src/node/postgres-uri.ts";
-import { formatPostgresPlace } from "../../src/sql/postgres-place.ts";
+import { formatPostgresPlace } from "../../src/sql/postgres/config.ts";
 
 const read = (text: string) => postgresPlaceFromUrl(text, "--meta-url", (path) => `/home/me/${path}`);
 

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
+import { openPostgresWal } from "../../src/backends/postgres-wal.ts";
+import { postgresWalFromUri } from "../../src/config/postgres-uri.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { postgresWalFromUri } from "../../src/node/postgres-uri.ts";
-import { openPostgresWal } from "../../src/node/postgres-wal.ts";
 import { noted } from "../support/noted-log.ts";
 import { describeOnPostgres, setStandbys } from "../support/postgres.ts";
 

@@ -1,15 +1,15 @@
 /** What probes are told while a node recovers for long, or hangs (FAULTS Z1). */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import type { ReadyAnswer } from "../../src/admin/admin-schemas.ts";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import type { ReadyAnswer } from "../../src/admin/schemas/cluster.ts";
+import { describeReadiness } from "../../src/admin/service/node-admin-service.ts";
+import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { MIB } from "../../src/lib/limits.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
-import { describeReadiness } from "../../src/node/admin-source.ts";
-import { EXCLUSIVE_LIFE } from "../../src/node/life-lock.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { openAdmin } from "../support/admin-listener.ts";

@@ -1,19 +1,18 @@
 /** Nodes whose database is lost, and what a restore makes of their bucket. */
 import { expect, test } from "bun:test";
-import { encodeMarker, markerKey, markerPrefix } from "../../src/engine/store-marker.ts";
-import type { WalStore } from "../../src/engine/wal-store.ts";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import { encodeMarker, markerKey, markerPrefix } from "../../src/engine/gc/markers.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
+import type { WalStore } from "../../src/engine/wal/wal-store.ts";
+import { formatRegistration } from "../../src/lib/identity/registration.ts";
 import { STREAM_IDS_PER_RESERVATION } from "../../src/lib/limits.ts";
-import { formatRegistration } from "../../src/lib/registration.ts";
-import { encodeBatch, encodeCommand } from "../../src/metadata/command-format.ts";
-import { checkInvariants } from "../../src/metadata/invariants.ts";
+import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
+import { loadState } from "../../src/metadata/log/snapshot-loader.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";
-import { loadState } from "../../src/metadata/snapshot-loader.ts";
-import { decodeLogChunk, encodeLogChunk } from "../../src/mirror/log-chunk.ts";
-import { manifestKey } from "../../src/mirror/mirror-object.ts";
-import { EXCLUSIVE_LIFE } from "../../src/node/life-lock.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
-import { type RestoreReport, restoreDatabase } from "../../src/node/restore.ts";
+import { decodeLogChunk, encodeLogChunk } from "../../src/mirror/chunk-format.ts";
+import { manifestKey } from "../../src/mirror/object-format.ts";
+import { type RestoreReport, restoreDatabase } from "../../src/restore/restore.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { registerCommand } from "../metadata/state-fixture.ts";
 import { codeOf } from "../support/code-of.ts";
@@ -22,6 +21,7 @@ import { FaultyStore, failure } from "../support/faulty-store.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 import { silentLog } from "../support/silent-log.ts";
+import { checkInvariants } from "../support/state-invariants.ts";
 import { bodiesOf, record } from "../support/test-node.ts";
 
 const SETTINGS = coreSettings({ isMirrored: true });

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
+import { parseBucketUri } from "../../src/config/bucket-uri.ts";
+import { s3PlaceFromUri } from "../../src/config/s3-uri.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { parseBucketUri } from "../../src/node/bucket-uri.ts";
-import { s3PlaceFromUri } from "../../src/node/s3-uri.ts";
 
 const place = (text: string) => s3PlaceFromUri(parseBucketUri(text, "--storage"), "--storage");
 

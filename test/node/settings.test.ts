@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test";
-import { isPicoError } from "../../src/lib/errors.ts";
-import { parseBucketUri } from "../../src/node/bucket-uri.ts";
+import { parseBucketUri } from "../../src/config/bucket-uri.ts";
 import {
   adminUrlsOf,
   assertPlacesDiffer,
@@ -12,8 +11,9 @@ import {
   type WalSettings,
   walBesideStorage,
   walFromUri,
-} from "../../src/node/settings.ts";
-import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
+} from "../../src/config/settings.ts";
+import { isPicoError } from "../../src/lib/errors.ts";
+import type { PostgresPlace } from "../../src/sql/postgres/config.ts";
 
 const fromRoot = (path: string) => (path.startsWith("/") ? path : `/base/${path}`);
 const uri = (text: string) => parseBucketUri(text, "--storage");

@@ -1,8 +1,8 @@
 import { expect, spyOn, test } from "bun:test";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { UNPROVEN_LIFE } from "../../src/backends/incarnation-lock.ts";
+import type { NodeCoreSettings } from "../../src/core/options.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { UNPROVEN_LIFE } from "../../src/node/life-lock.ts";
-import type { NodeCoreSettings } from "../../src/node/node-components.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { listAll, type ObjectStore } from "../../src/storage/object-store.ts";
 import { append, bodies, create, NodeGroup } from "../ownership/node-group.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
-import type { NodeCore } from "../../src/node/node-core.ts";
+import type { NodeCore } from "../../src/core/node-core.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { append, bodies, create, entryOf, NodeGroup, nameOf, ownerOf, startTransfer } from "../ownership/node-group.ts";
 import { codeOf } from "../support/code-of.ts";

@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { orderTransfer } from "../../src/admin/service/operations.ts";
+import type { NodeCore } from "../../src/core/node-core.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { encodeBatch, encodeCommand } from "../../src/metadata/command-format.ts";
-import { encodeLoad } from "../../src/metadata/heartbeat-load.ts";
-import { orderTransfer } from "../../src/node/admin-orders.ts";
-import type { NodeCore } from "../../src/node/node-core.ts";
+import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
+import { encodeLoad } from "../../src/metadata/membership/heartbeat-payload.ts";
 import { MemoryWal } from "../engine/wal-fixtures.ts";
 import { registerCommand } from "../metadata/state-fixture.ts";
 import { codeOf } from "../support/code-of.ts";

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import {
   OWNER_SILENCE_MS,
   RECOVERIES_MAX,
@@ -7,10 +8,9 @@ import {
   RECOVERY_STUCK_MS,
   RECOVERY_UNNAMED_MS,
 } from "../../src/lib/limits.ts";
-import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
-import type { WalLocation } from "../../src/metadata/command.ts";
-import type { RegistrationEntry } from "../../src/metadata/entries.ts";
-import type { Sighting } from "../../src/metadata/sighting.ts";
+import type { WalLocation } from "../../src/metadata/commands/command.ts";
+import type { Sighting } from "../../src/metadata/membership/failure-detector.ts";
+import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
 import { type FailoverPlan, planFailover } from "../../src/ownership/failover-plan.ts";
 import { nodeName, registerCommand, StateFixture } from "../metadata/state-fixture.ts";
 

@@ -1,12 +1,13 @@
 /** Nodes without sockets on one database and one bucket, in simulated time. */
-import type { WalStore } from "../../src/engine/wal-store.ts";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
-import type { Command, Outcome } from "../../src/metadata/command.ts";
-import type { StreamEntry } from "../../src/metadata/entries.ts";
-import { EXCLUSIVE_LIFE } from "../../src/node/life-lock.ts";
-import type { NodeCoreSettings } from "../../src/node/node-components.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
+
+import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import type { NodeCoreSettings } from "../../src/core/options.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
+import type { WalStore } from "../../src/engine/wal/wal-store.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
+import type { Command, Outcome } from "../../src/metadata/commands/command.ts";
+import type { StreamEntry } from "../../src/metadata/state/entries.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import type { ObjectStore } from "../../src/storage/object-store.ts";
 import type { AppendRequest } from "../../src/streams/stream-service.ts";

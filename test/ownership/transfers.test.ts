@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { SESSION_IDLE_MS } from "../../src/lib/limits.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";

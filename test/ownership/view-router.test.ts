@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
+import { type RegistrationName, sameRegistration } from "../../src/lib/identity/registration.ts";
 import { OWNER_SILENCE_MS, ROUTE_CATCH_UP_MS, TRANSFER_HOLD_MS, TRANSFER_NOTICE_MS } from "../../src/lib/limits.ts";
-import { type RegistrationName, sameRegistration } from "../../src/lib/registration.ts";
-import type { Command } from "../../src/metadata/command.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
 import type { RoutingMode } from "../../src/ownership/router.ts";
 import { ViewRouter } from "../../src/ownership/view-router.ts";
 import { DirectMetadata } from "../support/direct-metadata.ts";

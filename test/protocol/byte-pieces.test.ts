@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { KIB } from "../../src/lib/limits.ts";
-import { base64Pieces } from "../../src/protocol/byte-pieces.ts";
+import { base64Pieces } from "../../src/protocol/codec/chunks.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 test("parts in base64 are one value, wherever they were cut", () => {

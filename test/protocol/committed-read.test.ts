@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { PicoError, unavailable } from "../../src/lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../src/lib/limits.ts";
 import type { Route } from "../../src/ownership/router.ts";
-import { CommittedReads } from "../../src/streams/committed-reads.ts";
+import { CommittedReads } from "../../src/streams/service/committed-reads.ts";
 import type { StreamService } from "../../src/streams/stream-service.ts";
 import { listenTo, type TestListeners } from "../support/test-listener.ts";
 import { TestNode } from "../support/test-node.ts";

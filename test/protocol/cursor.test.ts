@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Random } from "../../src/lib/random.ts";
-import { cursorFor, DURABLE_STREAMS_CURSOR, PICO_CURSOR } from "../../src/protocol/cursor.ts";
+import { cursorFor, DURABLE_STREAMS_CURSOR, PICO_CURSOR } from "../../src/protocol/wire/cursor.ts";
 
 const NOW_MS = 88_000_000 * 20_000 + 5;
 const at = (fraction: number): Random => ({ bytes: (length) => new Uint8Array(length), fraction: () => fraction });

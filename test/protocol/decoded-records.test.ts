@@ -1,6 +1,6 @@
 /** A body of small records takes a hundred times its size once it is decoded, and only the body is counted. */
 import { describe, expect, test } from "bun:test";
-import { CountedStreams, StreamFigures } from "../../src/streams/counted-streams.ts";
+import { CountedStreams, StreamFigures } from "../../src/streams/service/metered-streams.ts";
 import type { AppendRequest, CreateRequest } from "../../src/streams/stream-service.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { gate } from "../support/gated-wal.ts";

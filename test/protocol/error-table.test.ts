@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { PicoError } from "../../src/lib/errors.ts";
-import { toRefusal, WIRE_ERRORS } from "../../src/protocol/error-table.ts";
+import { toRefusal, WIRE_ERRORS } from "../../src/protocol/wire/error-table.ts";
 
 test("the wire codes and statuses are those of the contract", () => {
   const wire = Object.fromEntries(Object.entries(WIRE_ERRORS).map(([code, { status, code: wireCode }]) => [code, `${status} ${wireCode}`]));

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { durableStreamsEtag, picoEtag } from "../../src/protocol/etag.ts";
+import { durableStreamsEtag, picoEtag } from "../../src/protocol/wire/etag.ts";
 
 const page = { streamId: 5, from: 0, next: 1, isClosedEmpty: false };
 

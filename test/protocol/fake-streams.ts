@@ -2,8 +2,8 @@
  * One stream in memory, as far as the listeners' tests need it: what it does not model it refuses. The
  * real service is tested where it is, and behind the listeners by the suites that run the server.
  */
-import { encodeRecordBatch } from "../../src/engine/record-batch.ts";
-import { RecordBatchView } from "../../src/engine/record-batch-view.ts";
+import { encodeRecordBatch } from "../../src/engine/records/record-batch.ts";
+import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { ByteWriter, utf8Encoder } from "../../src/lib/bytes.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { PAGE_FRAMING_BYTES_MAX } from "../../src/lib/limits.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { connect } from "node:net";
 import { KIB, MIB } from "../../src/lib/limits.ts";
-import { RequestBodies } from "../../src/protocol/request-body.ts";
+import { RequestBodies } from "../../src/protocol/http/request-body.ts";
 import { listenTo } from "../support/test-listener.ts";
 import { FakeStream } from "./fake-streams.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { formatInstant, parseInstant, parsePicoInstant } from "../../src/protocol/instant.ts";
+import { formatInstant, parseInstant, parsePicoInstant } from "../../src/protocol/wire/rfc3339.ts";
 
 test("instants in UTC are read to the millisecond", () => {
   expect(parsePicoInstant("1970-01-01T00:00:00Z")).toBe(0);

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { parsePosition, parseStrictU64, toCount } from "../../src/protocol/integers.ts";
+import { parsePosition, parseStrictU64, toCount } from "../../src/protocol/wire/integers.ts";
 
 test("a strict u64 is plain digits up to 2^64-1, exact at every edge", () => {
   for (const value of [0n, 1n, 2n ** 53n - 1n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 63n - 1n, 2n ** 63n, 2n ** 64n - 1n]) {

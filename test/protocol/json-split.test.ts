@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
-import { encodePackedBatch } from "../../src/engine/record-batch.ts";
-import { RecordBatchView } from "../../src/engine/record-batch-view.ts";
+import { encodePackedBatch } from "../../src/engine/records/record-batch.ts";
+import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { findMemberArrays, splitJsonBody } from "../../src/protocol/json-split.ts";
-import { runAtOnce } from "../../src/protocol/work-queue.ts";
+import { findMemberArrays, splitJsonBody } from "../../src/protocol/codec/json-split.ts";
+import { runAtOnce } from "../../src/protocol/codec/work-queue.ts";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });

@@ -1,15 +1,15 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { InvariantError } from "../../src/lib/assert.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { silentLogger } from "../../src/lib/log.ts";
 import { systemRandom } from "../../src/lib/random.ts";
+import { silentLogger } from "../../src/lib/telemetry/log.ts";
 import type { Route } from "../../src/ownership/router.ts";
-import { createDurableStreamsListener } from "../../src/protocol/durable-streams-listener.ts";
-import type { HttpListener } from "../../src/protocol/http-listener.ts";
-import { createPicoListener } from "../../src/protocol/pico-listener.ts";
-import type { ProtocolContext } from "../../src/protocol/protocol-context.ts";
-import { RequestBodies } from "../../src/protocol/request-body.ts";
-import { WorkQueue } from "../../src/protocol/work-queue.ts";
+import { WorkQueue } from "../../src/protocol/codec/work-queue.ts";
+import { createDurableStreamsListener } from "../../src/protocol/durable-streams/listener.ts";
+import type { HttpListener } from "../../src/protocol/http/listener.ts";
+import { RequestBodies } from "../../src/protocol/http/request-body.ts";
+import { createPicoListener } from "../../src/protocol/pico/listener.ts";
+import type { ProtocolContext } from "../../src/protocol/pipeline/context.ts";
 import { FakeStream } from "./fake-streams.ts";
 
 const open: HttpListener[] = [];

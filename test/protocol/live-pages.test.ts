@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { unavailable } from "../../src/lib/errors.ts";
-import { makePageSource, type PageEvents } from "../../src/protocol/live-pages.ts";
+import { makePageSource, type PageEvents } from "../../src/protocol/live/live-pages.ts";
 import type { ReadRequest } from "../../src/streams/stream-service.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock } from "../support/manual-clock.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { judgeOrigin, makeOriginPolicy } from "../../src/protocol/origin-policy.ts";
+import { judgeOrigin, makeOriginPolicy } from "../../src/protocol/http/origin-policy.ts";
 
 const LOCAL = makeOriginPolicy({ originFlag: "--cors-origin", corsOrigins: [], allowedHosts: [], advertisedUrls: [] });
 const PUBLIC = makeOriginPolicy({

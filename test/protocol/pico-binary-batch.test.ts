@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import type { NewRecord } from "../../src/engine/record.ts";
+import type { NewRecord } from "../../src/engine/records/record.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { BATCH_HEADERS_MAX } from "../../src/lib/limits.ts";
@@ -9,7 +9,7 @@ import {
   encodePicoBinaryHead,
   encodePicoBinaryRecord,
   picoBinaryBatchSteps,
-} from "../../src/protocol/pico-binary-batch.ts";
+} from "../../src/protocol/codec/pico-binary-batch.ts";
 
 const text = (value: string) => new TextEncoder().encode(value);
 const hex = (value: string) => Uint8Array.fromHex(value.replaceAll(/\s/g, ""));

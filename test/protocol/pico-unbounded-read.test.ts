@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
-import { AnswerRoom } from "../../src/protocol/answer-room.ts";
-import { lastOffsetOf, picoPartEncoder } from "../../src/protocol/pico-unbounded-read.ts";
-import { streamPages } from "../../src/protocol/streamed-pages.ts";
-import { WorkQueue } from "../../src/protocol/work-queue.ts";
+import { WorkQueue } from "../../src/protocol/codec/work-queue.ts";
+import { AnswerRoom } from "../../src/protocol/http/response-budget.ts";
+import { streamPages } from "../../src/protocol/http/streamed-pages.ts";
+import { lastOffsetOf, picoPartEncoder } from "../../src/protocol/pico/unbounded-read.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { FakeStream } from "./fake-streams.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { QueryParameters } from "../../src/protocol/query.ts";
+import { QueryParameters } from "../../src/protocol/wire/query.ts";
 
 test("the first occurrence of a key wins, and the repeat is known", () => {
   const query = new QueryParameters("seq=1&count=5&seq=2");

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { connect, type Socket } from "node:net";
 import { systemClock } from "../../src/lib/clock.ts";
 import { KIB } from "../../src/lib/limits.ts";
-import { RequestBodies } from "../../src/protocol/request-body.ts";
+import { RequestBodies } from "../../src/protocol/http/request-body.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { listenTo, type TestListeners } from "../support/test-listener.ts";
 import { TestNode } from "../support/test-node.ts";

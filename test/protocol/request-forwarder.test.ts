@@ -14,15 +14,15 @@ import {
   REQUEST_BYTES_DEFAULT,
 } from "../../src/lib/limits.ts";
 import type { Route } from "../../src/ownership/router.ts";
-import { createDurableStreamsListener } from "../../src/protocol/durable-streams-listener.ts";
-import { openExchange } from "../../src/protocol/exchange.ts";
-import { ForwardMarks } from "../../src/protocol/forward-marks.ts";
-import { type HttpListener, IDLE_SECONDS } from "../../src/protocol/http-listener.ts";
-import { createPicoListener } from "../../src/protocol/pico-listener.ts";
-import type { ProtocolContext } from "../../src/protocol/protocol-context.ts";
-import { RequestBodies } from "../../src/protocol/request-body.ts";
-import { RequestForwarder } from "../../src/protocol/request-forwarder.ts";
-import { Traffic } from "../../src/protocol/traffic.ts";
+import { createDurableStreamsListener } from "../../src/protocol/durable-streams/listener.ts";
+import { openExchange } from "../../src/protocol/http/exchange.ts";
+import { ForwardMarks } from "../../src/protocol/http/forward-headers.ts";
+import { type HttpListener, IDLE_SECONDS } from "../../src/protocol/http/listener.ts";
+import { RequestBodies } from "../../src/protocol/http/request-body.ts";
+import { Traffic } from "../../src/protocol/http/request-stats.ts";
+import { createPicoListener } from "../../src/protocol/pico/listener.ts";
+import type { ProtocolContext } from "../../src/protocol/pipeline/context.ts";
+import { RequestForwarder } from "../../src/protocol/proxy/forwarder.ts";
 import type { StreamService } from "../../src/streams/stream-service.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { openSocket } from "../cluster/open-sockets.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { MIB } from "../../src/lib/limits.ts";
-import { encodeSseEvent, sseEventPieces } from "../../src/protocol/sse-encoder.ts";
+import { encodeSseEvent, sseEventPieces } from "../../src/protocol/codec/sse-encoder.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 const encode = (payload: string, id: string | null = null) =>

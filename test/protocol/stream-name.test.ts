@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { encodeStreamPath, parseStreamName, reservedSegmentOf } from "../../src/protocol/stream-name.ts";
+import { encodeStreamPath, parseStreamName, reservedSegmentOf } from "../../src/protocol/wire/stream-name.ts";
 
 describe("stream names", () => {
   test("a path is decoded exactly once", () => {

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from "bun:test";
-import { ERROR_CODES, STATUS_CLASSES, Traffic, type TrafficObserver } from "../../src/protocol/traffic.ts";
+import { ERROR_CODES, STATUS_CLASSES, Traffic, type TrafficObserver } from "../../src/protocol/http/request-stats.ts";
 import { listenTo, type TestListeners } from "../support/test-listener.ts";
 import { FakeStream } from "./fake-streams.ts";
 

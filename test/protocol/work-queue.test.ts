@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { type Job, LANE_JOBS_MAX, SLICE_STEPS_MAX, WorkQueue, waitFor } from "../../src/protocol/work-queue.ts";
+import { type Job, LANE_JOBS_MAX, SLICE_STEPS_MAX, WorkQueue, waitFor } from "../../src/protocol/codec/work-queue.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { SteppedLoop } from "../support/stepped-loop.ts";
 

@@ -2,8 +2,8 @@
  * How a simulated node is made of the real server: the composition that the product uses, with the
  * simulated clock, randomness and seams. A variant is another function of this shape.
  */
-import type { ScrubRequest, ScrubRun } from "../../src/engine/scrub-report.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
+import type { ScrubRequest, ScrubRun } from "../../src/engine/scrub/report.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import type { Router } from "../../src/ownership/router.ts";
 import type { StreamService } from "../../src/streams/stream-service.ts";
 import type { SimDisk } from "./seams/sim-disk.ts";

@@ -6,7 +6,7 @@
  * sent on to the owner's address; where nobody serves the stream now, it is tried again a little later.
  */
 import { type ErrorCode, isPicoError, PicoError } from "../../src/lib/errors.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import type { Route, Router } from "../../src/ownership/router.ts";
 import type { MaybePromise, StreamService } from "../../src/streams/stream-service.ts";
 import type { ServedAnswer } from "./checkers/ownership-checker.ts";

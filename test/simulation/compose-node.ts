@@ -1,15 +1,15 @@
 /** Builds a simulated node as the product is built, from `NodeCore`, over the simulated seams of its host. */
 
-import type { WalStore } from "../../src/engine/wal-store.ts";
-import { LocalDiskWal } from "../../src/engine/wal-store-local.ts";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { orderRemoval, orderSlots, orderTransfer } from "../../src/admin/service/operations.ts";
+import { EXCLUSIVE_LIFE, UNPROVEN_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/core/node-core.ts";
+import type { NodeCoreComponents, NodeCoreSettings } from "../../src/core/options.ts";
+import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
+import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { type ErrorCode, isPicoError } from "../../src/lib/errors.ts";
+import { sameRegistration } from "../../src/lib/identity/registration.ts";
 import { RECOVERY_BATCH_BYTES } from "../../src/lib/limits.ts";
-import { sameRegistration } from "../../src/lib/registration.ts";
-import { orderRemoval, orderSlots, orderTransfer } from "../../src/node/admin-orders.ts";
-import { EXCLUSIVE_LIFE, UNPROVEN_LIFE } from "../../src/node/life-lock.ts";
-import type { NodeCoreComponents, NodeCoreSettings } from "../../src/node/node-components.ts";
-import { NodeCore } from "../../src/node/node-core.ts";
 import type { BuiltNode, NodeOrders, NodePlace } from "./build-node.ts";
 import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
 import { hastenSnapshots } from "./hasten-snapshots.ts";

@@ -3,7 +3,7 @@
  * database is gone, and another one is made of the bucket, maybe in several attempts. Nothing that was acknowledged may
  * be missing, and no id may come again.
  */
-import { restoreDatabase } from "../../src/node/restore.ts";
+import { restoreDatabase } from "../../src/restore/restore.ts";
 import type { LogChecker } from "./checkers/log-checker.ts";
 import { CLUSTER_ID, type Cluster } from "./cluster.ts";
 import { openWal } from "./compose-node.ts";

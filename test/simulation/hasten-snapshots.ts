@@ -3,7 +3,7 @@
  * A run has hundreds of commands, and the server's own distance between two snapshots is a thousand.
  */
 import { SNAPSHOT_EVERY_COMMANDS } from "../../src/lib/limits.ts";
-import { Snapshotter } from "../../src/metadata/snapshotter.ts";
+import { Snapshotter } from "../../src/metadata/log/snapshotter.ts";
 
 const { noteApplied } = Snapshotter.prototype;
 

@@ -2,7 +2,7 @@
  * Everything that a seed decides before its run begins: how much load, which faults, which limits of the
  * server are made small. Printed with the seed, so that a failure says under what it happened.
  */
-import type { CompactionSettings } from "../../src/engine/compaction-settings.ts";
+import type { CompactionSettings } from "../../src/engine/compaction/settings.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
 import { type DiskWeather, drawDiskWeather } from "./seams/disk-weather.ts";
 import { drawWeather, type Weather } from "./seams/weather.ts";

@@ -4,7 +4,7 @@
  * through one that comes after a crash, and, its WAL gone, through the data objects alone.
  */
 import { messageOf } from "../../src/lib/errors.ts";
-import { checkInvariants } from "../../src/metadata/invariants.ts";
+import { checkInvariants } from "../support/state-invariants.ts";
 import { Neighbour } from "./actors/neighbour.ts";
 import { castActors, drawPlans } from "./cast.ts";
 import { LogChecker } from "./checkers/log-checker.ts";

@@ -1,6 +1,6 @@
 /** The log of a simulated node goes into the trace: it is part of what a run did, and explains failures. */
 import { messageOf, PicoError } from "../../src/lib/errors.ts";
-import type { LogFields, Logger } from "../../src/lib/log.ts";
+import type { LogFields, Logger } from "../../src/lib/telemetry/log.ts";
 import type { SimProcess } from "./world/process.ts";
 import type { Trace } from "./world/trace.ts";
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { mountKindOf } from "../../src/sql/mount-table.ts";
+import { mountKindOf } from "../../src/sql/sqlite/mount-table.ts";
 
 const table = `
 22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw

@@ -4,6 +4,7 @@ import net from "node:net";
 import { join } from "node:path";
 import type postgres from "postgres";
 import { POSTGRES_DATABASE, startPostgres } from "../../scripts/postgres.ts";
+import { BackgroundLoop } from "../../src/lib/async/background-loop.ts";
 import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import {
@@ -15,16 +16,15 @@ import {
   POSTGRES_TRUNCATE_ROWS,
   SQL_CALL_TIMEOUT_MS,
 } from "../../src/lib/limits.ts";
-import { silentLogger } from "../../src/lib/log.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { BackgroundLoop } from "../../src/metadata/background-loop.ts";
+import { silentLogger } from "../../src/lib/telemetry/log.ts";
+import { awaitStandstill } from "../../src/metadata/membership/predecessor-monitor.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";
-import { awaitStandstill } from "../../src/metadata/predecessor-watch.ts";
-import { isRefusedForGood } from "../../src/sql/postgres-error.ts";
-import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
-import { PostgresPool } from "../../src/sql/postgres-pool.ts";
-import { PostgresSession } from "../../src/sql/postgres-session.ts";
-import { PostgresStore } from "../../src/sql/postgres-store.ts";
+import type { PostgresPlace } from "../../src/sql/postgres/config.ts";
+import { isRefusedForGood } from "../../src/sql/postgres/errors.ts";
+import { PostgresPool } from "../../src/sql/postgres/pool.ts";
+import { PostgresStore } from "../../src/sql/postgres/postgres-store.ts";
+import { PostgresSession } from "../../src/sql/postgres/session.ts";
 import type { BatchInsert } from "../../src/sql/sql-store.ts";
 import { createCommand } from "../metadata/log-fixture.ts";
 import { nodeName, registerCommand, StateFixture } from "../metadata/state-fixture.ts";

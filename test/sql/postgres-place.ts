@@ -1,7 +1,7 @@
 /** The database of a test. */
 import type { Sql } from "postgres";
 import { POSTGRES_DATABASE, POSTGRES_PASSWORD, POSTGRES_USER, type PostgresServer } from "../../scripts/postgres.ts";
-import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
+import type { PostgresPlace } from "../../src/sql/postgres/config.ts";
 
 /** As the command line would read it from the server's URL. */
 export function testPlace(server: PostgresServer, changes: Partial<PostgresPlace> = {}): PostgresPlace {

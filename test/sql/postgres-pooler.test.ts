@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { isRefusedForGood } from "../../src/sql/postgres-error.ts";
-import { PostgresStore } from "../../src/sql/postgres-store.ts";
+import { isRefusedForGood } from "../../src/sql/postgres/errors.ts";
+import { PostgresStore } from "../../src/sql/postgres/postgres-store.ts";
 import { PGBOUNCER_MISSING, PGBOUNCER_PATH, startPgbouncer } from "../support/pgbouncer.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
 import { clearDatabase, testPlace } from "./postgres-place.ts";

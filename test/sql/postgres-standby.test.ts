@@ -1,13 +1,13 @@
 /** A commit whose wait for a standby was cut short is seen on the server, and may be nowhere else. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import postgres from "postgres";
+import { examineDatabase } from "../../src/doctor/database.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { silentLogger } from "../../src/lib/log.ts";
 import { systemRandom } from "../../src/lib/random.ts";
+import { silentLogger } from "../../src/lib/telemetry/log.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";
-import { examineDatabase } from "../../src/node/doctor-database.ts";
-import type { PostgresPlace } from "../../src/sql/postgres-place.ts";
-import { PostgresStore } from "../../src/sql/postgres-store.ts";
+import type { PostgresPlace } from "../../src/sql/postgres/config.ts";
+import { PostgresStore } from "../../src/sql/postgres/postgres-store.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { createCommand } from "../metadata/log-fixture.ts";
 import { nodeName, registerCommand } from "../metadata/state-fixture.ts";

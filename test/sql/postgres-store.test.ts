@@ -1,6 +1,6 @@
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { PostgresStore } from "../../src/sql/postgres-store.ts";
+import { PostgresStore } from "../../src/sql/postgres/postgres-store.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
 import { clearDatabase, testPlace } from "./postgres-place.ts";
 import { CONTRACT_IDENTITY, describeSqlStore } from "./sql-store-contract.ts";

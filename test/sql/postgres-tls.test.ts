@@ -5,8 +5,8 @@ import { join } from "node:path";
 import type { PostgresServer } from "../../scripts/postgres.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import type { PostgresPlace, PostgresTls } from "../../src/sql/postgres-place.ts";
-import { PostgresSession } from "../../src/sql/postgres-session.ts";
+import type { PostgresPlace, PostgresTls } from "../../src/sql/postgres/config.ts";
+import { PostgresSession } from "../../src/sql/postgres/session.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
 import { testPlace } from "./postgres-place.ts";
 

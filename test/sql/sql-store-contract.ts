@@ -4,7 +4,7 @@
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { isPicoError } from "../../src/lib/errors.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import type { BatchInsert, BatchOutcome, Heartbeat, SnapshotHead, SnapshotRow, SqlStore } from "../../src/sql/sql-store.ts";
 
 export const CONTRACT_IDENTITY = "0123456789abcdef0123456789abcdef";

@@ -1,7 +1,7 @@
 import { expect, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
-import { openSqliteFile } from "../../src/sql/sqlite-database.ts";
+import { openSqliteFile } from "../../src/sql/sqlite/open.ts";
 import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 
 test("a commit is on the disk when it is answered: write-ahead journal, synced at each commit", async () => {

@@ -1,6 +1,6 @@
 /** Run as a process of its own: opens the file and inserts batches of one node; prints the indexes it got. */
 import { systemClock } from "../../src/lib/clock.ts";
-import { SqliteStore } from "../../src/sql/sqlite-store.ts";
+import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 
 const [path = "", nodeId = "0", count = "0"] = process.argv.slice(2);
 const store = new SqliteStore({ path, clock: systemClock });

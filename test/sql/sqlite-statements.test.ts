@@ -2,8 +2,8 @@ import type { Database } from "bun:sqlite";
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { isPicoError } from "../../src/lib/errors.ts";
 import type { BatchInsert } from "../../src/sql/sql-store.ts";
-import { openMemoryDatabase } from "../../src/sql/sqlite-database.ts";
-import { SqliteStatements } from "../../src/sql/sqlite-statements.ts";
+import { openMemoryDatabase } from "../../src/sql/sqlite/open.ts";
+import { SqliteStatements } from "../../src/sql/sqlite/statements.ts";
 
 const node1 = { nodeId: 1, nodeEpoch: 100 };
 const node2 = { nodeId: 2, nodeEpoch: 100 };

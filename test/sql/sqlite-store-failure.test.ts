@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import type { BatchInsert } from "../../src/sql/sql-store.ts";
-import { SQLITE_MEMORY_PATH } from "../../src/sql/sqlite-database.ts";
-import { SqliteStore } from "../../src/sql/sqlite-store.ts";
+import { SQLITE_MEMORY_PATH } from "../../src/sql/sqlite/open.ts";
+import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 import { mountSmallDisk } from "../storage/small-disk.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../storage/temporary-folder.ts";
 
@@ -210,7 +210,7 @@ describe("SQLite store in trouble", () => {
     for (const part of ["lib", "sql"]) await cp(join(import.meta.dir, "../../src", part), join(root, part), { recursive: true });
     await writeFile(join(root, "cli/main.ts"), probeProgram);
     const executable = join(folder.path, "probe");
-    const entries = [join(root, "cli/main.ts"), join(root, "sql/sqlite-worker.ts")];
+    const entries = [join(root, "cli/main.ts"), join(root, "sql/sqlite/worker.ts")];
     const build = Bun.spawn([process.execPath, "build", "--compile", ...entries, "--outfile", executable], {
       stdout: "ignore",
       stderr: "pipe",
@@ -226,7 +226,7 @@ describe("SQLite store in trouble", () => {
 /** The main entry of the compiled program: one insert, told on standard output. */
 const probeProgram = `
 import { systemClock } from "../lib/clock.ts";
-import { SqliteStore } from "../sql/sqlite-store.ts";
+import { SqliteStore } from "../sql/sqlite/sqlite-store.ts";
 const store = new SqliteStore({ path: process.argv[2] ?? "", clock: systemClock });
 await store.open("${identity}");
 const outcome = await store.insertBatch({

@@ -1,6 +1,6 @@
 import { systemClock } from "../../src/lib/clock.ts";
-import { SQLITE_MEMORY_PATH } from "../../src/sql/sqlite-database.ts";
-import { SqliteStore } from "../../src/sql/sqlite-store.ts";
+import { SQLITE_MEMORY_PATH } from "../../src/sql/sqlite/open.ts";
+import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 import { CONTRACT_IDENTITY, describeSqlStore } from "./sql-store-contract.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { CallGate } from "../../src/storage/call-gate.ts";
+import { CallGate } from "../../src/lib/async/semaphore.ts";
 import { quiet } from "../support/manual-clock.ts";
 
 test("calls that take several places pass in their order, and one that wants more than there are passes alone", async () => {

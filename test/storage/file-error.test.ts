@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { fileError } from "../../src/storage/file-error.ts";
+import { fileError } from "../../src/storage/file/errors.ts";
 
 function refused(code: string): string {
   return fileError("lock", "/d", null, Object.assign(new Error(code), { code })).message;

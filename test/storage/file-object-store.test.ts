@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { FileObjectStore } from "../../src/storage/file-object-store.ts";
+import { FileObjectStore } from "../../src/storage/file/file-object-store.ts";
 import { describeObjectStore } from "./object-store-contract.ts";
 import { mountSmallDisk } from "./small-disk.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "./temporary-folder.ts";

@@ -8,7 +8,7 @@ import fs from "node:fs";
 import fsPromises from "node:fs/promises";
 import { join } from "node:path";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { NodeLocalDirectory } from "../../src/storage/local-directory-node.ts";
+import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { startLockHolder } from "./lock-holder.ts";
 import { mountSmallDisk } from "./small-disk.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "./temporary-folder.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import fs from "node:fs/promises";
-import { isUnwritten, lookAtPath, namesInFolder } from "../../src/storage/path-facts.ts";
+import { isUnwritten, lookAtPath, namesInFolder } from "../../src/storage/file/path-info.ts";
 import { codeOf } from "../support/code-of.ts";
 import { makeTemporaryFolder } from "./temporary-folder.ts";
 

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, mkdirSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import { PicoError } from "../../src/lib/errors.ts";
-import { ProcessLock } from "../../src/storage/process-lock.ts";
+import { ProcessLock } from "../../src/storage/file/process-lock.ts";
 import { startLockHolder } from "./lock-holder.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "./temporary-folder.ts";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { openClient } from "../../src/storage/s3-endpoint.ts";
-import { remedyOf } from "../../src/storage/s3-failure.ts";
-import type { S3Place } from "../../src/storage/s3-place.ts";
+import type { S3Place } from "../../src/storage/s3/transport/config.ts";
+import { openClient } from "../../src/storage/s3/transport/endpoint.ts";
+import { remedyOf } from "../../src/storage/s3/transport/errors.ts";
 
 const CREDENTIALS = async () => ({ accessKeyId: "id", secretAccessKey: "secret" });
 

@@ -1,8 +1,8 @@
 /** Our signatures against those of the SDK's signer. */
 import { expect, test } from "bun:test";
 import { SignatureV4 } from "@smithy/signature-v4";
-import { EMPTY_SHA256 } from "../../src/storage/s3-sha256.ts";
-import { S3Signer, type SignableRequest } from "../../src/storage/s3-signature.ts";
+import { EMPTY_SHA256 } from "../../src/storage/s3/transport/sha256.ts";
+import { S3Signer, type SignableRequest } from "../../src/storage/s3/transport/sigv4.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
 const NAMES = ["if-none-match", "content-type", "range", "x-amz-meta-pico-create", "x-amz-server-side-encryption", "x-amz-s3session-token"];

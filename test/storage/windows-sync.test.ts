@@ -3,11 +3,11 @@ import { afterEach, beforeEach, expect, mock, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import fsPromises from "node:fs/promises";
 import { join } from "node:path";
-import { openSqliteFile } from "../../src/sql/sqlite-database.ts";
-import { SqliteSource } from "../../src/sql/sqlite-source.ts";
-import { SqliteStatements } from "../../src/sql/sqlite-statements.ts";
-import { DurableFolders } from "../../src/storage/durable-folder.ts";
-import { NodeLocalDirectory } from "../../src/storage/local-directory-node.ts";
+import { openSqliteFile } from "../../src/sql/sqlite/open.ts";
+import { SqliteSource } from "../../src/sql/sqlite/read-only-source.ts";
+import { SqliteStatements } from "../../src/sql/sqlite/statements.ts";
+import { DurableFolders } from "../../src/storage/file/durable-mkdir.ts";
+import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { makeTemporaryFolder } from "./temporary-folder.ts";
 
 const { platform } = process;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import type { ProducerStamp, ProducerState } from "../../src/engine/tail-state.ts";
-import { type AppendState, decideAppend } from "../../src/streams/append-decision.ts";
+import type { ProducerStamp, ProducerState } from "../../src/engine/records/tail-state.ts";
+import { type AppendState, decideAppend } from "../../src/streams/sessions/append-decision.ts";
 import type { AppendRequest } from "../../src/streams/stream-service.ts";
 
 const RECORD = { key: null, headers: [], body: new Uint8Array([1]) };

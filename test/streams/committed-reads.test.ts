@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from "bun:test";
-import { CommittedReads } from "../../src/streams/committed-reads.ts";
+import { CommittedReads } from "../../src/streams/service/committed-reads.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { bodiesOf, record, TestNode } from "../support/test-node.ts";

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import { MIB } from "../../src/lib/limits.ts";
-import { CountedStreams, StreamFigures } from "../../src/streams/counted-streams.ts";
+import { CountedStreams, StreamFigures } from "../../src/streams/service/metered-streams.ts";
 import { codeOf } from "../support/code-of.ts";
 import { TestNode } from "../support/test-node.ts";
 

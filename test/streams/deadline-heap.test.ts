@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { DeadlineHeap } from "../../src/streams/deadline-heap.ts";
+import { DeadlineHeap } from "../../src/streams/sessions/deadline-heap.ts";
 
 test("entries come out in the order of their deadlines, whatever the order they went in", () => {
   const heap = new DeadlineHeap();

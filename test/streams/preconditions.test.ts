@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { PicoError } from "../../src/lib/errors.ts";
-import { CountedStreams, StreamFigures } from "../../src/streams/counted-streams.ts";
+import { CountedStreams, StreamFigures } from "../../src/streams/service/metered-streams.ts";
 import type { Precondition, StreamService } from "../../src/streams/stream-service.ts";
 import { codeOf } from "../support/code-of.ts";
 import { gate } from "../support/gated-wal.ts";

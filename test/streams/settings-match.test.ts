@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { matchesSettings } from "../../src/streams/settings-match.ts";
+import { matchesSettings } from "../../src/streams/service/settings-match.ts";
 import type { CreateRequest, StreamInfo } from "../../src/streams/stream-service.ts";
 
 function request(changes: Partial<CreateRequest> = {}): CreateRequest {

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { STREAM_IDS_PER_RESERVATION } from "../../src/lib/limits.ts";
-import { StreamIds } from "../../src/streams/stream-ids.ts";
+import { StreamIds } from "../../src/streams/service/id-allocator.ts";
 import { codeOf } from "../support/code-of.ts";
 import { DirectMetadata } from "../support/direct-metadata.ts";
 import { ManualClock, quiet } from "../support/manual-clock.ts";

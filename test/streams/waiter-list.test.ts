@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { WaiterList } from "../../src/streams/waiter-list.ts";
+import { WaiterList } from "../../src/streams/sessions/waiter-list.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 /** A list, and how many waits of it are over. */

@@ -1,14 +1,14 @@
 /** An admin listener on loopback. A request fails if it needs a source method that the test did not provide. */
-import type { AdminContext } from "../../src/admin/admin-context.ts";
-import { createAdminListener } from "../../src/admin/admin-listener.ts";
-import type { AdminSource } from "../../src/admin/admin-source.ts";
-import { PicoMount } from "../../src/admin/pico-mount.ts";
+import type { AdminContext } from "../../src/admin/http/context.ts";
+import { PicoMount } from "../../src/admin/http/pico-mount.ts";
+import { createAdminListener } from "../../src/admin/listener.ts";
+import type { AdminSource } from "../../src/admin/service/admin-service.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import type { Logger } from "../../src/lib/log.ts";
-import type { HttpListener } from "../../src/protocol/http-listener.ts";
-import { makeOriginPolicy } from "../../src/protocol/origin-policy.ts";
-import type { RequestObserver } from "../../src/protocol/traffic.ts";
-import type { ShippedFile } from "../../src/storage/shipped-files.ts";
+import type { Logger } from "../../src/lib/telemetry/log.ts";
+import type { HttpListener } from "../../src/protocol/http/listener.ts";
+import { makeOriginPolicy } from "../../src/protocol/http/origin-policy.ts";
+import type { RequestObserver } from "../../src/protocol/http/request-stats.ts";
+import type { ShippedFile } from "../../src/storage/file/embedded-assets.ts";
 import { silentLog } from "./silent-log.ts";
 
 export interface TestAdminOptions {

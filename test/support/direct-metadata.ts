@@ -4,14 +4,14 @@
  * not answer, would.
  */
 import type { Clock } from "../../src/lib/clock.ts";
+import type { SentAt } from "../../src/lib/clock-reading.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
-import type { SentAt } from "../../src/lib/sent-at.ts";
-import { apply } from "../../src/metadata/apply.ts";
-import type { Addresses, Command, Outcome, WalLocation } from "../../src/metadata/command.ts";
-import { COMMAND_VERSION } from "../../src/metadata/command-format.ts";
-import type { Metadata, Proposal } from "../../src/metadata/metadata.ts";
-import { MetadataState } from "../../src/metadata/state.ts";
+import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
+import { apply } from "../../src/metadata/apply/apply.ts";
+import type { Addresses, Command, Outcome, WalLocation } from "../../src/metadata/commands/command.ts";
+import { COMMAND_VERSION } from "../../src/metadata/commands/command-format.ts";
+import type { Metadata, Proposal } from "../../src/metadata/log/metadata.ts";
+import { MetadataState } from "../../src/metadata/state/state.ts";
 
 export class DirectMetadata implements Metadata {
   registration: RegistrationName | null = null;

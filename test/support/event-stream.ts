@@ -1,5 +1,5 @@
 /** Reads server-sent events as a browser does: each event is decoded separately. */
-import { SseParser } from "../../src/client/sse-parser.ts";
+import { SseParser } from "../../src/client/live/sse-parser.ts";
 
 export class EventReader {
   readonly #parser = new SseParser();

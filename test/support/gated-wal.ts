@@ -1,6 +1,6 @@
 /** A WAL store whose creates can be held back, or made to fail. All else goes through. */
-import type { WalStore } from "../../src/engine/wal-store.ts";
-import type { RegistrationName } from "../../src/lib/registration.ts";
+import type { WalStore } from "../../src/engine/wal/wal-store.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "../simulation/variants/wal-store-wrapper.ts";
 
 export class GatedWal extends WalStoreWrapper {

@@ -1,5 +1,6 @@
 /** A whole node in this process: memory stores, and real listeners on any free ports of loopback. */
 
+import type { Settings } from "../../src/config/settings.ts";
 import {
   BACKLOG_BYTES_DEFAULT,
   CATCH_UP_BYTES,
@@ -8,9 +9,8 @@ import {
   REQUEST_BYTES_DEFAULT,
   SEGMENT_BYTES_DEFAULT,
 } from "../../src/lib/limits.ts";
-import type { Logger } from "../../src/lib/log.ts";
+import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { type RunningNode, startNode } from "../../src/node/node.ts";
-import type { Settings } from "../../src/node/settings.ts";
 import { silentLog } from "./silent-log.ts";
 
 const ANY_PORT = { host: "127.0.0.1", port: 0 };

@@ -1,6 +1,6 @@
 /** A logger that keeps its lines: `warn: MESSAGE` and, of an error, `: ITS MESSAGE`. */
 import { messageOf } from "../../src/lib/errors.ts";
-import type { LogFields, Logger } from "../../src/lib/log.ts";
+import type { LogFields, Logger } from "../../src/lib/telemetry/log.ts";
 
 export interface NotedLine {
   readonly text: string;

@@ -1,4 +1,4 @@
-import type { Logger } from "../../src/lib/log.ts";
+import type { Logger } from "../../src/lib/telemetry/log.ts";
 
 /** A logger that writes nothing. */
 export const silentLog: Logger = {

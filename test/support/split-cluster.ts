@@ -9,15 +9,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemClock } from "../../src/lib/clock.ts";
 import type { RoutingMode } from "../../src/ownership/router.ts";
-import { roomOf } from "../../src/protocol/answer-room.ts";
-import type { Exchange } from "../../src/protocol/exchange.ts";
-import { DURABLE_STREAMS_HEADERS } from "../../src/protocol/header-names.ts";
-import { createHttpListener, type HttpListener } from "../../src/protocol/http-listener.ts";
-import type { OwnerAnswer } from "../../src/protocol/owner-connection.ts";
-import { OwnerConnections } from "../../src/protocol/owner-connections.ts";
-import { withExchange } from "../../src/protocol/protocol-edge.ts";
-import type { BodyPieces } from "../../src/protocol/request-body.ts";
-import { targetOf } from "../../src/protocol/routed-streams.ts";
+import type { Exchange } from "../../src/protocol/http/exchange.ts";
+import { createHttpListener, type HttpListener } from "../../src/protocol/http/listener.ts";
+import type { BodyPieces } from "../../src/protocol/http/request-body.ts";
+import { roomOf } from "../../src/protocol/http/response-budget.ts";
+import { withExchange } from "../../src/protocol/pipeline/middleware.ts";
+import { targetOf } from "../../src/protocol/pipeline/owner-routing.ts";
+import type { OwnerAnswer } from "../../src/protocol/proxy/connection.ts";
+import { OwnerConnections } from "../../src/protocol/proxy/connection-pool.ts";
+import { DURABLE_STREAMS_HEADERS } from "../../src/protocol/wire/header-names.ts";
 import { type ServerProcess, startServer } from "../pico/server-process.ts";
 
 export interface SplitCluster {

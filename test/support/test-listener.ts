@@ -5,13 +5,13 @@
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { CATCH_UP_BYTES, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { createDurableStreamsListener } from "../../src/protocol/durable-streams-listener.ts";
-import { createPicoListener } from "../../src/protocol/pico-listener.ts";
-import type { ProtocolContext, ProtocolSettings } from "../../src/protocol/protocol-context.ts";
-import { RequestBodies } from "../../src/protocol/request-body.ts";
-import { WorkQueue } from "../../src/protocol/work-queue.ts";
-import type { AnswerGate } from "../../src/streams/answer-gate.ts";
-import { notFound } from "../../src/streams/session-table.ts";
+import { WorkQueue } from "../../src/protocol/codec/work-queue.ts";
+import { createDurableStreamsListener } from "../../src/protocol/durable-streams/listener.ts";
+import { RequestBodies } from "../../src/protocol/http/request-body.ts";
+import { createPicoListener } from "../../src/protocol/pico/listener.ts";
+import type { ProtocolContext, ProtocolSettings } from "../../src/protocol/pipeline/context.ts";
+import type { AnswerGate } from "../../src/streams/ownership-gate.ts";
+import { notFound } from "../../src/streams/sessions/session-table.ts";
 import type { StreamService } from "../../src/streams/stream-service.ts";
 import { silentLog } from "./silent-log.ts";
 

@@ -2,25 +2,26 @@
  * Engine and streams of one node over a memory store and a metadata log without SQL, without listeners.
  * A new life on the same store and state follows with `restart`, as after `kill -9`.
  */
-import { BlockCache } from "../../src/engine/block-cache.ts";
-import { DataObjectReaders } from "../../src/engine/data-object-readers.ts";
+
 import { Engine, type EngineSettings } from "../../src/engine/engine.ts";
-import { Recovery } from "../../src/engine/recovery.ts";
-import { RemovalGate } from "../../src/engine/removal-gate.ts";
-import { Uploader } from "../../src/engine/uploader.ts";
-import type { WalStore } from "../../src/engine/wal-store.ts";
-import { ObjectWal } from "../../src/engine/wal-store-object.ts";
+import { RemovalGate } from "../../src/engine/gc/delete-guard.ts";
+import { BlockCache } from "../../src/engine/read/block-cache.ts";
+import { DataObjectReaders } from "../../src/engine/read/object-reader.ts";
+import { Recovery } from "../../src/engine/recovery/self-recovery.ts";
+import { Uploader } from "../../src/engine/upload/uploader.ts";
+import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
+import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
+import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import { BACKLOG_BYTES_DEFAULT, MIB, RECOVERY_BATCH_BYTES, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
-import type { Logger } from "../../src/lib/log.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { formatRegistration, type RegistrationName } from "../../src/lib/registration.ts";
+import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import type { ObjectStore } from "../../src/storage/object-store.ts";
-import { type AnswerGate, OPEN_GATE } from "../../src/streams/answer-gate.ts";
-import { StreamIds } from "../../src/streams/stream-ids.ts";
+import { type AnswerGate, OPEN_GATE } from "../../src/streams/ownership-gate.ts";
+import { StreamIds } from "../../src/streams/service/id-allocator.ts";
+import { Streams } from "../../src/streams/service/streams.ts";
 import type { AppendRequest, CreateRequest, ReadPage } from "../../src/streams/stream-service.ts";
-import { Streams } from "../../src/streams/streams.ts";
 import { DirectMetadata } from "./direct-metadata.ts";
 import { silentLog } from "./silent-log.ts";
 

@@ -1,5 +1,5 @@
 /** Producers of both protocols, without faults of the network. */
-import { globalSeams } from "../../../src/client/client-seams.ts";
+import { globalSeams } from "../../../src/client/core/environment.ts";
 import {
   DurableStreamsClient,
   type Fetch,

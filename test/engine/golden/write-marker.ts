@@ -4,7 +4,7 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { encodeMarker, type StoreMarker } from "../../../src/engine/store-marker.ts";
+import { encodeMarker, type StoreMarker } from "../../../src/engine/gc/markers.ts";
 import { checksum64 } from "../../../src/lib/checksum.ts";
 
 export const GOLDEN_MARKER: StoreMarker = {

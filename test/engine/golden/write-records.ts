@@ -5,11 +5,11 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { decodeFooter } from "../../../src/engine/data-object-format.ts";
-import type { NewRecord } from "../../../src/engine/record.ts";
-import type { TailState } from "../../../src/engine/tail-state.ts";
-import { emptyTailState, encodeTailState } from "../../../src/engine/tail-state-format.ts";
-import { encodeWalEntry, type WalEntryHead } from "../../../src/engine/wal-entry.ts";
+import { decodeFooter } from "../../../src/engine/objects/format.ts";
+import type { NewRecord } from "../../../src/engine/records/record.ts";
+import type { TailState } from "../../../src/engine/records/tail-state.ts";
+import { emptyTailState, encodeTailState } from "../../../src/engine/records/tail-state-format.ts";
+import { encodeWalEntry, type WalEntryHead } from "../../../src/engine/wal/entry.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { checksum64 } from "../../../src/lib/checksum.ts";
 import { buildObjects, namedStream, type StreamInput } from "../data-object-fixtures.ts";

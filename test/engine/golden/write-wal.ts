@@ -4,8 +4,8 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { encodeFileHeader, encodeFrameHeader, FRAME_HEADER_BYTES, WAL_PAGE_BYTES } from "../../../src/engine/wal-file.ts";
-import { encodeSegmentHeader, encodeTombstone, reserveSegmentHeader, type SegmentMarks } from "../../../src/engine/wal-segment-format.ts";
+import { encodeFileHeader, encodeFrameHeader, FRAME_HEADER_BYTES, WAL_PAGE_BYTES } from "../../../src/engine/wal/stores/local-file-format.ts";
+import { encodeSegmentHeader, encodeTombstone, reserveSegmentHeader, type SegmentMarks } from "../../../src/engine/wal/segment-format.ts";
 import { ByteWriter, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { checksum64 } from "../../../src/lib/checksum.ts";
 

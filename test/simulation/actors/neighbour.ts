@@ -3,10 +3,11 @@
  * minutes. It serves nobody; its view is what removal has to wait for. Now and then it dies without a word, and
  * another life of it comes later.
  */
-import { formatRegistration, type RegistrationName } from "../../../src/lib/registration.ts";
-import type { Command } from "../../../src/metadata/command.ts";
-import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../src/metadata/command-format.ts";
-import { rosterKey } from "../../../src/node/store-roster.ts";
+
+import { rosterKey } from "../../../src/core/shared-store-check.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
+import type { Command } from "../../../src/metadata/commands/command.ts";
+import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import { NEIGHBOUR_ID } from "../checkers/store-checker.ts";
 import { CLUSTER_ID } from "../cluster.ts";

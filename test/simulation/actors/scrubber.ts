@@ -3,7 +3,7 @@
  * or lost meanwhile, nothing may be reported missing, damaged or unknown to the database. Orphans are deleted as soon
  * as they are seen, far sooner than an operator could ask for; the checker of the log judges each delete.
  */
-import type { ScrubReport, ScrubRun } from "../../../src/engine/scrub-report.ts";
+import type { ScrubReport, ScrubRun } from "../../../src/engine/scrub/report.ts";
 import type { SimNode } from "../sim-node.ts";
 import { Actor, type Stage } from "../stage.ts";
 

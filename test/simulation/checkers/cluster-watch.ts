@@ -2,9 +2,9 @@
  * What becomes of a cluster, as its log and its heartbeats tell: counted by kind, since neither alone says why a stream
  * moved, or that two nodes were at the same recovery. Checks nothing.
  */
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/registration.ts";
-import type { Command } from "../../../src/metadata/command.ts";
-import type { View } from "../../../src/metadata/view.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
+import type { Command } from "../../../src/metadata/commands/command.ts";
+import type { View } from "../../../src/metadata/state/view.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import type { World } from "../world/world.ts";
 

@@ -2,8 +2,8 @@
  * Nobody is fenced for what kept everybody from the database: a node is silent only in time in which it could have been
  * heard. Where a fence names no counter a lock has proven the death.
  */
-import { formatRegistration, type RegistrationName } from "../../../src/lib/registration.ts";
-import type { View } from "../../../src/metadata/view.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
+import type { View } from "../../../src/metadata/state/view.ts";
 import type { SimService } from "../seams/service-link.ts";
 import type { World } from "../world/world.ts";
 

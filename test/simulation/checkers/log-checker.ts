@@ -7,15 +7,15 @@
  * store: `store-checker.ts`.
  */
 
-import type { RegistrationName } from "../../../src/lib/registration.ts";
-import { apply } from "../../../src/metadata/apply.ts";
-import type { Command, Outcome } from "../../../src/metadata/command.ts";
-import { decodeBatch } from "../../../src/metadata/command-format.ts";
-import { objectKey } from "../../../src/metadata/entries.ts";
-import { checkInvariants } from "../../../src/metadata/invariants.ts";
-import { MetadataState } from "../../../src/metadata/state.ts";
-import { type HashedRows, RowSum } from "../../../src/metadata/state-hash.ts";
+import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { apply } from "../../../src/metadata/apply/apply.ts";
+import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
+import { decodeBatch } from "../../../src/metadata/commands/command-format.ts";
+import { objectKey } from "../../../src/metadata/state/entries.ts";
+import { MetadataState } from "../../../src/metadata/state/state.ts";
+import { type HashedRows, RowSum } from "../../../src/metadata/state/state-hash.ts";
 import type { LogRow, SnapshotWrite } from "../../../src/sql/sql-store.ts";
+import { checkInvariants } from "../../support/state-invariants.ts";
 import type { DatabaseTime, LifeFacts, LifeLog } from "../model/life-facts.ts";
 import type { SimService } from "../seams/service-link.ts";
 import type { SimBucket } from "../seams/sim-bucket.ts";

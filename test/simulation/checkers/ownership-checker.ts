@@ -6,8 +6,8 @@
  * now, and a read of many pages shows the stream as it was when it began, which the model holds against what its client knew
  * then. An answer to what came in only after another registration had begun is a second owner's.
  */
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/registration.ts";
-import type { RegistrationEntry } from "../../../src/metadata/entries.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
+import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";
 import type { World } from "../world/world.ts";
 import type { LogChecker } from "./log-checker.ts";
 

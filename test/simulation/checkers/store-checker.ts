@@ -2,12 +2,12 @@
  * Holds the bucket against the reference state: each delete against the record that allows it and the marker
  * that protects it, each marker against the log, and, once everything has settled, each key against what is known.
  */
-import { decodeMarker, parseMarkerKey, type StoreMarker } from "../../../src/engine/store-marker.ts";
-import { isTombstone } from "../../../src/engine/wal-segment-format.ts";
+import { decodeMarker, parseMarkerKey, type StoreMarker } from "../../../src/engine/gc/markers.ts";
+import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { LATE_WRITE_MS } from "../../../src/lib/limits.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/registration.ts";
-import { objectKey } from "../../../src/metadata/entries.ts";
-import type { MetadataState } from "../../../src/metadata/state.ts";
+import { objectKey } from "../../../src/metadata/state/entries.ts";
+import type { MetadataState } from "../../../src/metadata/state/state.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import type { SimBucket } from "../seams/sim-bucket.ts";
 import type { World } from "../world/world.ts";

@@ -2,8 +2,8 @@
  * What writers send. Every record says which batch it is of and where in it, so that whoever reads it
  * knows what it must look like: a batch is made anew from its number and compared.
  */
-import type { NewRecord, RecordHeader } from "../../../src/engine/record.ts";
-import type { ProducerStamp } from "../../../src/engine/tail-state.ts";
+import type { NewRecord, RecordHeader } from "../../../src/engine/records/record.ts";
+import type { ProducerStamp } from "../../../src/engine/records/tail-state.ts";
 import { decodeUtf8, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { Prng } from "../world/prng.ts";
 

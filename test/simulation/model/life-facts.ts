@@ -2,7 +2,7 @@
  * What the command log says about streams, as the model needs it: which lives a name had and when. True
  * times are those of the run, at which the row of the command entered the log.
  */
-import type { ForkOrigin, StreamSettings } from "../../../src/metadata/command.ts";
+import type { ForkOrigin, StreamSettings } from "../../../src/metadata/commands/command.ts";
 
 /** A moment by the database's clock. */
 export interface DatabaseTime {

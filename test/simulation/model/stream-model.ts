@@ -3,7 +3,7 @@
  * for ever, and the bounds below which nothing may fall any more. Any observation that contradicts an
  * earlier one fails the run, whatever the order in which they came.
  */
-import type { StoredRecord } from "../../../src/engine/record.ts";
+import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import type { World } from "../world/world.ts";
 import { type Batch, identityOf, sameRecord } from "./batch.ts";
 import type { LifeFacts } from "./life-facts.ts";

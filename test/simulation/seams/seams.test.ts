@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import type { LocalFile } from "../../../src/storage/local-directory.ts";
+import type { LocalFile } from "../../../src/storage/file/wal-directory.ts";
 import { SimProcess } from "../world/process.ts";
 import { World } from "../world/world.ts";
 import { CALM_DISK } from "./disk-weather.ts";

@@ -2,14 +2,14 @@
  * The simulated database: the real SQLite statements on an in-memory database, under a clock of its own
  * that can be stepped. What is in it is durable. `SimSqlStore` is the way of one process to it.
  *
- * As Postgres it answers as the functions of `postgres-schema.ts` do where these differ: calls of one node come by several
+ * As Postgres it answers as the functions of `sql/postgres/schema.ts` do where these differ: calls of one node come by several
  * connections and pass each other, and a row has its time before others can see it.
  */
 import type { Database } from "bun:sqlite";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/registration.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { BatchInsert, BatchOutcome, Heartbeat, ImportPart, LogPage, LogRow, SnapshotWrite } from "../../../src/sql/sql-store.ts";
-import { openMemoryDatabase } from "../../../src/sql/sqlite-database.ts";
-import { SqliteStatements } from "../../../src/sql/sqlite-statements.ts";
+import { openMemoryDatabase } from "../../../src/sql/sqlite/open.ts";
+import { SqliteStatements } from "../../../src/sql/sqlite/statements.ts";
 import type { Prng } from "../world/prng.ts";
 import { WALL_ORIGIN_MS } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";

@@ -1,7 +1,7 @@
 /** An open file of one process: writes go to the page cache at once, `sync` makes pages durable later. */
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { LocalFile } from "../../../src/storage/local-directory.ts";
+import type { LocalFile } from "../../../src/storage/file/wal-directory.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 import type { DiskWeather } from "./disk-weather.ts";

@@ -1,6 +1,6 @@
 /** `LocalDirectory` of one process on the disk of its host. */
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { LocalDirectory, LocalFile } from "../../../src/storage/local-directory.ts";
+import type { LocalDirectory, LocalFile } from "../../../src/storage/file/wal-directory.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 import { CALM_DISK, type DiskWeather } from "./disk-weather.ts";

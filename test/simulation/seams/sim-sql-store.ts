@@ -1,7 +1,7 @@
 /** `SqlStore` of one process on the simulated database: each method is one call through a `ServiceLink`. */
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/registration.ts";
-import { PostgresPatience } from "../../../src/sql/postgres-patience.ts";
+import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { PostgresPatience } from "../../../src/sql/postgres/adaptive-timeout.ts";
 import type {
   BatchInsert,
   BatchOutcome,

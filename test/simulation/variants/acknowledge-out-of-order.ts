@@ -1,6 +1,6 @@
 /** Takes a segment for durable as soon as a later one is, and does not wait for those below it. */
-import { isTombstone } from "../../../src/engine/wal-segment-format.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/registration.ts";
+import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
 
 export class AcknowledgeOutOfOrder extends WalStoreWrapper {

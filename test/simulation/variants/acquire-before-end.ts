@@ -1,5 +1,5 @@
 /** Takes streams of a fenced registration for nobody's before that one is recovered and ended. */
-import { MetadataState } from "../../../src/metadata/state.ts";
+import { MetadataState } from "../../../src/metadata/state/state.ts";
 
 export function acquireBeforeEnd(): () => void {
   const { ownerOf, ownedCounts } = MetadataState.prototype;

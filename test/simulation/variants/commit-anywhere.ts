@@ -2,9 +2,10 @@
  * Recovers a WAL from the position of its fence, whatever has been committed since, and commits that as if it began
  * where the committed position is by then. Where all of it is committed by others nothing more is.
  */
-import type { Command } from "../../../src/metadata/command.ts";
-import type { View } from "../../../src/metadata/view.ts";
-import type { NodeCore } from "../../../src/node/node-core.ts";
+
+import type { NodeCore } from "../../../src/core/node-core.ts";
+import type { Command } from "../../../src/metadata/commands/command.ts";
+import type { View } from "../../../src/metadata/state/view.ts";
 
 export function commitAnywhere({ metadata }: NodeCore): void {
   const { view } = metadata;

@@ -1,6 +1,7 @@
 /** What compaction must carry on, dropped. */
-import { DataObjectWriter } from "../../../src/engine/data-object-writer.ts";
-import type { NodeCore } from "../../../src/node/node-core.ts";
+
+import type { NodeCore } from "../../../src/core/node-core.ts";
+import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
 
 /** Tail states of streams whose records are merged. */
 export function dropTailStates(): () => void {

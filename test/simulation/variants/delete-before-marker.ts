@@ -1,5 +1,5 @@
 /** Every delete passes, whatever the bucket says of the log. */
-import { RemovalGate } from "../../../src/engine/removal-gate.ts";
+import { RemovalGate } from "../../../src/engine/gc/delete-guard.ts";
 
 export function deleteBeforeMarker(): () => void {
   const { allow } = RemovalGate.prototype;

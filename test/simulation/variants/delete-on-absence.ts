@@ -1,7 +1,8 @@
 /** Removal by a list: what the store holds and the metadata does not name as live is taken for garbage. */
-import { ObjectRemoval } from "../../../src/engine/object-removal.ts";
-import type { NodeCoreComponents } from "../../../src/node/node-components.ts";
-import type { NodeCore } from "../../../src/node/node-core.ts";
+
+import type { NodeCore } from "../../../src/core/node-core.ts";
+import type { NodeCoreComponents } from "../../../src/core/options.ts";
+import { ObjectRemoval } from "../../../src/engine/gc/collector.ts";
 
 type Parts = Pick<NodeCoreComponents, "store"> & { readonly clusterId: string };
 

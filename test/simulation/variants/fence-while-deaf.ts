@@ -1,7 +1,8 @@
 /** Counts against others what kept this node, or everybody, from the database: all time since a heartbeat was last seen to come. */
+
+import type { NodeCore } from "../../../src/core/node-core.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
-import type { HeartbeatWatch } from "../../../src/metadata/heartbeat-watch.ts";
-import type { NodeCore } from "../../../src/node/node-core.ts";
+import type { HeartbeatWatch } from "../../../src/metadata/membership/heartbeat-monitor.ts";
 
 type Watch = Pick<HeartbeatWatch, "isServing" | "node" | "nodes" | "recovery" | "silentForMs" | "takesStreams">;
 

@@ -1,6 +1,6 @@
 /** Drops every settled session at each sweep, with the tail state that the log cache keeps for it. */
-import { LogCache } from "../../../src/engine/log-cache.ts";
-import { SessionTable } from "../../../src/streams/session-table.ts";
+import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
+import { SessionTable } from "../../../src/streams/sessions/session-table.ts";
 
 export function forgetSessionsBeforeUpload(): () => void {
   const { sweep } = SessionTable.prototype;

@@ -1,8 +1,9 @@
 /** Takes a release, delete or expiry that has no outcome in time for one that never was: the stream is served on. */
+
+import type { NodeCore } from "../../../src/core/node-core.ts";
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { Command } from "../../../src/metadata/command.ts";
-import type { NodeCore } from "../../../src/node/node-core.ts";
+import type { Command } from "../../../src/metadata/commands/command.ts";
 
 const FREEZING: ReadonlySet<Command["type"]> = new Set(["release_stream", "hand_over_stream", "delete_stream", "expire_stream"]);
 const PATIENCE_MS = 300;

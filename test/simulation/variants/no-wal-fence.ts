@@ -1,6 +1,6 @@
 /** Keeps tombstones to itself: a WAL that is taken over gets no end that its writer would meet. */
-import { isTombstone } from "../../../src/engine/wal-segment-format.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/registration.ts";
+import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
 
 export class NoWalFence extends WalStoreWrapper {

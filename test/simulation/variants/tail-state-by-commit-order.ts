@@ -1,8 +1,8 @@
 /** Takes the tail state of the object that was committed first, without a look at the change number. */
-import type { DataObjectReaders } from "../../../src/engine/data-object-readers.ts";
-import { StreamReader } from "../../../src/engine/stream-reader.ts";
-import type { TailState } from "../../../src/engine/tail-state.ts";
-import type { Metadata } from "../../../src/metadata/metadata.ts";
+import type { DataObjectReaders } from "../../../src/engine/read/object-reader.ts";
+import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
+import type { TailState } from "../../../src/engine/records/tail-state.ts";
+import type { Metadata } from "../../../src/metadata/log/metadata.ts";
 
 /** What a reader has, private to the compiler only. */
 interface ReaderParts {

@@ -1,5 +1,5 @@
 /** Leaves the first segment of each interval out of its objects, and commits the interval all the same. */
-import { Uploader } from "../../../src/engine/uploader.ts";
+import { Uploader } from "../../../src/engine/upload/uploader.ts";
 
 export function uploadNoPrefix(): () => void {
   const { upload } = Uploader.prototype;

@@ -4,7 +4,7 @@
  * installed; the server itself knows nothing of it.
  */
 
-import { COMPACTION_SETTINGS } from "../../../src/engine/compaction-settings.ts";
+import { COMPACTION_SETTINGS } from "../../../src/engine/compaction/settings.ts";
 import type { NodeFactory } from "../cluster.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../cluster-options.ts";
 import { composeNodeFactory } from "../compose-node.ts";

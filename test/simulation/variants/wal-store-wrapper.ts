@@ -1,6 +1,6 @@
 /** A WAL store that passes everything on; broken ones replace a method. */
-import type { WalStore } from "../../../src/engine/wal-store.ts";
-import type { RegistrationName } from "../../../src/lib/registration.ts";
+import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
+import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 
 export abstract class WalStoreWrapper implements WalStore {
   constructor(protected readonly inner: WalStore) {}

@@ -1,0 +1,84 @@
+/**
+ * Serves the Pico protocol under `/pico` on the admin listener, with the same handler as the Pico listener. It exists
+ * for the pages served here, which may not call any other origin. The admin listener's origin policy applies.
+ */
+import type { Clock } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { type Exchange, mountedAt } from "../../protocol/http/exchange.ts";
+import type { OriginPolicy } from "../../protocol/http/origin-policy.ts";
+import type { RequestObserver } from "../../protocol/http/request-stats.ts";
+import { openPicoContext, type PicoContext } from "../../protocol/pico/context.ts";
+import { createPicoHandler } from "../../protocol/pico/handler.ts";
+import { picoError } from "../../protocol/pico/responses.ts";
+import type { ProtocolContext } from "../../protocol/pipeline/context.ts";
+import { type ExchangeHandler, refusing, watched } from "../../protocol/pipeline/middleware.ts";
+import { shorten } from "../../protocol/wire/quote-input.ts";
+import type { MaybePromise } from "../../streams/stream-service.ts";
+
+export const PICO_PATH = "/pico";
+
+/** Allowed values of `Sec-Fetch-Dest`: a `fetch` by a script, or a navigation that shows the response in a sandbox. */
+const ALLOWED_DESTINATIONS: ReadonlySet<string> = new Set(["empty", "document"]);
+
+export function isBelowPico(rawPath: string): boolean {
+  return rawPath.startsWith(PICO_PATH) && (rawPath.length === PICO_PATH.length || rawPath.charCodeAt(PICO_PATH.length) === 0x2f);
+}
+
+export interface PicoMountDeps {
+  /** Decides which web pages may send requests. */
+  readonly policy: OriginPolicy;
+  readonly log: ProtocolContext["log"];
+  readonly clock: Pick<Clock, "monotonicMs">;
+  /** Notified of every response, including those sent before the node is serving. */
+  readonly observer?: RequestObserver | undefined;
+}
+
+export class PicoMount {
+  readonly #handler: ExchangeHandler;
+  #context: PicoContext | null = null;
+  #isOpen = false;
+
+  constructor({ policy, log, clock, observer }: PicoMountDeps) {
+    const pico = createPicoHandler({
+      policy,
+      log,
+      context: () => (this.#isOpen ? this.#context : null),
+      // A request that is in flight when the mount closes may still hit a broken invariant.
+      onInvariantBroken: (error) => this.#context?.onInvariantBroken(error),
+    });
+    const handler = refusing(
+      (exchange) => {
+        checkDestination(exchange);
+        return pico(exchange);
+      },
+      (exchange, error) => picoError(exchange, error, log),
+    );
+    this.#handler = watched(handler, clock, observer);
+  }
+
+  /** Starts serving the node's streams. Until then, every request fails with `unavailable`. */
+  open(base: ProtocolContext): void {
+    this.#context = openPicoContext(base);
+    this.#isOpen = true;
+  }
+
+  /** Makes new requests fail with `unavailable`. Requests in flight continue. */
+  close(): void {
+    this.#isOpen = false;
+  }
+
+  /** Handles a request whose path satisfies `isBelowPico`. */
+  handle(exchange: Exchange): MaybePromise<Response> {
+    return this.#handler(mountedAt(exchange, PICO_PATH));
+  }
+}
+
+/**
+ * Records are untrusted content, but here they share the dashboard's origin. Without this check, markup injected into
+ * a page could load a record as a script, and the page's Content-Security-Policy would allow it.
+ */
+function checkDestination(exchange: Exchange): void {
+  const destination = exchange.headers["sec-fetch-dest"];
+  if (destination === undefined || ALLOWED_DESTINATIONS.has(destination)) return;
+  throw new PicoError("forbidden_origin", `records are data: a page may fetch them, not load them as ${shorten(destination)}`);
+}

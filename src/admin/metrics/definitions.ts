@@ -1,0 +1,356 @@
+/**
+ * The table of a node's metrics, which `docs/metrics.md` explains. Names follow the Prometheus conventions: base units,
+ * `_total` for counters, and the standard `process_` names. Label values come from fixed sets, so the size of a scrape
+ * does not depend on the streams.
+ */
+
+import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
+import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
+import { ERROR_CODES, STATUS_CLASSES, type Traffic } from "../../protocol/http/request-stats.ts";
+import { STORE_OPERATIONS, type StoreCallFigures } from "../../storage/metered-object-store.ts";
+import type { CoreFigures, NodeFigures } from "./node-stats.ts";
+
+export type Labels = Readonly<Record<string, string>>;
+
+export interface Value {
+  readonly labels: Labels;
+  readonly value: number;
+}
+
+export interface Durations {
+  readonly labels: Labels;
+  readonly durations: DurationHistogram;
+}
+
+interface Definition {
+  readonly name: string;
+  readonly help: string;
+  readonly labels: readonly string[];
+}
+
+export type ValueDefinition = Definition & { readonly type: "gauge" | "counter"; read(stats: NodeFigures): readonly Value[] };
+export type HistogramDefinition = Definition & { readonly type: "histogram"; read(stats: NodeFigures): readonly Durations[] };
+export type MetricDefinition = ValueDefinition | HistogramDefinition;
+
+/** A metric without labels. It has no value while `read` returns null. */
+function single(type: "gauge" | "counter", name: string, help: string, read: (stats: NodeFigures) => number | null): ValueDefinition {
+  return {
+    type,
+    name,
+    help,
+    labels: [],
+    read: (stats) => {
+      const value = read(stats);
+      return value === null ? [] : [{ labels: {}, value }];
+    },
+  };
+}
+
+const gauge = (name: string, help: string, read: (stats: NodeFigures) => number | null) => single("gauge", name, help, read);
+const counter = (name: string, help: string, read: (stats: NodeFigures) => number | null) => single("counter", name, help, read);
+
+/** These have no value until the metadata is loaded. */
+const coreGauge = (name: string, help: string, read: (core: CoreFigures) => number | null) =>
+  gauge(name, help, ({ core }) => (core === null ? null : read(core)));
+const coreCounter = (name: string, help: string, read: (core: CoreFigures) => number) =>
+  counter(name, help, ({ core }) => (core === null ? null : read(core)));
+
+/** A metric with one value per combination of labels. */
+function labelled(
+  type: "gauge" | "counter",
+  name: string,
+  help: string,
+  labels: readonly string[],
+  read: (stats: NodeFigures) => readonly Value[],
+): ValueDefinition {
+  return { type, name, help, labels, read };
+}
+
+function histogram(name: string, help: string, read: (stats: NodeFigures) => DurationHistogram | null): HistogramDefinition {
+  return {
+    type: "histogram",
+    name,
+    help,
+    labels: [],
+    read: (stats) => {
+      const durations = read(stats);
+      return durations === null ? [] : [{ labels: {}, durations }];
+    },
+  };
+}
+
+const coreHistogram = (name: string, help: string, read: (core: CoreFigures) => DurationHistogram) =>
+  histogram(name, help, ({ core }) => (core === null ? null : read(core)));
+
+function perProtocol(stats: NodeFigures, values: (traffic: Traffic) => readonly Value[]): Value[] {
+  return Object.entries(stats.traffic).flatMap(([protocol, traffic]) =>
+    values(traffic).map(({ labels, value }) => ({ labels: { protocol, ...labels }, value })),
+  );
+}
+
+function perCache(stats: NodeFigures, read: (cache: CoreFigures["caches"]["log"]) => number): Value[] {
+  return Object.entries(stats.core?.caches ?? {}).map(([cache, cacheStats]) => ({ labels: { cache }, value: read(cacheStats) }));
+}
+
+function perLoop(stats: NodeFigures, read: (loop: LoopFigures) => number | null): Value[] {
+  return (stats.core?.loops ?? []).flatMap((loop) => {
+    const value = read(loop);
+    return value === null ? [] : [{ labels: { loop: loop.name }, value }];
+  });
+}
+
+const seconds = (ms: number) => ms / 1000;
+const flag = (isSet: boolean) => (isSet ? 1 : 0);
+
+const REQUESTS: readonly MetricDefinition[] = [
+  labelled("counter", "pico_http_requests_total", "Requests served", ["protocol", "operation", "status"], (stats) =>
+    perProtocol(stats, ({ operations }) =>
+      [...operations].flatMap(([operation, { answers }]) =>
+        STATUS_CLASSES.map((status) => ({ labels: { operation, status }, value: answers[status] })),
+      ),
+    ),
+  ),
+  labelled("counter", "pico_http_errors_total", "Requests that returned an error, by error code", ["protocol", "code"], (stats) =>
+    perProtocol(stats, (traffic) => ERROR_CODES.map((code) => ({ labels: { code }, value: traffic.errorCount(code) }))),
+  ),
+  {
+    type: "histogram",
+    name: "pico_http_request_duration_seconds",
+    help: "Time from request headers to response headers, including the wait of a live read",
+    labels: ["protocol", "operation"],
+    read: ({ traffic }) =>
+      Object.entries(traffic).flatMap(([protocol, { operations }]) =>
+        [...operations].map(([operation, { durations }]) => ({ labels: { protocol, operation }, durations })),
+      ),
+  },
+  labelled("gauge", "pico_live_readers", "Open live reads", ["protocol", "kind"], (stats) =>
+    perProtocol(stats, ({ longPollCount, eventStreamCount }) => [
+      { labels: { kind: "long_poll" }, value: longPollCount },
+      { labels: { kind: "sse" }, value: eventStreamCount },
+    ]),
+  ),
+];
+
+const STREAMS: readonly MetricDefinition[] = [
+  histogram("pico_append_duration_seconds", "Time from accepting an append until it is durable", ({ streams }) => streams.appends),
+  counter("pico_appended_records_total", "Records appended", ({ streams }) => streams.appendRecords),
+  counter("pico_appended_bytes_total", "Key, body and header bytes of records appended", ({ streams }) => streams.appendBytes),
+  histogram("pico_read_duration_seconds", "Time to read a page of records", ({ streams }) => streams.reads),
+  counter("pico_read_records_total", "Records in pages built for readers", ({ streams }) => streams.readRecords),
+  counter("pico_read_bytes_total", "Key, body and header bytes in pages built for readers", ({ streams }) => streams.readBytes),
+  coreGauge(
+    "pico_streams",
+    "Streams in the cluster, including deleted ones that are retained for their forks",
+    ({ streamCount }) => streamCount,
+  ),
+  coreGauge("pico_open_streams", "Streams in use on this node", ({ openCount }) => openCount),
+  coreGauge("pico_expiring_streams", "Streams whose expiry deadlines this node tracks", ({ watchedCount }) => watchedCount),
+  coreGauge("pico_parked_reads", "Live reads waiting for a record", ({ waiterCount }) => waiterCount),
+];
+
+const WAL: readonly MetricDefinition[] = [
+  coreHistogram(
+    "pico_wal_flush_duration_seconds",
+    "Time from the first attempt to write a WAL segment until it is durable",
+    ({ engine }) => engine.wal.flushes,
+  ),
+  coreCounter("pico_wal_segments_total", "WAL segments made durable", ({ engine }) => engine.wal.segmentCount),
+  coreCounter("pico_wal_written_bytes_total", "Bytes of WAL segments made durable", ({ engine }) => engine.wal.segmentBytes),
+  coreGauge("pico_wal_in_flight_segments", "WAL segments being written", ({ engine }) => engine.wal.inFlightCount),
+  coreGauge("pico_wal_undurable_bytes", "Bytes accepted that are not yet durable", ({ engine }) => engine.wal.undurableBytes),
+  coreGauge("pico_wal_backlog_bytes", "Memory used by WAL entries that are not yet uploaded", ({ engine }) => engine.backlogCostBytes),
+  coreGauge("pico_wal_backlog_limit_bytes", "Backlog size at which appends are rejected", ({ engine }) => engine.backlogBytesMax),
+  coreGauge("pico_wal_unuploaded_bytes", "Bytes of WAL entries that are not yet uploaded", ({ engine }) => engine.backlogBytes),
+  coreGauge("pico_wal_oldest_pending_seconds", "Age of the oldest entry that is not part of an upload; 0 if there is none", ({ engine }) =>
+    seconds(engine.oldestPendingAgeMs ?? 0),
+  ),
+  coreGauge("pico_wal_stalled", "1 while appends are rejected because the WAL accepts no writes or its backlog is full", ({ engine }) =>
+    flag(engine.isStalled),
+  ),
+];
+
+const UPLOADS: readonly MetricDefinition[] = [
+  coreHistogram(
+    "pico_upload_duration_seconds",
+    "Duration of committed uploads, including failed attempts",
+    ({ engine }) => engine.uploads.durations,
+  ),
+  coreCounter("pico_upload_failures_total", "Failed upload attempts", ({ engine }) => engine.uploads.failureCount),
+  coreCounter("pico_uploaded_objects_total", "Data objects written", ({ engine }) => engine.uploads.objectCount),
+  coreCounter("pico_uploaded_bytes_total", "Bytes of data objects written", ({ engine }) => engine.uploads.objectBytes),
+  labelled("gauge", "pico_objects", "Data objects in the metadata", ["state"], ({ core }) =>
+    core === null
+      ? []
+      : [
+          { labels: { state: "prepared" }, value: core.objects.prepared },
+          { labels: { state: "live" }, value: core.objects.levels.reduce((sum, { objects }) => sum + objects, 0) },
+          { labels: { state: "destroyed" }, value: core.objects.destroyed },
+        ],
+  ),
+  coreCounter("pico_compactions_total", "Completed merges of data objects", ({ compaction }) => compaction.planCount),
+  coreCounter("pico_compaction_failures_total", "Failed compaction rounds", ({ compaction }) => compaction.failureCount),
+  coreCounter("pico_compaction_read_bytes_total", "Bytes that compaction read", ({ compaction }) => compaction.bytesRead),
+  coreCounter("pico_compaction_written_bytes_total", "Bytes that compaction wrote", ({ compaction }) => compaction.bytesWritten),
+  coreCounter(
+    "pico_compaction_dropped_bytes_total",
+    "Bytes by which compaction shrank the live objects",
+    ({ compaction }) => compaction.bytesDropped,
+  ),
+  coreCounter("pico_dead_objects_total", "Data objects destroyed without a merge", ({ compaction }) => compaction.deadObjectCount),
+  coreGauge("pico_compaction_unusable_objects", "Data objects that cannot be compacted", ({ compaction }) => compaction.unusableCount),
+  coreCounter("pico_removed_objects_total", "Destroyed data objects that this process deleted", ({ removal }) => removal.removedCount),
+  coreCounter(
+    "pico_removal_refusals_total",
+    "Deletes of data objects that the store rejected or did not respond to",
+    ({ removal }) => removal.refusalCount,
+  ),
+  coreGauge("pico_removal_refused_objects", "Destroyed data objects whose last delete was rejected", ({ removal }) => removal.refused),
+  coreGauge("pico_object_bytes", "Bytes of live data objects", ({ objects }) => objects.levels.reduce((sum, { bytes }) => sum + bytes, 0)),
+];
+
+/** Returns one value per store operation, or none until the stores are opened. */
+function perStoreOperation<T>(stats: NodeFigures, read: (calls: StoreCallFigures) => T): readonly { labels: Labels; value: T }[] {
+  const { store } = stats;
+  return store === null ? [] : STORE_OPERATIONS.map((operation) => ({ labels: { operation }, value: read(store[operation]) }));
+}
+
+const STORE: readonly MetricDefinition[] = [
+  {
+    type: "histogram",
+    name: "pico_store_request_duration_seconds",
+    help: "Duration of object store calls for data and WAL, including failures and retries",
+    labels: ["operation"],
+    read: (stats) => perStoreOperation(stats, ({ durations }) => durations).map(({ labels, value: durations }) => ({ labels, durations })),
+  },
+  labelled("counter", "pico_store_failures_total", "Object store calls that failed or were partly rejected", ["operation"], (stats) =>
+    perStoreOperation(stats, ({ failureCount }) => failureCount),
+  ),
+  labelled("counter", "pico_store_bytes_total", "Bytes of objects created or read", ["operation"], ({ store }) =>
+    store === null
+      ? []
+      : [
+          { labels: { operation: "create" }, value: store.create.bytes },
+          { labels: { operation: "read" }, value: store.read.bytes },
+        ],
+  ),
+];
+
+const LOG: readonly MetricDefinition[] = [
+  coreGauge("pico_log_applied_index", "Last applied row of the command log", ({ metadata }) => metadata.appliedIndex),
+  coreGauge(
+    "pico_log_unapplied_rows",
+    "Rows not yet applied, as of the last read of the command log",
+    ({ metadata }) => metadata.unappliedCount,
+  ),
+  gauge(
+    "pico_log_last_applied_timestamp_seconds",
+    "When a row was last applied; no value if none was since startup",
+    ({ core, toWallMs }) => (core === null || core.metadata.lastAppliedMs === null ? null : seconds(toWallMs(core.metadata.lastAppliedMs))),
+  ),
+  coreGauge("pico_log_waiting_commands", "Commands waiting to be sent", ({ metadata }) => metadata.waitingCount),
+  coreHistogram(
+    "pico_log_propose_duration_seconds",
+    "Time from proposing a command until it is applied",
+    ({ metadata }) => metadata.proposals,
+  ),
+  coreGauge("pico_lease_held", "1 while this node runs maintenance", ({ metadata }) => flag(metadata.isLeaseHeld)),
+  coreGauge(
+    "pico_state_differing_nodes",
+    "Nodes whose metadata state differs from this node's at the same command; any value above 0 is a defect",
+    ({ metadata }) => metadata.differingCount,
+  ),
+  coreGauge(
+    "pico_snapshot_index",
+    "Index of the stored snapshot, as far as this node knows",
+    ({ metadata }) => metadata.snapshot.lastAppliedIndex,
+  ),
+  coreCounter("pico_snapshots_total", "Snapshots that this process wrote", ({ metadata }) => metadata.snapshot.taken),
+  coreCounter(
+    "pico_snapshot_conflicts_total",
+    "Snapshots that were preceded by another node's snapshot",
+    ({ metadata }) => metadata.snapshot.failed,
+  ),
+  coreGauge("pico_snapshot_last_bytes", "Bytes written for the last snapshot", ({ metadata }) => metadata.snapshot.lastBytes),
+  coreGauge("pico_snapshot_last_duration_seconds", "Duration of the last snapshot", ({ metadata }) =>
+    seconds(metadata.snapshot.lastDurationMs),
+  ),
+  coreGauge("pico_snapshot_last_timestamp_seconds", "When this process last wrote a snapshot; no value before the first", ({ metadata }) =>
+    metadata.snapshot.lastAtMs === 0 ? null : seconds(metadata.snapshot.lastAtMs),
+  ),
+];
+
+const SCRUB: readonly MetricDefinition[] = [
+  gauge("pico_scrub_last_success_timestamp_seconds", "End of this node's last complete scrub; no value before the first", ({ core }) =>
+    core === null || core.scrubSucceededAtMs === null ? null : seconds(core.scrubSucceededAtMs),
+  ),
+  labelled("gauge", "pico_scrub_findings", "Findings of this node's last scrub; no value before the first", ["finding"], ({ core }) => {
+    const report = core?.lastScrub?.report;
+    if (report === undefined) return [];
+    return [
+      { labels: { finding: "missing" }, value: report.missing.count },
+      { labels: { finding: "damaged" }, value: report.wrongSize.count + report.damaged.count },
+      { labels: { finding: "orphan" }, value: report.orphans.count },
+      { labels: { finding: "unexplained" }, value: report.unexplained.count },
+    ];
+  }),
+];
+
+const CACHES: readonly MetricDefinition[] = [
+  labelled("gauge", "pico_cache_bytes", "Bytes cached, including overhead", ["cache"], (stats) => perCache(stats, ({ bytes }) => bytes)),
+  labelled("gauge", "pico_cache_limit_bytes", "Limit on the cached bytes that are also in the store", ["cache"], (stats) =>
+    perCache(stats, ({ bytesMax }) => bytesMax),
+  ),
+  labelled("gauge", "pico_cache_entries", "Entries cached", ["cache"], (stats) => perCache(stats, ({ entries }) => entries)),
+  labelled("counter", "pico_cache_hits_total", "Cache hits", ["cache"], (stats) => perCache(stats, ({ hits }) => hits)),
+  labelled("counter", "pico_cache_misses_total", "Cache misses", ["cache"], (stats) => perCache(stats, ({ misses }) => misses)),
+  labelled("counter", "pico_cache_evictions_total", "Entries evicted", ["cache"], (stats) => perCache(stats, ({ evictions }) => evictions)),
+];
+
+const LOOPS: readonly MetricDefinition[] = [
+  labelled("gauge", "pico_loop_last_success_timestamp_seconds", "End of a background loop's last successful round", ["loop"], (stats) =>
+    perLoop(stats, ({ lastSuccessMs }) => (lastSuccessMs === null ? null : seconds(stats.toWallMs(lastSuccessMs)))),
+  ),
+  labelled("gauge", "pico_loop_interval_seconds", "Time between rounds of a background loop while it has little work", ["loop"], (stats) =>
+    perLoop(stats, ({ intervalMs }) => seconds(intervalMs)),
+  ),
+  labelled("counter", "pico_loop_failures_total", "Failed rounds of a background loop", ["loop"], (stats) =>
+    perLoop(stats, ({ failures }) => failures),
+  ),
+];
+
+const PROCESS: readonly MetricDefinition[] = [
+  gauge("pico_ready", "1 while this node is ready for requests", ({ isReady }) => flag(isReady)),
+  labelled("counter", "pico_problems_total", "Warnings and errors logged", ["level"], ({ problems }) => [
+    { labels: { level: "warn" }, value: problems.warn },
+    { labels: { level: "error" }, value: problems.error },
+  ]),
+  histogram(
+    "pico_event_loop_delay_seconds",
+    "How late a timer fired, measured ten times a second",
+    ({ eventLoopDelays }) => eventLoopDelays,
+  ),
+  gauge("process_resident_memory_bytes", "Resident memory", ({ residentBytes }) => residentBytes),
+  gauge(
+    "process_open_fds",
+    "Open file descriptors, including sockets; no value if the platform does not report them",
+    ({ openFileDescriptors }) => openFileDescriptors,
+  ),
+  counter("process_cpu_seconds_total", "User and system CPU time", ({ cpuSeconds }) => cpuSeconds),
+  gauge("process_start_time_seconds", "When the process started", ({ startedAtMs }) => seconds(startedAtMs)),
+  labelled("gauge", "pico_build_info", "Always 1; the labels give the running versions", ["version", "bun"], ({ version, bunVersion }) => [
+    { labels: { version, bun: bunVersion }, value: 1 },
+  ]),
+];
+
+export const METRICS: readonly MetricDefinition[] = [
+  ...REQUESTS,
+  ...STREAMS,
+  ...WAL,
+  ...UPLOADS,
+  ...STORE,
+  ...LOG,
+  ...SCRUB,
+  ...CACHES,
+  ...LOOPS,
+  ...PROCESS,
+];

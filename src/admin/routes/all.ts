@@ -1,0 +1,32 @@
+/** All routes of the admin API, one Elysia plugin per resource. */
+import { type AnyElysia, Elysia } from "elysia";
+import { openApiDocument } from "../openapi/document.ts";
+import { COMMON_FAILURES } from "../openapi/error-responses.ts";
+import type { AdminSource } from "../service/admin-service.ts";
+import { activityRoutes } from "./activity.ts";
+import { clusterRoutes } from "./cluster.ts";
+import { gcRoutes } from "./gc.ts";
+import { healthRoutes } from "./health.ts";
+import { metricsRoutes } from "./metrics.ts";
+import { nodeRoutes } from "./nodes.ts";
+import { documentRoutes } from "./openapi.ts";
+import { scrubRoutes } from "./scrub.ts";
+import { streamRoutes } from "./streams.ts";
+import { transferRoutes } from "./transfers.ts";
+
+/** The `routes` property of the result lists the method and path of every route that is served. */
+export function adminRoutes(source: AdminSource): AnyElysia {
+  const app: AnyElysia = new Elysia()
+    .guard({ response: COMMON_FAILURES })
+    .use(healthRoutes(source))
+    .use(clusterRoutes(source))
+    .use(nodeRoutes(source))
+    .use(transferRoutes(source))
+    .use(streamRoutes(source))
+    .use(scrubRoutes(source))
+    .use(gcRoutes(source))
+    .use(activityRoutes(source))
+    .use(metricsRoutes(source))
+    .use(documentRoutes(source, (durableStreamsUrl) => openApiDocument(app, durableStreamsUrl)));
+  return app;
+}

@@ -1,0 +1,37 @@
+/** The GC hold, which pauses all deletion from the object store, for example while an operator copies the store. */
+import { Elysia } from "elysia";
+import { jsonBody } from "../http/json-body.ts";
+import { BODY_TOO_LARGE, invalidBody, unavailable } from "../openapi/error-responses.ts";
+import { GcAnswer, GcOrder } from "../schemas/gc.ts";
+import { response } from "../schemas/response-schema.ts";
+import type { AdminSource } from "../service/admin-service.ts";
+
+export function gcRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Cluster"] })
+    .get("/admin/gc", () => source.removalHold(), {
+      response: { 200: response(GcAnswer, "The current hold", { heldUntilMs: null }) },
+      detail: {
+        summary: "Get the garbage collection hold",
+        description: "Returns the current hold as this node has applied it. `gc` in `/admin/cluster` shows what is waiting to be deleted.",
+      },
+    })
+    .post("/admin/gc", async ({ body }) => source.holdRemoval(body), {
+      ...jsonBody(GcOrder, {
+        description: "The duration of the hold, or its release",
+        example: { holdSeconds: 3600 },
+        ifEmpty: { send: '{"holdSeconds": 3600} or {"release": true}' },
+      }),
+      response: {
+        200: response(GcAnswer, "The resulting hold", { heldUntilMs: 1_760_000_003_600 }),
+        400: invalidBody("the body is an object: Expected union value"),
+        413: BODY_TOO_LARGE,
+        503: unavailable("This node is not serving, the database does not respond, or a node of the cluster runs an older version"),
+      },
+      detail: {
+        summary: "Hold or release garbage collection",
+        description:
+          "During a hold, no node of the cluster deletes anything from the object store, including the write-ahead log. A copy of the bucket then contains everything that its database refers to. " +
+          "A hold expires by itself; `gc` in `/admin/cluster` shows when.",
+      },
+    });
+}

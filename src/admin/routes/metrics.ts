@@ -1,0 +1,31 @@
+/** The Prometheus endpoint. */
+import { Type as t } from "@sinclair/typebox";
+import { Elysia } from "elysia";
+import { response } from "../schemas/response-schema.ts";
+import type { AdminSource } from "../service/admin-service.ts";
+
+/** The text format that every version of Prometheus reads. */
+const CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
+
+const EXAMPLE = `# HELP pico_appended_records_total Records appended
+# TYPE pico_appended_records_total counter
+pico_appended_records_total 2048
+`;
+
+export function metricsRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Node"] }).get(
+    "/metrics",
+    async ({ set }) => {
+      set.headers["content-type"] = CONTENT_TYPE;
+      return source.metrics();
+    },
+    {
+      response: { 200: response(t.String(), "The metrics", EXAMPLE) },
+      detail: {
+        summary: "Get metrics for Prometheus",
+        description:
+          "Returns this node's counters, durations and states in the Prometheus text format. The number of series does not depend on the streams.",
+      },
+    },
+  );
+}

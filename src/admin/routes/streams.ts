@@ -1,0 +1,71 @@
+/** Describes one stream from the metadata and its data objects. */
+import { Type as t } from "@sinclair/typebox";
+import { Elysia } from "elysia";
+import { parseStreamName } from "../../protocol/wire/stream-name.ts";
+import { failure, unavailable } from "../openapi/error-responses.ts";
+import { NAME_PARAMETER } from "../openapi/shared.ts";
+import { StreamAnswer } from "../schemas/cluster.ts";
+import { response } from "../schemas/response-schema.ts";
+import type { AdminSource } from "../service/admin-service.ts";
+
+const STREAM_EXAMPLE = {
+  name: "/orders/live",
+  streamId: 7,
+  ownerNodeId: 1,
+  ownerAdvertisedAddress: "http://127.0.0.1:4437",
+  ownerLocal: true,
+  contentType: "text/plain",
+  kafkaTopic: null,
+  ttlSeconds: null,
+  expiresAtMs: null,
+  closed: false,
+  state: "opened",
+  epoch: 1,
+  nodeId: 1,
+  startOffset: 0,
+  endOffset: 3,
+  pendingTransfer: null,
+  createdAtMs: 1_760_000_000_000,
+  deadlineMs: null,
+  deleted: false,
+  fork: null,
+  forks: { count: 1, items: [{ name: "/orders/replay", streamId: 9, offset: 2, deleted: false }] },
+  objects: { coveringCount: 1, isComplete: true, items: [{ objectId: 4, level: 0, startOffset: 0, endOffset: 3, bytes: 4096 }] },
+  serving: {
+    nextOffset: 5,
+    closed: false,
+    liveReads: 2,
+    producers: { count: 1, items: [{ id: "worker-1", epoch: "0", lastSeq: "4", lastUsedMs: 1_760_000_000_123 }] },
+  },
+} satisfies typeof StreamAnswer.static;
+
+/** `parseStreamName` validates the name, because the rules apply to its decoded bytes. */
+const StreamParams = t.Object(
+  { name: t.String({ ...NAME_PARAMETER.schema, description: NAME_PARAMETER.description, examples: [NAME_PARAMETER.example] }) },
+  { noValidate: true },
+);
+
+export function streamRoutes(source: AdminSource) {
+  return new Elysia({ tags: ["Cluster"] }).get(
+    "/admin/streams/:name",
+    async ({ params, status }) => {
+      const name = parseStreamName(`/${params.name}`);
+      return (await source.stream(name)) ?? status(404, { error: `there is no stream ${name}` });
+    },
+    {
+      params: StreamParams,
+      response: {
+        200: response(StreamAnswer, "The stream", STREAM_EXAMPLE),
+        400: failure("The name is invalid", 'stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),
+        404: failure("No stream has this name", "there is no stream /orders/live"),
+        503: unavailable("The metadata is not loaded yet, or the object store does not respond"),
+      },
+      detail: {
+        summary: "Inspect a stream",
+        description:
+          "Returns the stream's metadata, which of its records are in data objects, and its state on this node if it is served here. " +
+          "It neither opens the stream nor takes ownership of it. It reads from the object store, so it is slow if the store is.",
+      },
+    },
+  );
+}

@@ -1,0 +1,100 @@
+/** The response schema of `GET /admin/activity`. */
+import { Type as t } from "@sinclair/typebox";
+import { Count, Nullable, OneOf, Timestamp } from "./common.ts";
+
+const Duration = (description: string) => Nullable(t.Number({ minimum: 0, description: `${description}, in ms` }), "if there was none");
+const LastTime = (description: string) => Nullable(Timestamp(description), "if it has not happened yet");
+
+const Sample = t.Object({
+  atMs: Timestamp("End of the sample"),
+  spanMs: t.Number({ minimum: 0, description: "Length of the sample, in ms. Divide the counts by it to get rates" }),
+  appends: Count("Appends that became durable"),
+  appendRecords: Count("Records appended, including those sent with a create"),
+  appendBytes: Count("Key, body and header bytes of the appended records"),
+  reads: Count("Pages read, including those of live reads"),
+  readRecords: Count("Records in those pages"),
+  readBytes: Count("Key, body and header bytes in those pages"),
+  refused: Count("Requests rejected with 429 or 503 because the node could not serve them at the time"),
+  failed: Count("Requests that failed with any other 5xx status"),
+  appendP50Ms: Duration("Median time until an append was durable"),
+  appendP99Ms: Duration("99th percentile of the time until an append was durable"),
+  appendMaxMs: Duration("Longest time until an append was durable"),
+  readP50Ms: Duration("Median time to read a page"),
+  readP99Ms: Duration("99th percentile of the time to read a page"),
+  readMaxMs: Duration("Longest time to read a page"),
+  eventLoopDelayMs: t.Number({ minimum: 0, description: "Longest delay of a timer, in ms" }),
+});
+
+const Cache = t.Object({
+  bytes: Count("Bytes cached, including overhead"),
+  bytesMax: Count("Limit on the cached bytes that are also in the store"),
+  entries: Count("Entries cached"),
+  hits: Count("Hits since startup"),
+  misses: Count("Misses since startup"),
+  evictions: Count("Evictions since startup"),
+});
+
+export const ActivityAnswer = t.Object(
+  {
+    nowMs: Timestamp("Current time on the node's clock, which all other times here use"),
+    startedAtMs: Timestamp("When the process started"),
+    intervalMs: Count("Time between samples while the node keeps up, in ms"),
+    samples: t.Array(Sample, { description: "The last ten minutes, or the samples after `since`; oldest first" }),
+    backlog: t.Object({
+      walBytes: Count("Memory used by WAL entries that are not yet in a data object, in bytes"),
+      walBytesMax: Count("Value of `walBytes` at which appends are rejected; 0 until the metadata is loaded"),
+      unuploadedBytes: Count("Size of those entries, which the next uploads will write"),
+      undurableBytes: Count("Bytes accepted that the WAL has not yet confirmed"),
+      segmentsInFlight: Count("WAL segments being written"),
+      isStalled: t.Boolean({ description: "Appends are rejected because the WAL fails or does not respond, or its backlog is full" }),
+      oldestAgeMs: Duration("Age of the oldest entry that is not part of an upload"),
+    }),
+    uploads: t.Object({
+      count: Count("Uploads committed since startup"),
+      failures: Count("Failed attempts since startup"),
+      objects: Count("Data objects written since startup"),
+      bytes: Count("Their total size"),
+    }),
+    log: t.Object({
+      appliedIndex: Count("Last applied row of the command log"),
+      lastAppliedAtMs: LastTime("When this node last applied a row"),
+      unapplied: Count("Rows not yet applied, as of the last read of the log"),
+      waitingCommands: Count("Commands waiting to be sent"),
+      isLeaseHeld: t.Boolean({ description: "This node currently runs maintenance" }),
+    }),
+    loops: t.Array(
+      t.Object({
+        name: t.String({ description: "Lower case with underscores; never changes" }),
+        intervalMs: t.Number({ minimum: 0, description: "Time between rounds while there is little work, in ms" }),
+        lastSuccessAtMs: LastTime("End of the last successful round"),
+        lastFailureAtMs: LastTime("End of the last failed round"),
+        lastError: Nullable(t.String({ description: "Message of the last failure, even if later rounds succeeded" }), "if none has failed"),
+        failures: Count("Failed rounds since startup"),
+      }),
+      { description: "Background loops. If a loop's last success is much older than its interval, it is failing, hung or dead" },
+    ),
+    errors: t.Array(
+      t.Object({
+        atMs: Timestamp("Latest occurrence"),
+        level: OneOf(["warn", "error"], "Log level"),
+        message: t.String({ description: "The log message, at most 500 characters. It may contain text from clients" }),
+        count: t.Integer({ minimum: 1, description: "Number of occurrences" }),
+      }),
+      { description: "The last 20 distinct warnings and errors in the log, newest first" },
+    ),
+    readers: t.Object({
+      longPoll: Count("Waiting long polls"),
+      sse: Count("Open event streams"),
+      parked: Count("Live reads waiting for a record"),
+    }),
+    streams: t.Object({
+      count: Count("Streams, including deleted ones that are retained for their forks"),
+      open: Count("Streams in use on this node"),
+    }),
+    caches: t.Object({ log: Cache, block: Cache }, { description: "`log` caches recent WAL entries, `block` blocks of data objects" }),
+    memory: t.Object({ residentBytes: Count("Resident memory of the process") }),
+  },
+  { $id: "Activity" },
+);
+
+export type Activity = typeof ActivityAnswer.static;

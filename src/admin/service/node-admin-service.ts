@@ -1,0 +1,194 @@
+/** What the admin listener tells, taken from the node's parts at the moment it asks. */
+
+import type { Settings } from "../../config/settings.ts";
+import type { NodeCore } from "../../core/node-core.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
+import { PicoError, unavailable } from "../../lib/errors.ts";
+import { ADMIN_ITEMS_MAX, PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
+import { isRemovalHeld } from "../../metadata/log/gc-hold.ts";
+import type { ObjectFigures } from "../../metadata/state/object-counts.ts";
+import type { View } from "../../metadata/state/view.ts";
+import type { FailoverEvent, MoveEvent } from "../../ownership/cluster-history.ts";
+import { takeTurn, type WorkQueue } from "../../protocol/codec/work-queue.ts";
+import type { NodeWatch } from "../metrics/collector.ts";
+import type { ClusterAnswer, ReadyAnswer } from "../schemas/cluster.ts";
+import type { GcAnswer } from "../schemas/gc.ts";
+import type { AdminSource } from "./admin-service.ts";
+import { describeNodes, hearingOf } from "./nodes.ts";
+import { orderRemoval, orderSlots, orderTransfer } from "./operations.ts";
+import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
+import { describeStream } from "./stream.ts";
+
+export interface AdminSourceParts {
+  readonly settings: Settings;
+  readonly clock: Clock;
+  /** Null while the metadata is being loaded. */
+  readonly core: () => NodeCore | null;
+  readonly isServing: () => boolean;
+  readonly watch: NodeWatch;
+  readonly work: WorkQueue;
+  readonly advertisedAddress: () => string;
+  readonly durableStreamsUrl: () => string | null;
+}
+
+const NO_OBJECTS: ObjectFigures = { levels: [], prepared: 0, destroyed: 0, oldestDestroyedIndex: null };
+
+export function createAdminSource(parts: AdminSourceParts): AdminSource {
+  const { settings, clock, core, advertisedAddress } = parts;
+  return {
+    ready: () => describeReadiness(parts),
+    cluster: () => describeCluster(parts),
+    activity: (sinceMs) => takeTurn(parts.work, "admin").then(() => parts.watch.activity(sinceMs)),
+    metrics: () => parts.watch.metrics(),
+    durableStreamsUrl: parts.durableStreamsUrl,
+    nodes: () => {
+      const node = core();
+      if (node === null) return { nodes: [], nodeCount: 0 };
+      return describeNodes(node.metadata, settings.nodeId, hearingOf(node, clock));
+    },
+    transfer: async (order) => inTime(clock, orderTransfer(serving(core()), clock, order)),
+    setSlots: async (nodeId, slots) => {
+      const node = serving(core());
+      return inTime(clock, orderSlots(node.metadata, nodeId, slots, settings.nodeId, hearingOf(node, clock)));
+    },
+    removeNode: async (nodeId) => inTime(clock, orderRemoval(serving(core()), nodeId)),
+    scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
+    startScrub: (order) => {
+      const node = core();
+      if (node?.isReady !== true) throw starting();
+      const running = node.maintenance.scrubber.start(toScrubRequest(order));
+      return running === null ? null : describeScrub(node.maintenance.scrubber.run, settings.scrubIntervalSeconds);
+    },
+    removalHold: () => describeHold(core()),
+    holdRemoval: async (order) => {
+      const node = serving(core());
+      const { metadata } = node;
+      const untilMs = "holdSeconds" in order ? metadata.databaseNowMs() + order.holdSeconds * 1000 : null;
+      const hold = metadata.propose({ type: "hold_removal", untilMs: untilMs === null ? null : Math.ceil(untilMs) });
+      const outcome = await inTime(clock, hold.outcome);
+      if (!outcome.applied) throw unavailable(`the hold was refused (${outcome.code})`);
+      return describeHold(node);
+    },
+    stream: async (name) => {
+      const node = core();
+      if (node === null) throw starting();
+      const entry = node.metadata.view.streamByName(name);
+      return entry === null ? null : describeStream(entry, node, { nodeId: settings.nodeId, address: advertisedAddress() });
+    },
+  };
+}
+
+function serving(node: NodeCore | null): NodeCore {
+  if (node?.isReady !== true) throw starting();
+  return node;
+}
+
+/** What `order` comes to. A database that does not answer keeps no operator waiting for ever; rejects with `unknown_outcome` then. */
+async function inTime<T>(clock: Clock, order: Promise<T>): Promise<T> {
+  const done = new AbortController();
+  const late = sleep(clock, PROPOSAL_WAIT_MS, done.signal).then(() => {
+    throw new PicoError("unknown_outcome", "the database does not answer; the order may take effect once it does");
+  });
+  return Promise.race([order, late]).finally(() => done.abort());
+}
+
+function starting(): PicoError {
+  return unavailable("this node is starting");
+}
+
+export interface ReadinessParts {
+  readonly settings: Pick<Settings, "nodeId">;
+  readonly core: () => NodeCore | null;
+  readonly isServing: () => boolean;
+}
+
+export function describeReadiness({ settings, core, isServing }: ReadinessParts): typeof ReadyAnswer.static {
+  const node = core();
+  const serving = isServing();
+  const registered = node?.isReady ?? false;
+  const recovery = node?.recovery ?? null;
+  return {
+    ready: serving && registered,
+    serving,
+    registered,
+    appliedIndex: node?.metadata.view.appliedIndex ?? 0,
+    nodeId: settings.nodeId,
+    phase: node?.phase ?? "opening",
+    stalled: node?.engine.figures.isStalled ?? false,
+    recovery: recovery === null ? null : { step: recovery.step, segments: recovery.segments, bytes: recovery.bytes },
+  };
+}
+
+function describeCluster({ settings, core, advertisedAddress }: AdminSourceParts): typeof ClusterAnswer.static {
+  const node = core();
+  const view = node?.metadata.view ?? null;
+  const { levels, prepared, destroyed, oldestDestroyedIndex } = view?.objectFigures() ?? NO_OBJECTS;
+  const live = levels.reduce((sum, level) => sum + level.objects, 0);
+  const uploaded = levels.find(({ level }) => level === 0)?.objects ?? 0;
+  return {
+    clusterId: settings.clusterId,
+    clusterIdentity: node?.metadata.clusterIdentity ?? null,
+    nodeId: settings.nodeId,
+    nodeEpoch: node?.metadata.registration?.nodeEpoch ?? 0,
+    advertisedAddress: advertisedAddress(),
+    registered: node?.isReady ?? false,
+    appliedIndex: view?.appliedIndex ?? 0,
+    streamCount: view?.streamCount ?? 0,
+    objectCount: live,
+    streamSetObjectCount: uploaded,
+    streamObjectCount: live - uploaded,
+    preparedObjectCount: prepared,
+    kvEntryCount: 0,
+    kvBytes: 0,
+    levels: [...levels],
+    gc: {
+      backlog: destroyed,
+      oldestSeq: oldestDestroyedIndex,
+      nextSeq: view?.appliedIndex ?? 0,
+      ...describeHold(node),
+      ...describeRefusals(node),
+      refusedSegments: node?.engine.trimmer.refusedCount ?? 0,
+    },
+    destroyedObjectBacklog: destroyed,
+    snapshot: node?.metadata.snapshotFigures ?? { lastAppliedIndex: 0, lastBytes: 0, lastDurationMs: 0, lastAtMs: 0, taken: 0, failed: 0 },
+    mirror: node?.mirror?.figures ?? null,
+    scrub: summarizeScrub(node?.maintenance.scrubber.run ?? null),
+    leaseHolder: node?.metadata.lease == null ? null : node.metadata.isLeaseHeld,
+    pendingTransfers: view === null ? [] : describeTransfers(view),
+    failovers: (node?.history.failovers ?? []).map(describeFailover),
+    moves: (node?.history.moves ?? []).map(describeMove),
+  };
+}
+
+function describeFailover(event: FailoverEvent): (typeof ClusterAnswer.static)["failovers"][number] {
+  const { victim, streamCount, fencedByNodeId, fencedAtMs, endedAtMs, heirNodeId } = event;
+  return { ...victim, streamCount, fencedByNode: fencedByNodeId, fencedAtMs, recoveredAtMs: endedAtMs, heirNode: heirNodeId };
+}
+
+function describeMove({ fromNodeId, toNodeId, ...rest }: MoveEvent): (typeof ClusterAnswer.static)["moves"][number] {
+  return { fromNode: fromNodeId, toNode: toNodeId, ...rest };
+}
+
+/** A hold that has run out is none; while the database's clock cannot be trusted none has. */
+function describeHold(node: NodeCore | null): typeof GcAnswer.static {
+  if (node === null || !isRemovalHeld(node.metadata)) return { heldUntilMs: null };
+  return { heldUntilMs: node.metadata.view.removalHeldUntilMs };
+}
+
+/** Of the lease holder: what another node knew when it was that says nothing any more. */
+function describeRefusals(node: NodeCore | null): Pick<(typeof ClusterAnswer.static)["gc"], "refused" | "refusedSinceMs" | "lastRefusal"> {
+  if (node === null || !node.metadata.isLeaseHeld) return { refused: 0, refusedSinceMs: null, lastRefusal: null };
+  const { refused, refusedSinceMs, lastRefusal } = node.maintenance.removal.figures;
+  return { refused, refusedSinceMs, lastRefusal };
+}
+
+function describeTransfers(view: View): (typeof ClusterAnswer.static)["pendingTransfers"] {
+  const transfers: (typeof ClusterAnswer.static)["pendingTransfers"] = [];
+  for (const entry of view.transferringStreams()) {
+    const { streamId, transfer } = entry;
+    if (transfer === null) continue;
+    transfers.push({ streamId, fromNode: view.ownerOf(entry)?.owner.name.nodeId ?? null, toNode: transfer.toNodeId });
+    if (transfers.length === ADMIN_ITEMS_MAX) break;
+  }
+  return transfers;
+}

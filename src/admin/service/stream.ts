@@ -1,0 +1,116 @@
+/** One stream, as an operator is told. */
+
+import type { Engine } from "../../engine/engine.ts";
+import type { StreamHoldings } from "../../engine/read/stream-objects.ts";
+import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
+import { isTransferPending } from "../../metadata/apply/ownership.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { View } from "../../metadata/state/view.ts";
+import type { SessionFigures, Streams } from "../../streams/service/streams.ts";
+import type { StreamAnswer } from "../schemas/cluster.ts";
+
+type Answer = typeof StreamAnswer.static;
+
+/** The node that answers. */
+export interface AnsweringNode {
+  readonly nodeId: number;
+  readonly address: string;
+}
+
+export interface DescribedNode {
+  readonly metadata: Metadata;
+  readonly engine: Engine;
+  readonly streams: Streams;
+}
+
+/** Asks the store for the data objects; everything else is at hand. */
+export async function describeStream(
+  { streamId }: StreamEntry,
+  { metadata, engine, streams }: DescribedNode,
+  local: AnsweringNode,
+): Promise<Answer | null> {
+  const { view } = metadata;
+  // One more than is told, which shows whether there are more.
+  const holdings = await engine.holdings(streamId, ADMIN_ITEMS_MAX + 1);
+  // What is told beside the objects is of one moment, which is now.
+  const entry = view.streamById(streamId);
+  if (entry === null) return null;
+  const figures = streams.inspect(streamId);
+  const { settings, startOffset, transfer } = entry;
+  const nodeId = view.ownerOf(entry)?.owner.name.nodeId ?? null;
+  return {
+    name: entry.name,
+    streamId,
+    ...describeOwner(metadata, entry, local),
+    contentType: settings.contentType,
+    kafkaTopic: null,
+    ttlSeconds: settings.ttlSeconds,
+    expiresAtMs: settings.expiresAtMs,
+    closed: figures?.isClosed ?? entry.isClosed,
+    state: nodeId === null ? "closed" : "opened",
+    epoch: entry.streamEpoch,
+    nodeId,
+    startOffset,
+    endOffset: Math.max(startOffset, holdings.tail?.nextOffset ?? entry.fork?.offset ?? 0),
+    pendingTransfer: transfer === null ? null : { fromNode: nodeId, toNode: transfer.toNodeId },
+    createdAtMs: entry.createdAtMs,
+    deadlineMs: streams.deadlineOf(entry),
+    deleted: entry.isDeleted,
+    fork: describeSource(view, entry),
+    forks: describeForks(view, entry),
+    objects: describeObjects(holdings),
+    serving: figures === null ? null : describeServing(figures),
+  };
+}
+
+/** As requests are routed: to the target of a transfer from its begin, and here where nobody owns the stream. */
+function describeOwner(
+  metadata: Pick<Metadata, "view" | "databaseNowMs">,
+  entry: StreamEntry,
+  local: AnsweringNode,
+): Pick<Answer, "ownerNodeId" | "ownerAdvertisedAddress" | "ownerLocal"> {
+  const { view } = metadata;
+  const { transfer } = entry;
+  const isMoving = transfer !== null && isTransferPending(view, entry, metadata.databaseNowMs());
+  const owner = isMoving ? view.currentRegistration(transfer.toNodeId) : (view.ownerOf(entry)?.owner ?? null);
+  if (owner === null || owner.name.nodeId === local.nodeId) {
+    return { ownerNodeId: local.nodeId, ownerAdvertisedAddress: local.address, ownerLocal: true };
+  }
+  const { pico, durableStreams } = owner.addresses;
+  return { ownerNodeId: owner.name.nodeId, ownerAdvertisedAddress: pico ?? durableStreams ?? "", ownerLocal: false };
+}
+
+function describeSource(view: View, { fork }: StreamEntry): Answer["fork"] {
+  if (fork === null) return null;
+  return { name: view.streamById(fork.sourceId)?.name ?? null, streamId: fork.sourceId, offset: fork.offset };
+}
+
+function describeForks(view: View, entry: StreamEntry): Answer["forks"] {
+  const items: Answer["forks"]["items"] = [];
+  for (const { name, streamId, fork, isDeleted } of view.forksOf(entry.streamId)) {
+    if (items.length === ADMIN_ITEMS_MAX) break;
+    items.push({ name, streamId, offset: fork?.offset ?? 0, deleted: isDeleted });
+  }
+  return { count: entry.forkCount, items };
+}
+
+function describeObjects({ holdings, coveringCount, isComplete }: StreamHoldings): Answer["objects"] {
+  const items = holdings.slice(0, ADMIN_ITEMS_MAX).map(({ object: { objectId, summary }, startOffset, endOffset }) => ({
+    objectId,
+    level: summary?.level ?? 0,
+    startOffset,
+    endOffset,
+    bytes: summary?.sizeBytes ?? 0,
+  }));
+  return { coveringCount, isComplete: isComplete && items.length === holdings.length, items };
+}
+
+function describeServing({ nextOffset, isClosed, waiterCount, producers }: SessionFigures): NonNullable<Answer["serving"]> {
+  const items: NonNullable<Answer["serving"]>["producers"]["items"] = [];
+  for (const [id, { producerEpoch, lastSeq, lastUsedMs }] of producers) {
+    if (items.length === ADMIN_ITEMS_MAX) break;
+    items.push({ id, epoch: String(producerEpoch), lastSeq: String(lastSeq), lastUsedMs });
+  }
+  return { nextOffset, closed: isClosed, liveReads: waiterCount, producers: { count: producers.size, items } };
+}

@@ -1,0 +1,31 @@
+/** `pico admin`: what operators ask a node through its admin listener. */
+
+import type { CommandGroup } from "../framework/command-group.ts";
+import { ADMIN_CLUSTER_COMMAND } from "./cluster.ts";
+import { ADMIN_FLAGS } from "./flags.ts";
+import { ADMIN_GC_COMMAND } from "./gc.ts";
+import { ADMIN_NODES_COMMAND } from "./nodes.ts";
+import { ADMIN_REMOVE_NODE_COMMAND } from "./remove-node.ts";
+import { ADMIN_SCRUB_COMMAND } from "./scrub.ts";
+import { ADMIN_SET_SLOTS_COMMAND } from "./set-slots.ts";
+import { ADMIN_STREAM_COMMAND } from "./stream.ts";
+import { ADMIN_TRANSFER_COMMAND } from "./transfer.ts";
+
+export const ADMIN_GROUP: CommandGroup = {
+  name: "admin",
+  summary: "look after a cluster",
+  description: [
+    "Asks a node through its admin listener. A refusal is told as the listener tells it: pico: 404 Not Found: there is no stream /x.",
+  ],
+  flags: ADMIN_FLAGS,
+  commands: [
+    ADMIN_CLUSTER_COMMAND,
+    ADMIN_NODES_COMMAND,
+    ADMIN_STREAM_COMMAND,
+    ADMIN_TRANSFER_COMMAND,
+    ADMIN_SET_SLOTS_COMMAND,
+    ADMIN_REMOVE_NODE_COMMAND,
+    ADMIN_SCRUB_COMMAND,
+    ADMIN_GC_COMMAND,
+  ],
+};

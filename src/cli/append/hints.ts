@@ -1,0 +1,65 @@
+/**
+ * The commands that `pico append` suggests after a failure. Each repeats the flags of the failed run, so it reaches the same
+ * stream from any shell. Lines are skipped with `--from-line`, not by a filter, so line numbers stay those of the file
+ * however often a run is resumed.
+ */
+import type { FlagValues } from "../framework/flag-values.ts";
+import { shellQuote } from "../framework/shell-quote.ts";
+import type { InputEncoding } from "./input-encoding.ts";
+import type { InputRemedy } from "./invalid-input.ts";
+
+export class AppendHints {
+  readonly #name: string;
+  readonly #values: FlagValues;
+
+  constructor(name: string, values: FlagValues) {
+    this.#name = shellQuote(name.startsWith("/") ? name : `/${name}`);
+    this.#values = values;
+  }
+
+  /** The command that prints the stream from `position`, or from its start if that is null. */
+  read(position: string | null): string {
+    return `pico read ${this.#name}${position === null ? "" : ` --from ${shellQuote(position)}`}${this.#serverFlags()}`;
+  }
+
+  /** The command that appends the same input from `line` on. */
+  resume(line: number, encoding: InputEncoding | null = null): string {
+    const encodingFlag = encoding === null ? this.#repeat("--encoding") : ` --encoding ${encoding}`;
+    return `${this.#append(`${line === 1 ? "" : ` --from-line ${line}`}${encodingFlag}`)} < FILE`;
+  }
+
+  /** Advice that ends in the command that gets past invalid input. */
+  remedy(remedy: InputRemedy): string {
+    switch (remedy.kind) {
+      case "skip":
+        return `correct it and resume there, or skip it with: ${this.resume(remedy.lastLine + 1)}`;
+      case "correct":
+        return `correct it, then resume with: ${this.resume(remedy.line)}`;
+      case "decode":
+        return `to read it in that encoding: ${this.resume(remedy.line, remedy.encoding)}`;
+      case "convert": {
+        const iconv = `iconv -f ${remedy.encoding.toUpperCase()} -t UTF-8`;
+        const source = remedy.line === 1 ? `${iconv} FILE` : `tail -n +${remedy.line} FILE | ${iconv}`;
+        return `to convert it: ${source} | ${this.#append("")}`;
+      }
+    }
+  }
+
+  #append(inputFlags: string): string {
+    return `pico append ${this.#name}${inputFlags}${this.#repeat("--batch", "--content-type", "--retry-sec")}${this.#serverFlags()}`;
+  }
+
+  /** The token is a secret, so it is only a placeholder. */
+  #serverFlags(): string {
+    return `${this.#repeat("--protocol", "--endpoint")}${this.#values.isGiven("--token") ? " --token TOKEN" : ""}`;
+  }
+
+  #repeat(...flags: readonly string[]): string {
+    return flags
+      .map((flag) => {
+        const given = this.#values.text(flag);
+        return given === null ? "" : ` ${flag} ${shellQuote(given.text)}`;
+      })
+      .join("");
+  }
+}

@@ -1,0 +1,213 @@
+/**
+ * Lines of the input become records of a stream, in order and each once: read, checked and handed to an idempotent
+ * producer, which holds a bounded number of them. What is read waits for room there, so that a faster source waits too.
+ */
+import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
+import { messageOf } from "../../lib/errors.ts";
+import { formatCount } from "../../lib/format-count.ts";
+import { CLI_INPUT_BYTES, CLI_LINE_BYTES_MAX } from "../../lib/limits.ts";
+import type { LineProducer, LineTarget } from "../connection/stream-client.ts";
+import { describeFailure, remedyOf } from "../framework/format-error.ts";
+import type { DataInput } from "../framework/program-process.ts";
+import type { AppendAcks } from "./acks.ts";
+import type { AppendHints } from "./hints.ts";
+import { InputLines, type InputOptions } from "./input-lines.ts";
+import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
+import { JsonValues } from "./json-values.ts";
+
+/** Behind an acknowledgement these mean that the stream is not the one that took the lines. */
+const LOST_STREAM: readonly StreamErrorCode[] = ["not_found", "gone", "sequence_gap"];
+
+/** The run ended before the input did. `message` tells how much of it is durable. */
+export class AppendStopped extends Error {
+  override readonly name = "AppendStopped";
+
+  constructor(
+    message: string,
+    readonly isInterrupted: boolean,
+    cause: unknown,
+  ) {
+    super(message, { cause });
+  }
+}
+
+export interface AppendRunOptions extends InputOptions {
+  readonly input: DataInput;
+  readonly hints: AppendHints;
+  /** False over Durable Streams, which rejects an empty body and an empty JSON array. */
+  readonly allowsEmptyRecords: boolean;
+  readonly acks: AppendAcks;
+  /** Called when the first line is there: an empty input asks no server. */
+  readonly open: () => Promise<LineTarget>;
+}
+
+/** The input cannot be read. The records before the failure still become durable. */
+class InputFailed extends Error {}
+class Interrupted extends Error {}
+
+export class AppendRun {
+  readonly #options: AppendRunOptions;
+  readonly #lines: InputLines;
+  /** Null unless the stream is a JSON stream. */
+  #json: JsonValues | null = null;
+  #producer: LineProducer | null = null;
+  #writtenCount = 0;
+  /** The last line of each record that is written but not yet known to be durable. The producer's queue bounds its length. */
+  readonly #pendingLastLines: number[] = [];
+  /** The line after the last durable record. */
+  #resumeLine: number;
+  /** What ended the run while it waited. */
+  #failure: { readonly reason: unknown } | null = null;
+  /** Ends the wait for input, or for the server that is looked for. */
+  #rejectWait: (reason: unknown) => void = () => {};
+
+  constructor(options: AppendRunOptions) {
+    this.#options = options;
+    this.#lines = new InputLines(options);
+    this.#resumeLine = options.fromLine;
+  }
+
+  /** Reads no further; what was read becomes durable, then `run` rejects. */
+  interrupt(): void {
+    this.#fail(new Interrupted("interrupted"));
+  }
+
+  /** Resolves when every line is durable. Rejects with `AppendStopped`. */
+  async run(): Promise<void> {
+    try {
+      const buffer = new Uint8Array(CLI_INPUT_BYTES);
+      for (;;) {
+        const count = await this.#read(buffer);
+        this.#options.acks.wasRead(count);
+        for (const line of this.#lines.split(buffer.subarray(0, count))) await this.#write(line);
+        if (count === 0) break;
+        this.#advanceResumeLine();
+        this.#watch();
+      }
+      this.#json?.end();
+      await this.#producer?.close();
+    } catch (error) {
+      throw await this.#stop(error);
+    }
+  }
+
+  #read(buffer: Uint8Array): Promise<number> {
+    return this.#unlessFailed(() =>
+      this.#options.input.read(buffer).catch((error: unknown) => {
+        throw new InputFailed(messageOf(error), { cause: error });
+      }),
+    );
+  }
+
+  /** What is waited for, unless the run ends before: an end must not wait for an input, or a server, that is silent. */
+  #unlessFailed<T>(wait: () => Promise<T>): Promise<T> {
+    if (this.#failure !== null) return Promise.reject(this.#failure.reason);
+    return new Promise((resolve, reject) => {
+      this.#rejectWait = reject;
+      wait().then(resolve, reject);
+    });
+  }
+
+  /** Also behind an interrupt, which ends the reading alone. A producer that has failed refuses the line itself. */
+  async #write(line: Uint8Array): Promise<void> {
+    this.#producer ??= await this.#open();
+    const lastLine = this.#lines.number;
+    const record = this.#json === null ? line : this.#json.add(line, lastLine);
+    if (record === null) return;
+    if (!this.#options.allowsEmptyRecords && (record.length === 0 || this.#json?.isEmptyArray)) {
+      const what = record.length === 0 ? "is empty" : "has an empty array";
+      throw new InvalidInput(`line ${lastLine} ${what}: Durable Streams has no empty records`, { kind: "skip", lastLine });
+    }
+    this.#writtenCount += 1;
+    this.#pendingLastLines.push(lastLine);
+    await this.#producer.write(record);
+  }
+
+  async #open(): Promise<LineProducer> {
+    const { producer, isJson } = await this.#unlessFailed(this.#options.open);
+    if (isJson) this.#json = new JsonValues(CLI_LINE_BYTES_MAX);
+    return producer;
+  }
+
+  #advanceResumeLine(): void {
+    const pendingCount = this.#writtenCount - this.#options.acks.count;
+    const lastLine = this.#pendingLastLines.splice(0, this.#pendingLastLines.length - pendingCount).at(-1);
+    if (lastLine !== undefined) this.#resumeLine = lastLine + 1;
+  }
+
+  /** A producer that fails while the input is silent must not wait for the next line to tell. */
+  #watch(): void {
+    this.#producer?.flush().catch((error: unknown) => this.#fail(error));
+  }
+
+  #fail(reason: unknown): void {
+    this.#failure ??= { reason };
+    this.#rejectWait(reason);
+  }
+
+  async #stop(reason: unknown): Promise<AppendStopped> {
+    // Also where the producer ended first, which it does when a second interrupt ends the wait for room or for the last answer.
+    const isInterrupted = this.#failure?.reason instanceof Interrupted;
+    if (!(reason instanceof InvalidInput || reason instanceof InputFailed || reason instanceof Interrupted)) {
+      // Whoever wrote something had a server: what matters then is how to go on.
+      const remedy = this.#options.acks.count === 0 ? remedyOf(reason) : "";
+      return new AppendStopped(`${describeFailure(reason)}${this.#describeFailedRun(reason)}${remedy}`, isInterrupted, reason);
+    }
+    try {
+      await this.#producer?.close();
+    } catch (failure) {
+      const message = `${reason.message}; ${describeFailure(failure)}${this.#describeFailedRun(failure)}`;
+      return new AppendStopped(message, isInterrupted, failure);
+    }
+    this.#advanceResumeLine();
+    const advice = reason instanceof InvalidInput ? `; ${this.#options.hints.remedy(this.#remedyFor(reason))}` : this.#resumeHint();
+    return new AppendStopped(`${reason.message}${this.#describeDurable()}${advice}`, isInterrupted, reason);
+  }
+
+  /** A run cannot resume in the middle of a JSON value. */
+  #remedyFor({ remedy }: InvalidInput): InputRemedy {
+    const line = this.#json?.openLine ?? null;
+    if (line === null || (remedy.kind === "skip" && remedy.lastLine === line)) return remedy;
+    return remedy.kind === "decode" ? { ...remedy, line } : { kind: "correct", line };
+  }
+
+  /** Says what is durable, and how to resume, after `failure` ended the producer. */
+  #describeFailedRun(failure: unknown): string {
+    const { acks, hints } = this.#options;
+    this.#advanceResumeLine();
+    if (acks.count > 0 && isStreamError(failure) && isOfLostStream(failure)) {
+      return `; ${formatCount(acks.count, this.#recordNoun)} went with the stream, which was deleted meanwhile, or deleted and made anew`;
+    }
+    const [lastLine] = this.#pendingLastLines;
+    // A rejection shows that the batch was not stored; a lost response or a forced stop shows nothing.
+    const isUnknown = lastLine !== undefined && (!isStreamError(failure) || failure.isOutcomeUnknown);
+    const durable = `${this.#describeDurable()}${isUnknown ? `, and more may be: ${hints.read(acks.next)} shows them` : ""}`;
+    if (isStreamError(failure, "closed")) return durable;
+    // The producer splits a batch that is too large, so the first pending record is too large by itself.
+    if (isStreamError(failure, "payload_too_large") && lastLine !== undefined && !isUnknown) {
+      return `${durable}; the record that ends on line ${lastLine} is too large; ${hints.remedy({ kind: "skip", lastLine })}`;
+    }
+    return `${durable}${this.#resumeHint()}`;
+  }
+
+  get #recordNoun(): string {
+    return this.#json === null ? "line" : "value";
+  }
+
+  #describeDurable(): string {
+    const { count } = this.#options.acks;
+    const noun = this.#recordNoun;
+    return count > 1 ? `; ${count} ${noun}s are durable` : `; ${count === 0 ? "no" : 1} ${noun} is durable`;
+  }
+
+  /** Empty if nothing is durable, because the same command then resumes. */
+  #resumeHint(): string {
+    const { acks, hints } = this.#options;
+    return acks.count === 0 ? "" : `; to resume: ${hints.resume(this.#resumeLine)}`;
+  }
+}
+
+/** A stream that was made anew does not know the producer, and asks for its sequence 0. */
+function isOfLostStream({ code, facts }: StreamError): boolean {
+  return LOST_STREAM.includes(code) || (code === "bad_request" && facts.expectedSeq === 0);
+}

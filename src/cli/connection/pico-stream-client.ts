@@ -1,0 +1,109 @@
+/** The verbs over the Pico protocol. */
+
+import { pathOf, queryOf } from "../../client/core/stream-path.ts";
+import { isJsonType } from "../../client/durable-streams/page.ts";
+import { requireNumber } from "../../client/http/headers.ts";
+import { Transport } from "../../client/http/transport.ts";
+import { PicoClient } from "../../client/pico/client.ts";
+import { picoError } from "../../client/pico/errors.ts";
+import type { PicoPage, PicoStream } from "../../client/pico/stream.ts";
+import { CLI_PAGE_BYTES, CLI_QUEUE_BYTES, OFFSET_MAX } from "../../lib/limits.ts";
+import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import { type GivenText, refuseValue } from "../framework/flag-values.ts";
+import { type ClientSettings, toClientOptions } from "./client-flags.ts";
+import type { OutageNotice } from "./outage-notice.ts";
+import { encodeRecordLines } from "./record-lines.ts";
+import type { LineOptions, LineTarget, StreamClient, StreamFacts } from "./stream-client.ts";
+
+export class PicoStreamClient implements StreamClient {
+  /** Asked once. */
+  readonly #stream: PicoStream;
+  /** Asked again and again, within the bounds of the notice: reads, and what an append or a tail asks first. */
+  readonly #patient: PicoStream;
+  /** Retries as `#patient` does. */
+  readonly #transport: Transport;
+
+  constructor(settings: ClientSettings, name: string, notice: OutageNotice | null) {
+    this.#stream = new PicoClient(toClientOptions(settings)).stream(name);
+    this.#patient = notice === null ? this.#stream : new PicoClient(toClientOptions(settings, notice)).stream(name);
+    this.#transport = new Transport(toClientOptions(settings, notice), picoError);
+  }
+
+  async create(contentType: string, ttlSeconds: number | null): Promise<boolean> {
+    const ttl = ttlSeconds === null ? {} : { ttlSeconds };
+    return (await this.#stream.create({ contentType, ...ttl })).isNew;
+  }
+
+  async head(): Promise<StreamFacts> {
+    const { start, tail, isClosed, contentType } = await this.#stream.head();
+    return { start: String(start), next: String(tail), isClosed, contentType };
+  }
+
+  async close(): Promise<string> {
+    return String((await this.#stream.close()).next);
+  }
+
+  delete(): Promise<boolean> {
+    return this.#stream.delete();
+  }
+
+  async trim(seq: number): Promise<number> {
+    return (await this.#stream.trim(seq)).start;
+  }
+
+  async *read(from: GivenText | null): AsyncIterable<Uint8Array> {
+    const bytesMax = CLI_PAGE_BYTES;
+    const first = await this.#patient.read({ from: from === null ? "start" : parseSeq(from), bytesMax });
+    yield encodePage(first);
+    if (first.isUpToDate || first.isEnd) return;
+    const { next, streamTag } = first;
+    for await (const page of this.#patient.follow({ from: next, streamTag, live: "off", bytesMax })) yield encodePage(page);
+  }
+
+  async *tail(isFollowing: boolean): AsyncIterable<Uint8Array> {
+    const bytesMax = CLI_PAGE_BYTES;
+    let { tail: from } = await this.#patient.head();
+    if (isFollowing) {
+      for await (const page of this.#patient.follow({ from, bytesMax })) yield encodePage(page);
+      return;
+    }
+    for (;;) {
+      const page = await this.#patient.read({ from, wait: true, bytesMax });
+      yield encodePage(page);
+      if (page.isUpToDate || page.isEnd || page.records.length === 0) return;
+      from = page.next;
+    }
+  }
+
+  async openLines(options: LineOptions): Promise<LineTarget> {
+    const isJson = isJsonType(await this.#readContentType(options.signal));
+    const producer = this.#patient.producer({
+      id: options.producerId,
+      isShared: true,
+      batchRecordsMax: options.batchRecordsMax,
+      queueBytesMax: CLI_QUEUE_BYTES,
+      signal: options.signal,
+      onBatch: ({ start, next }, count) => options.onTaken({ count, start, next: start === null ? null : String(next) }),
+    });
+    return { producer, isJson };
+  }
+
+  /** Uses a raw read at the tail, which has the stream's type and no body. A cache may turn HEAD into a read of another type. */
+  async #readContentType(signal: AbortSignal): Promise<string> {
+    const path = pathOf(this.#stream.name) + queryOf({ seq: "now", format: "raw" });
+    const { headers } = await this.#transport.request({ method: "GET", path, isRepeatable: true, signal });
+    // Throws if the endpoint speaks another protocol.
+    requireNumber(headers, PICO_HEADERS.nextSeq);
+    return headers.get("content-type") ?? "";
+  }
+}
+
+function encodePage({ records }: PicoPage): Uint8Array {
+  return encodeRecordLines(records.map(({ seq, body }) => ({ position: seq, bytes: body })));
+}
+
+function parseSeq(given: GivenText): number {
+  const seq = /^\d+$/.test(given.text) ? Number(given.text) : Number.NaN;
+  if (!(seq <= OFFSET_MAX)) throw refuseValue(given, `is no sequence: a whole number from 0 to ${OFFSET_MAX}`);
+  return seq;
+}

@@ -1,0 +1,107 @@
+/**
+ * Server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html), from bytes to events whose data
+ * stay bytes: what is not UTF-8 in a stream's records arrives as it was sent.
+ */
+import { ByteWriter } from "../../lib/bytes.ts";
+import { CLIENT_EVENT_BYTES_MAX } from "../../lib/limits.ts";
+import { StreamError } from "../core/stream-error.ts";
+
+export interface SseEvent {
+  /** `message` where the event has no name. */
+  readonly name: string;
+  /** Its lines, joined by LF. */
+  readonly data: Uint8Array;
+}
+
+const LF = 0x0a;
+const CR = 0x0d;
+const COLON = 0x3a;
+const DATA = [0x64, 0x61, 0x74, 0x61] as const;
+const SPACE = 0x20;
+/** A buffer that a large event grew is not kept beyond this. */
+const KEPT_BUFFER_BYTES = 1024 * 1024;
+
+export class SseParser {
+  #line = new ByteWriter();
+  #data = new ByteWriter();
+  #dataLines = 0;
+  #name = "";
+  /** The last chunk ended with a CR: an LF that follows belongs to it. */
+  #isBehindCr = false;
+  readonly #decoder = new TextDecoder();
+
+  constructor(readonly eventBytesMax = CLIENT_EVENT_BYTES_MAX) {}
+
+  /** Takes the next bytes; returns the events that they complete. Throws `unsupported` for an event beyond the limit. */
+  push(chunk: Uint8Array): SseEvent[] {
+    const events: SseEvent[] = [];
+    let lineStart = this.#isBehindCr && chunk[0] === LF ? 1 : 0;
+    if (chunk.length > 0) this.#isBehindCr = false;
+    for (let at = lineStart; at < chunk.length; at++) {
+      const byte = chunk[at];
+      if (byte !== LF && byte !== CR) continue;
+      this.#endLine(chunk, lineStart, at, events);
+      if (byte === CR && chunk[at + 1] === LF) at += 1;
+      else if (byte === CR && at + 1 === chunk.length) this.#isBehindCr = true;
+      lineStart = at + 1;
+    }
+    this.#grow(this.#line, chunk, lineStart, chunk.length);
+    return events;
+  }
+
+  #endLine(chunk: Uint8Array, from: number, to: number, events: SseEvent[]): void {
+    if (this.#line.length === 0) {
+      // Most lines are whole in their chunk and need no copy.
+      this.#takeLine(chunk, from, to, events);
+    } else {
+      this.#grow(this.#line, chunk, from, to);
+      this.#takeLine(this.#line.buffer, 0, this.#line.length, events);
+      this.#line = emptied(this.#line);
+    }
+  }
+
+  #takeLine(bytes: Uint8Array, from: number, to: number, events: SseEvent[]): void {
+    if (from === to) this.#endEvent(events);
+    else if (isData(bytes, from, to)) this.#takeData(bytes, Math.min(from + DATA.length + 1, to), to);
+    else this.#takeField(this.#decoder.decode(bytes.subarray(from, to)));
+  }
+
+  #takeData(bytes: Uint8Array, from: number, to: number): void {
+    if (this.#dataLines > 0) this.#data.u8(LF);
+    this.#grow(this.#data, bytes, from < to && bytes[from] === SPACE ? from + 1 : from, to);
+    this.#dataLines += 1;
+  }
+
+  /** Any but data. */
+  #takeField(line: string): void {
+    const event = /^event(?:: ?(.*))?$/s.exec(line);
+    if (event !== null) this.#name = event[1] ?? "";
+  }
+
+  #endEvent(events: SseEvent[]): void {
+    if (this.#dataLines > 0) events.push({ name: this.#name === "" ? "message" : this.#name, data: this.#data.copy() });
+    this.#data = emptied(this.#data);
+    this.#dataLines = 0;
+    this.#name = "";
+  }
+
+  #grow(buffer: ByteWriter, bytes: Uint8Array, from: number, to: number): void {
+    if (buffer.length + to - from > this.eventBytesMax) {
+      throw new StreamError("unsupported", `an event has more than ${this.eventBytesMax} bytes; follow this stream by long poll`);
+    }
+    // A record may be millions of empty lines, and a view of each takes far longer than its bytes.
+    if (from < to) buffer.bytes(bytes.subarray(from, to));
+  }
+}
+
+function isData(bytes: Uint8Array, from: number, to: number): boolean {
+  for (let i = 0; i < DATA.length; i++) if (bytes[from + i] !== DATA[i]) return false;
+  const end = from + DATA.length;
+  return end === to || (end < to && bytes[end] === COLON);
+}
+
+function emptied(buffer: ByteWriter): ByteWriter {
+  if (buffer.buffer.length > KEPT_BUFFER_BYTES) return new ByteWriter();
+  buffer.length = 0;
+  return buffer;
+}

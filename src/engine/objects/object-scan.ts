@@ -1,0 +1,69 @@
+/**
+ * Walks a whole data object in order, for compaction: its index is read first, and then its record blocks and its state
+ * blocks as they are asked for. Errors as in `scan-source.ts`.
+ */
+import { concatBytes } from "../../lib/bytes.ts";
+import { checksum64 } from "../../lib/checksum.ts";
+import { OBJECT_HEAD_READ_BYTES } from "../../lib/limits.ts";
+import type { ObjectEntry } from "../../metadata/state/entries.ts";
+import { BlockScan } from "./block-scan.ts";
+import { checkHead, DataObjectHead, headStart } from "./footer.ts";
+import { type DataObjectFooter, IndexEntries, type IndexEntry } from "./format.ts";
+import { RecordScan } from "./record-scan.ts";
+import { corrupt, type ScanComponents, ScannedObject } from "./scan-source.ts";
+import { StateScan } from "./state-scan.ts";
+
+export class ObjectScan {
+  private constructor(
+    readonly entry: ObjectEntry,
+    readonly footer: DataObjectFooter,
+    /** Of the record blocks and of the state blocks, in order. */
+    readonly recordEntries: readonly IndexEntry[],
+    readonly stateEntries: readonly IndexEntry[],
+    readonly records: RecordScan,
+    readonly states: StateScan,
+  ) {}
+
+  /** Reads the object's end and its leaves. `windowBytes`: of blocks that are read at once. */
+  static async open(components: ScanComponents, entry: ObjectEntry, windowBytes: number): Promise<ObjectScan> {
+    const object = new ScannedObject(components, entry);
+    const readFrom = Math.max(0, object.sizeBytes - OBJECT_HEAD_READ_BYTES);
+    let end = await object.read(readFrom, object.sizeBytes);
+    let from = readFrom;
+    const reach = async (position: number) => {
+      if (position >= from) return;
+      end = concatBytes([await object.read(position, from), end]);
+      from = position;
+    };
+    const identity = { clusterId: components.clusterId, objectId: object.objectId, sizeBytes: object.sizeBytes };
+    const start = object.checked(from, object.sizeBytes, (what) => headStart(end, identity, what));
+    await reach(start);
+    const head = object.checked(start, object.sizeBytes, (what) => {
+      const bytes = end.subarray(start - from);
+      checkHead(bytes, what);
+      return new DataObjectHead(bytes, what);
+    });
+    const { footer } = head;
+    await reach(leavesStart(head, start));
+    const leaf = ({ position, length, checksum }: IndexEntry) =>
+      object.checked(position, position + length, (what) => {
+        const bytes = end.subarray(position - from, position - from + length);
+        if (position < from || bytes.length !== length || checksum64(bytes) !== checksum)
+          throw corrupt(what, "a leaf's checksum does not match");
+        return [...all(IndexEntries.ofLeaf(bytes))];
+      });
+    const recordEntries = [...all(head.recordLeaves)].flatMap(leaf);
+    const stateEntries = [...all(head.stateLeaves)].flatMap(leaf);
+    const records = new RecordScan(new BlockScan(object, recordEntries, footer.last.streamId, windowBytes));
+    const states = new StateScan(new BlockScan(object, stateEntries, footer.last.streamId, windowBytes));
+    return new ObjectScan(entry, footer, recordEntries, stateEntries, records, states);
+  }
+}
+
+function leavesStart(head: DataObjectHead, start: number): number {
+  return [...all(head.recordLeaves), ...all(head.stateLeaves)].reduce((lowest, { position }) => Math.min(lowest, position), start);
+}
+
+function* all(entries: IndexEntries): Generator<IndexEntry> {
+  for (let at = 0; at < entries.count; at++) yield entries.at(at);
+}

@@ -1,0 +1,74 @@
+/**
+ * The records of an append, packed as a record batch stores them, with no object per record: one request may hold millions.
+ * Packed records have a body, but no key and no headers.
+ */
+import { ByteWriter } from "../../lib/bytes.ts";
+import { KIB } from "../../lib/limits.ts";
+import type { NewRecord } from "./record.ts";
+
+/**
+ * A batch ends at this size. Finding a record means walking its batch from the start, and an upload copies a batch whole only
+ * if it takes less than half a block.
+ */
+const BATCH_BYTES_TARGET = 16 * KIB;
+/** What an upload reserves per record beside its body. */
+const RECORD_FRAMING_BYTES = 4;
+
+/** The records of one append. `length` is their number in both forms. */
+export type NewRecords = readonly NewRecord[] | PackedRecords;
+
+/** The two sections of one plain record batch. */
+export class PackedBatch {
+  constructor(
+    /** Number of records, at least 1. */
+    readonly length: number,
+    readonly meta: Uint8Array,
+    readonly bodies: Uint8Array,
+  ) {}
+}
+
+export class PackedRecords {
+  /** Number of records. */
+  readonly length: number;
+  readonly bodyBytes: number;
+  readonly metaBytes: number;
+
+  constructor(readonly batches: readonly PackedBatch[]) {
+    this.length = batches.reduce((sum, batch) => sum + batch.length, 0);
+    this.bodyBytes = batches.reduce((sum, batch) => sum + batch.bodies.length, 0);
+    this.metaBytes = batches.reduce((sum, batch) => sum + batch.meta.length, 0);
+  }
+}
+
+/** Packs records whose bodies the caller writes back to back into `bodies`. The result shares that memory. */
+export class RecordPacker {
+  readonly #batches: PackedBatch[] = [];
+  readonly #meta = new ByteWriter(32);
+  #count = 0;
+  #batchStart = 0;
+  #recordStart = 0;
+
+  constructor(private readonly bodies: Uint8Array) {}
+
+  /** Adds the record whose body runs from the end of the previous one to `end`. */
+  add(end: number): void {
+    // The records of an append share a timestamp, so each delta is 0.
+    this.#meta.u8(0);
+    this.#meta.varint(end - this.#recordStart + 1);
+    this.#recordStart = end;
+    this.#count += 1;
+    if (end - this.#batchStart + this.#count * RECORD_FRAMING_BYTES >= BATCH_BYTES_TARGET) this.#endBatch();
+  }
+
+  finish(): PackedRecords {
+    if (this.#count > 0) this.#endBatch();
+    return new PackedRecords(this.#batches);
+  }
+
+  #endBatch(): void {
+    this.#batches.push(new PackedBatch(this.#count, this.#meta.copy(), this.bodies.subarray(this.#batchStart, this.#recordStart)));
+    this.#meta.length = 0;
+    this.#count = 0;
+    this.#batchStart = this.#recordStart;
+  }
+}

@@ -1,0 +1,75 @@
+/**
+ * Encodes one append as WAL entries, one per record batch. They all go into one segment, and a segment is written, replayed
+ * and committed whole, so the append is atomic. The first entry carries the base. The last carries the producer, the
+ * `Stream-Seq` and the close.
+ */
+import type { ByteWriter } from "../../lib/bytes.ts";
+import { type NewRecords, PackedBatch, PackedRecords } from "../records/packed-records.ts";
+import type { NewRecord } from "../records/record.ts";
+import type { TailFold } from "../records/tail-fold.ts";
+import type { ProducerStamp } from "../records/tail-state.ts";
+import { type EntryRecords, encodeWalEntry, type WalEntryHead } from "./entry.ts";
+
+/** The headers of an entry and its batch, without base, producer and `Stream-Seq`, rounded up. */
+const ENTRY_HEADER_BYTES = 80;
+
+/** One append, as the session decided it. */
+export interface StreamAppend {
+  readonly records: NewRecords;
+  /** Of the records; not below the stream's last. */
+  readonly timestampMs: number;
+  readonly producer: ProducerStamp | null;
+  readonly streamSeq: string | null;
+  readonly closes: boolean;
+}
+
+/** Positions count from the start of the append's first entry. */
+export interface EncodedEntry {
+  readonly head: WalEntryHead & { readonly baseOffset: number };
+  readonly start: number;
+  readonly end: number;
+  /** Null without records. */
+  readonly batchStart: number | null;
+}
+
+/** Writes the entries that follow `tail`, which is left unchanged. */
+export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, needsBase: boolean, append: StreamAppend): EncodedEntry[] {
+  const { records, timestampMs } = append;
+  const origin = out.length;
+  const batches = batchesOf(records);
+  if (records instanceof PackedRecords) out.reserve(records.metaBytes + records.bodyBytes + batches.length * ENTRY_HEADER_BYTES);
+  let nextOffset = tail.nextOffset;
+  return batches.map((batch, index) => {
+    const isLast = index === batches.length - 1;
+    const baseOffset = nextOffset;
+    nextOffset += batch.length;
+    const head = {
+      streamId,
+      changeNumber: tail.changeNumber + index + 1,
+      baseOffset,
+      nextOffset,
+      timestampMs,
+      base: index === 0 && needsBase ? tail.state() : null,
+      producer: isLast ? append.producer : null,
+      streamSeq: isLast ? append.streamSeq : null,
+      closes: isLast && append.closes,
+    };
+    const start = out.length - origin;
+    const batchAt = encodeWalEntry(out, head, storedForm(batch));
+    return { head, start, end: out.length - origin, batchStart: batchAt < 0 ? null : batchAt - origin };
+  });
+}
+
+/** Never empty: an append without records still needs an entry. */
+function batchesOf(records: NewRecords): readonly (readonly NewRecord[] | PackedBatch)[] {
+  if (!(records instanceof PackedRecords)) return [records];
+  return records.length === 0 ? [[]] : records.batches;
+}
+
+function storedForm(records: readonly NewRecord[] | PackedBatch): EntryRecords {
+  if (records instanceof PackedBatch) return records;
+  const [first] = records;
+  if (first === undefined) return null;
+  if (records.length === 1 && first.body !== null && first.key === null && first.headers.length === 0) return first.body;
+  return records;
+}

@@ -1,0 +1,82 @@
+/**
+ * The WAL segment that takes entries, and the memory that it is written in. One slab serves segment after segment: when a segment
+ * is sealed it gets an array of its own size, except that one which fills a grown slab keeps it.
+ */
+import { assert } from "../../lib/assert.ts";
+import { ByteWriter } from "../../lib/bytes.ts";
+import { WAL_SLAB_BYTES } from "../../lib/limits.ts";
+import { type WalPosition, WalSegment } from "./segment.ts";
+import { reserveSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
+
+export class OpenSegment {
+  #slab: ByteWriter | null = null;
+  #segment: WalSegment | null = null;
+  #entryCount = 0;
+
+  get entryCount(): number {
+    return this.#entryCount;
+  }
+
+  /** Bytes so far, the header's included; 0 while none is open. */
+  get length(): number {
+    return this.#segment?.length ?? 0;
+  }
+
+  get hasEntries(): boolean {
+    return this.length > SEGMENT_HEADER_BYTES;
+  }
+
+  /** Begins segment `number`, unless one is open. */
+  begin(number: number): void {
+    if (this.#segment !== null) return;
+    this.#slab ??= new ByteWriter(WAL_SLAB_BYTES);
+    this.#slab.length = 0;
+    reserveSegmentHeader(this.#slab);
+    this.#segment = WalSegment.open(number, this.#slab);
+  }
+
+  /** Adds what `encode` writes as one entry, whatever its size. An error of `encode` leaves no trace. */
+  add(encode: (out: ByteWriter) => void): WalPosition {
+    const segment = this.#segment;
+    const out = this.#slab;
+    assert(segment !== null && out !== null, "an entry goes into an open segment");
+    const start = out.length;
+    try {
+      encode(out);
+    } catch (error) {
+      out.length = start;
+      throw error;
+    }
+    this.#entryCount += 1;
+    return { segment, start, end: out.length };
+  }
+
+  /** Takes the entry added last out again, and returns its bytes. */
+  takeBack({ start, end }: WalPosition): Uint8Array {
+    const out = this.#slab;
+    assert(out !== null && out.length === end, "only the last entry is taken back");
+    const entry = out.buffer.slice(start, end);
+    out.length = start;
+    this.#entryCount -= 1;
+    return entry;
+  }
+
+  /** Fixes the bytes. None is open behind that. */
+  seal(): { readonly segment: WalSegment; readonly entryCount: number } {
+    const segment = this.#segment;
+    const slab = this.#slab;
+    assert(segment !== null && slab !== null, "there is an open segment to seal");
+    const isHandedOver = slab.length > WAL_SLAB_BYTES && slab.length >= slab.buffer.length * 0.875;
+    segment.seal(isHandedOver ? slab.written() : slab.copy());
+    if (isHandedOver || slab.buffer.length > WAL_SLAB_BYTES) this.#slab = null;
+    const entryCount = this.#entryCount;
+    this.#segment = null;
+    this.#entryCount = 0;
+    return { segment, entryCount };
+  }
+
+  /** What is open will never be durable. */
+  fail(): void {
+    if (this.#segment !== null) this.#segment.state = "failed";
+  }
+}

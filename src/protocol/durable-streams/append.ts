@@ -1,0 +1,97 @@
+/** `POST {stream}`: append and close (Durable Streams 5.2, 5.3). */
+import type { NewRecords } from "../../engine/records/packed-records.ts";
+import type { NewRecord } from "../../engine/records/record.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { isJsonMime, mimeOf } from "../../lib/mime.ts";
+import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
+import { splitJsonBody } from "../codec/json-split.ts";
+import { parseBody } from "../codec/work-queue.ts";
+import type { Exchange, Head, HeaderRecord } from "../http/exchange.ts";
+import { readProducer } from "../http/header-values.ts";
+import { preconditionOf } from "../http/preconditions.ts";
+import { NO_STORE } from "../pico/responses.ts";
+import { appendInOrder } from "../pipeline/ordered-append.ts";
+import { padOffset } from "../wire/etag.ts";
+import { isFlagSet } from "../wire/field-schemas.ts";
+import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
+import { checkPart } from "../wire/schema-check.ts";
+import type { DurableStreamsContext } from "./listener.ts";
+import { durableStreamsAnswer } from "./responses.ts";
+import { durableStreamsAppendHeaders } from "./schemas.ts";
+
+const NO_HEADERS: NewRecord["headers"] = [];
+/** Numbers of producers are kept exact for JavaScript clients (5.2.1). */
+const PRODUCER_NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
+
+export function appendToDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): MaybePromise<Response> {
+  const body = context.bodies.read(exchange);
+  if (body instanceof Promise) return body.then((bytes) => append(context, exchange, name, bytes));
+  return append(context, exchange, name, body);
+}
+
+/** A body as records: one per JSON value for JSON types, else one. A large JSON body is split in the work queue. */
+export function recordsOf({ work }: DurableStreamsContext, body: Uint8Array, mime: string): MaybePromise<NewRecords> {
+  if (body.length === 0) return [];
+  if (!isJsonMime(mime)) return [{ key: null, headers: NO_HEADERS, body }];
+  // The official producers build an array only for application/json. For a +json type they put the values one after another.
+  return parseBody(work, body, (bytes) => splitJsonBody(bytes, mime !== "application/json"));
+}
+
+function append(context: DurableStreamsContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
+  checkPart(durableStreamsAppendHeaders, exchange.headers);
+  const request = readAppendRequest(exchange.headers, name, body);
+  const attempt = () => {
+    const records = request.mimeType === null ? [] : recordsOf(context, body, request.mimeType);
+    return records instanceof Promise ? records.then((ready) => submit(context, request, ready)) : submit(context, request, records);
+  };
+  // The callback does not refer to the records, so they can be collected while the append waits for the WAL.
+  return appendInOrder(context.clock, request.producer, attempt).then((done) => appendAnswer(exchange, request.producer, done));
+}
+
+function submit({ service }: DurableStreamsContext, request: Omit<AppendRequest, "records">, records: NewRecords): Promise<AppendResult> {
+  if (request.mimeType !== null && records.length === 0) {
+    throw new PicoError("bad_request", "body is an empty array: nothing to append", { what: "body" });
+  }
+  const result = service.append({ ...request, records });
+  return request.producer === null ? result : result.catch(rethrowUnknownProducerAsGap);
+}
+
+/** A new producer's second batch can overtake its first. The official clients retry a gap, but drop a batch that gets 400. */
+function rethrowUnknownProducerAsGap(error: unknown): never {
+  if (isPicoError(error, "bad_request") && error.facts.isUnknownProducer === true)
+    throw new PicoError("sequence_gap", error.message, error.facts);
+  throw error;
+}
+
+function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): Omit<AppendRequest, "records"> {
+  const close = isFlagSet(headers[DURABLE_STREAMS_HEADERS.closed]);
+  const contentType = headers["content-type"];
+  const hasBody = body.length > 0;
+  if (!hasBody && !close) {
+    throw new PicoError("bad_request", "body is empty; send data, or Stream-Closed: true to close the stream", { what: "body" });
+  }
+  if (hasBody && (contentType === undefined || contentType === "")) {
+    throw new PicoError("bad_request", "header Content-Type is missing", { what: "content-type" });
+  }
+  return {
+    name,
+    close,
+    producer: readProducer(headers, DURABLE_STREAMS_HEADERS, PRODUCER_NUMBER_MAX),
+    precondition: preconditionOf(headers),
+    matchTail: null,
+    streamSeq: headers[DURABLE_STREAMS_HEADERS.seq] ?? null,
+    // A close without data says nothing of a type, whatever a client's library adds (5.2).
+    mimeType: hasBody ? mimeOf(contentType ?? "") : null,
+  };
+}
+
+function appendAnswer(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
+  const head: Head = { "cache-control": NO_STORE, "Stream-Next-Offset": padOffset(result.nextOffset) };
+  if (result.isClosed) head["Stream-Closed"] = "true";
+  if (producer === null) return durableStreamsAnswer(exchange, 204, null, head);
+  head["Producer-Epoch"] = String(producer.producerEpoch);
+  head["Producer-Seq"] = String(result.producerSeq ?? producer.seq);
+  // A producer's data that was taken anew is told from a repeat by its status (5.2.1).
+  const isData = result.kind === "appended" && result.startOffset !== null;
+  return durableStreamsAnswer(exchange, isData ? 200 : 204, null, head);
+}

@@ -1,0 +1,149 @@
+/**
+ * The Durable Streams listener: dispatch by method. What a verb does is in `create.ts`,
+ * `append.ts`, `read.ts` and `live.ts`.
+ */
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { WAITERS_MAX } from "../../lib/limits.ts";
+import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
+import { asksForCommitted, markCommitted } from "../http/committed-read.ts";
+import type { Exchange } from "../http/exchange.ts";
+import { createHttpListener, type HttpListener } from "../http/listener.ts";
+import { isNotModified, preconditionOf } from "../http/preconditions.ts";
+import { bodyOfUnknownLength } from "../http/response.ts";
+import { LiveReads } from "../live/live-reads.ts";
+import { NO_STORE } from "../pico/responses.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import { judgeExchange, methodNotAllowed, originPolicyOf, refusing, watched, withExchange } from "../pipeline/middleware.ts";
+import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
+import { RoutedStreams } from "../pipeline/owner-routing.ts";
+import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { durableStreamsTailEtag } from "../wire/etag.ts";
+import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
+import { parseStreamName, parseStreamReference, reservedSegmentOf } from "../wire/stream-name.ts";
+import { appendToDurableStream } from "./append.ts";
+import { createDurableStream } from "./create.ts";
+import { readCommittedDurableStream, readDurableStream } from "./read.ts";
+import { durableStreamsAnswer, durableStreamsError, durableStreamsOptions, durableStreamsRedirect, streamHeaders } from "./responses.ts";
+
+/** What the handlers of the protocol share. */
+export interface DurableStreamsContext extends ProtocolContext {
+  readonly liveReads: LiveReads;
+}
+
+/** Where subscriptions would be (Durable Streams 6); not offered. */
+const SUBSCRIPTIONS = /^\/__ds(\/|$)/;
+
+export function createDurableStreamsListener(base: ProtocolContext): HttpListener {
+  const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams);
+  const context: DurableStreamsContext = { ...base, liveReads };
+  const { router, forwarder = null } = base;
+  const routed = new RoutedStreams({ router, forwarder, listener: "durableStreams", redirect: durableStreamsRedirect });
+  const policy = originPolicyOf(base.settings);
+
+  function handle(exchange: Exchange): MaybePromise<Response> {
+    const verdict = judgeExchange(policy, exchange, base.forwardMarks);
+    if (exchange.method === "OPTIONS") return durableStreamsOptions(exchange);
+    if (!verdict.isAllowed) throw new PicoError("forbidden_origin", verdict.reason);
+    if (exchange.rawPath === "/") return refuseRoot(exchange);
+    const name = parseStreamName(exchange.rawPath);
+    const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
+    exchange.gate = base.gate ?? null;
+    const serve = () => (isFork ? dispatchFork(context, routed, exchange, name) : dispatch(context, exchange, name));
+    return routed.follow(exchange, name, serve, asksForCommitted(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
+  }
+
+  const handler = refusing(handle, (exchange, error) => durableStreamsError(exchange, error, base.log), {
+    onInvariantBroken: base.onInvariantBroken,
+    again: (exchange, error) => routed.again(exchange, error),
+  });
+  return createHttpListener(base, withExchange(watched(handler, base.clock, base.observers?.durableStreams)), (error) => {
+    base.log.error("request failed before it reached the protocol", { error });
+    return new Response("the server failed; its log has the cause", { status: 500, headers: { "content-type": "text/plain" } });
+  });
+}
+
+function dispatch(context: DurableStreamsContext, exchange: Exchange, name: string): MaybePromise<Response> {
+  checkReserved(exchange, name);
+  if (exchange.method === "POST" || exchange.method === "PUT") {
+    normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
+    rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
+  }
+  switch (exchange.method) {
+    case "POST":
+      return appendToDurableStream(context, exchange, name);
+    case "GET":
+      return readDurableStream(context, exchange, name);
+    case "HEAD":
+      return headOfDurableStream(context, exchange, name);
+    case "PUT":
+      return createDurableStream(context, exchange, name);
+    case "DELETE":
+      return context.service
+        .delete(name, preconditionOf(exchange.headers))
+        .then(() => durableStreamsAnswer(exchange, 204, null, { "cache-control": NO_STORE }));
+    default:
+      throw methodNotAllowed(exchange);
+  }
+}
+
+async function dispatchCommitted(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
+  checkReserved(exchange, name);
+  if (exchange.method === "GET") return markCommitted(await readCommittedDurableStream(context, exchange, name));
+  return markCommitted(headResponse(exchange, await context.committed.head(name)));
+}
+
+/** A fork is created where its source is owned, unless its own name is taken: then the owner of that answers. */
+async function dispatchFork(context: DurableStreamsContext, routed: RoutedStreams, exchange: Exchange, name: string): Promise<Response> {
+  const serve = () => dispatch(context, exchange, name);
+  const sourceName = parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? "");
+  const route = await context.router.route(sourceName, "durableStreams");
+  if (route.kind === "here" || (await isTaken(context, name))) return serve();
+  return routed.follow(exchange, sourceName, serve);
+}
+
+async function isTaken(context: DurableStreamsContext, name: string): Promise<boolean> {
+  try {
+    await context.service.head(name);
+    return true;
+  } catch (error) {
+    if (isPicoError(error, "not_found")) return false;
+    if (isPicoError(error, "gone")) return true;
+    throw error;
+  }
+}
+
+async function headOfDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
+  return headResponse(exchange, await context.service.head(name));
+}
+
+function headResponse(exchange: Exchange, info: StreamInfo): Response {
+  const head = { ...streamHeaders(info), etag: durableStreamsTailEtag(info) };
+  if (isNotModified(exchange.headers, head.etag)) return durableStreamsAnswer(exchange, 304, null, head);
+  return durableStreamsAnswer(exchange, 200, bodyOfUnknownLength(), head);
+}
+
+/** Reads below `/_sys` are allowed; the other reserved paths stand for what is not there. */
+function checkReserved(exchange: Exchange, name: string): void {
+  if (SUBSCRIPTIONS.test(name)) {
+    throw new PicoError("not_found", "/__ds is reserved for subscriptions, which this server does not have", { what: "path" });
+  }
+  const reserved = reservedSegmentOf(name);
+  if (reserved === null) return;
+  const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
+  if (isWrite) throw new PicoError("bad_request", `names below /${reserved} belong to the server`, { what: "path" });
+  if (reserved !== "_sys") throw new PicoError("not_found", "no such stream");
+}
+
+function refuseRoot(exchange: Exchange): Response {
+  switch (exchange.method) {
+    case "GET":
+    case "HEAD":
+    case "DELETE":
+      throw new PicoError("not_found", "/ is not a stream; this protocol has no list of streams");
+    case "PUT":
+    case "POST":
+      throw new PicoError("bad_request", "/ is not a stream; name one in the path", { what: "path" });
+    default:
+      throw methodNotAllowed(exchange);
+  }
+}

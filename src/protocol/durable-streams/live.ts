@@ -1,0 +1,89 @@
+/** Live reads of the Durable Streams protocol: long polls and server-sent events. */
+import { PicoError, unavailable } from "../../lib/errors.ts";
+import type { ReadPage, ReadRequest } from "../../streams/stream-service.ts";
+import type { Exchange, Head } from "../http/exchange.ts";
+import { suspendIdleTimer } from "../http/listener.ts";
+import { roomOf } from "../http/response-budget.ts";
+import { makePageSource, measureEvents } from "../live/live-pages.ts";
+import { EVENT_STREAM_CACHING } from "../pico/responses.ts";
+import { cursorFor, DURABLE_STREAMS_CURSOR } from "../wire/cursor.ts";
+import { durableStreamsEtag } from "../wire/etag.ts";
+import { DurableStreamsEvents } from "./events.ts";
+import type { DurableStreamsContext } from "./listener.ts";
+import { carryOf, type DurableStreamsRead, pageHeaders, pageResponse, resumedPageHeaders } from "./page.ts";
+import { durableStreamsAnswer } from "./responses.ts";
+import { hasUnsentBytes } from "./text-carry.ts";
+
+export async function longPollDurableStream(
+  context: DurableStreamsContext,
+  exchange: Exchange,
+  read: DurableStreamsRead,
+): Promise<Response> {
+  const { request, cursor } = read;
+  exchange.operation = "long_poll";
+  const first = await context.service.read(request);
+  const carry = carryOf(read, first);
+  const isAnswer = first.next > first.from || first.isEnd || hasUnsentBytes(carry);
+  const page = isAnswer ? first : await waitForPage(context, exchange, request, first);
+  const head = resumedPageHeaders(page, carry);
+  head["Stream-Cursor"] = String(cursorFor(DURABLE_STREAMS_CURSOR, context.clock.nowMs(), cursor, context.random));
+  if (page.next === page.from && !hasUnsentBytes(carry)) return durableStreamsAnswer(exchange, 204, null, head);
+  if (request.from !== "tail") head.etag = durableStreamsEtag(page.info.streamId, page.from, page.next, page.isEnd);
+  return pageResponse(context.work, exchange, page, carry, head);
+}
+
+async function waitForPage(context: DurableStreamsContext, exchange: Exchange, request: ReadRequest, empty: ReadPage): Promise<ReadPage> {
+  const { service, settings, liveReads } = context;
+  const { streamId } = empty.info;
+  const resume = suspendIdleTimer(context, exchange);
+  try {
+    const outcome = await liveReads.wait(exchange.request.signal, (signal) =>
+      service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
+    );
+    // Not a conflict: clients ask again behind 429 and 5xx only, and are then sent to the new owner.
+    if (outcome === "moved") throw unavailable("the stream moved to another node while the read waited");
+    const page = outcome === "deleted" ? null : await service.read({ ...request, from: empty.next });
+    if (page?.info.streamId === streamId) return page;
+    throw new PicoError("not_found", "the stream was deleted while the read waited");
+  } finally {
+    resume();
+  }
+}
+
+export async function followDurableStream(context: DurableStreamsContext, exchange: Exchange, read: DurableStreamsRead): Promise<Response> {
+  const { request, cursor } = read;
+  exchange.operation = "sse";
+  const { service, clock, liveReads, settings } = context;
+  const first = await service.read(request);
+  const carry = carryOf(read, first);
+  // 204 stops `EventSource`, which reconnects after every 200.
+  if (read.isReconnect && first.isEnd && first.next === first.from && !hasUnsentBytes(carry)) {
+    return durableStreamsAnswer(exchange, 204, null, pageHeaders(first));
+  }
+  let lastCursor = cursorFor(DURABLE_STREAMS_CURSOR, clock.nowMs(), cursor, context.random);
+  const presentCursor = () => {
+    const present = cursorFor(DURABLE_STREAMS_CURSOR, clock.nowMs(), undefined, context.random);
+    if (present > lastCursor) lastCursor = present;
+    return lastCursor;
+  };
+  const mayHoldPartialCharacter = typeof request.from === "number" && request.from > 0 && canSwitchEncoding(exchange);
+  const events = new DurableStreamsEvents({ first, carry, cursor: presentCursor, mayHoldPartialCharacter });
+  // Behind the head of an event stream nothing can be refused, and its readers may take one that is over at once for their end.
+  const room = roomOf(exchange);
+  const giveBack = room.take(first.sizeBytes);
+  const firstBytes = await measureEvents(events, first, clock).finally(() => giveBack?.());
+  room.check(firstBytes);
+  liveReads.checkOpen();
+  const source = makePageSource(context, first, request, events, firstBytes);
+  const head: Head = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
+  if (events.isBase64) head["Stream-SSE-Data-Encoding"] = "base64";
+  liveReads.checkRoom();
+  const resume = suspendIdleTimer(context, exchange);
+  const body = liveReads.stream(source, { clock, durationMs: settings.sseSeconds * 1000, room, onEnd: resume });
+  return durableStreamsAnswer(exchange, 200, body, head);
+}
+
+/** `EventSource` says that it accepts an event stream, and cannot see response headers. */
+function canSwitchEncoding({ headers }: Exchange): boolean {
+  return !headers.accept?.toLowerCase().includes("text/event-stream");
+}

@@ -1,0 +1,96 @@
+/** Answers of the Durable Streams protocol: statuses, plain-text errors, state headers. */
+import { closedAt } from "../../lib/errors.ts";
+import type { StreamInfo } from "../../streams/stream-service.ts";
+import type { Exchange, Head } from "../http/exchange.ts";
+import { addCorsHeaders, answer, type Body } from "../http/response.ts";
+import { NO_STORE } from "../pico/responses.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import { preflightHeaders, STREAM_METHODS } from "../pipeline/preflight.ts";
+import { type Refusal, toRefusal } from "../wire/error-table.ts";
+import { padOffset } from "../wire/etag.ts";
+import { formatInstant } from "../wire/rfc3339.ts";
+
+const ALLOWED_HEADERS =
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read";
+const EXPOSED_HEADERS =
+  "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
+
+export function durableStreamsAnswer(exchange: Exchange, status: number, body: Body, head: Head): Response {
+  return answer(exchange, status, body, head, EXPOSED_HEADERS);
+}
+
+export function durableStreamsRedirect(exchange: Exchange, location: string): Response {
+  const head: Head = { location, "cache-control": NO_STORE };
+  addCorsHeaders(exchange, head, EXPOSED_HEADERS);
+  return new Response(null, { status: 307, headers: head });
+}
+
+export function durableStreamsOptions(exchange: Exchange): Response {
+  return durableStreamsAnswer(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
+}
+
+/** Any error as an answer. What is not the client's doing is logged, with its cause. */
+export function durableStreamsError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
+  const refusal = closeFirst(toRefusal(error));
+  // A deleted source of living forks is in the way of who would create it, or another fork of it (4.2).
+  const status = refusal.errorCode === "gone" && exchange.method === "PUT" ? 409 : refusal.status;
+  if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
+  const head: Head = { "cache-control": NO_STORE, ...factHeaders(exchange, refusal) };
+  if (exchange.method === "HEAD") return durableStreamsAnswer(exchange, status, null, head);
+  if (status === 503) {
+    head["content-type"] = "application/json";
+    return durableStreamsAnswer(exchange, status, JSON.stringify({ error: refusal.code, message: refusal.message }), head);
+  }
+  head["content-type"] = "text/plain; charset=utf-8";
+  return durableStreamsAnswer(exchange, status, refusal.message, head);
+}
+
+/** On a closed stream a producer is told of the close, whatever its sequence is (5.2.1). */
+function closeFirst(refusal: Refusal): Refusal {
+  const { closedAt: tail } = refusal.facts;
+  return typeof tail === "number" ? toRefusal(closedAt(tail)) : refusal;
+}
+
+/** Headers that tell a stream's state; on creates and HEAD. */
+export function streamHeaders(info: StreamInfo): Head {
+  const head: Head = {
+    "content-type": info.settings.contentType,
+    "cache-control": NO_STORE,
+    "Stream-Next-Offset": padOffset(info.nextOffset),
+  };
+  if (info.settings.ttlSeconds !== null) head["Stream-TTL"] = String(info.settings.ttlSeconds);
+  if (info.settings.expiresAtMs !== null) head["Stream-Expires-At"] = formatInstant(info.settings.expiresAtMs);
+  if (info.isClosed) head["Stream-Closed"] = "true";
+  return head;
+}
+
+function factHeaders({ headers }: Exchange, { errorCode, facts, status }: Refusal): Head {
+  const head: Head = {};
+  switch (errorCode) {
+    case "closed":
+      head["Stream-Closed"] = "true";
+      if (typeof facts.tail === "number") head["Stream-Next-Offset"] = padOffset(facts.tail);
+      // The official producer takes any 409 for a gap, and without these for one from 0 on: it would send the same again without end.
+      if (headers["producer-seq"] !== undefined) {
+        head["Producer-Expected-Seq"] = headers["producer-seq"];
+        head["Producer-Received-Seq"] = headers["producer-seq"];
+      }
+      break;
+    case "bad_request":
+    case "sequence_gap":
+      if (facts.expected === undefined) break;
+      head["Producer-Expected-Seq"] = String(facts.expected);
+      head["Producer-Received-Seq"] = String(facts.received);
+      break;
+    case "fenced":
+      head["Producer-Epoch"] = String(facts.producerEpoch);
+      break;
+    case "method_not_allowed":
+      head.allow = STREAM_METHODS;
+      break;
+    default:
+      break;
+  }
+  if (status === 503) head["retry-after"] = String(facts.retryAfterSeconds ?? 1);
+  return head;
+}

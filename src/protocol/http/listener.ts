@@ -1,0 +1,119 @@
+/**
+ * The HTTP server behind every listener: HTTP/1.1 and cleartext HTTP/2 on one port. Elysia's first hook passes each
+ * request to the handler with its method, path and body untouched. Stream requests never reach a router
+ * (`docs/dependencies.md` explains why); the admin listener passes its API requests on to its own routes.
+ */
+
+import type { Server } from "bun";
+import { Elysia } from "elysia";
+import { sleep } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import type { MaybePromise } from "../../streams/stream-service.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import type { Exchange } from "./exchange.ts";
+
+/**
+ * The idle timeout of a connection, which also ends a stalled upload. Live reads are exempt (`suspendIdleTimer`): they
+ * send keep-alive comments and have their own time limit. The value exceeds the 60 s of most load balancers, because a
+ * request can race with the close if the node closes the connection first.
+ */
+export const IDLE_SECONDS = 75;
+
+/** How often `whenIdle` checks for pending requests. */
+const IDLE_POLL_MS = 10;
+
+/**
+ * Effectively disables Bun's body limit, because Bun rejects a larger body itself, without our error response.
+ * `RequestBodies` enforces the real limit, from `Content-Length` or while reading.
+ */
+const BUN_BODY_BYTES_MAX = Number.MAX_SAFE_INTEGER;
+
+export type RequestHandler = (request: Request, server: Server<unknown> | null) => MaybePromise<Response>;
+
+export interface ListenOptions {
+  readonly hostname: string;
+  /** 0 picks a free port. */
+  readonly port: number;
+}
+
+export interface HttpListener {
+  /** Starts listening and returns the URL, without a trailing slash. Throws `settings` if the address cannot be bound. */
+  listen(options: ListenOptions): { readonly address: string };
+  /** The number of requests in flight. */
+  readonly pendingRequests: number;
+  /** Resolves once no request is in flight, or after `deadlineMs`. The listener keeps accepting requests. */
+  whenIdle(deadlineMs: number): Promise<void>;
+  /**
+   * Stops accepting connections, waits up to `deadlineMs` for the requests in flight, then closes the remaining
+   * connections. The caller must signal live reads to end first.
+   */
+  stop(deadlineMs: number): Promise<void>;
+}
+
+/** `onFailure` turns an error that `handle` threw into a response. It must not throw. */
+export function createHttpListener(
+  { clock, idleSeconds = IDLE_SECONDS }: Pick<ProtocolContext, "clock" | "idleSeconds">,
+  handle: RequestHandler,
+  onFailure: (error: unknown) => Response,
+): HttpListener {
+  const app = new Elysia({
+    serve: { idleTimeout: idleSeconds, maxRequestBodySize: BUN_BODY_BYTES_MAX, development: false, http2: true },
+  })
+    .onError(({ error }) => onFailure(error))
+    // A catch-all route would cost two router lookups and two more promises per request.
+    .onRequest(({ request, server }) => handle(request, server));
+
+  return {
+    listen({ hostname, port }) {
+      try {
+        // With Elysia's default, a second server on this port would start and take half of the connections.
+        app.listen({ hostname, port, reusePort: false });
+      } catch (error) {
+        throw new PicoError(
+          "settings",
+          `cannot listen on ${hostname}:${port}: ${describeBindError(error)}`,
+          { hostname, port, isStartup: true },
+          error,
+        );
+      }
+      const bound = app.server;
+      if (bound === null) throw new PicoError("settings", `cannot listen on ${hostname}:${port}`, { hostname, port, isStartup: true });
+      const host = hostname.includes(":") ? `[${hostname}]` : hostname;
+      return { address: `http://${host}:${bound.port}` };
+    },
+    get pendingRequests() {
+      return app.server?.pendingRequests ?? 0;
+    },
+    async whenIdle(deadlineMs) {
+      // Bun reports the count but has no event for changes, so this polls.
+      const endMs = clock.monotonicMs() + deadlineMs;
+      while ((app.server?.pendingRequests ?? 0) > 0 && clock.monotonicMs() < endMs) await sleep(clock, IDLE_POLL_MS);
+    },
+    async stop(deadlineMs) {
+      const { server } = app;
+      if (server === null) return;
+      const drained = server.stop();
+      const timer = new AbortController();
+      await Promise.race([drained, sleep(clock, deadlineMs, timer.signal)]);
+      timer.abort();
+      await server.stop(true);
+    },
+  };
+}
+
+/** Exempts a live read from the idle timeout. The returned function restores the timeout, so that a dead peer is detected afterwards. */
+export function suspendIdleTimer(
+  { idleSeconds = IDLE_SECONDS }: Pick<ProtocolContext, "idleSeconds">,
+  { request, server }: Pick<Exchange, "request" | "server">,
+): () => void {
+  server?.timeout(request, 0);
+  return () => server?.timeout(request, idleSeconds);
+}
+
+function describeBindError(error: unknown): string {
+  const code = error instanceof Error && "code" in error ? String(error.code) : "";
+  if (code === "EADDRINUSE")
+    return "the address is in use; stop the process that listens there, or choose another port (pico doctor shows which flag to change)";
+  if (code === "EACCES") return "permission denied for this port";
+  return error instanceof Error ? error.message : String(error);
+}

@@ -1,0 +1,96 @@
+/**
+ * A response body that spans many pages. Each page is read when the client has taken the previous one, so a slow client holds
+ * one page in memory. Any failure aborts the response, so a partial body is never mistaken for a complete one.
+ *
+ * The stream may move to another node, or this node may stop, before the body is complete. Its records are uploaded first and never
+ * change, so the rest then comes from data objects.
+ */
+import { assert } from "../../lib/assert.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import type { ReadPage, ReadRequest, StreamService } from "../../streams/stream-service.ts";
+import { runEncoder } from "../codec/page-encoding.ts";
+import type { Steps, WorkQueue } from "../codec/work-queue.ts";
+import { toRefusal } from "../wire/error-table.ts";
+import { type AnswerRoom, type GiveBack, pacedBody } from "./response-budget.ts";
+
+export type PageService = Pick<StreamService, "read">;
+
+export interface PageSources {
+  readonly service: PageService;
+  /** Reads data objects, once `service` no longer has the stream. */
+  readonly committed: PageService;
+  readonly work: WorkQueue;
+}
+
+export interface PagedRead {
+  /** The first page, which has been read already. */
+  readonly page: ReadPage;
+  /** The offset at which the response ends. */
+  readonly last: number;
+}
+
+/** Encodes the next part of the body. Called once per page, in order. */
+export type EncodePart = (page: ReadPage, isLast: boolean) => Steps<Uint8Array>;
+
+/** Aborts the body if a large record does not fit into `room`. */
+export function streamPages(
+  sources: PageSources,
+  { page, last }: PagedRead,
+  encode: EncodePart,
+  room: AnswerRoom,
+): ReadableStream<Uint8Array> {
+  assert(page.next > page.from && page.next <= last, "the first page has records and does not pass the end");
+  // The callbacks must not capture `page`: it would stay in memory until the last byte is sent.
+  const { name, streamId } = page.info;
+  let current: ReadPage | null = page;
+  let next = page.from;
+  /** Releases the memory of the previous part, which has been sent when the next one is pulled. */
+  let giveBack: GiveBack = null;
+  return pacedBody({
+    async pull(controller) {
+      giveBack?.();
+      if (next >= last) return controller.close();
+      try {
+        current ??= await readNextPage(sources, streamId, { name, from: next, recordsMax: last - next, bytesMax: room.shareBytes });
+        giveBack = room.take(current.sizeBytes);
+        next = current.next;
+        const part = await runEncoder(sources.work, current, encode(current, next >= last));
+        current = null;
+        giveBack?.();
+        giveBack = room.take(part.length);
+        controller.enqueue(part);
+      } catch (error) {
+        giveBack?.();
+        // The runtime prints the error it is given, and an expected rejection concerns only the client.
+        controller.error(toRefusal(error).status === 500 ? error : undefined);
+      }
+    },
+    cancel() {
+      giveBack?.();
+    },
+  });
+}
+
+/** Reads a page below the tail. Throws `not_found` if the name now belongs to another stream. */
+export async function readNextPage(
+  sources: PageSources,
+  streamId: number,
+  request: ReadRequest & { readonly from: number },
+): Promise<ReadPage> {
+  const page = await readAnywhere(sources, request);
+  if (page.info.streamId !== streamId) throw new PicoError("not_found", "the stream was deleted while it was read");
+  assert(page.next > request.from, "a page below the tail has records");
+  return page;
+}
+
+async function readAnywhere({ service, committed }: PageSources, request: ReadRequest & { readonly from: number }): Promise<ReadPage> {
+  try {
+    return await service.read(request);
+  } catch (error) {
+    if (!isPicoError(error, "unavailable")) throw error;
+    const page = await committed.read(request);
+    // The records are not uploaded yet, so the owner is only unreachable.
+    if (page.next === request.from) throw error;
+    return page;
+  }
+}

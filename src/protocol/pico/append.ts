@@ -1,0 +1,96 @@
+/** `POST /{name}`: append, close, trim (Pico 4 to 6). */
+import type { NewRecord } from "../../engine/records/record.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { mimeOf } from "../../lib/mime.ts";
+import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
+import { picoBinaryBatchSteps } from "../codec/pico-binary-batch.ts";
+import { picoJsonBatchSteps } from "../codec/pico-json-batch.ts";
+import { parseBody, type WorkQueue } from "../codec/work-queue.ts";
+import type { Exchange, Head, HeaderRecord } from "../http/exchange.ts";
+import { headerBytes, readProducer, readU64 } from "../http/header-values.ts";
+import { preconditionOf } from "../http/preconditions.ts";
+import { appendInOrder } from "../pipeline/ordered-append.ts";
+import { isFlagSet } from "../wire/field-schemas.ts";
+import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../wire/header-names.ts";
+import { U64_MAX } from "../wire/integers.ts";
+import { checkPart } from "../wire/schema-check.ts";
+import type { PicoContext } from "./context.ts";
+import { NO_STORE, picoAnswer } from "./responses.ts";
+import { picoAppendHeaders } from "./schemas.ts";
+import { refuseUnbuiltHeaders } from "./unsupported.ts";
+
+const NO_HEADERS: NewRecord["headers"] = [];
+
+export function appendToPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
+  const body = context.bodies.read(exchange);
+  if (body instanceof Promise) return body.then((bytes) => append(context, exchange, name, bytes));
+  return append(context, exchange, name, body);
+}
+
+/** The records of a body, by its content type (Pico 4.1); none for an empty body. */
+export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly NewRecord[]> {
+  if (body.length === 0) return [];
+  const contentType = headers["content-type"];
+  // Batches are told from the rest by their prefix, so that the usual append takes no type apart.
+  if (contentType?.slice(0, 28).toLowerCase().trimStart().startsWith("application/vnd.picomq.") === true) {
+    const mime = mimeOf(contentType);
+    if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, picoJsonBatchSteps);
+    if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(work, body, picoBinaryBatchSteps);
+  }
+  const key = headers[PICO_HEADERS.key];
+  return [{ key: key === undefined ? null : headerBytes(key), headers: NO_HEADERS, body }];
+}
+
+function append(context: PicoContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
+  const { headers } = exchange;
+  const trimSeq = readU64("header", PICO_HEADERS.trimSeq, headers[PICO_HEADERS.trimSeq]);
+  if (trimSeq !== null) return trim(context, exchange, name, trimSeq, body);
+  checkPart(picoAppendHeaders, headers);
+  refuseUnbuiltHeaders(headers);
+  const request = readAppendRequest(headers, name);
+  const attempt = () => {
+    const records = decodePicoBody(context.work, headers, body);
+    return records instanceof Promise ? records.then((ready) => submit(context, request, ready)) : submit(context, request, records);
+  };
+  // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
+  return appendInOrder(context.clock, request.producer, attempt).then((result) => appendAnswer(exchange, request.producer, result));
+}
+
+function submit({ service }: PicoContext, request: Omit<AppendRequest, "records">, records: readonly NewRecord[]): Promise<AppendResult> {
+  if (records.length === 0 && !request.close) {
+    throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the stream", { what: "body" });
+  }
+  return service.append({ ...request, records });
+}
+
+function readAppendRequest(headers: HeaderRecord, name: string): Omit<AppendRequest, "records"> {
+  return {
+    name,
+    close: isFlagSet(headers[PICO_HEADERS.closed]),
+    producer: readProducer(headers, PICO_HEADERS, U64_MAX),
+    precondition: preconditionOf(headers),
+    matchTail: readU64("header", PICO_HEADERS.matchSeq, headers[PICO_HEADERS.matchSeq]),
+    streamSeq: null,
+    mimeType: null,
+  };
+}
+
+function appendAnswer(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
+  const head: Head = { "cache-control": NO_STORE, "Pico-Next-Seq": String(result.nextOffset) };
+  if (result.startOffset !== null) head["Pico-Start-Seq"] = String(result.startOffset);
+  if (result.timestampMs !== null && result.startOffset !== null) head["Pico-Timestamp"] = String(result.timestampMs);
+  if (producer !== null) {
+    head["Pico-Producer-Epoch"] = String(producer.producerEpoch);
+    head["Pico-Producer-Seq"] = String(result.producerSeq ?? producer.seq);
+  }
+  if (result.isClosed) head["Pico-Closed"] = "true";
+  return picoAnswer(exchange, 200, null, head);
+}
+
+function trim(context: PicoContext, exchange: Exchange, name: string, offset: bigint, body: Uint8Array): Promise<Response> {
+  exchange.operation = "trim";
+  if (body.length > 0) throw new PicoError("bad_request", "body must be empty with Pico-Trim-Seq", { what: "body" });
+  return context.service
+    .trim(name, offset, preconditionOf(exchange.headers))
+    .then(({ startOffset }) => picoAnswer(exchange, 200, null, { "cache-control": NO_STORE, "Pico-Start-Seq": String(startOffset) }));
+}

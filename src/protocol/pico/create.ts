@@ -1,0 +1,57 @@
+/** `PUT /{name}`: create, or find as it was created (Pico 3). */
+import { PicoError } from "../../lib/errors.ts";
+import type { CreateRequest } from "../../streams/stream-service.ts";
+import type { Exchange, HeaderRecord } from "../http/exchange.ts";
+import { readU64 } from "../http/header-values.ts";
+import { createConditionally } from "../http/preconditions.ts";
+import { isFlagSet } from "../wire/field-schemas.ts";
+import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../wire/header-names.ts";
+import { parsePicoInstant } from "../wire/rfc3339.ts";
+import { badPart, checkPart } from "../wire/schema-check.ts";
+import { encodeStreamPath } from "../wire/stream-name.ts";
+import { decodePicoBody } from "./append.ts";
+import type { PicoContext } from "./context.ts";
+import { picoAnswer, stateHeaders } from "./responses.ts";
+import { picoCreateHeaders } from "./schemas.ts";
+import { refuseUnbuiltHeaders } from "./unsupported.ts";
+
+export async function createInPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
+  const body = await context.bodies.read(exchange);
+  const request = readCreateRequest(exchange.headers, name);
+  // Not awaited on their own, so the decoded records can be collected while the create waits.
+  const { isNew, info } = await Promise.resolve(decodePicoBody(context.work, exchange.headers, body)).then((records) =>
+    createConditionally(context.service, exchange.headers, { ...request, records }),
+  );
+  const head = stateHeaders(info);
+  if (isNew) head.location = (exchange.forwarded ?? exchange).basePath + encodeStreamPath(name);
+  return picoAnswer(exchange, isNew ? 201 : 200, null, head);
+}
+
+function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
+  checkPart(picoCreateHeaders, headers);
+  refuseUnbuiltHeaders(headers);
+  const ttlSeconds = readU64("header", PICO_HEADERS.ttl, headers[PICO_HEADERS.ttl]);
+  const expiresAtMs = readExpiry(headers[PICO_HEADERS.expiresAt]);
+  if (ttlSeconds !== null && expiresAtMs !== null) {
+    throw new PicoError("bad_request", "headers Pico-TTL and Pico-Expires-At exclude each other", { what: PICO_HEADERS.expiresAt });
+  }
+  const contentType = headers["content-type"];
+  return {
+    name,
+    contentType: contentType === undefined || contentType === "" ? DEFAULT_CONTENT_TYPE : contentType,
+    ttlSeconds,
+    expiresAtMs,
+    isClosed: isFlagSet(headers[PICO_HEADERS.closed]),
+    fork: null,
+    mayBeFork: true,
+  };
+}
+
+function readExpiry(text: string | undefined): number | null {
+  if (text === undefined || text === "") return null;
+  const instant = parsePicoInstant(text);
+  if (instant === null) {
+    throw badPart("header", PICO_HEADERS.expiresAt, "an instant in UTC such as 2100-01-01T00:00:00Z, or unix milliseconds", text);
+  }
+  return instant;
+}

@@ -1,0 +1,29 @@
+/** `HEAD` and `DELETE` of a stream. */
+import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
+import type { Exchange } from "../http/exchange.ts";
+import { isNotModified, preconditionOf } from "../http/preconditions.ts";
+import { bodyOfUnknownLength } from "../http/response.ts";
+import { picoTailEtag } from "../wire/etag.ts";
+import type { PicoContext } from "./context.ts";
+import { NO_STORE, picoAnswer, stateHeaders } from "./responses.ts";
+
+export function headOfPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
+  const info = context.service.head(name);
+  return info instanceof Promise ? info.then((ready) => headResponse(exchange, ready)) : headResponse(exchange, info);
+}
+
+export async function committedHeadOfPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
+  return headResponse(exchange, await context.committed.head(name));
+}
+
+export async function deleteFromPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
+  await context.service.delete(name, preconditionOf(exchange.headers));
+  return picoAnswer(exchange, 204, null, { "cache-control": NO_STORE });
+}
+
+function headResponse(exchange: Exchange, info: StreamInfo): Response {
+  const head = { ...stateHeaders(info), etag: picoTailEtag(info) };
+  return isNotModified(exchange.headers, head.etag)
+    ? picoAnswer(exchange, 304, null, head)
+    : picoAnswer(exchange, 200, bodyOfUnknownLength(), head);
+}

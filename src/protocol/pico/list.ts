@@ -1,0 +1,114 @@
+/** `GET /`: lists streams. */
+import { ByteWriter, decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../lib/limits.ts";
+import type { ListItem, ListRequest, ListResult, MaybePromise, StreamService } from "../../streams/stream-service.ts";
+import { type Job, waitFor } from "../codec/work-queue.ts";
+import { type Exchange, queryOf } from "../http/exchange.ts";
+import { readU64 } from "../http/header-values.ts";
+import { bodyOf } from "../http/response.ts";
+import { toCount } from "../wire/integers.ts";
+import { formatInstant } from "../wire/rfc3339.ts";
+import { badPart, checkPart } from "../wire/schema-check.ts";
+import { reservedSegmentOf } from "../wire/stream-name.ts";
+import type { PicoContext } from "./context.ts";
+import { NO_STORE, picoAnswer } from "./responses.ts";
+import { PICO_LIST_PARAMETERS, picoListQuery } from "./schemas.ts";
+
+/** Streams listed per step. A list that ends within its first step bypasses the work queue. */
+const STEP_ITEMS = 32;
+
+/** Names in byte order, a page at a time. Any node answers. */
+export function listPico(context: PicoContext, exchange: Exchange): MaybePromise<Response> {
+  exchange.operation = "list";
+  const query = queryOf(exchange);
+  checkPart(picoListQuery, query.pick(PICO_LIST_PARAMETERS));
+  const limit = toCount(readU64("parameter", "limit", query.get("limit")) ?? 0n);
+  const cursor = query.get("cursor");
+  const request: ListRequest = {
+    prefix: query.get("prefix") ?? "/",
+    after: cursor ? decodeListCursor(cursor) : query.get("start_after") || null,
+    limit: Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX),
+  };
+  const respond = (body: Uint8Array) =>
+    picoAnswer(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
+  const finish = (first: ListResult): MaybePromise<Response> => {
+    const body = new ListBody();
+    if (!first.hasMore || request.limit <= STEP_ITEMS) return respond(body.add(first).finish());
+    return context.work.run("list", listRest(context.service, request, first, body), exchange.request.signal).then(respond);
+  };
+  const first = context.service.list({ ...request, limit: Math.min(request.limit, STEP_ITEMS) });
+  return first instanceof Promise ? first.then(finish) : finish(first);
+}
+
+/** Each step continues after the last name, so a stream that exists throughout is listed exactly once. */
+function* listRest(service: StreamService, { prefix, limit }: ListRequest, first: ListResult, body: ListBody): Job<Uint8Array> {
+  body.add(first);
+  for (let left = limit - first.items.length; left > 0 && body.next !== null; ) {
+    yield;
+    const part = yield* waitFor(service.list({ prefix, after: body.next, limit: Math.min(left, STEP_ITEMS), isContinuation: true }));
+    body.add(part);
+    left -= part.items.length;
+  }
+  return body.finish();
+}
+
+/** The JSON of a list, encoded as its parts arrive. */
+class ListBody {
+  /** The name after which the list continues; null at its end. */
+  next: string | null = null;
+  readonly #out = new ByteWriter();
+  #isEmpty = true;
+
+  constructor() {
+    this.#write('{"items":[');
+  }
+
+  add({ items, hasMore }: ListResult): this {
+    this.next = hasMore ? (items.at(-1)?.name ?? null) : null;
+    const shown = items.filter((item) => reservedSegmentOf(item.name) === null).map(encodeItem);
+    if (shown.length === 0) return this;
+    this.#write((this.#isEmpty ? "" : ",") + shown.join(","));
+    this.#isEmpty = false;
+    return this;
+  }
+
+  finish(): Uint8Array {
+    this.#write(this.next === null ? "]}" : `],"next":"${encodeListCursor(this.next)}"}`);
+    return this.#out.written();
+  }
+
+  #write(text: string): void {
+    this.#out.bytes(utf8Encoder.encode(text));
+  }
+}
+
+/** A lifetime may be any u64, which JSON texts hold and JavaScript numbers do not. */
+function encodeItem(item: ListItem): string {
+  const { contentType, ttlSeconds, expiresAtMs } = item.settings;
+  let text = `{"name":${JSON.stringify(item.name)},"content_type":${JSON.stringify(contentType)},"partitions":1,"closed":${item.isClosed}`;
+  if (ttlSeconds !== null) text += `,"ttl":${ttlSeconds}`;
+  if (expiresAtMs !== null) text += `,"expires_at":"${formatInstant(expiresAtMs)}"`;
+  if (item.startOffset !== null) text += `,"start_seq":${item.startOffset}`;
+  if (item.nextOffset !== null) text += `,"next_seq":${item.nextOffset}`;
+  return `${text}}`;
+}
+
+function encodeListCursor(name: string): string {
+  return utf8Encoder.encode(name).toBase64({ alphabet: "base64url", omitPadding: true });
+}
+
+function decodeListCursor(cursor: string): string {
+  const name = /^[A-Za-z0-9_-]+$/.test(cursor) ? decodeBase64Url(cursor) : null;
+  if (name?.startsWith("/")) return name;
+  throw badPart("parameter", "cursor", "the next of the answer before", cursor);
+}
+
+function decodeBase64Url(text: string): string | null {
+  try {
+    return decodeUtf8(Uint8Array.fromBase64(text, { alphabet: "base64url" }));
+  } catch (error) {
+    if (error instanceof SyntaxError) return null;
+    throw new PicoError("internal", "a list cursor could not be decoded", {}, error);
+  }
+}

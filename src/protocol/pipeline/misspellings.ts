@@ -1,0 +1,67 @@
+/**
+ * Parameters and headers that a listener does not know, but whose intent is clear: mostly those of the other protocol.
+ * Ignoring them would read from the wrong position or drop a guarantee, so they are rejected with the right spelling.
+ * A request that also has the right spelling is accepted.
+ */
+import { PicoError } from "../../lib/errors.ts";
+import type { HeaderRecord } from "../http/exchange.ts";
+import { DURABLE_STREAMS_HEADERS as DS, PICO_HEADERS as PICO } from "../wire/header-names.ts";
+import type { QueryParameters } from "../wire/query.ts";
+import { shorten } from "../wire/quote-input.ts";
+import { titleCase } from "../wire/schema-check.ts";
+
+/** A header that this listener would ignore, and its equivalent here; null if only the other listener has the feature. */
+type HeaderSpellings = readonly (readonly [wrong: string, right: string | null])[];
+
+const POSITION_NAMES: ReadonlySet<string> = new Set([
+  "seq",
+  "offset",
+  "from",
+  "start",
+  "start_seq",
+  "next_seq",
+  "position",
+  "after",
+  "since",
+]);
+
+const SHARED_HEADERS = ["ttl", "expiresAt", "closed", "producerId", "producerEpoch", "producerSeq"] as const;
+
+export const IGNORED_BY_PICO: HeaderSpellings = [
+  ...SHARED_HEADERS.map((key) => [DS[key], PICO[key]] as const),
+  [DS.forkedFrom, null],
+  [DS.seq, null],
+];
+
+export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = [
+  ...SHARED_HEADERS.map((key) => [PICO[key], DS[key]] as const),
+  [PICO.key, null],
+  [PICO.matchSeq, null],
+  [PICO.trimSeq, null],
+];
+
+/** Throws `bad_request` if the query gives its position under another name than `right`. */
+export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | "offset"): void {
+  if (query.get(right) !== undefined) return;
+  for (const name of query.names()) {
+    if (!POSITION_NAMES.has(name.toLowerCase())) continue;
+    const given = `${name}=${query.get(name)}`;
+    throw new PicoError(
+      "bad_request",
+      `unknown parameter ${shorten(given)}: on the ${right === "seq" ? "Pico" : "Durable Streams"} listener the position is called ${right}`,
+      {
+        what: name,
+      },
+    );
+  }
+}
+
+/** Throws `bad_request` for a header of the other protocol. */
+export function rejectMisspelledHeaders(headers: HeaderRecord, spellings: HeaderSpellings): void {
+  for (const [wrong, right] of spellings) {
+    if (!headers[wrong] || (right !== null && headers[right] !== undefined)) continue;
+    const otherListener = wrong.startsWith("pico-") ? "Pico listener (--listen)" : "Durable Streams listener (--ds-listen)";
+    const remedy = right === null ? "send the request there" : `send the request there, or use ${titleCase(right)}`;
+    throw new PicoError("bad_request", `header ${titleCase(wrong)} belongs to the ${otherListener}; ${remedy}`, { what: wrong });
+  }
+}
