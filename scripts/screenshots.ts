@@ -9,9 +9,9 @@
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { BrowserContext, Page } from "playwright-core";
-import { Dashboard } from "../test/browser/dashboard.ts";
-import { append, appendMany, createStream, createStreams } from "../test/browser/streams.ts";
-import { TestNode } from "../test/cluster/test-node.ts";
+import { Dashboard } from "../test/e2e/browser/dashboard.ts";
+import { append, appendMany, createStream, createStreams } from "../test/e2e/browser/streams.ts";
+import { TestNode } from "../test/e2e/cluster/test-node.ts";
 import { SeededRandom } from "../test/support/seeded-random.ts";
 import { startMinio } from "./minio.ts";
 

@@ -52,20 +52,20 @@ export type Tier = "first" | "second" | "long";
 
 /** Suites that are steps of their own, and so are no part of the unit tests. */
 const SEPARATE_FOLDERS = [
-  "test/binary",
-  "test/browser",
+  "test/e2e/binary",
+  "test/e2e/browser",
   "test/client",
-  "test/cluster",
-  "test/compatibility",
-  "test/conformance",
-  "test/interop",
-  "test/long",
-  "test/openapi",
-  "test/package",
-  "test/pico",
-  "test/proxies",
-  "test/quickstart",
-  "test/store-faults",
+  "test/e2e/cluster",
+  "test/e2e/compatibility",
+  "test/e2e/conformance",
+  "test/e2e/interop",
+  "test/e2e/long",
+  "test/e2e/openapi",
+  "test/e2e/package",
+  "test/e2e/pico",
+  "test/e2e/proxies",
+  "test/e2e/quickstart",
+  "test/e2e/store-faults",
 ];
 
 const typeCheck: Step = { kind: "check", name: "type check", command: ["node_modules/.bin/tsc", "-p", "."], minutesMax: 4 };
@@ -78,7 +78,17 @@ const lint: Step = {
 const build: Step = { kind: "check", name: "build", command: ["./compile.sh"], minutesMax: 3 };
 
 /** Whole nodes in one process, and real databases: they wait for most of their time. */
-const NODE_FOLDERS = ["test/node", "test/sql", "test/mirror"];
+const NODE_FOLDERS = [
+  "test/node",
+  "test/core",
+  "test/config",
+  "test/backends",
+  "test/backup",
+  "test/restore",
+  "test/doctor",
+  "test/sql",
+  "test/mirror",
+];
 
 /** Of the first tier. */
 const units: Step = {
@@ -92,53 +102,53 @@ const units: Step = {
 
 /** Of the second tier, which runs three of its steps at once on two cores: each process of the simulator takes one. */
 const processes: Stage = [
-  bunTests("real processes", ["test/cluster"], 94, 17),
+  bunTests("real processes", ["test/e2e/cluster"], 94, 17),
   program("simulation, 200 seeds", "test/simulation/run.ts", ["--seeds", "200", "--jobs", "1"], 200, 10),
   program("simulation of clusters, 300 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "300", "--jobs", "1"], 300, 12),
-  bunTests("official Durable Streams clients", ["test/interop/clients"], 69, 10),
-  program("schemathesis", "test/openapi/run.ts", [], 20, 6),
-  program("dashboard in Chromium", "test/browser/run.ts", [], 32, 8),
+  bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
+  program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
+  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 32, 8),
   // One a fault, and the look behind a kill.
-  program("store faults, 10 s each", "test/store-faults/run.ts", ["--seconds", "10"], 8, 8),
+  program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
   // One per seed, and two checks of the list of differences.
-  program("differences from the reference server, 1,000 seeds", "test/interop/differential/run.ts", [], 1002, 8),
-  bunTests("npm package", ["test/package"], 22, 12),
-  bunTests("reverse proxies", ["test/proxies"], 13, 5),
-  program("1 GiB into pico append, over two kills", "test/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
+  program("differences from the reference server, 1,000 seeds", "test/e2e/interop/differential/run.ts", [], 1002, 8),
+  bunTests("npm package", ["test/e2e/package"], 22, 12),
+  bunTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
+  program("1 GiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
   // The faults themselves, the time without an owner, what clients saw, and the last look over each node.
-  program("chaos: nodes are killed, 30 s", "test/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30", "--within", "20"], 6, 5),
+  program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30", "--within", "20"], 6, 5),
   program("broken variants", "test/simulation/variants.ts", [], 18, 12),
-  program("Durable Streams conformance on MinIO", "test/conformance/run.ts", ["--minio"], 332, 5),
-  program("Durable Streams conformance on Postgres", "test/conformance/run.ts", ["--postgres"], 332, 5),
+  program("Durable Streams conformance on MinIO", "test/e2e/conformance/run.ts", ["--minio"], 332, 5),
+  program("Durable Streams conformance on Postgres", "test/e2e/conformance/run.ts", ["--postgres"], 332, 5),
   // A round each, the last look at the directory, and the time to be ready.
-  program("20 kill rounds on MinIO", "test/cluster/kill-rounds.ts", ["--rounds", "20", "--minio"], 22, 5),
-  program("20 kill rounds on Postgres", "test/cluster/kill-rounds.ts", ["--rounds", "20", "--postgres"], 22, 5),
-  program("5 kill rounds with the WAL in Postgres", "test/cluster/kill-rounds.ts", ["--rounds", "5", "--postgres-wal"], 7, 6),
-  program("20 kill rounds", "test/cluster/kill-rounds.ts", ["--rounds", "20"], 22, 4),
+  program("20 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--minio"], 22, 5),
+  program("20 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--postgres"], 22, 5),
+  program("5 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "5", "--postgres-wal"], 7, 6),
+  program("20 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20"], 22, 4),
   // Without the cases that cannot hold there (`whyNotForeign`).
-  program("Pico protocol through redirects", "test/pico/run.ts", ["--through", "redirect"], 133, 5),
-  program("Pico protocol through a proxying node", "test/pico/run.ts", ["--through", "proxy"], 133, 5),
-  program("Durable Streams conformance through redirects", "test/conformance/run.ts", ["--through", "redirect"], 332, 5),
-  program("Durable Streams conformance through a proxying node", "test/conformance/run.ts", ["--through", "proxy"], 332, 5),
+  program("Pico protocol through redirects", "test/e2e/pico/run.ts", ["--through", "redirect"], 133, 5),
+  program("Pico protocol through a proxying node", "test/e2e/pico/run.ts", ["--through", "proxy"], 133, 5),
+  program("Durable Streams conformance through redirects", "test/e2e/conformance/run.ts", ["--through", "redirect"], 332, 5),
+  program("Durable Streams conformance through a proxying node", "test/e2e/conformance/run.ts", ["--through", "proxy"], 332, 5),
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
-  program("Pico protocol on MinIO", "test/pico/run.ts", ["--minio"], 135, 4),
-  program("Pico protocol on Postgres", "test/pico/run.ts", ["--postgres"], 135, 4),
-  program("explorer in Chromium", "test/openapi/explorer.ts", [], 6, 3),
-  bunTests("executable", ["test/binary"], 1, 3),
+  program("Pico protocol on MinIO", "test/e2e/pico/run.ts", ["--minio"], 135, 4),
+  program("Pico protocol on Postgres", "test/e2e/pico/run.ts", ["--postgres"], 135, 4),
+  program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 6, 3),
+  bunTests("executable", ["test/e2e/binary"], 1, 3),
 ];
 
 /** Alone: it builds `dist/pico` anew, as the page says, and for a moment nobody can start a file that is being written. */
-const quickstart: Stage = [program("quickstart", "test/quickstart/run.ts", [], 1, 3)];
+const quickstart: Stage = [program("quickstart", "test/e2e/quickstart/run.ts", [], 1, 3)];
 
 export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   first: [
     [
       units,
       bunTests("nodes and databases", NODE_FOLDERS, 300, 8),
-      program("Durable Streams conformance", "test/conformance/run.ts", [], 332, 4),
+      program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 332, 4),
       bunTests("client under Bun", ["test/client"], 89, 4),
-      bunTests("compatibility with the release", ["test/compatibility"], 33, 6),
-      program("Pico protocol", "test/pico/run.ts", [], 135, 4),
+      bunTests("compatibility with the release", ["test/e2e/compatibility"], 33, 6),
+      program("Pico protocol", "test/e2e/pico/run.ts", [], 135, 4),
       program("client under Node", "test/client/run-node.ts", [], 81, 4),
     ],
   ],
@@ -155,21 +165,29 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         900,
       ),
     ],
-    [program("300 kill rounds", "test/cluster/kill-rounds.ts", ["--rounds", "300"], 316, 60)],
-    [program("300 kill rounds on MinIO", "test/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 316, 60)],
-    [program("100 kill rounds on Postgres", "test/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres"], 106, 60)],
-    [program("100 kill rounds with the WAL in Postgres", "test/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres-wal"], 106, 90)],
-    [program("10 GiB into pico append, over two kills", "test/cluster/append-pipe.ts", ["--gib", "10"], 6, 120)],
-    [program("store faults, 60 s each", "test/store-faults/run.ts", ["--seconds", "60"], 8, 30)],
+    [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 316, 60)],
+    [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 316, 60)],
+    [program("100 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres"], 106, 60)],
+    [
+      program(
+        "100 kill rounds with the WAL in Postgres",
+        "test/e2e/cluster/kill-rounds.ts",
+        ["--rounds", "100", "--postgres-wal"],
+        106,
+        90,
+      ),
+    ],
+    [program("10 GiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "10"], 6, 120)],
+    [program("store faults, 60 s each", "test/e2e/store-faults/run.ts", ["--seconds", "60"], 8, 30)],
     // One a fault, the start, the stop, the look behind another start, and the rival.
-    [program("failing drives of a MinIO", "test/store-faults/failing-drives.ts", [], 7, 5)],
-    [program("store size, 2 GiB", "test/store-faults/store-size.ts", [], 3, 60)],
-    [program("chaos: nodes are killed, 10 minutes", "test/cluster/chaos.ts", ["--mode", "kill", "--seconds", "600"], 6, 20)],
-    [program("chaos: nodes stand still, 10 minutes", "test/cluster/chaos.ts", ["--mode", "pause", "--seconds", "600"], 6, 20)],
+    [program("failing drives of a MinIO", "test/e2e/store-faults/failing-drives.ts", [], 7, 5)],
+    [program("store size, 2 GiB", "test/e2e/store-faults/store-size.ts", [], 3, 60)],
+    [program("chaos: nodes are killed, 10 minutes", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "600"], 6, 20)],
+    [program("chaos: nodes stand still, 10 minutes", "test/e2e/cluster/chaos.ts", ["--mode", "pause", "--seconds", "600"], 6, 20)],
     [
       program(
         "chaos: the database restarts, 10 minutes",
-        "test/cluster/chaos.ts",
+        "test/e2e/cluster/chaos.ts",
         ["--mode", "database-restart", "--seconds", "600"],
         6,
         20,
@@ -178,17 +196,17 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [
       program(
         "chaos: the database is set back, 10 minutes",
-        "test/cluster/chaos.ts",
+        "test/e2e/cluster/chaos.ts",
         ["--mode", "database-set-back", "--seconds", "600"],
         6,
         20,
       ),
     ],
-    [program("loss of an owner of 20,000 streams", "test/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
-    [program("the same with no other load", "test/cluster/owner-loss.ts", ["--alone"], 1, 15)],
-    [program("loss of an owner with 150 MiB to upload", "test/cluster/owner-loss.ts", ["--mib", "150"], 2, 10)],
-    [program("loss of an owner, the database far away", "test/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
-    [bunTests("slow clients", ["test/long"], 2, 30)],
+    [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
+    [program("the same with no other load", "test/e2e/cluster/owner-loss.ts", ["--alone"], 1, 15)],
+    [program("loss of an owner with 150 MiB to upload", "test/e2e/cluster/owner-loss.ts", ["--mib", "150"], 2, 10)],
+    [program("loss of an owner, the database far away", "test/e2e/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
+    [bunTests("slow clients", ["test/e2e/long"], 2, 30)],
   ],
 };
 

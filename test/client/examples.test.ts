@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { makeTemporaryFolder, type TemporaryFolder } from "../storage/temporary-folder.ts";
+import { makeTemporaryFolder, type TemporaryFolder } from "../support/temporary-folder.ts";
 import { ServeProcess } from "./serve-process.ts";
 
 const root = dirname(dirname(import.meta.dir));

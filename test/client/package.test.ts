@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { cpSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
 /** The type checker on a crowded machine. */

@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 import { runCommand, serveNode } from "../support/command.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
 const page = readFileSync(join(root, "docs/cli.md"), "utf8");

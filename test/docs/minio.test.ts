@@ -4,8 +4,8 @@ import { chmodSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
 import { isMinioThere, MINIO_MISSING, MINIO_PATH } from "../../scripts/minio.ts";
-import { freePorts } from "../cluster/node-process.ts";
-import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
+import { freePorts } from "../e2e/cluster/node-process.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
 const page = readFileSync(join(root, "docs/minio.md"), "utf8");

@@ -2,10 +2,10 @@
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { freePorts } from "../cluster/node-process.ts";
-import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
+import { freePorts } from "../e2e/cluster/node-process.ts";
 import { describeOnMinio } from "../support/minio.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
 const page = readFileSync(join(root, "docs/operations.md"), "utf8");

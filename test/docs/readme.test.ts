@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 import { type ServingNode, serveNode } from "../support/command.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
 const readme = readFileSync(join(root, "README.md"), "utf8");

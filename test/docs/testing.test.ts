@@ -9,7 +9,7 @@ const page = readFileSync(join(root, "docs/testing.md"), "utf8");
 test("every file that the page on testing names is there", () => {
   const named = [...page.matchAll(/`([a-z][\w./-]*\.(?:ts|md))`/g)].map(([, path = ""]) => path);
   expect(named.length).toBeGreaterThan(50);
-  const places = ["test", ".", "test/engine/golden"];
+  const places = ["test", "."];
   expect(named.filter((path) => !places.some((place) => existsSync(join(root, place, path))))).toEqual([]);
 });
 

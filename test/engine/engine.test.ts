@@ -11,11 +11,11 @@ import { SEGMENT_BYTES_MAX, STORE_CALM_MS } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { FileObjectStore } from "../../src/storage/file/file-object-store.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
-import { makeTemporaryFolder } from "../storage/temporary-folder.ts";
 import { codeOf } from "../support/code-of.ts";
 import { holdUpload } from "../support/held-upload.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { noted } from "../support/noted-log.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 import { record, TestNode } from "../support/test-node.ts";
 
 /** A WAL whose creates a test can make fail, or wait. */

@@ -7,7 +7,6 @@ import { decodeTailState } from "../../src/engine/records/tail-state-format.ts";
 import { decodeWalEntries } from "../../src/engine/wal/entry.ts";
 import { ByteReader } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { ReadOnlyStore, readersOf } from "./data-object-fixtures.ts";
 import {
   GOLDEN_ENTRIES,
   GOLDEN_ENTRY_PARTS,
@@ -19,7 +18,8 @@ import {
   GOLDEN_TIMESTAMP_MS,
   goldenFiles,
 } from "./golden/write-records.ts";
-import { readable, stored } from "./record-fixtures.ts";
+import { ReadOnlyStore, readersOf } from "./objects/data-object-fixtures.ts";
+import { readable, stored } from "./records/record-fixtures.ts";
 
 const directory = join(import.meta.dir, "golden");
 

@@ -5,7 +5,7 @@ import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
 import { encodeLoad } from "../../src/metadata/membership/heartbeat-payload.ts";
-import { MemoryWal } from "../engine/wal-fixtures.ts";
+import { MemoryWal } from "../engine/wal/wal-fixtures.ts";
 import { registerCommand } from "../metadata/state-fixture.ts";
 import { codeOf } from "../support/code-of.ts";
 import { NO_ADDRESSES } from "../support/core-settings.ts";

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { CountedStreams, StreamFigures } from "../../src/streams/service/metered-streams.ts";
 import type { AppendRequest, CreateRequest } from "../../src/streams/stream-service.ts";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../e2e/cluster/eventually.ts";
 import { gate } from "../support/gated-wal.ts";
 import { listenTo } from "../support/test-listener.ts";
 import { TestNode } from "../support/test-node.ts";

@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { DurableStream, IdempotentProducer } from "@durable-streams/client";
 import { BATCH_RECORDS_MAX, MIB } from "../../src/lib/limits.ts";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../e2e/cluster/eventually.ts";
 import { gate } from "../support/gated-wal.ts";
 import { listenTo, type TestListeners } from "../support/test-listener.ts";
 import { TestNode } from "../support/test-node.ts";

@@ -10,8 +10,8 @@ import {
   WORK_SLICE_BYTES,
 } from "../../src/lib/limits.ts";
 import type { ReadRequest, StreamService } from "../../src/streams/stream-service.ts";
-import { eventually } from "../cluster/eventually.ts";
-import { openSocket } from "../cluster/open-sockets.ts";
+import { eventually } from "../e2e/cluster/eventually.ts";
+import { openSocket } from "../e2e/cluster/open-sockets.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { listenTo } from "../support/test-listener.ts";
 import { FakeStream } from "./fake-streams.ts";

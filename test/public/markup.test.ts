@@ -1,6 +1,6 @@
 /**
  * Rules about the dashboard's sources that keep what people stored from becoming markup or script, and the
- * page from reaching for anything elsewhere. Real pages are held to them in `test/browser`.
+ * page from reaching for anything elsewhere. Real pages are held to them in `test/e2e/browser`.
  */
 import { expect, test } from "bun:test";
 import { existsSync, readdirSync, readFileSync } from "node:fs";

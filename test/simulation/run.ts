@@ -7,10 +7,10 @@ import { Database } from "bun:sqlite";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { closeSuite } from "../support/test-report.ts";
-import { drawClusterOptions } from "./cluster-options.ts";
-import { composeNodeFactory } from "./compose-node.ts";
-import { requiredKinds, seedsForAllKinds } from "./kinds.ts";
-import { describeOptions, drawOptions, type SimulationOptions } from "./options.ts";
+import { composeNodeFactory } from "./cluster/compose-node.ts";
+import { drawClusterOptions } from "./scenario/cluster-options.ts";
+import { requiredKinds, seedsForAllKinds } from "./scenario/kinds.ts";
+import { describeOptions, drawOptions, type SimulationOptions } from "./scenario/options.ts";
 import { type RunResult, runSimulation } from "./simulation.ts";
 import { drawVariantOptions, findVariant } from "./variants/variants.ts";
 

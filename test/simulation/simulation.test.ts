@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { drawClusterOptions } from "./cluster-options.ts";
-import { composeNodeFactory } from "./compose-node.ts";
-import { drawOptions } from "./options.ts";
+import { composeNodeFactory } from "./cluster/compose-node.ts";
+import { drawClusterOptions } from "./scenario/cluster-options.ts";
+import { drawOptions } from "./scenario/options.ts";
 import { runSimulation } from "./simulation.ts";
 
 /** Real time for a run: it waits for nothing, but the machine may be busy. */

@@ -6,18 +6,18 @@
 import { messageOf } from "../../src/lib/errors.ts";
 import { checkInvariants } from "../support/state-invariants.ts";
 import { Neighbour } from "./actors/neighbour.ts";
-import { castActors, drawPlans } from "./cast.ts";
 import { LogChecker } from "./checkers/log-checker.ts";
 import { OwnershipChecker } from "./checkers/ownership-checker.ts";
-import { Client } from "./client.ts";
-import { CLUSTER_ID, Cluster, type NodeFactory } from "./cluster.ts";
-import { loseDatabase } from "./database-loss.ts";
+import { Client } from "./clients/client.ts";
+import { Requests } from "./clients/requests.ts";
+import type { Stage } from "./clients/stage.ts";
+import { CLUSTER_ID, Cluster, type NodeFactory } from "./cluster/cluster.ts";
+import type { SimNode } from "./cluster/sim-node.ts";
 import type { LifeFacts } from "./model/life-facts.ts";
 import { Model } from "./model/model.ts";
-import type { SimulationOptions } from "./options.ts";
-import { Requests } from "./requests.ts";
-import type { SimNode } from "./sim-node.ts";
-import type { Stage } from "./stage.ts";
+import { castActors, drawPlans } from "./scenario/cast.ts";
+import { loseDatabase } from "./scenario/database-loss.ts";
+import type { SimulationOptions } from "./scenario/options.ts";
 import { forbidRealWorld } from "./world/forbidden.ts";
 import { World } from "./world/world.ts";
 

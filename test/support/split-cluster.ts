@@ -18,7 +18,7 @@ import { targetOf } from "../../src/protocol/pipeline/owner-routing.ts";
 import type { OwnerAnswer } from "../../src/protocol/proxy/connection.ts";
 import { OwnerConnections } from "../../src/protocol/proxy/connection-pool.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../src/protocol/wire/header-names.ts";
-import { type ServerProcess, startServer } from "../pico/server-process.ts";
+import { type ServerProcess, startServer } from "../e2e/pico/server-process.ts";
 
 export interface SplitCluster {
   /** Of the fronts. */

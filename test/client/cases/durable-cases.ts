@@ -1,5 +1,5 @@
 /** Durable Streams, without faults. */
-import { equal, isTrue } from "../../pico/expect.ts";
+import { equal, isTrue } from "../../e2e/pico/expect.ts";
 import { type ClientCase, refusal, take } from "../client-suite.ts";
 
 export const durableCases: readonly ClientCase[] = [

@@ -9,7 +9,7 @@ import {
   type RetryPause,
   type StreamError,
 } from "../../../src/client/index.ts";
-import { equal, isTrue } from "../../pico/expect.ts";
+import { equal, isTrue } from "../../e2e/pico/expect.ts";
 import { type Fault, type FaultRule, PASS } from "../case-stage.ts";
 import { all, type ClientCase, refusal, take } from "../client-suite.ts";
 import { ImpatientClock, impatientSeams } from "../impatient-clock.ts";

@@ -1,5 +1,5 @@
 /** Live reads of both protocols, by long poll and by event stream, on a server whose live answers last a second. */
-import { equal, isTrue } from "../../pico/expect.ts";
+import { equal, isTrue } from "../../e2e/pico/expect.ts";
 import { all, type ClientCase, refusal, take } from "../client-suite.ts";
 
 const MODES = ["long-poll", "sse"] as const;

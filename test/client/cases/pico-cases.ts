@@ -1,6 +1,6 @@
 /** The Pico protocol, without faults. */
 import type { PicoRecord } from "../../../src/client/index.ts";
-import { equal, isTrue } from "../../pico/expect.ts";
+import { equal, isTrue } from "../../e2e/pico/expect.ts";
 import { all, type ClientCase, refusal, take } from "../client-suite.ts";
 
 const bytes = (...values: number[]) => new Uint8Array(values);

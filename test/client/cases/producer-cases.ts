@@ -8,7 +8,7 @@ import {
   type ProducerOptions,
   StreamError,
 } from "../../../src/client/index.ts";
-import { equal, isTrue } from "../../pico/expect.ts";
+import { equal, isTrue } from "../../e2e/pico/expect.ts";
 import type { TestServer } from "../case-stage.ts";
 import { all, type ClientCase, refusal } from "../client-suite.ts";
 

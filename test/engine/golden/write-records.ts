@@ -12,8 +12,8 @@ import { emptyTailState, encodeTailState } from "../../../src/engine/records/tai
 import { encodeWalEntry, type WalEntryHead } from "../../../src/engine/wal/entry.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { checksum64 } from "../../../src/lib/checksum.ts";
-import { buildObjects, namedStream, type StreamInput } from "../data-object-fixtures.ts";
-import { batchOf, plainRecord } from "../record-fixtures.ts";
+import { buildObjects, namedStream, type StreamInput } from "../objects/data-object-fixtures.ts";
+import { batchOf, plainRecord } from "../records/record-fixtures.ts";
 
 export const GOLDEN_TIMESTAMP_MS = 1_760_000_000_123;
 export const GOLDEN_PLAIN: readonly NewRecord[] = [plainRecord("first"), plainRecord(""), plainRecord("third")];

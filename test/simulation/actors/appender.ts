@@ -1,5 +1,5 @@
 /** Appends without a producer: single records, batches, closes, conditional appends, `Stream-Seq`; never repeats one. */
-import { ClientActor, type StreamPlan } from "../stage.ts";
+import { ClientActor, type StreamPlan } from "../clients/stage.ts";
 
 export class Appender extends ClientActor {
   #streamSeq = 0;

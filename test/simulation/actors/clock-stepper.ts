@@ -1,7 +1,8 @@
 /** Steps wall clocks of hosts by seconds, an hour, a day and a year, both ways, and that of the database a little. */
+
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 import type { SimDatabase } from "../seams/sim-database.ts";
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
 
 const HOUR_MS = 3_600_000;
 

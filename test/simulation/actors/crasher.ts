@@ -1,6 +1,7 @@
 /** Crashes nodes, mostly in the middle of something: at a drawn point of what the process does next. */
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
+
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 
 export class Crasher extends Actor {
   constructor(

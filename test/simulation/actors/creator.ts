@@ -1,5 +1,5 @@
 /** Creates streams that are missing, now and then ones that are there: empty, with records, closed; two at once to race. */
-import { ClientActor, type StreamPlan } from "../stage.ts";
+import { ClientActor, type StreamPlan } from "../clients/stage.ts";
 
 export class Creator extends ClientActor {
   protected async act(): Promise<void> {

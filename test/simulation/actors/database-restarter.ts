@@ -1,6 +1,7 @@
 /** Restarts the database: every connection is cut, with or without what was under way on it, and for a while it is not there. */
+
+import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimService } from "../seams/service-link.ts";
-import { Actor, type Stage } from "../stage.ts";
 
 export class DatabaseRestarter extends Actor {
   constructor(

@@ -1,7 +1,7 @@
 /** Deletes streams, and often creates the name again at once, with other records. */
 
-import type { Stage } from "../stage.ts";
-import { ClientActor } from "../stage.ts";
+import type { Stage } from "../clients/stage.ts";
+import { ClientActor } from "../clients/stage.ts";
 import type { Creator } from "./creator.ts";
 
 export class Deleter extends ClientActor {

@@ -1,7 +1,8 @@
 /** Fills the disks of the hosts, or the bucket, and frees them again. */
+
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 import type { SimBucket } from "../seams/sim-bucket.ts";
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
 
 export class Filler extends Actor {
   constructor(

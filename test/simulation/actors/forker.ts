@@ -1,5 +1,5 @@
 /** Forks streams at their tail, inside them, and inside a record; some forks begin with records of their own. */
-import { ClientActor } from "../stage.ts";
+import { ClientActor } from "../clients/stage.ts";
 
 export class Forker extends ClientActor {
   protected async act(): Promise<void> {

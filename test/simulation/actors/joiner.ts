@@ -1,6 +1,7 @@
 /** Adds nodes to the cluster, one after another. */
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
+
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 
 export class Joiner extends Actor {
   constructor(

@@ -1,6 +1,7 @@
 /** Kills several nodes within a moment, as a rack that loses power does. */
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
+
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 import type { DeathKind } from "../world/process.ts";
 
 /** Within how long all of them are dead. */

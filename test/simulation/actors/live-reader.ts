@@ -1,5 +1,5 @@
 /** Follows one stream for a while: reads to its tail, waits there, reads on when woken. */
-import { ClientActor } from "../stage.ts";
+import { ClientActor } from "../clients/stage.ts";
 
 export class LiveReader extends ClientActor {
   protected async act(): Promise<void> {

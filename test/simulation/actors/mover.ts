@@ -1,7 +1,7 @@
 /** Has streams moved to other nodes, one or some at once; some names are of no stream, and some nodes take none. */
 import type { ClusterWatch } from "../checkers/cluster-watch.ts";
-import type { Operator } from "../operator.ts";
-import { Actor, type Stage } from "../stage.ts";
+import type { Operator } from "../clients/operator.ts";
+import { Actor, type Stage } from "../clients/stage.ts";
 
 export class Mover extends Actor {
   constructor(

@@ -10,10 +10,10 @@ import type { Command } from "../../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import { NEIGHBOUR_ID } from "../checkers/store-checker.ts";
-import { CLUSTER_ID } from "../cluster.ts";
+import { Actor, type Stage } from "../clients/stage.ts";
+import { CLUSTER_ID } from "../cluster/cluster.ts";
 import type { SimBucket } from "../seams/sim-bucket.ts";
 import type { SimDatabase } from "../seams/sim-database.ts";
-import { Actor, type Stage } from "../stage.ts";
 
 const BEAT_MS = 1000;
 /** At each beat. */

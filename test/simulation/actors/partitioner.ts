@@ -1,7 +1,8 @@
 /** Cuts some hosts off from the database, from the store, or from both, and leaves the others alone. */
+
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 import type { SimService } from "../seams/service-link.ts";
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
 
 /** The store alone is cut less often: it is the database that decides who lives. */
 const CHOICES = ["database", "database", "store", "both"] as const;

@@ -1,7 +1,7 @@
 /** Stops processes in the middle of something (SIGSTOP), for moments and for longer than every limit. */
 import { FAILOVER_TIMEOUT_MS_MIN } from "../../../src/lib/limits.ts";
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 
 /** No limit of the product is longer by which others judge a node. */
 const LONG_PAUSE_MS = 60_000;

@@ -5,9 +5,9 @@
  */
 import type { ErrorCode } from "../../../src/lib/errors.ts";
 import type { AppendResult } from "../../../src/streams/stream-service.ts";
-import type { Answer } from "../client.ts";
+import type { Answer } from "../clients/client.ts";
+import { ClientActor, type StreamPlan } from "../clients/stage.ts";
 import type { Batch } from "../model/batch.ts";
-import { ClientActor, type StreamPlan } from "../stage.ts";
 
 /** What became of one append in the end. `over`: the stream takes no more, or is gone. */
 type Settled = "taken" | "over" | "given_up";

@@ -1,5 +1,5 @@
 /** Reads streams: whole, from known places, at the tail, in small and in large pages; heads and lists too. */
-import { ClientActor } from "../stage.ts";
+import { ClientActor } from "../clients/stage.ts";
 
 export class Reader extends ClientActor {
   protected async act(): Promise<void> {

@@ -1,6 +1,7 @@
 /** Strikes nodes while a registration is being recovered: whoever does it may die or freeze in the middle. */
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
+
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 
 const LOOK_MS = 200;
 const STRIKE_MS_MAX = 15_000;

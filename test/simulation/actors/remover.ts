@@ -1,7 +1,7 @@
 /** Removes nodes that are dead, for good as far as anybody knows; some are started again all the same. */
-import type { Operator } from "../operator.ts";
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
+import type { Operator } from "../clients/operator.ts";
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 
 export class Remover extends Actor {
   constructor(

@@ -4,8 +4,8 @@
  * as they are seen, far sooner than an operator could ask for; the checker of the log judges each delete.
  */
 import type { ScrubReport, ScrubRun } from "../../../src/engine/scrub/report.ts";
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 
 /** Between two looks whether the life that scrubs has ended. */
 const LOOK_MS = 500;

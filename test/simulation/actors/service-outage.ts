@@ -1,8 +1,8 @@
 /** Takes a service away for a while: for everybody, or for one host that is cut off from it. Or makes it slow. */
 import { PREPARED_OBJECT_GRACE_MS, PREPARED_OBJECT_TTL_MS } from "../../../src/lib/limits.ts";
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 import type { SimService } from "../seams/service-link.ts";
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
 
 /** Longer than an object may be prepared without a commit. */
 const LONG_MS_MIN = PREPARED_OBJECT_TTL_MS + PREPARED_OBJECT_GRACE_MS;

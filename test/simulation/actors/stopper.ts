@@ -1,6 +1,7 @@
 /** Stops nodes gracefully; the supervisor starts them again. */
-import type { SimNode } from "../sim-node.ts";
-import { Actor, type Stage } from "../stage.ts";
+
+import { Actor, type Stage } from "../clients/stage.ts";
+import type { SimNode } from "../cluster/sim-node.ts";
 
 export class Stopper extends Actor {
   constructor(

@@ -1,5 +1,5 @@
 /** Keeps one expiring stream alive for a while by reads, then looks at it from afar until it is gone. */
-import { ClientActor } from "../stage.ts";
+import { ClientActor } from "../clients/stage.ts";
 
 export class Toucher extends ClientActor {
   protected async act(): Promise<void> {

@@ -1,5 +1,5 @@
 /** Trims streams: to a known place, to the tail, beyond it, and backwards. */
-import { ClientActor } from "../stage.ts";
+import { ClientActor } from "../clients/stage.ts";
 
 export class Trimmer extends ClientActor {
   protected async act(): Promise<void> {

@@ -1,7 +1,7 @@
 /** Gives nodes more or fewer slots; some get none until they own nothing, as before a repair, and then take streams again. */
 import type { LogChecker } from "../checkers/log-checker.ts";
-import type { Operator } from "../operator.ts";
-import { Actor, type Stage } from "../stage.ts";
+import type { Operator } from "../clients/operator.ts";
+import { Actor, type Stage } from "../clients/stage.ts";
 
 const SLOTS_MAX = 4;
 const LOOK_MS = 500;

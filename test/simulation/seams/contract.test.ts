@@ -1,7 +1,7 @@
 /** The simulated seams, without faults, keep the contracts that the real ones keep. */
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
-import { describeWalStore } from "../../engine/wal-store-contract.ts";
+import { describeWalStore } from "../../engine/wal/stores/wal-store-contract.ts";
 import { CONTRACT_IDENTITY, describeSqlStore } from "../../sql/sql-store-contract.ts";
 import { describeObjectStore } from "../../storage/object-store-contract.ts";
 import { Prng } from "../world/prng.ts";

@@ -1,7 +1,7 @@
 /** Clears the whole WAL of a registration that has ended, its tombstone included. */
 import { ALL_NUMBERS, type WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { listAll } from "../../../src/storage/object-store.ts";
-import { CLUSTER_ID } from "../cluster.ts";
+import { CLUSTER_ID } from "../cluster/cluster.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
 
 export class TombstoneLeaves extends WalStoreWrapper {

@@ -5,10 +5,10 @@
  */
 
 import { COMPACTION_SETTINGS } from "../../../src/engine/compaction/settings.ts";
-import type { NodeFactory } from "../cluster.ts";
-import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../cluster-options.ts";
-import { composeNodeFactory } from "../compose-node.ts";
-import { drawOptions, type SimulationOptions } from "../options.ts";
+import type { NodeFactory } from "../cluster/cluster.ts";
+import { composeNodeFactory } from "../cluster/compose-node.ts";
+import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
+import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
 import { CALM } from "../seams/weather.ts";
 import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
 import { AcknowledgeOutOfOrder } from "./acknowledge-out-of-order.ts";

@@ -1,0 +1,54 @@
+import { Database } from "bun:sqlite";
+import { expect, test } from "bun:test";
+import type { Logger } from "../../src/lib/telemetry/log.ts";
+import { startAnswerCutter } from "../sql/postgres/answer-cutter.ts";
+import { testPlace } from "../sql/postgres/test-database.ts";
+import { MemoryNode } from "../support/memory-node.ts";
+import { noted } from "../support/noted-log.ts";
+import { describeOnPostgres } from "../support/postgres.ts";
+import { silentLog } from "../support/silent-log.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
+
+test("a node that meets another process at the making of the database file waits for it", async () => {
+  await using folder = await makeTemporaryFolder();
+  const path = `${folder.path}/meta.db`;
+  // SQLite waits for no writer where a file is to get its write-ahead journal.
+  using other = new Database(path);
+  other.run("BEGIN IMMEDIATE");
+  const waits: string[] = [];
+  const log: Logger = {
+    ...silentLog,
+    warn(message, fields) {
+      waits.push(`${message}: ${fields?.error}`);
+      if (other.inTransaction) other.run("COMMIT");
+    },
+  };
+  await using node = await MemoryNode.start({ metadata: { kind: "sqlite-file", path } }, log);
+  expect((await fetch(`${node.admin}/ready`)).status).toBe(200);
+  expect(waits).toEqual([expect.stringMatching(/tried again.+another process holds the database/)]);
+});
+
+test("a node whose database file cannot be made ends", async () => {
+  await using folder = await makeTemporaryFolder();
+  await Bun.write(`${folder.path}/file`, "");
+  const start = MemoryNode.start({ metadata: { kind: "sqlite-file", path: `${folder.path}/file/meta.db` } });
+  expect(await start.then(() => null, String)).toMatch(/file/);
+});
+
+describeOnPostgres("a node that loads its metadata from Postgres", (server) => {
+  test("starts, whichever answers are lost on the way", async () => {
+    const wire = await startAnswerCutter(server().port);
+    try {
+      const { log, lines } = noted();
+      const place = testPlace(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
+      const steps = ["FROM pg_catalog.pg_class", "pg_advisory_xact_lock", "pico.snapshot_head", "SELECT pico.now_ms()", "WITH bounds"];
+      const uncut = wire.cutAnswersTo(steps);
+      await using node = await MemoryNode.start({ metadata: { kind: "postgres", place } }, log);
+      expect((await fetch(`${node.admin}/ready`)).status).toBe(200);
+      expect(uncut).toEqual([]);
+      expect(lines.filter(({ text }) => text.includes("cannot be reached yet")).length).toBeGreaterThan(1);
+    } finally {
+      wire.close();
+    }
+  }, 30_000);
+});

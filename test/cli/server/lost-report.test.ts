@@ -1,0 +1,32 @@
+/** `pico backup` and `pico restore` tell what they found: a report that goes nowhere is a failure. */
+import { expect, test } from "bun:test";
+import { readdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { serveNode } from "../../support/command.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+
+const TEST_MS = 60_000;
+const program = [process.execPath, join(import.meta.dir, "../../../src/cli/main.ts")];
+
+/** Exit code and stderr of a command whose output goes to a full disk. */
+async function runOnFullDisk(words: readonly string[]): Promise<[exitCode: number, errors: string]> {
+  const child = Bun.spawn(["bash", "-c", '"$@" > /dev/full', "bash", ...program, ...words], { stdio: ["ignore", "ignore", "pipe"] });
+  const errors = await child.stderr.text();
+  return [await child.exited, errors];
+}
+
+test(
+  "a backup and a restore whose report cannot be written end with exit code 1",
+  async () => {
+    await using folder = await makeTemporaryFolder();
+    const data = join(folder.path, "data");
+    const node = await serveNode(data, ["--mirror", "on"]);
+    await fetch(`${node.picoUrl}/orders`, { method: "PUT" });
+    await node.stop();
+    const failure: [number, string] = [1, expect.stringMatching(/^pico: the output cannot be written: .*ENOSPC.*\n$/)];
+    expect(await runOnFullDisk(["backup", "--data-dir", data, "--to", join(folder.path, "copy")])).toEqual(failure);
+    for (const name of readdirSync(data)) if (name.startsWith("meta.db")) rmSync(join(data, name));
+    expect(await runOnFullDisk(["restore", "--data-dir", data, "--json"])).toEqual(failure);
+  },
+  TEST_MS,
+);

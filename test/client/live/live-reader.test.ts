@@ -1,0 +1,49 @@
+import { expect, test } from "bun:test";
+import { RetryBudget, type RetryOptions } from "../../../src/client/core/retry.ts";
+import { StreamError } from "../../../src/client/core/stream-error.ts";
+import type { Page } from "../../../src/client/core/stream-handle.ts";
+import type { Transport } from "../../../src/client/http/transport.ts";
+import { followPages, type LiveSource } from "../../../src/client/live/live-reader.ts";
+import { ManualClock, quiet } from "../../support/manual-clock.ts";
+
+const TOTAL_MS = 60_000;
+
+test("event streams that stood for their time and brought nothing end an outage: the next one has its own time", async () => {
+  const clock = new ManualClock();
+  const seams = { clock, random: { fraction: () => 0.5 } };
+  const budget = (options: RetryOptions = {}) => new RetryBudget({ totalMs: TOTAL_MS, ...options }, seams);
+  const empty: Page<number> = { next: 0, isUpToDate: true, isEnd: false, streamTag: null };
+  let isRefused = false;
+  let opened = 0;
+  const refuse = async () => {
+    if (isRefused) throw new StreamError("unavailable", "no node is there", { isRetryable: true });
+  };
+  const source: LiveSource<number, Page<number>> = {
+    isEmpty: () => true,
+    readPage: () => refuse().then(() => empty),
+    longPoll: () => Promise.reject(new Error("not asked for")),
+    openEvents: async () => {
+      await refuse();
+      opened += 1;
+      const pages = [empty];
+      const next = async () => pages.shift() ?? (await new Promise<null>((resolve) => void clock.schedule(55_000, () => resolve(null))));
+      return { next, close() {} };
+    },
+  };
+  let end: unknown = null;
+  const reading = (async () => {
+    for await (const _ of followPages({ seams, budget } as unknown as Transport, source, { live: "sse", retry: { attemptsMax: 1000 } }));
+  })().catch((error: unknown) => {
+    end = error;
+  });
+  for (let outage = 0; outage < 3; outage++) {
+    isRefused = true;
+    await clock.advance(56_000);
+    isRefused = false;
+    await clock.advance(TOTAL_MS * 3);
+    await quiet();
+    expect([outage, end]).toEqual([outage, null]);
+  }
+  expect(opened).toBeGreaterThan(5);
+  void reading;
+});

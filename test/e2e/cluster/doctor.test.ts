@@ -1,0 +1,150 @@
+/** `pico doctor` beside a node that runs, was killed, or has the ports of another. */
+import { expect, test } from "bun:test";
+import { readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { describeOnPostgres } from "../../support/postgres.ts";
+import { PicoCommand } from "./pico-command.ts";
+import { TestNode } from "./test-node.ts";
+
+const TEST_MS = 60_000;
+
+function doctor(node: TestNode, dataDirectory = node.dataDirectory, ...flags: readonly string[]) {
+  const { ports } = node;
+  const listeners = [
+    "--listen",
+    `127.0.0.1:${ports.pico}`,
+    "--ds-listen",
+    `127.0.0.1:${ports.durableStreams}`,
+    "--admin-listen",
+    `127.0.0.1:${ports.admin}`,
+  ];
+  return PicoCommand.run(["doctor", "--data-dir", dataDirectory, ...listeners, ...flags]);
+}
+
+/** Owner and size of each file that the state is in. */
+function filesOf(folder: string): string[] {
+  const names = readdirSync(folder, { recursive: true, encoding: "utf8" }).sort();
+  return names
+    .map((name) => `${name} ${statSync(join(folder, name)).uid} ${statSync(join(folder, name)).mtimeMs}`)
+    .filter((line) => !line.startsWith("meta.db-shm"));
+}
+
+test(
+  "beside a running node all is well, and the node goes on; on other places its ports are taken",
+  async () => {
+    await using node = await TestNode.create();
+    await node.start();
+    await node.create("/s");
+    const { exitCode, output, errors } = await doctor(node);
+    expect([exitCode, errors]).toEqual([0, expect.stringMatching(/^pico serve can run here(, \d+ warnings?)?\n$/)]);
+    expect(output).not.toContain("\u001b");
+    for (const line of output.trimEnd().split("\n")) expect(line).toMatch(/^(ok|warn) {2,4}\S/);
+    expect(output).toMatch(new RegExp(`^ok +lock .* a node runs on .*: process ${node.process.pid};`, "m"));
+    expect(output.match(/is taken by a pico node, and one runs on these places/g)).toHaveLength(3);
+    expect(output).toMatch(/^ok +database .*schema version 1/m);
+    expect((await node.append("/s", "on")).status).toBe(200);
+
+    const elsewhere = await doctor(node, join(node.folder, "elsewhere"));
+    expect(elsewhere.exitCode).toBe(1);
+    expect(elsewhere.output.match(/^fail .*is taken by a pico node that runs on other places; .*listen$/gm)).toHaveLength(3);
+  },
+  TEST_MS,
+);
+
+test(
+  "a node whose WAL is not in a folder is found by the lock of its id",
+  async () => {
+    const flags = ["--storage", "1@mem://objects", "--wal", "2@mem://wal"];
+    await using node = await TestNode.create();
+    await node.start(...flags);
+    const { exitCode, output } = await doctor(node, node.dataDirectory, ...flags);
+    expect(exitCode).toBe(0);
+    expect(output.match(/is taken by a pico node, and one runs on these places/g)).toHaveLength(3);
+    const { output: ofAnother } = await doctor(node, node.dataDirectory, ...flags, "--node-id", "2");
+    expect(ofAnother.match(/is taken by a pico node that runs on other places/g)).toHaveLength(3);
+  },
+  TEST_MS,
+);
+
+describeOnPostgres("on Postgres, where no lock tells of a node,", (server) => {
+  test(
+    "a node of which others hear no address is warned of, by the doctor and at its start",
+    async () => {
+      await using node = await TestNode.create();
+      const flags = [
+        "--data-dir",
+        node.dataDirectory,
+        "--no-admin",
+        "--insecure-allow-remote",
+        "--listen",
+        "0.0.0.0:0",
+        "--ds-listen",
+        "[::]:0",
+      ];
+      const url = server().url(await server().makeDatabase());
+      const looked = await PicoCommand.run(["doctor", ...flags, "--meta-url", url]);
+      expect(looked.output).toMatch(
+        /^warn +advertised address .*http:\/\/0\.0\.0\.0:0 \(--http-address\).*http:\/\/\[::\]:0 \(--ds-http-address\)/m,
+      );
+      const advertised = ["--http-address", "http://10.0.0.1:4437", "--ds-http-address", "http://10.0.0.1:4438"];
+      const named = await PicoCommand.run(["doctor", ...flags, "--meta-url", url, ...advertised]);
+      expect(named.output).not.toContain("advertised address");
+      // Refused before it listens.
+      const started = await PicoCommand.run(["serve", ...flags, "--meta-url", server().url("none")]);
+      expect([started.exitCode, started.errors]).toEqual([1, expect.stringContaining("(--ds-http-address)")]);
+    },
+    TEST_MS,
+  );
+
+  test(
+    "the one that runs is known by its word, and another by its database or id; without an admin listener both may be",
+    async () => {
+      const placesIn = (database: string) => [
+        "--meta-url",
+        server().url(database),
+        "--wal",
+        `2@${server().url(database)}?allowUnsafe=true`,
+      ];
+      const flags = placesIn(await server().makeDatabase());
+      await using node = await TestNode.create();
+      await node.start(...flags);
+      const { exitCode, output } = await doctor(node, node.dataDirectory, ...flags);
+      expect(output.match(/^ok .*is taken by a pico node, and one runs on these places/gm)).toHaveLength(3);
+      expect(exitCode).toBe(0);
+
+      await using other = await TestNode.create();
+      const otherFlags = placesIn(await server().makeDatabase());
+      await other.start(...otherFlags);
+      for (const places of [[...flags, "--node-id", "2"], otherFlags, placesIn(await server().makeDatabase())]) {
+        const elsewhere = await doctor(node, node.dataDirectory, ...places);
+        expect(elsewhere.output.match(/^fail .*is taken by a pico node that runs on other places/gm)).toHaveLength(3);
+      }
+      const untold = await doctor(node, node.dataDirectory, ...flags, "--no-admin");
+      expect(untold.output.match(/^warn .*is taken by a pico node, which may be that of these places/gm)).toHaveLength(2);
+      expect(untold.exitCode).toBe(0);
+    },
+    TEST_MS,
+  );
+});
+
+test(
+  "behind a kill it says that a start recovers, changes nothing, and the node starts",
+  async () => {
+    await using node = await TestNode.create();
+    await node.start();
+    await node.create("/s");
+    const { pid } = node.process;
+    await node.process.kill();
+    const before = filesOf(node.dataDirectory);
+    const { exitCode, output } = await doctor(node);
+    expect(exitCode).toBe(0);
+    expect(output).toMatch(new RegExp(`^ok +lock +process ${pid} ended without a stop; .*the next start recovers`, "m"));
+    expect(output.match(/ is free$/gm)).toHaveLength(3);
+    expect(filesOf(node.dataDirectory)).toEqual(before);
+    await node.start();
+    expect((await node.append("/s", "on")).status).toBe(200);
+    expect(await node.process.stop()).toBe(0);
+    expect((await doctor(node)).output).toMatch(/^ok +lock +no node runs on /m);
+  },
+  TEST_MS,
+);

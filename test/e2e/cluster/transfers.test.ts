@@ -1,0 +1,251 @@
+/** Three real nodes on one host: streams that move under appends, a drain, and a rolling restart. */
+import { expect, test } from "bun:test";
+import type { ClusterAnswer } from "../../../src/admin/schemas/cluster.ts";
+import { HttpConnection } from "./http-connection.ts";
+import { TestNode } from "./test-node.ts";
+
+const TEST_MS = 240_000;
+const STREAMS = 2000;
+const PRODUCERS = 12;
+/** More than a few pages. */
+const WHOLE_MIB = 24;
+const TEXT = { "content-type": "text/plain" };
+const NODES = [1, 2, 3];
+
+class Cluster implements AsyncDisposable {
+  private constructor(
+    readonly nodes: readonly TestNode[],
+    readonly places: readonly string[],
+  ) {}
+
+  /** On one SQLite file, one directory of objects and one WAL store. */
+  static async start(): Promise<Cluster> {
+    const nodes = await Promise.all(NODES.map(() => TestNode.create()));
+    const [shared] = nodes;
+    if (shared === undefined) throw new Error("there is no node");
+    const { dataDirectory } = shared;
+    const cluster = new Cluster(nodes, ["--meta-url", `sqlite:${dataDirectory}/meta.db`, "--storage", `1@file://${dataDirectory}/objects`]);
+    try {
+      for (const nodeId of NODES) await cluster.startNode(nodeId);
+    } catch (error) {
+      await cluster[Symbol.asyncDispose]();
+      throw error;
+    }
+    return cluster;
+  }
+
+  startNode(nodeId: number): Promise<unknown> {
+    const node = this.node(nodeId);
+    return node.start("--node-id", String(nodeId), ...this.places, "--wal", `2@file://${node.folder}/wal`);
+  }
+
+  node(nodeId: number): TestNode {
+    const node = this.nodes[nodeId - 1];
+    if (node === undefined) throw new Error(`there is no node ${nodeId}`);
+    return node;
+  }
+
+  ports(): number[] {
+    return this.nodes.map(({ ports }) => ports.pico);
+  }
+
+  async admin(nodeId: number, method: "GET" | "POST" | "DELETE", path: string, body?: unknown): Promise<{ status: number; body: unknown }> {
+    const content = body === undefined ? {} : { body: JSON.stringify(body), headers: { "content-type": "application/json" } };
+    const answer = await fetch(`http://127.0.0.1:${this.node(nodeId).ports.admin}${path}`, { method, ...content });
+    return { status: answer.status, body: await answer.json() };
+  }
+
+  /** Streams by node id, as the node sees it. */
+  async counts(nodeId: number): Promise<Record<number, number>> {
+    const { body } = await this.admin(nodeId, "GET", "/admin/nodes");
+    const { nodes } = body as { nodes: { nodeId: number; openingCount: number }[] };
+    return Object.fromEntries(nodes.map((node) => [node.nodeId, node.openingCount]));
+  }
+
+  async until(what: string, nodeId: number, holds: (counts: Record<number, number>) => boolean): Promise<void> {
+    const startedMs = performance.now();
+    for (;;) {
+      const counts = await this.counts(nodeId);
+      if (holds(counts)) return;
+      if (performance.now() - startedMs > 60_000) throw new Error(`in vain: ${what}; ${JSON.stringify(counts)}`);
+      await Bun.sleep(50);
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const node of this.nodes) await node[Symbol.asyncDispose]();
+  }
+}
+
+/**
+ * Follows redirects and repeats what was answered 503. A node that is not there is no failed request only where nobody was
+ * sent to it: behind a redirect each connection must be taken. It turns to the next node then, as behind a load balancer.
+ */
+class Producer {
+  readonly acknowledged: string[] = [];
+  /** Answers that are none of 200, 307 and 503, and redirects to where nobody listens. */
+  readonly failures: string[] = [];
+  readonly #connections: Map<number, HttpConnection>;
+  readonly #running: Promise<void>;
+  #at: number;
+  #isOver = false;
+
+  constructor(
+    readonly stream: string,
+    private readonly ports: readonly number[],
+    at: number,
+  ) {
+    this.#connections = new Map(ports.map((port) => [port, new HttpConnection(port)]));
+    this.#at = at;
+    this.#running = this.#run();
+  }
+
+  async stop(): Promise<void> {
+    this.#isOver = true;
+    await this.#running;
+    for (const connection of this.#connections.values()) connection.close();
+  }
+
+  async #run(): Promise<void> {
+    for (let seq = 0; !this.#isOver; seq++) {
+      const body = `${this.stream}.${seq};`;
+      while (!(await this.#append(body, seq))) await Bun.sleep(20);
+      this.acknowledged.push(body);
+    }
+  }
+
+  async #append(body: string, seq: number): Promise<boolean> {
+    const headers = { ...TEXT, "pico-producer-id": "p", "pico-producer-epoch": "0", "pico-producer-seq": String(seq) };
+    let port = this.ports[this.#at % this.ports.length] ?? 0;
+    for (let hops = 0; hops < 6; hops++) {
+      const answer = await this.#connections.get(port)?.request({ method: "POST", path: this.stream, headers, body, timeoutMs: 20_000 });
+      if (answer?.status === 200) return true;
+      if (answer?.status === 307) {
+        port = Number(new URL(answer.headers.get("location") ?? "").port);
+        continue;
+      }
+      if (answer === null || answer === undefined) {
+        if (hops > 0) this.failures.push(`${body} was sent to a node that does not answer`);
+      } else if (answer.status !== 503) this.failures.push(`${body}: ${answer.status} ${answer.body}`);
+      this.#at += 1;
+      return false;
+    }
+    this.failures.push(`${body} was redirected for ever`);
+    return false;
+  }
+}
+
+/** Reads a whole stream of several pages again and again, from each node in turn; a node that takes no connection is passed over. */
+class WholeReader {
+  /** Answers that were cut off, or not whole. */
+  readonly failures: string[] = [];
+  count = 0;
+  #isOver = false;
+  readonly #running: Promise<void>;
+
+  constructor(
+    private readonly stream: string,
+    private readonly sizeBytes: number,
+    private readonly ports: readonly number[],
+  ) {
+    this.#running = this.#run();
+  }
+
+  async stop(): Promise<void> {
+    this.#isOver = true;
+    await this.#running;
+  }
+
+  async #run(): Promise<void> {
+    for (let at = 0; !this.#isOver; at++) {
+      const answer = await fetch(`http://127.0.0.1:${this.ports[at % this.ports.length]}${this.stream}?format=raw&bytes=0`).catch(
+        () => null,
+      );
+      if (answer === null || answer.status === 503) {
+        await answer?.arrayBuffer();
+        await Bun.sleep(20);
+        continue;
+      }
+      const size = await answer.arrayBuffer().then(({ byteLength }) => byteLength, String);
+      if (answer.status === 200 && size === this.sizeBytes) this.count += 1;
+      else this.failures.push(`${answer.url}: ${answer.status}, ${size} of ${this.sizeBytes} bytes`);
+    }
+  }
+}
+
+async function startProducers(cluster: Cluster, ownerId: number): Promise<Producer[]> {
+  const producers: Producer[] = [];
+  for (let at = 0; at < PRODUCERS; at++) {
+    await cluster.node(ownerId).create(`/p${at}`);
+    producers.push(new Producer(`/p${at}`, cluster.ports(), at));
+  }
+  return producers;
+}
+
+/** What was acknowledged is there once and in order, no request failed, and every producer got on. */
+async function verify(cluster: Cluster, producers: readonly Producer[]): Promise<void> {
+  for (const producer of producers) await producer.stop();
+  expect(producers.flatMap(({ failures }) => failures)).toEqual([]);
+  for (const { stream, acknowledged } of producers) {
+    const answer = await fetch(`http://127.0.0.1:${cluster.ports()[0]}${stream}?format=raw&bytes=4000000`);
+    expect([stream, answer.status, await answer.text()]).toEqual([stream, 200, acknowledged.join("")]);
+    expect(acknowledged.length).toBeGreaterThan(10);
+  }
+}
+
+test(
+  "2,000 streams leave a node that is drained, under appends; then it is stopped and removed",
+  async () => {
+    await using cluster = await Cluster.start();
+    for (const nodeId of [2, 3]) await cluster.admin(1, "POST", `/admin/nodes/${nodeId}`, { slots: 0 });
+    for (let at = 0; at < STREAMS; at += 100) {
+      await Promise.all(
+        Array.from({ length: 100 }, (_, step) =>
+          fetch(`http://127.0.0.1:${cluster.ports()[0]}/s${at + step}`, { method: "PUT", headers: TEXT, body: `s${at + step}` }),
+        ),
+      );
+    }
+    const producers = await startProducers(cluster, 1);
+    await cluster.until("all are on the first", 1, (counts) => counts[1] === STREAMS + PRODUCERS);
+    for (const nodeId of [2, 3]) await cluster.admin(2, "POST", `/admin/nodes/${nodeId}`, { slots: 1 });
+    const startedMs = performance.now();
+    await cluster.admin(2, "POST", "/admin/nodes/1", { slots: 0 });
+    await cluster.until("all are on the others", 2, (counts) => (counts[2] ?? 0) + (counts[3] ?? 0) === STREAMS + PRODUCERS);
+    console.log(`drain of ${STREAMS + PRODUCERS} streams: ${Math.round(performance.now() - startedMs)} ms`);
+    expect((await cluster.counts(2))[1]).toBe(0);
+    const { moves } = (await cluster.admin(2, "GET", "/admin/cluster")).body as typeof ClusterAnswer.static;
+    const moved = moves.filter(({ fromNode }) => fromNode === 1).reduce((sum, { streamCount }) => sum + streamCount, 0);
+    expect(moved).toBeGreaterThanOrEqual(STREAMS + PRODUCERS);
+    for (const at of [0, 999, STREAMS - 1]) {
+      expect(await (await fetch(`http://127.0.0.1:${cluster.ports()[0]}/s${at}?format=raw`)).text()).toBe(`s${at}`);
+    }
+    await verify(cluster, producers);
+    expect((await cluster.admin(2, "DELETE", "/admin/nodes/1")).status).toBe(409);
+    expect(await cluster.node(1).process.stop()).toBe(0);
+    expect((await cluster.admin(2, "DELETE", "/admin/nodes/1")).status).toBe(200);
+    expect(Object.keys(await cluster.counts(2))).toEqual(["2", "3"]);
+  },
+  TEST_MS,
+);
+
+test(
+  "a rolling restart fails no request of a client that follows redirects and repeats 503, and loses nothing",
+  async () => {
+    await using cluster = await Cluster.start();
+    const producers = await startProducers(cluster, 1);
+    await cluster.node(1).create("/whole");
+    for (let at = 0; at < WHOLE_MIB; at++) await cluster.node(1).append("/whole", "x".repeat(1 << 20));
+    const readers = [0, 1].map(() => new WholeReader("/whole", WHOLE_MIB << 20, cluster.ports()));
+    for (const nodeId of NODES) {
+      await Bun.sleep(1000);
+      expect(await cluster.node(nodeId).process.stop()).toBe(0);
+      await cluster.startNode(nodeId);
+    }
+    await Bun.sleep(1000);
+    for (const reader of readers) await reader.stop();
+    expect(readers.flatMap(({ failures }) => failures)).toEqual([]);
+    expect(readers.every(({ count }) => count > 0)).toBe(true);
+    await verify(cluster, producers);
+  },
+  TEST_MS,
+);

@@ -1,0 +1,87 @@
+/**
+ * Runs `pico` from a checkout, either this one or a released one. The compatibility tests use only public entry points
+ * and import nothing from `src/`, so they keep working however the sources are arranged.
+ */
+import { join } from "node:path";
+
+export const THIS_CHECKOUT = join(import.meta.dir, "../../..");
+
+const WAIT_MS_MAX = 120_000;
+
+export interface RunOptions {
+  readonly environment?: Readonly<Record<string, string>>;
+  readonly input?: string;
+  readonly bunFlags?: readonly string[];
+}
+
+export interface CommandResult {
+  readonly exitCode: number;
+  readonly stdout: string;
+  readonly stderr: string;
+}
+
+export interface Server extends AsyncDisposable {
+  readonly pico: string;
+  readonly ds: string;
+  readonly admin: string;
+  /** Resolves with the exit code. */
+  stop(signal: "SIGTERM" | "SIGKILL"): Promise<number>;
+}
+
+export const ANY_PORTS = ["--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
+
+function spawnPico(checkout: string, words: readonly string[], options: RunOptions): Bun.Subprocess<Buffer, "pipe", "pipe"> {
+  return Bun.spawn([process.execPath, ...(options.bunFlags ?? []), join(checkout, "src/cli/main.ts"), ...words], {
+    cwd: "/",
+    env: { HOME: process.env.HOME, ...options.environment },
+    stdio: [Buffer.from(options.input ?? ""), "pipe", "pipe"],
+  });
+}
+
+export async function runPico(checkout: string, words: readonly string[], options: RunOptions = {}): Promise<CommandResult> {
+  const child = spawnPico(checkout, words, options);
+  const [stdout, stderr, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
+  return { exitCode, stdout, stderr };
+}
+
+/** Starts `pico serve` and waits until it has announced its three listeners. */
+export async function startServer(checkout: string, flags: readonly string[], options: RunOptions = {}): Promise<Server> {
+  const child = spawnPico(checkout, ["serve", ...flags], options);
+  const stderr = child.stderr.text();
+  const stop = (signal: "SIGTERM" | "SIGKILL"): Promise<number> => {
+    child.kill(signal);
+    return child.exited;
+  };
+  let stdout = "";
+  for await (const chunk of child.stdout.values({ preventCancel: true })) {
+    stdout += Buffer.from(chunk).toString();
+    const [pico, ds, admin] = ["serving", "durable streams", "admin"].map(
+      (listener) => new RegExp(`^${listener} on (http://\\S+)\\s`, "m").exec(stdout)?.[1],
+    );
+    if (pico && ds && admin) return { pico, ds, admin, stop, [Symbol.asyncDispose]: async () => void (await stop("SIGKILL")) };
+  }
+  throw new Error(`pico serve exited before it was ready: ${await stderr}`);
+}
+
+export async function getJson<T>(url: string): Promise<T> {
+  const response = await fetch(url);
+  if (!response.ok) throw new Error(`GET ${url} returned ${response.status}: ${await response.text()}`);
+  return (await response.json()) as T;
+}
+
+export async function waitUntil(description: string, condition: () => Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + WAIT_MS_MAX;
+  while (!(await condition())) {
+    if (performance.now() > deadline) throw new Error(`timed out waiting until ${description}`);
+    await Bun.sleep(50);
+  }
+}
+
+/** Waits until `server` reports a node as ended, or as live with a heartbeat. */
+export function waitForNode(server: Server, nodeId: number, state: "live" | "ended"): Promise<void> {
+  type Nodes = { nodes: { nodeId: number; state: string; heartbeatAgeMs: number | null }[] };
+  return waitUntil(`node ${nodeId} is ${state}`, async () => {
+    const node = (await getJson<Nodes>(`${server.admin}/admin/nodes`)).nodes.find((candidate) => candidate.nodeId === nodeId);
+    return node?.state === state && (state === "ended" || node.heartbeatAgeMs !== null);
+  });
+}

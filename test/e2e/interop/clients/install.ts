@@ -1,0 +1,44 @@
+/** Builds the drivers under `.cache/interop/`, installing the pinned clients at first use. Each function returns a driver's command line. */
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+const FOLDER = join(import.meta.dir, "../../../../.cache/interop");
+const GO_PLACES = ["go", "/usr/local/go/bin/go"];
+const INSTALL_MS_MAX = 240_000;
+
+/** Bundled, because not every Node reads TypeScript. */
+export async function installTypeScriptDriver(): Promise<readonly string[]> {
+  await Bun.build({ entrypoints: [join(import.meta.dir, "typescript/main.ts")], target: "node", outdir: FOLDER, naming: "driver.mjs" });
+  return ["node", join(FOLDER, "driver.mjs")];
+}
+
+/** The virtual environment is created again when the requirements change. */
+export async function installPythonDriver(): Promise<readonly string[]> {
+  const home = join(FOLDER, "python");
+  const python = join(home, "bin/python");
+  const requirementsPath = join(import.meta.dir, "python/requirements.txt");
+  const requirements = readFileSync(requirementsPath, "utf8");
+  const markPath = join(home, "installed.txt");
+  if (!existsSync(python) || !existsSync(markPath) || readFileSync(markPath, "utf8") !== requirements) {
+    rmSync(home, { recursive: true, force: true });
+    await runTool(["python3", "-m", "venv", home]);
+    await runTool([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", requirementsPath]);
+    writeFileSync(markPath, requirements);
+  }
+  return [python, join(import.meta.dir, "python/main.py")];
+}
+
+/** Go checks the client against `go.sum` and keeps its own build cache. */
+export async function installGoDriver(): Promise<readonly string[]> {
+  const go = GO_PLACES.find((path) => Bun.which(path) !== null);
+  if (go === undefined) throw new Error("cannot build the Go driver: install Go 1.23 or later (https://go.dev/dl/)");
+  const program = join(FOLDER, "go-driver");
+  await runTool([go, "build", "-C", join(import.meta.dir, "go"), "-buildvcs=false", "-o", program, "."]);
+  return [program];
+}
+
+async function runTool(words: readonly string[]): Promise<void> {
+  const child = Bun.spawn([...words], { stdio: ["ignore", "ignore", "pipe"], timeout: INSTALL_MS_MAX });
+  const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
+  if (exitCode !== 0) throw new Error(`${words.join(" ")} exited with ${exitCode}:\n${errors}`);
+}

@@ -1,0 +1,175 @@
+/**
+ * Fuzzes a running node with schemathesis, using valid and invalid requests derived from its OpenAPI document. The run fails
+ * on an undocumented status, a body or header that violates its schema, a 500, or a hang. It tests the admin listener,
+ * including `/pico`, and then the Durable Streams listener.
+ *
+ *   bun test/e2e/openapi/run.ts [--seed N] [--seconds N]
+ *
+ * schemathesis is installed under `.cache/` on first use. If Python is missing or the installation fails, the run prints the
+ * reason and is skipped, or fails if `CI` is set.
+ */
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { parseArgs } from "node:util";
+import { addCounts, type Counts, NO_COUNTS, readJunitCounts } from "../../../scripts/test-report.ts";
+import { closeSuite } from "../../support/test-report.ts";
+import { freePorts, NodeProcess, SOURCES } from "../cluster/node-process.ts";
+
+const root = join(import.meta.dir, "../../..");
+const REQUIREMENTS = join(import.meta.dir, "requirements.txt");
+const CONFIG = join(import.meta.dir, "schemathesis.toml");
+/** Short limits for live reads, so that they use little of the time budget. */
+const NODE_FLAGS = ["--long-poll-timeout-sec", "1", "--sse-max-duration-sec", "1", "--log-level", "warn"];
+/** A request that takes longer counts as a hang. */
+const REQUEST_SECONDS = "10";
+const INSTALL_MS_MAX = 90_000;
+/** Extra time after a run's budget, to finish its last request and shrink its failures. */
+const GRACE_MS = 30_000;
+
+interface Target {
+  readonly name: string;
+  readonly url: string;
+  /** Arguments that select the documented paths that this listener serves. */
+  readonly filter: readonly string[];
+  readonly operations: number;
+  readonly seconds: number;
+}
+
+process.exit(await main());
+
+async function main(): Promise<number> {
+  const { values } = parseArgs({ options: { seed: { type: "string", default: "1" }, seconds: { type: "string", default: "90" } } });
+  const installed = await install();
+  if (installed.problem !== null) return skipAll(installed.problem);
+  const directory = mkdtempSync(join(tmpdir(), "pico-openapi-"));
+  const ports = await freePorts();
+  const logPath = join(directory, "log");
+  const node = NodeProcess.spawn({ program: SOURCES, ports, dataDirectory: join(directory, "data"), logPath, flags: NODE_FLAGS });
+  try {
+    await node.ready();
+    let counts = NO_COUNTS;
+    for (const target of await targetsOf(ports, Number(values.seconds))) {
+      counts = addCounts(counts, await runTarget(target, { program: installed.program, directory, seed: values.seed }));
+    }
+    counts = addCounts(counts, checkNode(readFileSync(logPath, "utf8"), await isAlive(ports.admin)));
+    return closeSuite(counts.passed, counts.failed, counts.skipped);
+  } finally {
+    await node.kill();
+    rmSync(directory, { recursive: true, force: true });
+  }
+}
+
+function skipAll(problem: string): number {
+  const isRequired = process.env.CI !== undefined;
+  console.log(`schemathesis is unavailable: ${problem}; ${isRequired ? "required here" : "skipped"}`);
+  return closeSuite(0, isRequired ? 1 : 0, isRequired ? 0 : 1);
+}
+
+type Installed = { readonly program: string; readonly problem: null } | { readonly problem: string };
+
+/** Creates a virtual environment under `.cache/`, and recreates it when the requirements change. */
+async function install(): Promise<Installed> {
+  const home = join(root, ".cache/schemathesis");
+  const program = join(home, "bin/schemathesis");
+  const wanted = readFileSync(REQUIREMENTS, "utf8");
+  const markerPath = join(home, "installed.txt");
+  if (existsSync(program) && existsSync(markerPath) && readFileSync(markerPath, "utf8") === wanted) return { program, problem: null };
+  rmSync(home, { recursive: true, force: true });
+  mkdirSync(dirname(home), { recursive: true });
+  const pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", REQUIREMENTS];
+  for (const command of [
+    ["python3", "-m", "venv", home],
+    [join(home, "bin/python"), ...pip],
+  ]) {
+    const problem = await tryRun(command);
+    if (problem !== null) return { problem };
+  }
+  writeFileSync(markerPath, wanted);
+  return { program, problem: null };
+}
+
+/** Returns null on success, or else a description of the failure. */
+async function tryRun(command: readonly string[]): Promise<string | null> {
+  try {
+    const child = Bun.spawn([...command], { stdio: ["ignore", "inherit", "pipe"], timeout: INSTALL_MS_MAX });
+    const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
+    return exitCode === 0 ? null : `${command.slice(0, 3).join(" ")} exited with ${exitCode}: ${errors.trim().split("\n").at(-1)}`;
+  } catch (error) {
+    return `${command[0]} cannot be run: ${error instanceof Error ? error.message : String(error)}`;
+  }
+}
+
+async function targetsOf(ports: { readonly admin: number; readonly durableStreams: number }, seconds: number): Promise<readonly Target[]> {
+  const url = `http://127.0.0.1:${ports.admin}`;
+  const document = (await (await fetch(`${url}/openapi.json`)).json()) as { paths: Record<string, Record<string, unknown>> };
+  const methods = ["get", "head", "put", "post", "delete"];
+  const count = (isWanted: (path: string) => boolean) =>
+    Object.entries(document.paths).flatMap(([path, item]) =>
+      isWanted(path) ? Object.keys(item).filter((key) => methods.includes(key)) : [],
+    ).length;
+  const durableStreams = "/{name}";
+  return [
+    {
+      name: "admin listener",
+      url,
+      filter: ["--exclude-path", durableStreams],
+      operations: count((path) => path !== durableStreams),
+      seconds: Math.ceil((seconds * 2) / 3),
+    },
+    {
+      name: "Durable Streams listener",
+      url: `http://127.0.0.1:${ports.durableStreams}`,
+      filter: ["--include-path", durableStreams],
+      operations: count((path) => path === durableStreams),
+      seconds: Math.ceil(seconds / 3),
+    },
+  ].map((target) => ({ ...target, filter: [`http://127.0.0.1:${ports.admin}/openapi.json`, ...target.filter] }));
+}
+
+interface Tool {
+  readonly program: string;
+  readonly directory: string;
+  readonly seed: string;
+}
+
+/** Counts one test per operation, plus one for the stateful phase, which chains requests by their links. */
+async function runTarget(target: Target, { program, directory, seed }: Tool): Promise<Counts> {
+  console.log(`\n== ${target.name}, seed ${seed}, ${target.seconds} s`);
+  const reportPath = join(directory, `${target.name.replaceAll(" ", "-")}.xml`);
+  const command = [program, "--config-file", CONFIG, "run", ...target.filter, "--url", target.url];
+  const bounds = ["--max-time", String(target.seconds), "--request-timeout", REQUEST_SECONDS, "--seed", seed];
+  const output = ["--no-color", "--continue-on-failure", "--generation-database", "none", "--report-junit-path", reportPath];
+  const child = Bun.spawn([...command, ...bounds, ...output], {
+    cwd: directory,
+    stdio: ["ignore", "inherit", "inherit"],
+    timeout: target.seconds * 1000 + GRACE_MS,
+  });
+  const exitCode = await child.exited;
+  const counts = existsSync(reportPath) ? readJunitCounts(readFileSync(reportPath, "utf8")) : null;
+  if (counts === null) return fail(`no report, exit code ${exitCode}`);
+  const total = counts.passed + counts.failed;
+  if (total < target.operations) return addCounts(counts, fail(`only ${total} of ${target.operations} operations were tested`));
+  return exitCode !== 0 && counts.failed === 0 ? addCounts(counts, fail(`exit code ${exitCode}`)) : counts;
+}
+
+function fail(reason: string): Counts {
+  console.log(`failed: ${reason}`);
+  return { passed: 0, failed: 1, skipped: 0 };
+}
+
+/** An error in the node's log fails the run, even if the client received a valid response. */
+function checkNode(log: string, isReady: boolean): Counts {
+  const errors = log.split("\n").filter((line) => line.includes('"level":"error"') || line.includes('"level":"fatal"'));
+  for (const line of errors.slice(0, 10)) console.log(line);
+  if (!isReady) return fail("the node is no longer ready");
+  return errors.length > 0 ? fail(`${errors.length} errors in the node's log`) : { passed: 1, failed: 0, skipped: 0 };
+}
+
+async function isAlive(port: number): Promise<boolean> {
+  try {
+    return (await fetch(`http://127.0.0.1:${port}/ready`)).status === 200;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,75 @@
+import { expect, test } from "bun:test";
+import { PageBuilder } from "../../../src/engine/read/page-builder.ts";
+import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
+import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
+import { ByteWriter } from "../../../src/lib/bytes.ts";
+import { PAGE_BYTES_MAX } from "../../../src/lib/limits.ts";
+import { record } from "../../support/test-node.ts";
+
+/** Records of ten bytes each from `baseOffset` on. */
+function batchOf(baseOffset: number, count: number): RecordBatchView {
+  const out = new ByteWriter(1024);
+  const records = Array.from({ length: count }, () => record("0123456789"));
+  encodeRecordBatch(out, baseOffset, 5, records);
+  return new RecordBatchView(out.copy(), 0);
+}
+
+test("a page goes on from batch to batch up to its end, and not beyond", () => {
+  const page = new PageBuilder(2, 7, 0, 1000);
+  page.take(batchOf(0, 5));
+  expect(page.isFull).toBe(false);
+  page.take(batchOf(5, 5));
+  expect(page.slices.map(({ from, to }) => [from, to])).toEqual([
+    [2, 5],
+    [5, 7],
+  ]);
+  expect(page.isFull).toBe(true);
+});
+
+test("a page ends at its number of records, and at its bytes", () => {
+  const byCount = new PageBuilder(0, 100, 3, 1000);
+  byCount.take(batchOf(0, 5));
+  expect([byCount.next, byCount.isFull]).toEqual([3, true]);
+  const byBytes = new PageBuilder(0, 100, 0, 25);
+  byBytes.take(batchOf(0, 5));
+  expect([byBytes.next, byBytes.isFull]).toEqual([2, true]);
+});
+
+test("the first record is taken though it is larger than the page, later ones are not", () => {
+  const page = new PageBuilder(0, 100, 0, 1);
+  page.take(batchOf(0, 5));
+  expect([page.next, page.isFull]).toEqual([1, true]);
+});
+
+test("what a batch holds beyond the limit is left, and the page goes on with another stream's", () => {
+  const page = new PageBuilder(0, 10, 0, 1000);
+  page.take(batchOf(0, 5), 3);
+  expect([page.next, page.isFull]).toEqual([3, false]);
+  page.take(batchOf(3, 7));
+  expect([page.next, page.isFull]).toEqual([10, true]);
+});
+
+test("a page that begins at its end is full and empty", () => {
+  expect(new PageBuilder(4, 4, 0, 1000)).toMatchObject({ isFull: true, next: 4, slices: [] });
+});
+
+const header = { name: "", value: null };
+test.each([
+  { what: "records without a byte", record: { key: null, headers: [], body: null }, recordsMax: 65_536 },
+  {
+    what: "headers without a byte",
+    record: { key: null, headers: Array.from({ length: 256 }, () => header), body: null },
+    recordsMax: 256,
+  },
+])("$what fill a page too", ({ record, recordsMax }) => {
+  const count = 10_000;
+  const records = Array.from({ length: count }, () => record);
+  const page = new PageBuilder(0, 20 * count, 0, PAGE_BYTES_MAX);
+  for (let base = 0; !page.isFull; base += count) {
+    const out = new ByteWriter(1024);
+    encodeRecordBatch(out, base, 5, records);
+    page.take(new RecordBatchView(out.copy(), 0));
+  }
+  expect(page.next).toBeGreaterThan(recordsMax / 4);
+  expect(page.next).toBeLessThanOrEqual(recordsMax);
+});

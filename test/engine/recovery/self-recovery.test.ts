@@ -1,0 +1,388 @@
+import { describe, expect, spyOn, test } from "bun:test";
+import type { TailState } from "../../../src/engine/records/tail-state.ts";
+import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
+import { encodeWalEntry } from "../../../src/engine/wal/entry.ts";
+import { encodeSegmentHeader, reserveSegmentHeader } from "../../../src/engine/wal/segment-format.ts";
+import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
+import { ByteWriter } from "../../../src/lib/bytes.ts";
+import { systemClock } from "../../../src/lib/clock.ts";
+import { isPicoError, PicoError, unavailable } from "../../../src/lib/errors.ts";
+import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { CLOSES_PER_COMMIT_MAX, KIB, MIB } from "../../../src/lib/limits.ts";
+import { MemoryObjectStore } from "../../../src/storage/memory-object-store.ts";
+import { codeOf } from "../../support/code-of.ts";
+import { watchCloses } from "../../support/commits.ts";
+import { holdUpload } from "../../support/held-upload.ts";
+import { silentLog } from "../../support/silent-log.ts";
+import { bodiesOf, record, TestNode, type TestNodeOptions } from "../../support/test-node.ts";
+
+interface ForgedEntry {
+  readonly streamId: number;
+  readonly baseOffset: number;
+  readonly changeNumber: number;
+  readonly base: TailState | null;
+}
+
+/** A node that died with `segments` as its whole WAL, and the stream "/a". */
+async function deadNode(forge: (streamId: number) => readonly (ForgedEntry | null)[]): Promise<TestNode> {
+  const node = await new TestNode().start(1);
+  const { info } = await node.create("/a");
+  node.kill();
+  for (const [at, entry] of forge(info.streamId).entries()) {
+    if (entry !== null) await node.wal.create(SELF, at + 1, segmentOf(at + 1, entry));
+  }
+  return node;
+}
+
+const SELF: RegistrationName = { nodeId: 1, nodeEpoch: 1 };
+
+function segmentOf(number: number, { streamId, baseOffset, changeNumber, base }: ForgedEntry, registration = SELF): Uint8Array {
+  const out = new ByteWriter(1024);
+  reserveSegmentHeader(out);
+  const head = { streamId, changeNumber, nextOffset: baseOffset + 1, timestampMs: 5, base, producer: null, streamSeq: null, closes: false };
+  encodeWalEntry(out, head, [record(`offset ${baseOffset}`)]);
+  const bytes = out.copy();
+  encodeSegmentHeader(bytes, { registration, number, trimPoint: 0, durableNumber: number - 1 });
+  return bytes;
+}
+
+async function refusal(node: TestNode): Promise<PicoError> {
+  const error: unknown = await node
+    .successor()
+    .start(2)
+    .catch((thrown: unknown) => thrown);
+  if (!isPicoError(error)) throw new Error(`recovery was not refused: ${String(error)}`);
+  return error;
+}
+
+const first = (streamId: number): ForgedEntry => ({ streamId, baseOffset: 0, changeNumber: 1, base: emptyTailState() });
+
+describe("a log that was trimmed further than what was committed", () => {
+  test("a WAL that begins above the committed position stops recovery, which names the segment", async () => {
+    const node = await deadNode((streamId) => [null, { ...first(streamId), baseOffset: 1, changeNumber: 2, base: null }]);
+    const error = await refusal(node);
+    expect(error.code).toBe("corrupt");
+    expect(error.message).toContain("segment 1 ");
+    expect(node.metadata.view.registration(SELF)?.state).toBe("fenced");
+  });
+
+  test("a stream whose entries have a hole stops recovery, which names stream and segment and uploads nothing", async () => {
+    const node = await deadNode((streamId) => [first(streamId), { streamId, baseOffset: 5, changeNumber: 6, base: null }]);
+    const error = await refusal(node);
+    const entry = node.metadata.view.streamByName("/a");
+    expect(error.code).toBe("corrupt");
+    expect(error.message).toContain(`stream ${entry?.streamId} `);
+    expect(error.facts.where).toContain("segment 2");
+    expect([...node.metadata.view.objects()]).toEqual([]);
+    expect(node.metadata.view.registration(SELF)?.state).toBe("fenced");
+  });
+
+  test("a stream whose offsets go on where its changes do not is a hole too", async () => {
+    const node = await deadNode((streamId) => [first(streamId), { streamId, baseOffset: 1, changeNumber: 3, base: null }]);
+    expect((await refusal(node)).code).toBe("corrupt");
+  });
+
+  test("a stream that goes on in the log without its beginning stops recovery", async () => {
+    const node = await deadNode((streamId) => [{ streamId, baseOffset: 3, changeNumber: 4, base: null }]);
+    const error = await refusal(node);
+    expect(error.code).toBe("corrupt");
+    expect(error.message).toContain("without its tail state");
+  });
+
+  test("where its state says that records lie below which no object holds, they are damage, and those above are served", async () => {
+    const base = { ...emptyTailState(5), changeNumber: 5 };
+    const node = await deadNode((streamId) => [{ streamId, baseOffset: 5, changeNumber: 6, base }]);
+    const next = await node.successor().start(2);
+    expect(await codeOf(() => next.bodies("/a", 0))).toBe("corrupt");
+    expect(await next.bodies("/a", 5)).toEqual(["offset 5"]);
+  });
+
+  test.each([
+    ["at once", {}],
+    ["in batches", { backlogBytesMax: 0 }],
+  ])("where its state says that offsets were lost in between, the stream goes on behind them; uploaded %s", async (_, settings) => {
+    const base = { ...emptyTailState(5), changeNumber: 1 };
+    const node = await deadNode((streamId) => [first(streamId), { streamId, baseOffset: 5, changeNumber: 2, base }]);
+    let next = node;
+    // From memory, and from the store.
+    for (const logCacheBytes of [MIB, 0]) {
+      next = await next.restart({ settings: { logCacheBytes, ...settings } });
+      const { streams } = next;
+      const read = async (from: number) => bodiesOf(await streams.read({ name: "/a", from, recordsMax: 1, bytesMax: 1000 }));
+      expect(await read(0)).toEqual(["offset 0"]);
+      expect(await codeOf(() => read(1))).toBe("corrupt");
+      expect(await read(5)).toEqual(["offset 5"]);
+    }
+  });
+});
+
+describe("a WAL that a copied database is far behind", () => {
+  const LIMIT_BYTES = 20_000;
+  const COUNT = 1000;
+  const bodies = Array.from({ length: COUNT }, (_, offset) => `offset ${offset}`);
+  /** Of which the first entry alone has the tail state. */
+  const entries = (streamId: number) =>
+    bodies.map((_, offset) => ({ streamId, baseOffset: offset, changeNumber: offset + 1, base: offset === 0 ? emptyTailState() : null }));
+
+  /** The next life, and the most that its log cache held at any read of the WAL and any upload. */
+  function watched(node: TestNode, changes: TestNodeOptions = {}) {
+    const settings = { logCacheBytes: LIMIT_BYTES, backlogBytesMax: LIMIT_BYTES };
+    const next = node.successor({ settings, recoveryBatchBytes: LIMIT_BYTES, ...changes });
+    const held = { bytes: 0 };
+    const look = () => {
+      held.bytes = Math.max(held.bytes, next.engine.cache.sizeBytes);
+    };
+    const read = next.wal.read.bind(next.wal);
+    next.wal.read = (registration, number) => {
+      look();
+      return read(registration, number);
+    };
+    const upload = next.uploader.upload.bind(next.uploader);
+    next.uploader.upload = (source, signal) => {
+      look();
+      return upload(source, signal);
+    };
+    return { next, held };
+  }
+
+  test("is uploaded in batches, whatever its length, and memory holds no more than these", async () => {
+    const { next, held } = watched(await deadNode(entries));
+    await next.start(2);
+    expect(next.uploader.figures.uploadCount).toBeGreaterThan(3);
+    expect(held.bytes).toBeLessThan(3 * LIMIT_BYTES);
+    expect(await next.bodies("/a")).toEqual(bodies);
+  });
+
+  test("is not read from memory where nothing can be uploaded", async () => {
+    const { next, held } = watched(await deadNode(entries));
+    next.metadata.register({ nodeId: 1, nodeEpoch: 2 });
+    expect(await codeOf(() => next.recovery(SELF).inspect(0))).toBe("unavailable");
+    expect(held.bytes).toBe(0);
+  });
+
+  test("may lie between the shorter ones of other lives", async () => {
+    const node = await deadNode(() => []);
+    const streamId = node.metadata.view.streamByName("/a")?.streamId ?? 0;
+    let offset = 0;
+    for (const [at, count] of [1, 100, 1].entries()) {
+      const life = { nodeId: 1, nodeEpoch: at + 1 };
+      if (at > 0) node.metadata.register(life);
+      for (let number = 1; number <= count; number++) {
+        const base = number === 1 ? { ...emptyTailState(offset), changeNumber: offset } : null;
+        const entry = { streamId, baseOffset: offset, changeNumber: ++offset, base };
+        await node.wal.create(life, number, segmentOf(number, entry, life));
+      }
+    }
+    const { next } = watched(node);
+    await next.start(4);
+    expect(await next.bodies("/a")).toEqual(bodies.slice(0, 102));
+  });
+
+  test("is one upload as long as a node could have left it, which is then read from memory", async () => {
+    const node = await new TestNode({ settings: { backlogBytesMax: LIMIT_BYTES } }).start(1);
+    await node.create("/a");
+    const create = node.store.create.bind(node.store);
+    holdUpload(node.store);
+    let count = 0;
+    while ((await codeOf(() => node.append("/a", `${count}`))) === null) count += 1;
+    node.kill();
+    node.store.create = create;
+    const { next, held } = watched(node);
+    await next.start(2);
+    expect(next.uploader.figures.uploadCount).toBe(1);
+    expect(held.bytes).toBeGreaterThanOrEqual(LIMIT_BYTES);
+    expect((await next.bodies("/a")).length).toBe(count);
+  });
+});
+
+test("what was replayed to be uploaded, and could not be, is persisted before readers see it", async () => {
+  const next = (await deadNode((streamId) => [first(streamId)])).successor();
+  const persist = spyOn(next.wal, "persist");
+  const self = { nodeId: 1, nodeEpoch: 2 };
+  next.metadata.register(self);
+  next.uploader.upload = () => Promise.reject(unavailable("the database is away"));
+  const recovery = next.recovery(SELF);
+  expect(await codeOf(() => recovery.run(self))).toBe("unavailable");
+  for (let times = 0; times < 2; times++) await recovery.inspect(0);
+  expect(persist.mock.calls).toEqual([[SELF]]);
+});
+
+test.each([
+  ["goes on with its next entry", 3, 3],
+  ["has its tail in the data objects", 2, undefined],
+])("where the position has passed a replay that broke off, a stream %s", async (_, entryCount, pendingTail) => {
+  const base = { ...emptyTailState(2), changeNumber: 2 };
+  const node = await deadNode((streamId) => [
+    first(streamId),
+    { streamId, baseOffset: 1, changeNumber: 2, base: null },
+    entryCount === 3 ? { streamId, baseOffset: 2, changeNumber: 3, base } : null,
+  ]);
+  const next = node.successor();
+  const { cache } = next.engine;
+  const add = cache.addSegment.bind(cache);
+  const adds = spyOn(cache, "addSegment").mockImplementation((wal, segment, nowMs) => {
+    if (segment.number === 2) throw new PicoError("storage_failed", "the disk does not answer");
+    return add(wal, segment, nowMs);
+  });
+  const recovery = next.recovery(SELF);
+  expect(await codeOf(() => recovery.inspect(0))).toBe("storage_failed");
+  adds.mockRestore();
+  await recovery.inspect(2);
+  expect([...cache.logs()].map((log) => cache.pendingTailState(log.streamId)?.nextOffset)).toEqual([pendingTail]);
+});
+
+test("a stream shows nothing of one that had its id and is not in the restored database", async () => {
+  const node = await deadNode(() => []);
+  // The next life gets the ids that the dead one reserved behind the copy.
+  const streamId = node.metadata.view.counters.nextStreamId;
+  await node.wal.create(SELF, 1, segmentOf(1, first(streamId)));
+  await node.wal.create(SELF, 2, segmentOf(2, { streamId, baseOffset: 1, changeNumber: 2, base: null }));
+  const next = await node.successor({ settings: { logCacheBytes: MIB } }).start(2);
+  expect((await next.create("/b")).info.streamId).toBe(streamId);
+  expect(await next.bodies("/b")).toEqual([]);
+  expect(await next.append("/b", "own")).toMatchObject({ startOffset: 0, nextOffset: 1 });
+  expect(await next.bodies("/b")).toEqual(["own"]);
+  expect(next.fatal).toEqual([]);
+});
+
+test("a recovery asks a store that fails for nothing more once its node stops", async () => {
+  const node = await new TestNode().start(1);
+  node.kill();
+  const stop = new AbortController();
+  let lists = 0;
+  const closing = (wal: WalStore): WalStore =>
+    Object.assign(wal, {
+      list: async () => {
+        lists += 1;
+        stop.abort();
+        throw new PicoError("storage_failed", "list refused: the store is closed");
+      },
+    });
+  const next = node.successor({ wal: closing });
+  const self = { nodeId: 1, nodeEpoch: 2 };
+  next.metadata.register(self);
+  expect(await codeOf(() => next.recovery(SELF, stop.signal).run(self))).toBe("unavailable");
+  expect(lists).toBe(1);
+});
+
+describe("a recovery that is tried again", () => {
+  /** Reads of this number fail from the second on: the takeover sees it, the replay does not. */
+  function breakingOffAt(number: number) {
+    const breakage = { isOn: true };
+    const wrap = (wal: WalStore): WalStore => {
+      let reads = 0;
+      const read = async (registration: RegistrationName, asked: number) => {
+        if (asked === number && ++reads > 1 && breakage.isOn) throw new PicoError("unavailable", "the store is away");
+        return wal.read(registration, asked);
+      };
+      return new Proxy(wal, {
+        get: (target, key) => {
+          if (key === "read") return read;
+          const value: unknown = Reflect.get(target, key);
+          return typeof value === "function" ? value.bind(target) : value;
+        },
+      });
+    };
+    return { breakage, wrap };
+  }
+
+  test("goes on where its replay broke off: every record is there once", async () => {
+    const node = await new TestNode().start(1);
+    await node.create("/a");
+    // More than a takeover keeps from its check to its replay.
+    const big = "x".repeat(24 * 1024 * 1024);
+    for (const body of ["0", "1", "2", "3"]) await node.append("/a", body + big);
+    node.kill();
+    const { breakage, wrap } = breakingOffAt(4);
+    const next = node.successor({ wal: wrap });
+    const self = { nodeId: 1, nodeEpoch: 2 };
+    next.metadata.register(self);
+    const recovery = next.recovery(SELF);
+    expect(await codeOf(() => recovery.run(self))).toBe("unavailable");
+    breakage.isOn = false;
+    await recovery.run(self);
+    const log = [...next.metadata.view.objects()].filter(({ state }) => state === "live");
+    expect(log.reduce((sum, { summary }) => sum + (summary?.recordCount ?? 0), 0)).toBe(4);
+  });
+
+  test("leaves the WAL whole until all of it is committed", async () => {
+    const node = await new TestNode({ settings: { segmentBytes: 1 } }).start(1);
+    await node.create("/a");
+    for (const body of ["0", "1", "2"]) await node.append("/a", body);
+    node.kill();
+    const upload = holdUpload(node.store);
+    const next = node.successor();
+    const starting = next.start(2);
+    await upload.begun;
+    await next.engine.trimmer.trimNow();
+    expect(await next.wal.list(SELF, 0)).toEqual([1, 2, 3, 4]);
+    upload.letGo();
+    await starting;
+    await next.engine.trimmer.trimNow();
+    // The tombstone.
+    expect(await next.wal.list(SELF, 0)).toEqual([4]);
+  });
+
+  test("after an upload that failed half-way, commits each record once", async () => {
+    class Failing extends MemoryObjectStore {
+      creates = 0;
+      override async create(key: string, bytes: Uint8Array) {
+        if (key.includes("/data/") && ++this.creates <= 2) throw new PicoError("storage_full", "no space");
+        return super.create(key, bytes);
+      }
+    }
+    const node = await new TestNode({ store: new Failing(systemClock) }).start(1);
+    await node.create("/a");
+    for (const body of ["0", "1", "2"]) await node.append("/a", body);
+    const next = await node.restart();
+    expect(await next.bodies("/a")).toEqual(["0", "1", "2"]);
+    const live = [...next.metadata.view.objects()].filter(({ state }) => state === "live");
+    expect(live.reduce((sum, { summary }) => sum + (summary?.recordCount ?? 0), 0)).toBe(3);
+  });
+});
+
+describe("a log that closes more streams than one commit may", () => {
+  for (const [how, backlogBytesMax] of [
+    ["at once", 256 * MIB],
+    ["in batches", KIB],
+  ] as const) {
+    test(`is uploaded ${how} by several commits`, async () => {
+      const node = await new TestNode({ settings: { segmentBytes: 16 * KIB } }).start(1);
+      // Dies before it has uploaded anything.
+      node.uploader.upload = () => new Promise(() => {});
+      const count = 2 * CLOSES_PER_COMMIT_MAX;
+      // Segments of some hundred entries, as a commit ends with a segment.
+      for (let at = 0; at < count; at += 500) {
+        await Promise.all(Array.from({ length: 500 }, (_, i) => node.create(`/${at + i}`, { isClosed: true, records: [record("x")] })));
+      }
+      const closes = watchCloses(node.metadata);
+      const heir = await node.restart({ settings: { backlogBytesMax } });
+      expect(closes.reduce((sum, one) => sum + one, 0)).toBe(count);
+      expect(Math.max(...closes)).toBeLessThan(CLOSES_PER_COMMIT_MAX + 500);
+      expect(await heir.bodies(`/${count - 1}`)).toEqual(["x"]);
+      heir.kill();
+    });
+  }
+});
+
+describe("the warning about a torn WAL tail", () => {
+  const next = (streamId: number): ForgedEntry => ({ streamId, baseOffset: 1, changeNumber: 2, base: null });
+
+  test.each([
+    ["is absent after an intact WAL", 2, 0, []],
+    ["names a segment that was cut short", 2, 5, [{ lastKeptNumber: 1, firstDiscardedNumber: 2, segments: 1 }]],
+    ["names an intact segment after a gap", 3, 0, [{ lastKeptNumber: 1, firstDiscardedNumber: 3, segments: 1 }]],
+  ])("%s", async (_, number, cutBytes, expected) => {
+    using warn = spyOn(silentLog, "warn");
+    const node = await new TestNode().start(1);
+    const { streamId } = (await node.create("/a")).info;
+    node.kill();
+    await node.wal.create(SELF, 1, segmentOf(1, first(streamId)));
+    const bytes = segmentOf(number, next(streamId));
+    encodeSegmentHeader(bytes, { registration: SELF, number, trimPoint: 0, durableNumber: 1 });
+    await node.wal.create(SELF, number, bytes.subarray(0, bytes.length - cutBytes));
+    await node.successor().start(2);
+    const warnings = warn.mock.calls.filter(([message]) => message.startsWith("discarded a torn WAL tail"));
+    expect(warnings.map(([, fields]) => fields)).toMatchObject(expected);
+  });
+});

@@ -1,0 +1,38 @@
+import { expect, test } from "bun:test";
+import { IdMap } from "../../../src/lib/collections/paged-id-map.ts";
+import { SeededRandom } from "../../support/seeded-random.ts";
+
+/** Few enough to meet again, in clusters that lie far apart, also beyond 32 bits. */
+function drawId(random: SeededRandom): number {
+  return random.below(4) * 2 ** 40 + random.below(8) * 255 + random.below(3);
+}
+
+test("holds what a Map holds", () => {
+  const random = new SeededRandom(1);
+  const [map, model] = [new IdMap<number>(), new Map<number, number>()];
+  for (let step = 0; step < 5000; step++) {
+    const id = drawId(random);
+    if (random.below(2) === 0) for (const each of [map, model]) each.set(id, step);
+    else for (const each of [map, model]) each.delete(id);
+    expect([map.size, map.get(id), [...map.values()].sort()]).toEqual([model.size, model.get(id), [...model.values()].sort()]);
+  }
+});
+
+test("a walk beside changes meets each id that stays once, and none that is deleted", () => {
+  for (let seed = 1; seed <= 100; seed++) {
+    const random = new SeededRandom(seed);
+    const map = new IdMap<number>();
+    for (const id of Array.from({ length: 60 }, () => drawId(random))) map.set(id, id);
+    const staying = new Set(map.values());
+    const met: number[] = [];
+    for (const id of map.values()) {
+      expect(map.get(id)).toBe(id);
+      met.push(id);
+      const [deleted, added] = [drawId(random), drawId(random)];
+      map.delete(deleted);
+      staying.delete(deleted);
+      map.set(added, added);
+    }
+    expect(met.filter((id) => staying.has(id)).sort()).toEqual([...staying].sort());
+  }
+});

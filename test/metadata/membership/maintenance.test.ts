@@ -1,0 +1,122 @@
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { LEASE_TTL_MS, MAINTENANCE_STREAMS_PER_ROUND, PREPARED_OBJECT_GRACE_MS } from "../../../src/lib/limits.ts";
+import type { StreamSettings } from "../../../src/metadata/commands/command.ts";
+import { Maintenance } from "../../../src/metadata/membership/maintenance.ts";
+import type { MetadataState } from "../../../src/metadata/state/state.ts";
+import { A, B, LogFixture, type TestNode } from "../log-fixture.ts";
+
+let f: LogFixture;
+beforeEach(() => {
+  f = new LogFixture();
+});
+afterEach(async () => {
+  await f.close();
+});
+
+const TTL_60: StreamSettings = { contentType: "text/plain", ttlSeconds: 60n, expiresAtMs: null };
+
+async function create(node: TestNode, streamId: number, settings: StreamSettings): Promise<void> {
+  await node.log.propose({ type: "create_stream", streamId, name: `s/${streamId}`, settings, isClosed: false, fork: null }).outcome;
+}
+
+/** Two nodes; stream 1 is nobody's, stream 2 is owned by the first, which holds the lease. */
+async function pair(settings: StreamSettings): Promise<TestNode> {
+  const a = await f.node(A);
+  await f.node(B);
+  await create(a, 1, settings);
+  await create(a, 2, settings);
+  await a.log.propose({ type: "release_stream", streamId: 1, deadlineMs: null, walNumber: 0 }).outcome;
+  return a;
+}
+
+test("the lease holder expires streams that nobody owns, at their deadline and not sooner, and no owned one", async () => {
+  const a = await pair(TTL_60);
+  await f.clock.advance(59_000);
+  expect(a.log.view.streamById(1)).not.toBeNull();
+  await f.clock.advance(5000);
+  expect(a.log.view.streamById(1)).toBeNull();
+  await f.clock.advance(600_000);
+  expect(a.log.view.streamById(2)).not.toBeNull();
+});
+
+test("streams of nobody that are due all at once are gone soon behind their deadline, however many they are", async () => {
+  const a = await f.node(A);
+  const ids = Array.from({ length: 3000 }, (_, i) => i + 1);
+  await Promise.all(ids.map((streamId) => create(a, streamId, TTL_60)));
+  await Promise.all(ids.map((streamId) => a.log.propose({ type: "release_stream", streamId, deadlineMs: null, walNumber: 0 }).outcome));
+  await f.clock.advance(60_000);
+  await f.clock.advance(3000);
+  expect(ids.filter((streamId) => a.log.view.streamById(streamId) !== null)).toHaveLength(0);
+});
+
+test("a stream that the lease holder itself begins to serve is left to its owner, whose deadline has moved", async () => {
+  const a = await pair(TTL_60);
+  a.inUse.add(1);
+  await f.clock.advance(600_000);
+  expect(a.log.view.streamById(1)).not.toBeNull();
+  a.inUse.clear();
+  await f.clock.advance(5000);
+  expect(a.log.view.streamById(1)).toBeNull();
+});
+
+test("expiry pauses while the database's clock jumps, and an hour ahead kills nothing meanwhile", async () => {
+  const a = await pair(TTL_60);
+  await f.clock.advance(5000);
+  f.database.clockOffsetMs = 3_600_000;
+  await f.clock.advance(30_000);
+  f.database.clockOffsetMs = 0;
+  await f.clock.advance(20_000);
+  expect(a.log.view.streamById(1)).not.toBeNull();
+});
+
+test("no maintenance is proposed while the lease is lost", async () => {
+  const a = await pair(TTL_60);
+  f.database.statements.releaseLease(A);
+  for (let renewals = 0; renewals < 24; renewals++) {
+    f.database.statements.acquireLease({ nodeId: 9, nodeEpoch: 1 }, LEASE_TTL_MS);
+    await f.clock.advance(5000);
+  }
+  expect(a.log.isLeaseHeld).toBe(false);
+  expect(a.log.view.streamById(1)).not.toBeNull();
+});
+
+test("a prepared object that was never committed is given up after its expiry and a grace", async () => {
+  const a = await f.node(A);
+  const expiresAtMs = f.clock.nowMs() + 10_000;
+  await a.log.propose({ type: "prepare_objects", randoms: ["0123456789abcdef"], expiresAtMs }).outcome;
+  await f.clock.advance(10_000 + PREPARED_OBJECT_GRACE_MS - 5000);
+  expect(a.log.view.object(1)?.state).toBe("prepared");
+  await f.clock.advance(10_000);
+  expect(a.log.view.object(1)?.state).toBe("destroyed");
+});
+
+test("a walk that another holder of the lease goes on with keeps none of the streams that go meanwhile", async () => {
+  const streams = new Map<number, object>();
+  let nextId = 1;
+  const replace = (): void => {
+    for (const streamId of [...streams.keys()]) streams.delete(streamId);
+    for (let count = 0; count <= MAINTENANCE_STREAMS_PER_ROUND; count++) streams.set(nextId++, { isDeleted: true });
+  };
+  replace();
+  let isAllowed = true;
+  const state = { streams: () => streams.values(), preparedObjects: () => [] } as unknown as MetadataState;
+  const maintenance = new Maintenance({
+    state,
+    isAllowed: () => isAllowed,
+    databaseNowMs: () => 0,
+    isInUse: () => false,
+    withhold: () => {},
+    propose: () => {
+      throw new Error("nothing is due");
+    },
+  });
+  await maintenance.round();
+  isAllowed = false;
+  await maintenance.round();
+  const last = new WeakRef(streams.get(nextId - 1) ?? {});
+  for (let times = 0; times < 3; times++) replace();
+  await Bun.sleep(0);
+  Bun.gc(true);
+  expect(last.deref()).toBeUndefined();
+  expect(maintenance).toBeDefined();
+});

@@ -1,0 +1,45 @@
+import { expect, test } from "bun:test";
+import { systemClock } from "../../../src/lib/clock.ts";
+import { WorkQueue } from "../../../src/protocol/codec/work-queue.ts";
+import { AnswerRoom } from "../../../src/protocol/http/response-budget.ts";
+import { streamPages } from "../../../src/protocol/http/streamed-pages.ts";
+import { lastOffsetOf, picoPartEncoder } from "../../../src/protocol/pico/unbounded-read.ts";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { FakeStream } from "../fake-streams.ts";
+
+/** An answer of two pages, and the first of them as nobody but the answer holds it. */
+function openAnswer() {
+  const service = new FakeStream("/a");
+  service.push("first");
+  service.push("second");
+  const page = service.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 1 });
+  const body = streamPages(
+    { service, committed: service, work: new WorkQueue(systemClock) },
+    { page, last: 2 },
+    picoPartEncoder("json", 0, 2),
+    new AnswerRoom({ pendingRequests: 1 }),
+  );
+  return { reader: body.getReader(), firstPage: new WeakRef(page) };
+}
+
+test("an answer lets go of its first page once that is encoded, and is whole", async () => {
+  const { reader, firstPage } = openAnswer();
+  const texts = [new TextDecoder().decode((await reader.read()).value)];
+  await eventually("the first page is let go", async () => {
+    Bun.gc(true);
+    return firstPage.deref() === undefined;
+  });
+  for (let part = await reader.read(); !part.done; part = await reader.read()) texts.push(new TextDecoder().decode(part.value));
+  expect(JSON.parse(texts.join("")).map(({ body }: { body: string }) => body)).toEqual(["first", "second"]);
+});
+
+test("a binary answer ends where its head can count no further, and its reader goes on from there", () => {
+  const service = new FakeStream("/a");
+  service.push("first");
+  service.nextOffset = 2 ** 33;
+  const page = service.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 1 });
+  expect(lastOffsetOf(page, 0, "binary")).toBe(2 ** 32 - 1);
+  expect(lastOffsetOf(page, 2 ** 32, "binary")).toBe(2 ** 32 - 1);
+  expect(lastOffsetOf(page, 7, "binary")).toBe(7);
+  expect(lastOffsetOf(page, 0, "json")).toBe(2 ** 33);
+});

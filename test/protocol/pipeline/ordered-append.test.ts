@@ -1,0 +1,40 @@
+/** A producer's second request may arrive before its first. */
+import { expect, test } from "bun:test";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { useServedNodes } from "../../support/served-node.ts";
+
+const serve = useServedNodes();
+
+function send(url: string, prefix: string, epoch: number, seq: number) {
+  const stamp = { [`${prefix}producer-id`]: "p", [`${prefix}producer-epoch`]: String(epoch), [`${prefix}producer-seq`]: String(seq) };
+  return fetch(url, { method: "POST", headers: { "content-type": "text/plain", ...stamp }, body: `${epoch}.${seq} ` });
+}
+
+test("Durable Streams reports sequence 1 of an unknown producer as a gap, which clients retry", async () => {
+  const { status, headers } = await send((await serve()).durableStreams, "", 0, 1);
+  expect([status, headers.get("producer-expected-seq"), headers.get("producer-received-seq")]).toEqual([409, "0", "1"]);
+});
+
+test.each([
+  ["durableStreams", "", 1],
+  ["pico", "pico-", 1],
+  ["pico", "pico-", 0],
+] as const)("%s: with header prefix '%s', sequence 1 of new epoch %d waits for sequence 0", async (listener, prefix, epoch) => {
+  const clock = new ManualClock();
+  const served = await serve("text/plain", { clock });
+  const url = served[listener];
+  if (epoch > 0) await send(url, prefix, 0, 0);
+  const second = send(url, prefix, epoch, 1);
+  await eventually("the early request waits", async () => clock.timerCount > 0);
+  await send(url, prefix, epoch, 0);
+  await clock.advance(2000);
+  expect((await second).status).toBe(200);
+  expect(await (await fetch(served.durableStreams)).text()).toEndWith(`${epoch}.0 ${epoch}.1 `);
+});
+
+test("a new epoch that never sends sequence 0 gets 400", async () => {
+  const { durableStreams } = await serve();
+  await send(durableStreams, "", 0, 0);
+  expect((await send(durableStreams, "", 1, 1)).status).toBe(400);
+});

@@ -1,0 +1,692 @@
+/** Two nodes' listeners over real sockets: one at the edge, and one that owns the stream, or what a broken one does. */
+import { afterEach, describe, expect, test } from "bun:test";
+import http from "node:http";
+import { connect } from "node:net";
+import type { Socket } from "bun";
+import { type Clock, systemClock } from "../../../src/lib/clock.ts";
+import { PicoError } from "../../../src/lib/errors.ts";
+import {
+  FORWARD_BUFFER_BYTES,
+  FORWARD_CONNECT_MS,
+  FORWARD_LOOK_MS,
+  FORWARD_SILENCE_MS,
+  MIB,
+  REQUEST_BYTES_DEFAULT,
+} from "../../../src/lib/limits.ts";
+import type { Route } from "../../../src/ownership/router.ts";
+import { createDurableStreamsListener } from "../../../src/protocol/durable-streams/listener.ts";
+import { openExchange } from "../../../src/protocol/http/exchange.ts";
+import { ForwardMarks } from "../../../src/protocol/http/forward-headers.ts";
+import { type HttpListener, IDLE_SECONDS } from "../../../src/protocol/http/listener.ts";
+import { RequestBodies } from "../../../src/protocol/http/request-body.ts";
+import { Traffic } from "../../../src/protocol/http/request-stats.ts";
+import { createPicoListener } from "../../../src/protocol/pico/listener.ts";
+import type { ProtocolContext } from "../../../src/protocol/pipeline/context.ts";
+import { RequestForwarder } from "../../../src/protocol/proxy/forwarder.ts";
+import type { StreamService } from "../../../src/streams/stream-service.ts";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { openSocket } from "../../e2e/cluster/open-sockets.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { silentLog } from "../../support/silent-log.ts";
+import { testContext } from "../../support/test-listener.ts";
+import { TestNode } from "../../support/test-node.ts";
+import { FakeStream } from "../fake-streams.ts";
+
+const SECRET = "0123456789abcdef".repeat(4);
+const OWNER_NODE = { nodeId: 2, nodeEpoch: 1 };
+const TEXT = { "content-type": "text/plain" };
+const LISTENERS = [
+  ["pico", createPicoListener],
+  ["durableStreams", createDurableStreamsListener],
+] as const;
+
+const closing: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const close of closing.splice(0).reverse()) await close();
+});
+
+function listen(create: (context: ProtocolContext) => HttpListener, context: ProtocolContext): string {
+  const listener = create(context);
+  closing.push(() => listener.stop(0));
+  return listener.listen({ hostname: "127.0.0.1", port: 0 }).address;
+}
+
+interface EdgeOptions {
+  readonly route?: () => Route;
+  readonly isLost?: () => boolean;
+  readonly service?: StreamService;
+  readonly countMax?: number;
+  readonly bodies?: RequestBodies;
+  readonly corsOrigins?: readonly string[];
+  readonly stopping?: AbortController;
+  readonly clock?: Clock;
+  readonly idleSeconds?: number;
+}
+
+/** A node that owns nothing, before a node at `address`. */
+function startEdge(create: (context: ProtocolContext) => HttpListener, address: string, options: EdgeOptions = {}) {
+  const { service = new FakeStream("/none"), bodies = new RequestBodies(REQUEST_BYTES_DEFAULT), corsOrigins = [] } = options;
+  const { stopping = new AbortController(), isLost = () => false, countMax, clock = systemClock, idleSeconds = IDLE_SECONDS } = options;
+  const marks = new ForwardMarks(() => SECRET);
+  const router = { route: options.route ?? (() => ({ kind: "elsewhere", address, node: OWNER_NODE }) as const), isLost };
+  const limits = { idleSeconds, ...(countMax === undefined ? {} : { countMax }) };
+  const parts = { marks, router, bodies, clock, log: silentLog, longPollSeconds: 25, stopping: stopping.signal, ...limits };
+  const forwarder = new RequestForwarder(parts);
+  closing.push(() => stopping.abort());
+  const context = {
+    ...testContext(service, stopping.signal, { bodies, settings: { corsOrigins }, idleSeconds }),
+    router,
+    forwardMarks: marks,
+    forwarder,
+  };
+  return { address: listen(create, context), forwarder, bodies, stopping };
+}
+
+/** A node whose streams are really there. */
+async function startOwner(create: (context: ProtocolContext) => HttpListener, changes: Partial<ProtocolContext> = {}) {
+  const node = await new TestNode().start(1);
+  const stopping = new AbortController();
+  const context = { ...testContext(node.streams, stopping.signal), forwardMarks: new ForwardMarks(() => SECRET), ...changes };
+  const address = listen(create, context);
+  closing.push(() => {
+    stopping.abort();
+    node.kill();
+  });
+  return { address, node };
+}
+
+/** An owner of which only the bytes are real: `answer` is asked with all that a connection has sent so far. */
+function startRaw(answer: (socket: Socket<{ received: string }>, received: string) => void) {
+  const heads: string[] = [];
+  let connectionCount = 0;
+  const server = Bun.listen<{ received: string }>({
+    hostname: "127.0.0.1",
+    port: 0,
+    socket: {
+      open(socket) {
+        connectionCount += 1;
+        socket.data = { received: "" };
+      },
+      data(socket, bytes) {
+        if (socket.data.received === "") heads.push(bytes.toString("latin1"));
+        socket.data.received += bytes.toString("latin1");
+        answer(socket, socket.data.received);
+      },
+    },
+  });
+  closing.push(() => server.stop(true));
+  return {
+    address: `http://127.0.0.1:${server.port}`,
+    heads,
+    get connectionCount() {
+      return connectionCount;
+    },
+  };
+}
+
+function headersOf(answer: Response): Record<string, string> {
+  const {
+    date: _date,
+    "content-length": _length,
+    "transfer-encoding": _coding,
+    ...headers
+  } = answer.headers.toJSON() as Record<string, string>;
+  return headers;
+}
+
+describe.each(LISTENERS)("over the %s listener", (kind, create) => {
+  test("answers are those of the owner, by every method", async () => {
+    const owner = await startOwner(create);
+    const edge = startEdge(create, owner.address);
+    const ask = (address: string, method: string, target: string, init: RequestInit = {}) =>
+      fetch(address + target, { method, redirect: "manual", ...init });
+    expect((await ask(edge.address, "PUT", "/s%20a", { headers: TEXT })).status).toBe(201);
+    const appended = await ask(edge.address, "POST", "/s%20a", { headers: TEXT, body: "hello" });
+    expect(appended.status).toBeLessThan(300);
+    for (const [method, target] of [
+      ["PUT", "/s%20a"],
+      ["GET", "/s%20a"],
+      ["HEAD", "/s%20a"],
+      ["GET", "/none"],
+      ["PATCH", "/s%20a"],
+      ["DELETE", "/none"],
+    ] as const) {
+      const init = method === "PUT" ? { headers: TEXT } : {};
+      const [direct, forwarded] = [await ask(owner.address, method, target, init), await ask(edge.address, method, target, init)];
+      expect([method, forwarded.status]).toEqual([method, direct.status]);
+      expect(headersOf(forwarded)).toEqual(headersOf(direct));
+      expect(await forwarded.text()).toBe(await direct.text());
+    }
+    expect(edge.forwarder.count).toBe(0);
+  });
+
+  test("a Location leads to the address by which the client came", async () => {
+    const owner = await startOwner(create);
+    const edge = startEdge(create, owner.address);
+    const answer = await fetch(`${edge.address}/s%20a`, { method: "PUT", headers: TEXT });
+    expect(answer.status).toBe(201);
+    expect(answer.headers.get("location")).toBe(kind === "pico" ? "/s%20a" : `${edge.address}/s%20a`);
+  });
+
+  test("behind a proxy that ends TLS a Location is one of https", async () => {
+    const owner = await startOwner(create);
+    const edge = startEdge(create, owner.address);
+    for (const { address } of [owner, edge]) {
+      const name = address === edge.address ? "/forwarded" : "/direct";
+      const headers = { ...TEXT, host: "streams.example", "x-forwarded-proto": "https" };
+      const answer = await fetch(address + name, { method: "PUT", headers });
+      expect(answer.headers.get("location")).toBe(kind === "pico" ? name : `https://streams.example${name}`);
+    }
+  });
+
+  test("a page is judged at the edge, and may read the answer of the owner, which does not know it", async () => {
+    const owner = await startOwner(create);
+    const edge = startEdge(create, owner.address, { corsOrigins: ["https://app.example"] });
+    const good = await fetch(`${edge.address}/s`, { method: "PUT", headers: { ...TEXT, origin: "https://app.example" } });
+    expect(good.status).toBe(201);
+    expect(good.headers.get("access-control-allow-origin")).toBe("https://app.example");
+    const foreign = await fetch(`${edge.address}/s`, { method: "PUT", headers: { ...TEXT, origin: "https://evil.example" } });
+    expect(foreign.status).toBe(403);
+  });
+
+  test("large bodies go through in both directions, with a length and without", async () => {
+    const owner = await startOwner(create);
+    const edge = startEdge(create, owner.address);
+    const body = new Uint8Array(3 * MIB).map((_byte, at) => at % 251);
+    await fetch(`${edge.address}/s`, { method: "PUT", headers: { "content-type": "application/octet-stream" } });
+    const headers = { "content-type": "application/octet-stream" };
+    expect((await fetch(`${edge.address}/s`, { method: "POST", headers, body })).status).toBeLessThan(300);
+    const stream = new ReadableStream({
+      start(controller) {
+        for (let at = 0; at < body.length; at += 100_000) controller.enqueue(body.slice(at, at + 100_000));
+        controller.close();
+      },
+    });
+    expect((await fetch(`${edge.address}/s`, { method: "POST", headers, body: stream })).status).toBeLessThan(300);
+    const query = kind === "pico" ? "?format=raw&bytes=4000000&seq=1" : "?offset=00000000000000000001";
+    const read = await fetch(`${edge.address}/s${query}`);
+    expect(read.status).toBe(200);
+    expect(Buffer.compare(Buffer.from(await read.bytes()), Buffer.from(body))).toBe(0);
+    expect(edge.bodies.bytesInFlight).toBe(0);
+  }, 30_000);
+
+  test("a body over the limit is refused at the edge, whether or not it says its length", async () => {
+    const owner = await startOwner(create);
+    const edge = startEdge(create, owner.address, { bodies: new RequestBodies(100_000) });
+    await fetch(`${edge.address}/s`, { method: "PUT", headers: TEXT });
+    const body = "x".repeat(100_001);
+    expect((await fetch(`${edge.address}/s`, { method: "POST", headers: TEXT, body })).status).toBe(413);
+    const stream = new ReadableStream({
+      start(controller) {
+        controller.enqueue(Buffer.from(body));
+        controller.close();
+      },
+    });
+    expect((await fetch(`${edge.address}/s`, { method: "POST", headers: TEXT, body: stream })).status).toBe(413);
+    const head = await fetch(`${owner.address}/s`, { method: "HEAD" });
+    expect(head.headers.get(kind === "pico" ? "pico-next-seq" : "stream-next-offset")).toMatch(/^0+$/);
+    expect(edge.bodies.bytesInFlight).toBe(0);
+  });
+
+  test("an event comes through at once, and the owner hears that the client has gone before any time passes", async () => {
+    const stream = new FakeStream("/s");
+    const clock = new ManualClock();
+    const context = testContext(stream, new AbortController().signal, { clock });
+    const address = listen(create, { ...context, forwardMarks: new ForwardMarks(() => SECRET) });
+    const edge = startEdge(create, address, { clock });
+    const leaving = new AbortController();
+    const query = kind === "pico" ? "?live=sse" : "?offset=-1&live=sse";
+    const answer = await fetch(`${edge.address}/s${query}`, { signal: leaving.signal });
+    expect(answer.status).toBe(200);
+    const reader = answer.body?.getReader();
+    stream.push("hello");
+    let text = "";
+    while (!text.includes("hello")) text += Buffer.from((await reader?.read())?.value ?? []).toString();
+    expect(edge.forwarder.count).toBe(1);
+    await eventually("stream.parkedCount is 1", async () => stream.parkedCount === 1);
+    leaving.abort();
+    await eventually("nobody waits", async () => stream.parkedCount + edge.forwarder.count === 0);
+  });
+
+  test("a client that leaves a long poll is told on, and what it waits for comes through", async () => {
+    const stream = new FakeStream("/s");
+    let waiting = 0;
+    const wait: FakeStream["wait"] = async (...words) => {
+      waiting += 1;
+      const outcome = await FakeStream.prototype.wait.apply(stream, words);
+      waiting -= 1;
+      return outcome;
+    };
+    const service: StreamService = Object.assign(Object.create(stream), { wait });
+    const address = listen(create, { ...testContext(service, new AbortController().signal), forwardMarks: new ForwardMarks(() => SECRET) });
+    const edge = startEdge(create, address);
+    const query = kind === "pico" ? "?live=long-poll&seq=0" : "?offset=-1&live=long-poll";
+    const leaving = new AbortController();
+    const left = fetch(`${edge.address}/s${query}`, { signal: leaving.signal }).catch(() => "left");
+    await eventually("waiting is 1", async () => waiting === 1);
+    leaving.abort();
+    expect(await left).toBe("left");
+    await eventually("nobody waits", async () => waiting + edge.forwarder.count === 0);
+    const answer = fetch(`${edge.address}/s${query}`);
+    await eventually("waiting is 1", async () => waiting === 1);
+    stream.push("hello");
+    expect(await (await answer).text()).toContain("hello");
+  });
+
+  test("a stop of the edge ends event streams, and answers long polls with unavailable", async () => {
+    const stream = new FakeStream("/s");
+    const address = listen(create, { ...testContext(stream, new AbortController().signal), forwardMarks: new ForwardMarks(() => SECRET) });
+    const edge = startEdge(create, address);
+    const [offset, from] = kind === "pico" ? ["", "&seq=0"] : ["&offset=-1", "&offset=-1"];
+    const events = await fetch(`${edge.address}/s?live=sse${offset}`);
+    const poll = fetch(`${edge.address}/s?live=long-poll${from}`);
+    await eventually("edge.forwarder.count is 2", async () => edge.forwarder.count === 2);
+    edge.stopping.abort();
+    await events.text();
+    expect((await poll).status).toBe(503);
+  });
+
+  test("a stop of the edge ends no event stream between data and its control event, however slowly the client reads", async () => {
+    const owner = await startOwner(create);
+    const edge = startEdge(create, owner.address);
+    await fetch(`${owner.address}/s`, { method: "PUT", headers: TEXT });
+    const body = "a line\n".repeat(150_000);
+    for (let page = 0; page < 12; page++) await fetch(`${owner.address}/s`, { method: "POST", headers: TEXT, body });
+    const from = kind === "pico" ? "&seq=0" : "&offset=-1";
+    const events = await new Promise<http.IncomingMessage>((resolve) => http.get(`${edge.address}/s?live=sse${from}`, resolve));
+    // Long enough for all buffers on the way to be full, so that the edge has a part of a page.
+    await Bun.sleep(200);
+    edge.stopping.abort();
+    let text = "";
+    for await (const part of events.setEncoding("latin1")) text += part;
+    expect(text.slice(-200)).toMatch(/\nevent: control\n(id: \d+\n)?data:.*\n\n$/);
+    expect(text.split("event: control\n").length).toBeLessThan(12);
+  }, 30_000);
+
+  test("the mark of a client without the secret means nothing", async () => {
+    const owner = await startOwner(create);
+    const forged = { "pico-forwarded": "f".repeat(64), "pico-forwarded-base": "http://evil.example", "pico-forwarded-origin": "*" };
+    const foreign = await fetch(`${owner.address}/s`, { method: "PUT", headers: { ...TEXT, ...forged, origin: "https://evil.example" } });
+    expect(foreign.status).toBe(403);
+    const plain = await fetch(`${owner.address}/s`, { method: "PUT", headers: { ...TEXT, ...forged } });
+    expect(plain.headers.get("location")).not.toContain("evil");
+    // Nor does it go on from the edge, or the owner would take it for what the edge says.
+    const edge = startEdge(create, owner.address);
+    const viaEdge = await fetch(`${edge.address}/t`, { method: "PUT", headers: { ...TEXT, ...forged } });
+    expect(viaEdge.status).toBe(201);
+    expect(viaEdge.headers.get("access-control-allow-origin")).toBeNull();
+    expect(viaEdge.headers.get("location")).not.toContain("evil");
+  });
+
+  test("what was forwarded once goes no further", async () => {
+    const last = await startOwner(create);
+    const middle = startEdge(create, last.address);
+    const edge = startEdge(create, middle.address);
+    const answer = await fetch(`${edge.address}/s`, { method: "PUT", headers: TEXT });
+    expect(answer.status).toBe(503);
+    expect(answer.headers.get("retry-after")).toBe("1");
+    expect((await fetch(`${last.address}/s`)).status).toBe(404);
+  });
+
+  test("an owner that cannot be reached is a 503 with Retry-After, and so is one request too many", async () => {
+    const gone = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
+    const address = `http://127.0.0.1:${gone.port}`;
+    gone.stop(true);
+    for (const options of [{}, { countMax: 0 }]) {
+      const edge = startEdge(create, address, options);
+      for (const method of ["GET", "POST"]) {
+        const answer = await fetch(`${edge.address}/s`, { method, body: method === "POST" ? "x" : null });
+        expect(answer.status).toBe(503);
+        expect(answer.headers.get("retry-after")).toBe("1");
+        expect(await answer.json()).toMatchObject({ error: "unavailable" });
+      }
+    }
+  });
+});
+
+test("fields of one connection stay behind, and the owner is told the secret and where the client came in", async () => {
+  const raw = startRaw((socket) =>
+    socket.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: keep-alive, x-hop\r\nX-Hop: 1\r\nX-End: 2\r\n\r\nok"),
+  );
+  const edge = startEdge(createPicoListener, raw.address);
+  const answer = await askRaw(
+    edge.address,
+    "POST /a%2Fb//c?x=%2B&y HTTP/1.1\r\nHost: localhost:1\r\nConnection: x-mine\r\nX-Mine: 1\r\nTE: trailers\r\nX-Other: 2\r\nPico-Forwarded: 7\r\nContent-Length: 3\r\n\r\nabc",
+  );
+  expect(answer).toStartWith("HTTP/1.1 200 OK\r\n");
+  expect(answer.toLowerCase()).not.toContain("x-hop");
+  expect(answer.toLowerCase()).toContain("x-end: 2");
+  const [head = "", body] = (raw.heads[0] ?? "").split("\r\n\r\n");
+  const [first, ...fields] = head.split("\r\n");
+  expect(first).toBe("POST /a%2Fb//c?x=%2B&y HTTP/1.1");
+  expect(fields.sort()).toEqual([
+    "content-length: 3",
+    `host: ${raw.address.slice("http://".length)}`,
+    `pico-forwarded-base: http://localhost:1`,
+    `pico-forwarded: ${SECRET}`,
+    "x-other: 2",
+  ]);
+  expect(body).toBe("abc");
+  expect(answer).not.toContain(SECRET);
+});
+
+test("what no request line takes reaches the owner escaped, also where the runtime leaves it as it came", async () => {
+  const raw = startRaw((socket) => socket.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"));
+  const edge = startEdge(createPicoListener, raw.address);
+  // The low bytes of these two characters are CR and LF.
+  const breaking = "\u010d\u010a";
+  const request = `GET /\u4e2d?a=${breaking}X:1${breaking} HTTP/1.1\r\nHost: h:99999\r\nX-Other: ${breaking}Y:1\r\n\r\n`;
+  await askRaw(edge.address, request);
+  const lines = (raw.heads[0] ?? "").split("\r\n");
+  expect(lines[0]).toBe("GET /%E4%B8%AD?a=%C4%8D%C4%8AX:1%C4%8D%C4%8A HTTP/1.1");
+  expect(lines.filter((line) => /^[XY]:/.test(line))).toEqual([]);
+});
+
+test("a GET with a body is passed on without it, and the next request over that connection is whole", async () => {
+  const { address, node } = await startOwner(createPicoListener);
+  await node.create("/s");
+  const edge = startEdge(createPicoListener, address);
+  const { port } = new URL(edge.address);
+  for (let round = 0; round < 2; round++) {
+    const status = await new Promise<number | undefined>((resolve, reject) => {
+      const request = http.request({ host: "127.0.0.1", port, path: "/s", method: "GET", headers: { "content-length": 2 } }, (answer) => {
+        answer.resume().on("end", () => resolve(answer.statusCode));
+      });
+      request.on("error", reject).end("{}");
+    });
+    expect([200, 204]).toContain(status ?? 0);
+    expect((await fetch(`${edge.address}/s`, { method: "POST", headers: TEXT, body: "x" })).status).toBe(200);
+  }
+});
+
+test("an append whose answer is lost is sent once, and its outcome is told as unknown", async () => {
+  let requests = 0;
+  const raw = startRaw((socket) => {
+    requests += 1;
+    socket.end();
+  });
+  const edge = startEdge(createPicoListener, raw.address);
+  const answer = await fetch(`${edge.address}/s`, { method: "POST", body: "x" });
+  expect(answer.status).toBe(500);
+  expect(await answer.json()).toMatchObject({ error: "unknown_outcome" });
+  const read = await fetch(`${edge.address}/s`);
+  expect(read.status).toBe(503);
+  expect(requests).toBe(2);
+});
+
+test("an owner that is lost before it had the whole body has done nothing, unless it needs none", async () => {
+  const raw = startRaw((socket, received) => {
+    if (received.startsWith("DELETE") || received.length > 64 * 1024) socket.end();
+  });
+  const edge = startEdge(createPicoListener, raw.address);
+  const { hostname, port } = new URL(edge.address);
+  for (const [method, status] of [
+    ["POST", 503],
+    ["DELETE", 500],
+  ] as const) {
+    const socket = connect(Number(port), hostname);
+    closing.push(() => void socket.destroy());
+    const answer = new Promise<string>((resolve) => socket.once("data", (head) => resolve(head.toString("latin1"))));
+    socket.write(`${method} /s HTTP/1.1\r\nHost: ${hostname}:${port}\r\nContent-Length: 200000\r\n\r\n${"x".repeat(100_000)}`);
+    expect(await answer).toStartWith(`HTTP/1.1 ${status} `);
+  }
+});
+
+test("a small body that is passed on counts until the owner answers, or is lost", async () => {
+  const asked: Socket<{ received: string }>[] = [];
+  const raw = startRaw((socket) => void asked.push(socket));
+  const edge = startEdge(createPicoListener, raw.address);
+  const answers = Array.from({ length: 2 }, () => fetch(`${edge.address}/s`, { method: "POST", body: "x".repeat(1000) }));
+  await eventually("both are passed on", async () => asked.length === 2);
+  expect(edge.bodies.bytesInFlight).toBe(2000);
+  asked[0]?.write("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
+  await Promise.race(answers);
+  expect(edge.bodies.bytesInFlight).toBe(1000);
+  asked[1]?.end();
+  expect((await Promise.all(answers)).map(({ status }) => status).sort()).toEqual([200, 500]);
+  expect(edge.bodies.bytesInFlight).toBe(0);
+});
+
+test("a kept connection that the owner closes costs a read nothing, and no append is sent twice over it", async () => {
+  const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+  /** The second request over each connection is its last, unanswered. */
+  const raw = startRaw((socket, received) => {
+    if (received.split("HTTP/1.1\r\n").length === 2) socket.write(ok);
+    else socket.end();
+  });
+  const edge = startEdge(createPicoListener, raw.address);
+  const ask = async (method: string) => (await fetch(`${edge.address}/s`, { method, body: method === "POST" ? "x" : null })).status;
+  expect(await ask("GET")).toBe(200);
+  expect(raw.connectionCount).toBe(1);
+  expect(await ask("GET")).toBe(200);
+  expect(raw.connectionCount).toBe(2);
+  expect(await ask("POST")).toBe(500);
+  expect(raw.connectionCount).toBe(2);
+  expect(await ask("POST")).toBe(200);
+  expect(raw.connectionCount).toBe(3);
+});
+
+test("an event of which the edge has a part as it stops is completed, and is the last", async () => {
+  const [first, rest] = ["event: data\ndata:a\ndata:b\n", 'data:c\n\nevent: control\ndata:{"streamNextOffset":"1"}\n\n'];
+  const owner = Promise.withResolvers<Socket<{ received: string }>>();
+  const raw = startRaw((socket) => {
+    socket.write("HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n");
+    socket.write(`${(first.length + rest.length).toString(16)}\r\n${first}`);
+    owner.resolve(socket);
+  });
+  const edge = startEdge(createDurableStreamsListener, raw.address);
+  const events = await fetch(`${edge.address}/s?offset=-1&live=sse`);
+  edge.stopping.abort();
+  (await owner.promise).write(`${rest}\r\n${first.length.toString(16)}\r\n${first}\r\n`);
+  expect(await events.text()).toBe(first + rest);
+  await eventually("edge.forwarder.count is 0", async () => edge.forwarder.count === 0);
+});
+
+test("an answer that ends early is cut for the client too", async () => {
+  const owner = Promise.withResolvers<Socket<{ received: string }>>();
+  const raw = startRaw((socket) => {
+    socket.write("HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n");
+    socket.write("x".repeat(1000));
+    owner.resolve(socket);
+  });
+  const edge = startEdge(createPicoListener, raw.address);
+  const answer = await fetch(`${edge.address}/s`);
+  expect(answer.status).toBe(200);
+  (await owner.promise).end();
+  await expect(answer.text()).rejects.toThrow();
+  await eventually("edge.forwarder.count is 0", async () => edge.forwarder.count === 0);
+});
+
+describe("to a proxy that speaks HTTP/1.0", () => {
+  const request = "GET /s?format=raw&bytes=0 HTTP/1.0\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+
+  test("an answer that comes in pieces says its length", async () => {
+    const raw = startRaw((socket) => {
+      socket.write("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nabc");
+      setTimeout(() => socket.write("dok"), 50);
+    });
+    const edge = startEdge(createPicoListener, raw.address);
+    const [head = "", body] = (await askRaw(edge.address, request)).split("\r\n\r\n");
+    expect(head.toLowerCase()).toContain("content-length: 6");
+    expect(body).toBe("abcdok");
+  });
+
+  test("an answer that ends early is a 503", async () => {
+    const raw = startRaw((socket) => {
+      socket.write("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nabc");
+      setTimeout(() => socket.end(), 50);
+    });
+    const edge = startEdge(createPicoListener, raw.address);
+    expect(await askRaw(edge.address, request)).toStartWith("HTTP/1.1 503 ");
+    expect(edge.forwarder.count).toBe(0);
+  });
+
+  test("the request of a client that leaves while its answer is gathered ends", async () => {
+    const raw = startRaw((socket) => socket.write("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nabc"));
+    const traffic = new Traffic();
+    const listeners: HttpListener[] = [];
+    const create = (context: ProtocolContext) => {
+      const listener = createPicoListener({ ...context, observers: { pico: traffic, durableStreams: traffic } });
+      listeners.push(listener);
+      return listener;
+    };
+    const edge = startEdge(create, raw.address);
+    const client = await openSocket(Number(new URL(edge.address).port), request);
+    await eventually("the owner is asked", async () => raw.heads.length === 1);
+    // Long enough for the first piece to be there.
+    await Bun.sleep(50);
+    client.destroy();
+    await eventually("it counts as answered", async () => traffic.operations.get("read")?.durations.count === 1);
+    await eventually("nothing is under way", async () => listeners[0]?.pendingRequests === 0);
+  });
+});
+
+test("what is no answer of HTTP is not passed on", async () => {
+  const raw = startRaw((socket) => socket.write("220 mail.example ESMTP\r\n"));
+  const edge = startEdge(createPicoListener, raw.address);
+  expect((await fetch(`${edge.address}/s`)).status).toBe(503);
+});
+
+test("an owner is not read while the client does not take, and not written while the owner does not", async () => {
+  let sentBytes = 0;
+  const piece = new Uint8Array(64 * 1024);
+  const pump = (socket: Socket<{ received: string }>) => {
+    for (;;) {
+      const count = socket.write(piece);
+      sentBytes += Math.max(0, count);
+      if (count < piece.length) return;
+    }
+  };
+  const server = Bun.listen<{ received: string }>({
+    hostname: "127.0.0.1",
+    port: 0,
+    socket: {
+      data(socket) {
+        socket.write(`HTTP/1.1 200 OK\r\nContent-Length: ${1024 * MIB}\r\n\r\n`);
+        pump(socket);
+      },
+      drain: pump,
+    },
+  });
+  closing.push(() => server.stop(true));
+  const edge = startEdge(createPicoListener, `http://127.0.0.1:${server.port}`);
+  const socket = await Bun.connect({
+    hostname: "127.0.0.1",
+    port: Number(new URL(edge.address).port),
+    socket: { data: (client) => client.pause() },
+  });
+  closing.push(() => socket.terminate());
+  socket.write("GET /s HTTP/1.1\r\nHost: localhost\r\n\r\n");
+  await eventually("the owner sends", async () => sentBytes > FORWARD_BUFFER_BYTES);
+  let before = -1;
+  await eventually("the owner can send no more", async () => {
+    const last = before;
+    before = sentBytes;
+    await Bun.sleep(200);
+    return sentBytes === last;
+  });
+  // The buffers of two connections, and ours.
+  expect(sentBytes).toBeLessThan(32 * MIB);
+  socket.terminate();
+  await eventually("edge.forwarder.count is 0", async () => edge.forwarder.count === 0);
+});
+
+describe("a client that holds a large answer up", () => {
+  const size = 32 * MIB;
+  async function hold(options: EdgeOptions) {
+    const server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response(new Uint8Array(size)) });
+    closing.push(() => server.stop(true));
+    const edge = startEdge(createPicoListener, `http://127.0.0.1:${server.port}`, options);
+    const answer = await new Promise<http.IncomingMessage>((resolve) => http.get(`${edge.address}/s`, resolve));
+    answer.on("error", () => undefined);
+    // Long enough for all buffers on the way to be full.
+    await Bun.sleep(300);
+    return { answer, forwarder: edge.forwarder };
+  }
+
+  test("gets all of it, however long the owner cannot send meanwhile", async () => {
+    const clock = new ManualClock();
+    const { answer } = await hold({ clock });
+    for (let second = 0; second < 100; second++) await clock.advance(1000);
+    let taken = 0;
+    let parts = 0;
+    for await (const part of answer) {
+      taken += part.length;
+      // The sockets run on real time: a hiccup of theirs must not add up to a silent owner.
+      if (++parts * FORWARD_LOOK_MS < FORWARD_SILENCE_MS) await clock.advance(FORWARD_LOOK_MS);
+    }
+    expect(taken).toBe(size);
+  }, 30_000);
+
+  test("is cut by the idle timer when it takes nothing more", async () => {
+    // The runtime counts in steps of four seconds: a limit of one step may pass at any moment.
+    const { forwarder } = await hold({ idleSeconds: 5 });
+    expect(forwarder.count).toBe(1);
+    await eventually("the owner's connection is free", async () => forwarder.count === 0, 15_000);
+  }, 30_000);
+});
+
+test("an owner that is lost is not waited for", async () => {
+  const raw = startRaw(() => undefined);
+  let isLost = false;
+  const edge = startEdge(createPicoListener, raw.address, { isLost: () => isLost });
+  const read = fetch(`${edge.address}/s?live=long-poll&seq=0`);
+  const append = fetch(`${edge.address}/s`, { method: "POST", body: "x" });
+  await eventually("raw.heads.length is 2", async () => raw.heads.length === 2);
+  isLost = true;
+  expect((await read).status).toBe(503);
+  expect((await append).status).toBe(500);
+  expect(edge.forwarder.count).toBe(0);
+});
+
+test("the request of a client that left while the owner was looked for is not sent", async () => {
+  const raw = startRaw((socket) => socket.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"));
+  const { forwarder } = startEdge(createPicoListener, raw.address);
+  for (const init of [{}, { method: "POST", body: "x" }]) {
+    const request = new Request("http://localhost/s", { ...init, signal: AbortSignal.abort() });
+    const forwarded = forwarder.forward(openExchange(request, null), { kind: "elsewhere", address: raw.address, node: OWNER_NODE });
+    await expect(forwarded).rejects.toThrow(expect.objectContaining({ code: "unavailable" }));
+  }
+  expect([forwarder.count, raw.heads]).toEqual([0, []]);
+});
+
+test("a connection that does not come about in time is given up, and nothing was sent", async () => {
+  // It never answers the greeting of TLS.
+  const raw = startRaw(() => undefined);
+  const edge = startEdge(createPicoListener, raw.address.replace("http:", "https:"));
+  const startedMs = performance.now();
+  expect((await fetch(`${edge.address}/s`, { method: "POST", body: "x" })).status).toBe(503);
+  expect(performance.now() - startedMs).toBeLessThan(FORWARD_CONNECT_MS * 2);
+}, 20_000);
+
+test("a stream that turns out to be another node's is asked for there, with the body that was read", async () => {
+  const owner = await startOwner(createPicoListener);
+  const service = Object.assign(new FakeStream("/none"), {
+    create: () => Promise.reject(new PicoError("unavailable", "not ours", { retryAfterSeconds: 1, ownedElsewhere: "/s" })),
+  });
+  const routes: Route[] = [{ kind: "here" }, { kind: "elsewhere", address: owner.address, node: OWNER_NODE }];
+  const edge = startEdge(createPicoListener, "", { service, route: () => routes.shift() ?? { kind: "here" } });
+  const answer = await fetch(`${edge.address}/s`, { method: "PUT", headers: TEXT, body: "first" });
+  expect(answer.status).toBe(201);
+  expect(await (await fetch(`${owner.address}/s?format=raw`)).text()).toBe("first");
+});
+
+async function askRaw(address: string, request: string): Promise<string> {
+  let received = "";
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const socket = await Bun.connect({
+    hostname: "127.0.0.1",
+    port: Number(new URL(address).port),
+    socket: {
+      data(_socket, bytes) {
+        received += bytes.toString("latin1");
+        if (received.endsWith("ok")) resolve();
+      },
+      close: () => resolve(),
+    },
+  });
+  socket.write(request);
+  await promise;
+  socket.terminate();
+  return received;
+}

@@ -1,0 +1,31 @@
+/** The log of a simulated node goes into the trace: it is part of what a run did, and explains failures. */
+import { messageOf, PicoError } from "../../../src/lib/errors.ts";
+import type { LogFields, Logger } from "../../../src/lib/telemetry/log.ts";
+import type { SimProcess } from "../world/process.ts";
+import type { Trace } from "../world/trace.ts";
+
+/** `onError` is told of each line that a living process calls an error. */
+export function traceLogger(trace: Trace, process: SimProcess, onError: (line: string) => void = () => {}, base: LogFields = {}): Logger {
+  const note =
+    (level: string) =>
+    (message: string, fields: LogFields = {}): void => {
+      if (process.isDead) return;
+      const facts = Object.entries({ ...base, ...fields }).map(([name, value]) => ` ${name}=${describe(value)}`);
+      const line = `${process.name} ${level}: ${message}${facts.join("")}`;
+      trace.note(line);
+      if (level === "error") onError(line);
+    };
+  return {
+    trace: note("trace"),
+    debug: note("debug"),
+    info: note("info"),
+    warn: note("warn"),
+    error: note("error"),
+    child: (fields) => traceLogger(trace, process, onError, { ...base, ...fields }),
+  };
+}
+
+function describe(value: unknown): string {
+  if (value instanceof PicoError) return `${value.code} (${value.message})`;
+  return value instanceof Error ? messageOf(value) : String(value);
+}

@@ -1,0 +1,41 @@
+/** The database of a test. */
+import type { Sql } from "postgres";
+import { POSTGRES_DATABASE, POSTGRES_PASSWORD, POSTGRES_USER, type PostgresServer } from "../../../scripts/postgres.ts";
+import type { PostgresPlace } from "../../../src/sql/postgres/config.ts";
+
+/** As the command line would read it from the server's URL. */
+export function testPlace(server: PostgresServer, changes: Partial<PostgresPlace> = {}): PostgresPlace {
+  return {
+    hosts: [{ host: "127.0.0.1", port: server.port }],
+    database: POSTGRES_DATABASE,
+    user: POSTGRES_USER,
+    password: POSTGRES_PASSWORD,
+    tls: { mode: "prefer", rootCertificatePath: null, certificatePath: null, keyPath: null },
+    connectionsMax: 4,
+    connectTimeoutMs: 20_000,
+    applicationName: "pico",
+    synchronousCommit: "on",
+    ...changes,
+  };
+}
+
+/** Blocks of our tables that the server has looked at: what its work costs, on any machine. It tells when the sessions end, which is waited for. */
+export async function blocksTouched(admin: Sql): Promise<number> {
+  while ((await admin`SELECT 1 FROM pg_stat_activity WHERE application_name = 'pico'`).length > 0) await Bun.sleep(10);
+  // This session goes on.
+  await admin`SELECT pg_stat_force_next_flush()`;
+  const [sum] = await admin<{ blocks: string }[]>`
+    SELECT sum(heap_blks_hit + heap_blks_read + coalesce(idx_blks_hit + idx_blks_read, 0)) AS blocks
+    FROM pg_statio_user_tables WHERE schemaname = 'pico'`;
+  return Number(sum?.blocks);
+}
+
+/** Sooner than a database for each test. */
+export async function clearDatabase(server: PostgresServer): Promise<void> {
+  const client = server.client();
+  try {
+    await client`DROP SCHEMA IF EXISTS pico CASCADE`;
+  } finally {
+    await client.end();
+  }
+}

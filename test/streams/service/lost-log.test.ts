@@ -1,0 +1,79 @@
+/** What was acknowledged and never uploaded is gone with a write-ahead log that is lost and given up. What comes then must not be. */
+import { describe, expect, test } from "bun:test";
+import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { MIB, SESSION_IDLE_MS } from "../../../src/lib/limits.ts";
+import { listAll } from "../../../src/storage/object-store.ts";
+import { CommittedReads } from "../../../src/streams/service/committed-reads.ts";
+import { codeOf } from "../../support/code-of.ts";
+import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { bodiesOf, TestNode, type TestNodeOptions } from "../../support/test-node.ts";
+
+const SELF: RegistrationName = { nodeId: 1, nodeEpoch: 1 };
+
+/** The next life, which finds of the log only the first `kept` segments above what was uploaded. */
+async function restartWithout(node: TestNode, kept: number): Promise<TestNode> {
+  node.kill();
+  const position = node.metadata.view.registration(SELF)?.committedNumber ?? 0;
+  const keys = await Array.fromAsync(listAll(node.store, "c/wal/1/1/"), ({ key }) => key);
+  const lost = keys.filter((key) => Number(key.split("/").at(-1)) > position + kept);
+  expect(lost.length).toBeGreaterThan(0);
+  await node.store.delete(lost);
+  return node.successor().start(2);
+}
+
+async function startNode(options: TestNodeOptions = {}): Promise<TestNode> {
+  const node = await new TestNode({ settings: { logCacheBytes: MIB }, ...options }).start(1);
+  await node.create("/a");
+  for (const body of ["a0", "a1"]) await node.append("/a", body);
+  await node.engine.uploadNow();
+  for (const body of ["a2", "a3", "a4"]) await node.append("/a", body);
+  return node;
+}
+
+describe.each([0, 1])("of a lost log in which %i segments are left", (kept) => {
+  test("a stream that was trimmed above them goes on behind its trim point, and what is appended then stays", async () => {
+    const node = await startNode();
+    await node.streams.trim("/a", 5n);
+    const next = await restartWithout(node, kept);
+    expect(await next.append("/a", "b5")).toMatchObject({ startOffset: 5, nextOffset: 6 });
+    expect(await next.bodies("/a")).toEqual(["b5"]);
+    await next.engine.uploadNow();
+    const last = await next.restart();
+    expect(await last.bodies("/a")).toEqual(["b5"]);
+    expect(await last.append("/a", "b6")).toMatchObject({ startOffset: 6 });
+  });
+
+  test("a fork is shown nothing that its source takes later", async () => {
+    const node = await startNode();
+    await node.create("/fork", { contentType: null, fork: { sourceName: "/a", offset: 4, subOffset: 0 } });
+    const next = await restartWithout(node, kept);
+    expect(await next.append("/a", "b4")).toMatchObject({ startOffset: 4 });
+    expect(await next.bodies("/a", 4)).toEqual(["b4"]);
+    expect(await codeOf(() => next.bodies("/fork", 3))).toBe("corrupt");
+    expect(await next.append("/fork", "f4")).toMatchObject({ startOffset: 4 });
+    expect(await next.bodies("/fork", 4)).toEqual(["f4"]);
+    await next.engine.uploadNow();
+    const last = await next.restart();
+    expect(await last.bodies("/a", 4)).toEqual(["b4"]);
+    expect(await codeOf(() => last.bodies("/fork", 3))).toBe("corrupt");
+    // What is left of both is read up to where the loss begins.
+    const left = ["a0", "a1", "a2"].slice(0, 2 + kept);
+    const before = { from: "start", recordsMax: left.length, bytesMax: 1000 } as const;
+    expect(bodiesOf(await last.streams.read({ name: "/a", ...before }))).toEqual(left);
+    expect(bodiesOf(await new CommittedReads(last.metadata, last.engine).read({ name: "/fork", ...before }))).toEqual(left);
+  });
+
+  test("a stream that was shown above a fork takes appends once that is gone", async () => {
+    const clock = new ManualClock();
+    const node = await settled(startNode({ clock }));
+    await settled(node.create("/fork", { contentType: null, fork: { sourceName: "/a", offset: 4, subOffset: 0 } }));
+    const next = await settled(restartWithout(node, kept));
+    await settled(next.engine.uploadNow());
+    expect(await settled(next.streams.head("/a"))).toMatchObject({ nextOffset: 4 });
+    await clock.advance(SESSION_IDLE_MS * 3);
+    expect(next.streams.sessionCount).toBe(0);
+    await settled(next.streams.delete("/fork"));
+    expect(await settled(next.append("/a", "b4"))).toMatchObject({ startOffset: kept === 0 ? 2 : 4 });
+    expect(next.fatal).toEqual([]);
+  });
+});
