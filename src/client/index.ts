@@ -23,6 +23,7 @@ export type {
   StreamHandle,
   StreamState,
 } from "./core/stream-handle.ts";
+export type { BytesInput } from "./core/values.ts";
 export { DurableStreamsClient } from "./durable-streams/client.ts";
 export { DurablePage } from "./durable-streams/page.ts";
 export {
@@ -36,19 +37,18 @@ export {
 } from "./durable-streams/stream.ts";
 export { PicoClient, type PicoListOptions } from "./pico/client.ts";
 export type { PicoListItem, PicoListPage } from "./pico/list.ts";
-export { type BytesInput, type PicoHeader, type PicoHeaderInput, PicoRecord, type PicoRecordInput } from "./pico/records.ts";
+// biome-ignore-end lint/performance/noBarrelFile: see above
+export type { PicoPage, PicoPageOptions } from "./pico/page.ts";
+export { type PicoHeader, type PicoHeaderInput, PicoRecord, type PicoRecordInput } from "./pico/records.ts";
 export {
   type PicoAck,
   type PicoAppendOptions,
   type PicoAppendResult,
   type PicoCreateResult,
   type PicoFollowOptions,
-  type PicoPage,
-  type PicoPageOptions,
   type PicoProducer,
   type PicoReadOptions,
   PicoStream,
   type PicoStreamState,
 } from "./pico/stream.ts";
 export { Producer, type ProducerLink, type ProducerOptions, type TakenBatch } from "./producer/producer.ts";
-// biome-ignore-end lint/performance/noBarrelFile: see above

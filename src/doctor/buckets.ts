@@ -10,7 +10,7 @@ import { probeObjectStore } from "../storage/object-store-probe.ts";
 import { openS3ObjectStore } from "../storage/s3/open.ts";
 import type { S3ObjectStore } from "../storage/s3/s3-object-store.ts";
 import { type S3Place, sameS3Place } from "../storage/s3/transport/config.ts";
-import type { Finding } from "./doctor.ts";
+import type { Finding } from "./finding.ts";
 
 /** Stores refuse requests whose time is a quarter of an hour off; until then all is well. */
 const SKEW_MS_REFUSED = 15 * 60_000;

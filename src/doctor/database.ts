@@ -11,7 +11,7 @@ import { POSTGRES_SCHEMA_VERSION } from "../sql/postgres/schema.ts";
 import { inspectSqliteFile, readSqliteFile } from "../sql/sqlite/inspect.ts";
 import { SQLITE_SCHEMA_VERSION } from "../sql/sqlite/schema.ts";
 import { isAbsence } from "../storage/file/errors.ts";
-import type { Finding } from "./doctor.ts";
+import type { Finding } from "./finding.ts";
 import { examineCommandLog } from "./metadata.ts";
 
 const WHAT = "database";

@@ -7,7 +7,7 @@ import { formatBytes } from "../lib/format-count.ts";
 import { BACKLOG_BYTES_DEFAULT, OBJECT_BYTES_TARGET, WAL_FILE_BYTES } from "../lib/limits.ts";
 import { type MountKind, mountKindOf } from "../sql/sqlite/mount-table.ts";
 import { errnoOf, isAbsence } from "../storage/file/errors.ts";
-import type { Finding } from "./doctor.ts";
+import type { Finding } from "./finding.ts";
 
 /** Room for the next file of the WAL and the next data object; without it nothing is written. */
 const FREE_BYTES_MIN = WAL_FILE_BYTES + OBJECT_BYTES_TARGET;

@@ -17,18 +17,10 @@ import type { Clock } from "../lib/clock.ts";
 import { examineBuckets } from "./buckets.ts";
 import { examineDatabase } from "./database.ts";
 import { examinePlaces, findHolder } from "./directories.ts";
+import type { Finding } from "./finding.ts";
 import { examinePorts, isNodeOf } from "./ports.ts";
 import { examineIdentity, examineMissing } from "./stores.ts";
 import { examineClock, examineOpenFiles, readClocks } from "./system.ts";
-
-export interface Finding {
-  /** `fail`: a node would not start, or soon stop. `warn`: it runs, and something is not as it should be. */
-  readonly level: "ok" | "warn" | "fail";
-  /** What was looked at, in a word or three. */
-  readonly what: string;
-  /** How it is; where it is not well, what to do. */
-  readonly detail: string;
-}
 
 /** Findings as they come. `settings`: of the node that is to run, or runs. */
 export async function* examine(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {

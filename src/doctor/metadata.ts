@@ -4,7 +4,7 @@ import { isPicoError, messageOf } from "../lib/errors.ts";
 import { loadState } from "../metadata/log/snapshot-loader.ts";
 import { LogTailer } from "../metadata/log/tailer.ts";
 import type { MetadataReader, SqlStore } from "../sql/sql-store.ts";
-import type { Finding } from "./doctor.ts";
+import type { Finding } from "./finding.ts";
 
 const WHAT = "command log";
 /** A running node may replace the snapshot and truncate the log between the two reads. */

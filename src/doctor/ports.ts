@@ -6,7 +6,7 @@ import { ClusterAnswer } from "../admin/schemas/cluster.ts";
 import { formatListenAddress, type ListenAddress, type Settings } from "../config/settings.ts";
 import { messageOf } from "../lib/errors.ts";
 import { errnoOf } from "../storage/file/errors.ts";
-import type { Finding } from "./doctor.ts";
+import type { Finding } from "./finding.ts";
 
 /** A node answers at once; what does not is another program. */
 const ANSWER_MS_MAX = 2000;

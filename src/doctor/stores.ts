@@ -21,7 +21,7 @@ import { openS3ObjectStore } from "../storage/s3/open.ts";
 import type { S3ObjectStore } from "../storage/s3/s3-object-store.ts";
 import type { S3Place } from "../storage/s3/transport/config.ts";
 import type { DatabaseExamination } from "./database.ts";
-import type { Finding } from "./doctor.ts";
+import type { Finding } from "./finding.ts";
 
 type Opener = (place: S3Place) => Promise<S3ObjectStore>;
 

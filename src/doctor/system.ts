@@ -2,7 +2,7 @@
 import fs from "node:fs/promises";
 import type { Clock } from "../lib/clock.ts";
 import { DATABASE_CLOCK_JUMP_MS } from "../lib/limits.ts";
-import type { Finding } from "./doctor.ts";
+import type { Finding } from "./finding.ts";
 
 /** Files of the node itself: WAL, objects that are read and written, database, listeners. */
 const OWN_FILES = 256;

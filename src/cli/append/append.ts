@@ -2,8 +2,9 @@
 import { BATCH_RECORDS_MAX, CLI_PRODUCER_IDS, OFFSET_MAX } from "../../lib/limits.ts";
 import { randomBelow } from "../../lib/random.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
+import { openStream } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
-import { type LineOptions, openStream } from "../connection/stream-client.ts";
+import type { LineOptions } from "../connection/stream-client.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { failureLine, unsupported } from "../framework/format-error.ts";

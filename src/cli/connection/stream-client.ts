@@ -1,12 +1,5 @@
 /** One stream as the verbs of the command line use it: what they print, whichever protocol it comes over. */
-import { isStreamError } from "../../client/core/stream-error.ts";
-import { PicoError } from "../../lib/errors.ts";
 import type { GivenText } from "../framework/flag-values.ts";
-import type { ClientSettings } from "./client-flags.ts";
-import { DurableStreamClient } from "./durable-stream-client.ts";
-import type { OutageNotice } from "./outage-notice.ts";
-import { PicoStreamClient } from "./pico-stream-client.ts";
-import { rejectStreamUrl } from "./stream-url.ts";
 
 export interface StreamClient {
   /** False: it existed, with equal settings. */
@@ -65,14 +58,4 @@ export interface LineProducer {
   /** Resolves when everything written is durable. */
   flush(): Promise<void>;
   close(): Promise<void>;
-}
-
-/** `notice` bridges outages of reads and appends; null: there are none to bridge. Throws `settings` for a name that cannot be one. */
-export function openStream(settings: ClientSettings, name: string, notice: OutageNotice | null): StreamClient {
-  rejectStreamUrl({ text: name, origin: "STREAM" }, "stream");
-  try {
-    return settings.protocol === "pico" ? new PicoStreamClient(settings, name, notice) : new DurableStreamClient(settings, name, notice);
-  } catch (error) {
-    throw isStreamError(error, "bad_request") ? new PicoError("settings", error.message, { flag: "STREAM" }, error) : error;
-  }
 }

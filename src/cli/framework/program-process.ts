@@ -1,10 +1,22 @@
 /** The process that the program runs in, as its commands see it. */
 
+import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { LogDestination } from "../../lib/telemetry/log.ts";
 import type { StartNode } from "../../node/node.ts";
-import type { ServeProcess } from "../server/serve.ts";
 import type { Environment } from "./flag-values.ts";
+
+/** What the command touches of its process. */
+export interface ServeProcess {
+  /** Writes one line to stdout. */
+  print(line: string): void;
+  /** Calls `listener` at each SIGINT and SIGTERM. */
+  onStopSignal(listener: (signal: string) => void): void;
+  /** Ends the process without waiting for anything. */
+  exitAtOnce(exitCode: number): void;
+  /** Monotonic time between signals, and the limit of a stop that comes during the start. */
+  readonly clock: Clock;
+}
 
 /** Standard output, for data: what a command gives, byte for byte. */
 export interface DataOutput {

@@ -1,6 +1,7 @@
 /** `pico doctor`: what may keep a node from starting or running well, a line a finding. */
 
-import { examine, type Finding } from "../../doctor/doctor.ts";
+import { examine } from "../../doctor/doctor.ts";
+import type { Finding } from "../../doctor/finding.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { PROTOCOL_FLAG } from "../connection/client-flags.ts";

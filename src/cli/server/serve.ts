@@ -7,21 +7,9 @@
  */
 
 import type { Settings } from "../../config/settings.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RunningNode, StartNode } from "../../node/node.ts";
-
-/** What the command touches of its process. */
-export interface ServeProcess {
-  /** Writes one line to stdout. */
-  print(line: string): void;
-  /** Calls `listener` at each SIGINT and SIGTERM. */
-  onStopSignal(listener: (signal: string) => void): void;
-  /** Ends the process without waiting for anything. */
-  exitAtOnce(exitCode: number): void;
-  /** Monotonic time between signals, and the limit of a stop that comes during the start. */
-  readonly clock: Clock;
-}
+import type { ServeProcess } from "../framework/program-process.ts";
 
 /**
  * One press of Ctrl-C reaches the node several times when a script runner passes on what the terminal has

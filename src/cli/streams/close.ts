@@ -1,6 +1,6 @@
 /** `pico close`: ends a stream for appends. */
 import { readClientSettings } from "../connection/client-flags.ts";
-import { openStream } from "../connection/stream-client.ts";
+import { openStream } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 
 export const CLOSE_COMMAND: CommandDefinition = {

@@ -1,6 +1,6 @@
 /** `pico delete`: removes a stream with its records. */
 import { readClientSettings } from "../connection/client-flags.ts";
-import { openStream } from "../connection/stream-client.ts";
+import { openStream } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 
 export const DELETE_COMMAND: CommandDefinition = {

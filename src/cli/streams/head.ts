@@ -2,7 +2,7 @@
 import { isStreamError } from "../../client/core/stream-error.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
-import { openStream } from "../connection/stream-client.ts";
+import { openStream } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
 

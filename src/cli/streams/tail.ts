@@ -1,7 +1,7 @@
 /** `pico tail`: the records that come. */
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
+import { openStream } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
-import { openStream } from "../connection/stream-client.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";

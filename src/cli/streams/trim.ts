@@ -2,7 +2,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
-import { openStream } from "../connection/stream-client.ts";
+import { openStream } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 

@@ -6,13 +6,12 @@ import { malformed } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
 import type { StreamLife } from "../core/stream-identity.ts";
 import { queryOf } from "../core/stream-path.ts";
+import { isObject, parseJson } from "../core/values.ts";
 import { readFlag, requireText } from "../http/headers.ts";
 import type { HttpAnswer, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
-import { SsePages } from "../live/sse-pages.ts";
+import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
-import { EVENT_STREAM } from "../pico/live-source.ts";
-import { isObject, parseJson } from "../pico/records.ts";
 import { DurablePage, isJsonType } from "./page.ts";
 
 const EMPTY_ARRAY_BYTES = 2;

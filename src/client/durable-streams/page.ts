@@ -2,7 +2,7 @@
 import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { Page } from "../core/stream-handle.ts";
-import { parseJson } from "../pico/records.ts";
+import { parseJson } from "../core/values.ts";
 
 export class DurablePage implements Page<string> {
   constructor(

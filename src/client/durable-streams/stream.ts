@@ -18,11 +18,11 @@ import type {
 } from "../core/stream-handle.ts";
 import { StreamLife } from "../core/stream-identity.ts";
 import { normalizeName, pathOf } from "../core/stream-path.ts";
+import { type BytesInput, toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { pageForHead, readFlag, readInstant, readNumber, readSeconds, requireText } from "../http/headers.ts";
 import type { HttpAnswer, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
-import { type BytesInput, toBytes } from "../pico/records.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
 import { joinJson } from "./bodies.ts";
 import { DurableLiveSource } from "./live-source.ts";

@@ -1,7 +1,7 @@
 /** What both protocols make of an answer that is no success: which code, and whether to come again. */
 
 import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
-import { isObject } from "../pico/records.ts";
+import { isObject } from "../core/values.ts";
 import { isRead, type Refusal } from "./transport.ts";
 
 /** Codes by status, for answers that tell nothing more. */

@@ -4,6 +4,8 @@ import type { OpenAnswer } from "../http/transport.ts";
 import type { PageEvents } from "./live-reader.ts";
 import type { SseEvent, SseParser } from "./sse-parser.ts";
 
+export const EVENT_STREAM = { accept: "text/event-stream" } as const;
+
 export class SsePages<SomePage> implements PageEvents<SomePage> {
   readonly #answer: OpenAnswer;
   readonly #parser: SseParser;

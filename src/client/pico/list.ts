@@ -1,7 +1,8 @@
 /** The list of streams (Pico 10), as it is answered. */
 import { parseInstant } from "../../protocol/wire/rfc3339.ts";
 import { malformed } from "../core/stream-error.ts";
-import { isObject, parseJson, readWhole } from "./records.ts";
+import { isObject, parseJson } from "../core/values.ts";
+import { readWhole } from "./records.ts";
 
 export interface PicoListItem {
   readonly name: string;

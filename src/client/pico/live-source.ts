@@ -5,13 +5,14 @@ import { isStreamError, malformed } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
 import type { StreamLife } from "../core/stream-identity.ts";
 import { queryOf } from "../core/stream-path.ts";
+import { isObject, parseJson } from "../core/values.ts";
 import { readFlag, requireNumber } from "../http/headers.ts";
 import type { HttpAnswer, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
-import { SsePages } from "../live/sse-pages.ts";
+import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
-import { isObject, type PicoRecord, parseJson, readBinaryPage, readJsonPage, readWhole } from "./records.ts";
-import type { PicoPage, PicoPageOptions } from "./stream.ts";
+import type { PicoPage, PicoPageOptions } from "./page.ts";
+import { type PicoRecord, readBinaryPage, readJsonPage, readWhole } from "./records.ts";
 
 /** Times that a read from the start may find it trimmed further meanwhile. */
 const START_TRIES_MAX = 5;
@@ -75,8 +76,6 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
     return { ...readPage(answer, from), streamTag: this.#life.tag };
   }
 }
-
-export const EVENT_STREAM = { accept: "text/event-stream" } as const;
 
 type AnyPage = Omit<PicoPage, "streamTag">;
 

@@ -4,9 +4,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { decodePicoBinaryPage } from "../../protocol/codec/pico-binary-batch.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
-
-/** Text stands for its UTF-8. */
-export type BytesInput = string | Uint8Array;
+import { type BytesInput, isObject, parseJson } from "../core/values.ts";
 
 export interface PicoHeaderInput {
   readonly name: string;
@@ -76,11 +74,6 @@ export function toNewRecord(input: PicoRecordInput): NewRecord {
   };
 }
 
-export function toBytes(input: BytesInput): Uint8Array<ArrayBuffer> {
-  // A view of shared memory cannot be sent, and one that its owner goes on writing to must not be.
-  return typeof input === "string" ? utf8Encoder.encode(input) : new Uint8Array(input);
-}
-
 function toNullable(input: BytesInput | null | undefined): Uint8Array | null {
   if (input === null || input === undefined) return null;
   return typeof input === "string" ? utf8Encoder.encode(input) : input;
@@ -102,18 +95,6 @@ export function readJsonPage(text: string): PicoRecord[] {
   const items = parseJson(text);
   if (!Array.isArray(items)) throw malformed("the event is no list of records");
   return items.map(readJsonRecord);
-}
-
-export function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch (error) {
-    throw malformed("the answer is no JSON", error);
-  }
-}
-
-export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function readJsonRecord(item: unknown): PicoRecord {

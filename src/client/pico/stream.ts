@@ -11,7 +11,6 @@ import type {
   CreateOptions,
   CreateResult,
   FollowOptions,
-  Page,
   PageReadOptions,
   ProducerStamp,
   StreamHandle,
@@ -19,13 +18,15 @@ import type {
 } from "../core/stream-handle.ts";
 import { StreamLife } from "../core/stream-identity.ts";
 import { pathOf } from "../core/stream-path.ts";
+import { toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { pageForHead, readFlag, readInstant, readNumber, readSeconds, requireNumber } from "../http/headers.ts";
 import type { HttpAnswer, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
 import { PicoLiveSource } from "./live-source.ts";
-import { type PicoRecord, type PicoRecordInput, toBytes, toNewRecord } from "./records.ts";
+import type { PicoPage, PicoPageOptions } from "./page.ts";
+import { type PicoRecord, type PicoRecordInput, toNewRecord } from "./records.ts";
 
 export interface PicoStreamState extends StreamState<number> {
   /** First sequence that can be read: what is below was trimmed. */
@@ -44,19 +45,6 @@ export interface PicoAppendResult extends AppendResult<number> {
   readonly start: number | null;
   /** Server time of the records, milliseconds since 1970; null as `start`. */
   readonly timestampMs: number | null;
-}
-
-export interface PicoPage extends Page<number> {
-  /** In order, without gaps. */
-  readonly records: readonly PicoRecord[];
-}
-
-/** Bounds of one page. The server sends at least one record, and no more than 4 MiB beyond that. */
-export interface PicoPageOptions {
-  /** @default unbounded */
-  readonly recordsMax?: number;
-  /** Of keys, headers and bodies. @default the server's, 65536 unless set */
-  readonly bytesMax?: number;
 }
 
 export interface PicoReadOptions extends PageReadOptions<number>, PicoPageOptions {}

@@ -12,11 +12,14 @@
  * - `durableOffset` never falls and never passes an entry whose segment is not durable.
  */
 import { assert } from "../../lib/assert.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { WorkSlices } from "../../lib/async/time-slicer.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
+import { TailFold } from "../records/tail-fold.ts";
 import type { TailState } from "../records/tail-state.ts";
-import { countWalEntries } from "../wal/entry.ts";
+import { countWalEntries, decodeWalEntry, hasBase, type WalEntry } from "../wal/entry.ts";
 import type { WalSegment } from "../wal/segment.ts";
-import { foldEntries } from "./entry-fold.ts";
+import { describeSegment } from "../wal/segment-format.ts";
 
 /**
  * What an entry costs in memory beside its bytes: the object, its places in two lists, a share of its
@@ -297,4 +300,41 @@ export class LogCache {
       this.#head = 0;
     }
   }
+}
+
+/** The tail state behind consecutive entries of one stream, of which some, the first at the latest, has a base. */
+function foldEntries(entries: readonly LogEntry[], wal: RegistrationName): TailFold {
+  const { fold, rest } = startFold(entries, wal);
+  for (const entry of rest) fold.apply(decode(entry, wal));
+  return fold;
+}
+
+/** The same, with pauses for other work: there may be hundreds of thousands of entries. */
+export async function foldEntriesInSlices(entries: readonly LogEntry[], wal: RegistrationName, slices: WorkSlices): Promise<TailFold> {
+  const { fold, rest } = startFold(entries, wal);
+  for (const entry of rest) {
+    fold.apply(decode(entry, wal));
+    const pause = slices.step(0);
+    if (pause !== null) await pause;
+  }
+  return fold;
+}
+
+/** The newest base, with the entries from its own on to be applied. */
+function startFold(entries: readonly LogEntry[], wal: RegistrationName): { readonly fold: TailFold; readonly rest: readonly LogEntry[] } {
+  const from = entries.findLastIndex((entry) => hasBase(entry.segment.bytes, entry.start));
+  const first = entries[from];
+  if (first === undefined) {
+    const streamId = entries[0]?.log.streamId ?? -1;
+    throw new PicoError("corrupt", `WAL ${formatRegistration(wal)}: the first entry of stream ${streamId} has no tail state`, {
+      where: `WAL ${formatRegistration(wal)}, stream ${streamId}`,
+    });
+  }
+  const { base } = decode(first, wal);
+  assert(base !== null, "the entry has the base that its flags promise");
+  return { fold: new TailFold(base), rest: from === 0 ? entries : entries.slice(from) };
+}
+
+function decode(entry: LogEntry, wal: RegistrationName): WalEntry {
+  return decodeWalEntry(entry.segment.bytes, entry.start, describeSegment(wal, entry.segment.number));
 }

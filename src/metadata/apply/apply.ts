@@ -15,9 +15,9 @@ import { unreachable } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { refused } from "../commands/outcome.ts";
-import type { RegistrationEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
 import { applyHoldRemoval, applyRaiseIds } from "./cluster.ts";
+import type { ApplyContext } from "./context.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyCompact, applyDestroy, applyPrepare, applyRemove } from "./object.ts";
 import { applyAcquire, applyFinishTransfer, applyHandOver, applyRelease, applyStartTransfer } from "./ownership.ts";
@@ -34,15 +34,6 @@ export interface CommandRow {
   /** Command version that the batch needs. */
   readonly version: number;
   readonly commands: readonly Command[];
-}
-
-/** What the cases get: the state and what the row says. */
-export interface ApplyContext {
-  readonly state: MetadataState;
-  readonly index: number;
-  readonly atMs: number;
-  /** Live at this command. */
-  readonly proposer: RegistrationEntry;
 }
 
 /** Applies the row and returns an outcome a command. */

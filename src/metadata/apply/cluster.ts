@@ -2,7 +2,7 @@
 
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done } from "../commands/outcome.ts";
-import type { ApplyContext } from "./apply.ts";
+import type { ApplyContext } from "./context.ts";
 
 export function applyHoldRemoval({ state }: ApplyContext, command: CommandOf<"hold_removal">): Outcome {
   state.putCounters({ removalHeldUntilMs: command.untilMs });

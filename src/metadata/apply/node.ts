@@ -14,7 +14,7 @@ import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, refused } from "../commands/outcome.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
-import type { ApplyContext } from "./apply.ts";
+import type { ApplyContext } from "./context.ts";
 
 /** Fact `firstStreamId`: the first of the ids reserved with it. */
 export function applyRegister(state: MetadataState, atMs: number, command: CommandOf<"register">): Outcome {

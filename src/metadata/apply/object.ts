@@ -13,7 +13,7 @@ import type { ObjectSummary, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, refused } from "../commands/outcome.ts";
 import type { ObjectEntry } from "../state/entries.ts";
 import { comparePlaces } from "../state/object-index.ts";
-import type { ApplyContext } from "./apply.ts";
+import type { ApplyContext } from "./context.ts";
 
 /** Ids are consecutive. Fact `firstObjectId`. */
 export function applyPrepare({ state, proposer }: ApplyContext, command: CommandOf<"prepare_objects">): Outcome {

@@ -13,7 +13,7 @@ import { type CommandOf, done, refused } from "../commands/outcome.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
 import { type MetadataState, ttlMsOf } from "../state/state.ts";
 import type { View } from "../state/view.ts";
-import type { ApplyContext } from "./apply.ts";
+import type { ApplyContext } from "./context.ts";
 import { dropStream, isRefusal, ownedStream } from "./stream.ts";
 
 /**

@@ -15,7 +15,7 @@ import type { ForkOrigin, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, refused } from "../commands/outcome.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
-import type { ApplyContext } from "./apply.ts";
+import type { ApplyContext } from "./context.ts";
 
 /** The stream, where the proposer owns it today; else the refusal that says why not. */
 export function ownedStream({ state, proposer }: ApplyContext, streamId: number): StreamEntry | Outcome {

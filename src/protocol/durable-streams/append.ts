@@ -9,13 +9,13 @@ import { parseBody } from "../codec/work-queue.ts";
 import type { Exchange, Head, HeaderRecord } from "../http/exchange.ts";
 import { readProducer } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
-import { NO_STORE } from "../pico/responses.ts";
+import { NO_STORE } from "../http/response.ts";
 import { appendInOrder } from "../pipeline/ordered-append.ts";
 import { padOffset } from "../wire/etag.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
 import { checkPart } from "../wire/schema-check.ts";
-import type { DurableStreamsContext } from "./listener.ts";
+import type { DurableStreamsContext } from "./context.ts";
 import { durableStreamsAnswer } from "./responses.ts";
 import { durableStreamsAppendHeaders } from "./schemas.ts";
 

@@ -12,10 +12,9 @@ import { joinParts, partsOf } from "../codec/page-encoding.ts";
 import { takeTurn } from "../codec/work-queue.ts";
 import { type Exchange, type Head, needsContentLength } from "../http/exchange.ts";
 import { isNotModified } from "../http/preconditions.ts";
-import { bodyOf } from "../http/response.ts";
+import { bodyOf, CACHEABLE } from "../http/response.ts";
 import { type AnswerRoom, roomOf } from "../http/response-budget.ts";
 import { type EncodePart, type PageSources, readNextPage, streamPages } from "../http/streamed-pages.ts";
-import { CACHEABLE } from "../pico/responses.ts";
 import { durableStreamsEtag } from "../wire/etag.ts";
 import {
   carryOf,

@@ -12,7 +12,7 @@ import { parseInstant } from "../wire/rfc3339.ts";
 import { badPart, checkPart } from "../wire/schema-check.ts";
 import { encodeStreamPath, parseStreamReference } from "../wire/stream-name.ts";
 import { recordsOf } from "./append.ts";
-import type { DurableStreamsContext } from "./listener.ts";
+import type { DurableStreamsContext } from "./context.ts";
 import { parseIssuedOffset } from "./offset.ts";
 import { durableStreamsAnswer, streamHeaders } from "./responses.ts";
 import { durableStreamsCreateHeaders } from "./schemas.ts";

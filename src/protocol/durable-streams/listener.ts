@@ -9,9 +9,8 @@ import { asksForCommitted, markCommitted } from "../http/committed-read.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../http/listener.ts";
 import { isNotModified, preconditionOf } from "../http/preconditions.ts";
-import { bodyOfUnknownLength } from "../http/response.ts";
+import { bodyOfUnknownLength, NO_STORE } from "../http/response.ts";
 import { LiveReads } from "../live/live-reads.ts";
-import { NO_STORE } from "../pico/responses.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { judgeExchange, methodNotAllowed, originPolicyOf, refusing, watched, withExchange } from "../pipeline/middleware.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
@@ -21,14 +20,10 @@ import { durableStreamsTailEtag } from "../wire/etag.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
 import { parseStreamName, parseStreamReference, reservedSegmentOf } from "../wire/stream-name.ts";
 import { appendToDurableStream } from "./append.ts";
+import type { DurableStreamsContext } from "./context.ts";
 import { createDurableStream } from "./create.ts";
 import { readCommittedDurableStream, readDurableStream } from "./read.ts";
 import { durableStreamsAnswer, durableStreamsError, durableStreamsOptions, durableStreamsRedirect, streamHeaders } from "./responses.ts";
-
-/** What the handlers of the protocol share. */
-export interface DurableStreamsContext extends ProtocolContext {
-  readonly liveReads: LiveReads;
-}
 
 /** Where subscriptions would be (Durable Streams 6); not offered. */
 const SUBSCRIPTIONS = /^\/__ds(\/|$)/;

@@ -9,7 +9,7 @@ import { roomOf } from "../http/response-budget.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { checkPart } from "../wire/schema-check.ts";
 import { catchUp } from "./catch-up.ts";
-import type { DurableStreamsContext } from "./listener.ts";
+import type { DurableStreamsContext } from "./context.ts";
 import { followDurableStream, longPollDurableStream } from "./live.ts";
 import { type Position, parseLastEventId, parseReadOffset } from "./offset.ts";
 import type { DurableStreamsRead } from "./page.ts";

@@ -2,8 +2,7 @@
 import { closedAt } from "../../lib/errors.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, Head } from "../http/exchange.ts";
-import { addCorsHeaders, answer, type Body } from "../http/response.ts";
-import { NO_STORE } from "../pico/responses.ts";
+import { addCorsHeaders, answer, type Body, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { preflightHeaders, STREAM_METHODS } from "../pipeline/preflight.ts";
 import { type Refusal, toRefusal } from "../wire/error-table.ts";

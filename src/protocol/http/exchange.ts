@@ -5,8 +5,16 @@
 import type { Server } from "bun";
 import type { AnswerGate } from "../../streams/ownership-gate.ts";
 import { NO_QUERY, QueryParameters } from "../wire/query.ts";
-import type { ForwardMark } from "./forward-headers.ts";
 import { type Operation, operationOf } from "./request-stats.ts";
+
+/** Of a request that was passed on. */
+export interface ForwardMark {
+  /** `http://host:port` as the client reached the cluster; null where it did not say. */
+  readonly reachedAt: string | null;
+  /** As of an exchange. */
+  readonly basePath: string;
+  readonly allowOrigin: string | null;
+}
 
 /** Header names are lower case; repeated ones are joined by ", ". */
 export type HeaderRecord = Readonly<Record<string, string | undefined>>;
@@ -101,4 +109,13 @@ export function needsContentLength({ headers }: Pick<Exchange, "headers">): bool
 
 export function queryOf(exchange: Exchange): QueryParameters {
   return exchange.rawQuery === "" ? NO_QUERY : new QueryParameters(exchange.rawQuery);
+}
+
+/**
+ * Path and query as sent, in characters that a request line takes: the runtime leaves others as they came where `Host` is none, and of those
+ * only the low byte would go out, a line feed among them.
+ */
+export function targetOf({ rawPath, rawQuery }: Pick<Exchange, "rawPath" | "rawQuery">): string {
+  const target = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;
+  return target.replace(/[^\x21-\x7e]+/g, (part) => encodeURIComponent(part.toWellFormed()));
 }

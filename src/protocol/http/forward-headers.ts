@@ -5,7 +5,7 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { type Exchange, type HeaderRecord, reachedAt } from "./exchange.ts";
+import { type Exchange, type ForwardMark, type HeaderRecord, reachedAt } from "./exchange.ts";
 
 /** Lower case. None of them is passed on as a client sent it. */
 export const FORWARD_HEADERS = {
@@ -16,15 +16,6 @@ export const FORWARD_HEADERS = {
   /** Origin whose pages may read the answer, as the node that passes on judged. */
   origin: "pico-forwarded-origin",
 } as const;
-
-/** Of a request that was passed on. */
-export interface ForwardMark {
-  /** `http://host:port` as the client reached the cluster; null where it did not say. */
-  readonly reachedAt: string | null;
-  /** As of an exchange. */
-  readonly basePath: string;
-  readonly allowOrigin: string | null;
-}
 
 const BASE_FORM = /^([a-z]+:\/\/[^/]+)?(\/.*)?$/;
 

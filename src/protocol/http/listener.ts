@@ -6,10 +6,9 @@
 
 import type { Server } from "bun";
 import { Elysia } from "elysia";
-import { sleep } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
-import type { ProtocolContext } from "../pipeline/context.ts";
 import type { Exchange } from "./exchange.ts";
 
 /**
@@ -29,6 +28,12 @@ const IDLE_POLL_MS = 10;
 const BUN_BODY_BYTES_MAX = Number.MAX_SAFE_INTEGER;
 
 export type RequestHandler = (request: Request, server: Server<unknown> | null) => MaybePromise<Response>;
+
+export interface ListenerTiming {
+  readonly clock: Clock;
+  /** How long a connection may stay idle. @default IDLE_SECONDS */
+  readonly idleSeconds?: number;
+}
 
 export interface ListenOptions {
   readonly hostname: string;
@@ -52,7 +57,7 @@ export interface HttpListener {
 
 /** `onFailure` turns an error that `handle` threw into a response. It must not throw. */
 export function createHttpListener(
-  { clock, idleSeconds = IDLE_SECONDS }: Pick<ProtocolContext, "clock" | "idleSeconds">,
+  { clock, idleSeconds = IDLE_SECONDS }: ListenerTiming,
   handle: RequestHandler,
   onFailure: (error: unknown) => Response,
 ): HttpListener {
@@ -103,7 +108,7 @@ export function createHttpListener(
 
 /** Exempts a live read from the idle timeout. The returned function restores the timeout, so that a dead peer is detected afterwards. */
 export function suspendIdleTimer(
-  { idleSeconds = IDLE_SECONDS }: Pick<ProtocolContext, "idleSeconds">,
+  { idleSeconds = IDLE_SECONDS }: Pick<ListenerTiming, "idleSeconds">,
   { request, server }: Pick<Exchange, "request" | "server">,
 ): () => void {
   server?.timeout(request, 0);

@@ -5,8 +5,15 @@
 
 import type { ErrorCode } from "../../lib/errors.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
-import type { LiveReadObserver } from "../live/live-reads.ts";
 import { WIRE_ERRORS } from "../wire/error-table.ts";
+
+/** Told which live reads are open. Must not throw. */
+export interface LiveReadObserver {
+  longPollBegan(): void;
+  longPollEnded(): void;
+  eventStreamBegan(): void;
+  eventStreamEnded(): void;
+}
 
 /** `other`: a method without meaning. `read` is a page at once; live reads have names of their own. */
 export const OPERATIONS = ["append", "create", "delete", "head", "list", "long_poll", "options", "other", "read", "sse", "trim"] as const;

@@ -4,6 +4,15 @@ import { KIB } from "../../lib/limits.ts";
 import type { Exchange, Head } from "./exchange.ts";
 import { takeRoom } from "./response-budget.ts";
 
+/**
+ * Cacheable is only what cannot change while its stream lives: a full page below the tail. A cache keeps it,
+ * and asks each time whether it still holds, so that no page outlives its stream (FAULTS H5) or a trim.
+ */
+export const CACHEABLE = "public, max-age=0, must-revalidate";
+export const NO_STORE = "no-store";
+/** Event streams: a proxy that compresses would hold events back until its buffer is full (FAULTS H2, H3). */
+export const EVENT_STREAM_CACHING = "no-cache, no-transform";
+
 export type Body = string | Uint8Array<ArrayBuffer> | Blob | ReadableStream<Uint8Array> | null;
 
 /** From this size on a body that several answers may share is a `Blob`: those are not copied for each answer. */

@@ -13,6 +13,7 @@ import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { ANSWER_ROOM_RETRY_MS, LIVE_READS_PER_TURN, SSE_HEARTBEAT_MS } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { SSE_COMMENT } from "../codec/sse-encoder.ts";
+import type { LiveReadObserver } from "../http/request-stats.ts";
 import { type AnswerRoom, type GiveBack, pacedBody } from "../http/response-budget.ts";
 
 /**
@@ -45,14 +46,6 @@ export interface EventStreamOptions {
   readonly room?: AnswerRoom;
   /** Called once, however the stream ends. */
   readonly onEnd: () => void;
-}
-
-/** Told which live reads are open. Must not throw. */
-export interface LiveReadObserver {
-  longPollBegan(): void;
-  longPollEnded(): void;
-  eventStreamBegan(): void;
-  eventStreamEnded(): void;
 }
 
 const NOBODY: LiveReadObserver = { longPollBegan() {}, longPollEnded() {}, eventStreamBegan() {}, eventStreamEnded() {} };

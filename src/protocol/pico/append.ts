@@ -9,13 +9,14 @@ import { parseBody, type WorkQueue } from "../codec/work-queue.ts";
 import type { Exchange, Head, HeaderRecord } from "../http/exchange.ts";
 import { headerBytes, readProducer, readU64 } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
+import { NO_STORE } from "../http/response.ts";
 import { appendInOrder } from "../pipeline/ordered-append.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../wire/header-names.ts";
 import { U64_MAX } from "../wire/integers.ts";
 import { checkPart } from "../wire/schema-check.ts";
 import type { PicoContext } from "./context.ts";
-import { NO_STORE, picoAnswer } from "./responses.ts";
+import { picoAnswer } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { refuseUnbuiltHeaders } from "./unsupported.ts";
 

@@ -2,10 +2,10 @@
 import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { isNotModified, preconditionOf } from "../http/preconditions.ts";
-import { bodyOfUnknownLength } from "../http/response.ts";
+import { bodyOfUnknownLength, NO_STORE } from "../http/response.ts";
 import { picoTailEtag } from "../wire/etag.ts";
 import type { PicoContext } from "./context.ts";
-import { NO_STORE, picoAnswer, stateHeaders } from "./responses.ts";
+import { picoAnswer, stateHeaders } from "./responses.ts";
 
 export function headOfPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   const info = context.service.head(name);

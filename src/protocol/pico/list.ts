@@ -6,13 +6,13 @@ import type { ListItem, ListRequest, ListResult, MaybePromise, StreamService } f
 import { type Job, waitFor } from "../codec/work-queue.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
-import { bodyOf } from "../http/response.ts";
+import { bodyOf, NO_STORE } from "../http/response.ts";
 import { toCount } from "../wire/integers.ts";
 import { formatInstant } from "../wire/rfc3339.ts";
 import { badPart, checkPart } from "../wire/schema-check.ts";
 import { reservedSegmentOf } from "../wire/stream-name.ts";
 import type { PicoContext } from "./context.ts";
-import { NO_STORE, picoAnswer } from "./responses.ts";
+import { picoAnswer } from "./responses.ts";
 import { PICO_LIST_PARAMETERS, picoListQuery } from "./schemas.ts";
 
 /** Streams listed per step. A list that ends within its first step bypasses the work queue. */

@@ -9,13 +9,14 @@ import { encodeSseEvent, SSE_COMMENT, sseEventPieces, writeSseEvent } from "../c
 import { runAtOnce } from "../codec/work-queue.ts";
 import type { Exchange, Head } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
+import { EVENT_STREAM_CACHING, NO_STORE } from "../http/response.ts";
 import { roomOf } from "../http/response-budget.ts";
 import { makePageSource, type PageEvents } from "../live/live-pages.ts";
 import type { EventSource } from "../live/live-reads.ts";
 import { cursorFor, PICO_CURSOR } from "../wire/cursor.ts";
 import type { PicoContext } from "./context.ts";
-import { type PicoRead, pageHeaders, pageRequest, pageResponse } from "./read.ts";
-import { bodylessNotFound, EVENT_STREAM_CACHING, NO_STORE, picoAnswer } from "./responses.ts";
+import { type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
+import { bodylessNotFound, picoAnswer } from "./responses.ts";
 
 export async function longPollPico(context: PicoContext, exchange: Exchange, name: string, read: PicoRead): Promise<Response> {
   exchange.operation = "long_poll";

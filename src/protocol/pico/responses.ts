@@ -2,7 +2,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, Head } from "../http/exchange.ts";
-import { addCorsHeaders, answer, type Body } from "../http/response.ts";
+import { addCorsHeaders, answer, type Body, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { preflightHeaders, STREAM_METHODS } from "../pipeline/preflight.ts";
 import { type Refusal, toRefusal } from "../wire/error-table.ts";
@@ -12,15 +12,6 @@ const ALLOWED_HEADERS =
   "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Key, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read";
 const EXPOSED_HEADERS =
   "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
-
-/**
- * Cacheable is only what cannot change while its stream lives: a full page below the tail. A cache keeps it,
- * and asks each time whether it still holds, so that no page outlives its stream (FAULTS H5) or a trim.
- */
-export const CACHEABLE = "public, max-age=0, must-revalidate";
-export const NO_STORE = "no-store";
-/** Event streams: a proxy that compresses would hold events back until its buffer is full (FAULTS H2, H3). */
-export const EVENT_STREAM_CACHING = "no-cache, no-transform";
 
 export function picoAnswer(exchange: Exchange, status: number, body: Body, head: Head): Response {
   return answer(exchange, status, body, head, EXPOSED_HEADERS);

@@ -8,7 +8,7 @@
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { ListenerKind, Route, Router } from "../../ownership/router.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
-import type { Exchange } from "../http/exchange.ts";
+import { type Exchange, targetOf } from "../http/exchange.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
 
 export interface RoutedStreamsParts {
@@ -88,15 +88,6 @@ export class RoutedStreams {
         return this.parts.redirect(exchange, `${route.address}${targetOf(exchange)}`);
     }
   }
-}
-
-/**
- * Path and query as sent, in characters that a request line takes: the runtime leaves others as they came where `Host` is none, and of those
- * only the low byte would go out, a line feed among them.
- */
-export function targetOf({ rawPath, rawQuery }: Pick<Exchange, "rawPath" | "rawQuery">): string {
-  const target = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;
-  return target.replace(/[^\x21-\x7e]+/g, (part) => encodeURIComponent(part.toWellFormed()));
 }
 
 /** The stream that a refusal says another node owns; null: it says nothing of the kind. */

@@ -1,0 +1,75 @@
+/** Requests and encodes one page of a Pico read. Shared by catch-up and live reads. */
+import { PicoError } from "../../lib/errors.ts";
+import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
+import { encodePicoBinaryItems, encodePicoJsonPage, PageCache, partsOf, SteppedPageCache } from "../codec/page-encoding.ts";
+import type { WorkQueue } from "../codec/work-queue.ts";
+import type { Exchange, Head } from "../http/exchange.ts";
+import { type Body, sharedBody } from "../http/response.ts";
+import { respondWhenEncoded } from "../http/response-budget.ts";
+import { shorten } from "../wire/quote-input.ts";
+import { picoAnswer } from "./responses.ts";
+import type { PicoFormat } from "./unbounded-read.ts";
+
+/** Pages as bodies, made once for all who are answered with the same page. */
+const jsonBodies = new SteppedPageCache(encodePicoJsonPage);
+const binaryBodies = new SteppedPageCache(function* (page) {
+  return sharedBody([yield* encodePicoBinaryItems(page, page.next - page.from)]);
+});
+const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
+
+const FORMATS: readonly string[] = ["json", "binary", "raw"] satisfies PicoFormat[];
+
+/** A read as its query asks for it. */
+export interface PicoRead {
+  readonly from: ReadRequest["from"];
+  /** 0: no bound. */
+  readonly recordsMax: number;
+  /** 0: no bound at all. */
+  readonly bytesMax: number;
+  /** Of one page, where there is no bound. */
+  readonly pageBytesMax: number;
+  /** Checked only where a page is encoded: a 304 comes first (Pico 7). */
+  readonly format: string;
+  readonly live: string | undefined;
+  readonly cursor: string | undefined;
+  /** The position came in a header, which no cache looks at. */
+  readonly isHeaderPosition: boolean;
+}
+
+/** The first page of a read. */
+export function pageRequest(name: string, read: PicoRead): ReadRequest {
+  return { name, from: read.from, recordsMax: read.recordsMax, bytesMax: read.bytesMax === 0 ? read.pageBytesMax : read.bytesMax };
+}
+
+/** Headers of every page, live or not. */
+export function pageHeaders(next: number, isUpToDate: boolean, isEnd: boolean): Head {
+  const head: Head = { "Pico-Next-Seq": String(next) };
+  if (isUpToDate) head["Pico-Up-To-Date"] = "true";
+  if (isEnd) head["Pico-Closed"] = "true";
+  return head;
+}
+
+export const FORMAT_TYPES = { json: "application/json", binary: "application/vnd.picomq.batch" } as const;
+
+export function checkFormat(format: string): PicoFormat {
+  if (isFormat(format)) return format;
+  throw new PicoError("bad_request", `parameter format must be json, binary or raw; it is ${shorten(format)}`, { what: "format" });
+}
+
+function isFormat(format: string): format is PicoFormat {
+  return FORMATS.includes(format);
+}
+
+/** A 200 response with one page. Throws `bad_request` for an unknown format, and `unavailable` if a large page does not fit in memory. */
+export function pageResponse(work: WorkQueue, exchange: Exchange, page: ReadPage, formatName: string, head: Head): MaybePromise<Response> {
+  const format = checkFormat(formatName);
+  addContentHeaders(head, page, format);
+  const encode = (): MaybePromise<Body> =>
+    format === "raw" ? rawBodies.get(page) : (format === "json" ? jsonBodies : binaryBodies).get(work, page);
+  return respondWhenEncoded(exchange, page.sizeBytes, encode, (body) => picoAnswer(exchange, 200, body, head));
+}
+
+export function addContentHeaders(head: Head, page: ReadPage, format: PicoFormat): void {
+  head["content-type"] = format === "raw" ? page.info.settings.contentType : FORMAT_TYPES[format];
+  if (format === "raw") head["content-security-policy"] = "sandbox";
+}
