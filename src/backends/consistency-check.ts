@@ -26,12 +26,14 @@ import type { WalStore } from "../engine/wal/wal-store.ts";
 import { PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { isSameWal } from "../lib/identity/wal-identity.ts";
-import { WITNESS_OBJECTS } from "../lib/limits.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey, type RegistrationEntry } from "../metadata/state/entries.ts";
 import type { View } from "../metadata/state/view.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import { STORED_TRACES } from "./cluster-artifacts.ts";
+
+/** Newest data objects that a start looks for in its bucket. */
+export const WITNESS_OBJECTS = 8;
 
 export interface StoresOfCluster {
   readonly metadata: Metadata;

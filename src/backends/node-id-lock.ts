@@ -12,10 +12,12 @@
  */
 import type { Clock, Timer } from "../lib/clock.ts";
 import { isPicoError } from "../lib/errors.ts";
-import { NODE_ID_LOCK_RETRY_MS } from "../lib/limits.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LocalDirectory } from "../storage/file/wal-directory.ts";
 import type { LifeLock } from "./incarnation-lock.ts";
+
+/** Between two tries to take the lock of a node id that a process which was replaced still holds. */
+export const NODE_ID_LOCK_RETRY_MS = 1000;
 
 export interface NodeIdLockOptions {
   readonly directory: LocalDirectory;

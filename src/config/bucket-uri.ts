@@ -8,14 +8,17 @@ import { PicoError } from "../lib/errors.ts";
 import {
   BACKLOG_BYTES_DEFAULT,
   MIB,
-  POSTGRES_CONNECTIONS_MAX,
   SEGMENT_BYTES_DEFAULT,
   SEGMENT_BYTES_MAX,
-  SEGMENT_BYTES_POSTGRES,
   SEGMENTS_IN_FLIGHT_LOCAL,
   SEGMENTS_IN_FLIGHT_OBJECT,
-  SEGMENTS_IN_FLIGHT_POSTGRES,
 } from "../lib/limits.ts";
+import { POSTGRES_CONNECTIONS_MAX } from "./limits.ts";
+
+/** Segments being written at once to a WAL in Postgres. */
+const SEGMENTS_IN_FLIGHT_POSTGRES = 4;
+/** A segment is a row, and a larger one takes the server longer than the next append should wait. */
+const SEGMENT_BYTES_POSTGRES = 1 * MIB;
 
 export type BucketScheme = "file" | "mem" | "s3";
 

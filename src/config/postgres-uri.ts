@@ -6,15 +6,15 @@
  * where something is missing or not encoded, any other may be the password, or a piece of it.
  */
 import { PicoError } from "../lib/errors.ts";
-import {
-  POSTGRES_CONNECT_TIMEOUT_MS_DEFAULT,
-  POSTGRES_CONNECT_TIMEOUT_MS_MAX,
-  POSTGRES_CONNECTIONS_DEFAULT,
-  POSTGRES_CONNECTIONS_MAX,
-} from "../lib/limits.ts";
 import { POSTGRES_COMMIT_MODES, POSTGRES_TLS_MODES, type PostgresPlace, type PostgresTls } from "../sql/postgres/config.ts";
 import { assertBucketId, CONNECTIONS_BESIDE, hideCredentials, readWalParameters } from "./bucket-uri.ts";
+import { POSTGRES_CONNECTIONS_MAX } from "./limits.ts";
 import type { WalSettings } from "./settings.ts";
+
+/** Until a connection to Postgres can be used, and connections of one node besides those that listen and beat. */
+const POSTGRES_CONNECT_TIMEOUT_MS_DEFAULT = 5000;
+const POSTGRES_CONNECT_TIMEOUT_MS_MAX = 60_000;
+const POSTGRES_CONNECTIONS_DEFAULT = 4;
 
 const PORT_DEFAULT = 5432;
 const HOSTS_MAX = 16;

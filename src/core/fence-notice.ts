@@ -12,11 +12,13 @@ import { utf8Encoder } from "../lib/bytes.ts";
 import { ageMs } from "../lib/clock-reading.ts";
 import { fencedNode } from "../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
-import { FENCE_NOTICE_LOOK_MS } from "../lib/limits.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import type { NodeUnits } from "./components.ts";
 import { canBeTakenOver } from "./options.ts";
+
+/** Between two looks for that notice, by a node whose heartbeats have failed for its failover limit. */
+const FENCE_NOTICE_LOOK_MS = 500;
 
 /** For whoever comes across one; no program reads it. */
 const NOTICE_BYTES = utf8Encoder.encode("This run of a PicoMQ node is fenced.\n");

@@ -20,7 +20,7 @@ import { backOffMs } from "../lib/async/backoff.ts";
 import { settlesWithin, sleep } from "../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { LOST_HISTORY_MARK_MS, OWNER_SILENCE_MS, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../lib/limits.ts";
+import { OWNER_SILENCE_MS, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../lib/limits.ts";
 import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
 import type { Addresses, Outcome } from "../metadata/commands/command.ts";
@@ -44,6 +44,9 @@ import type { NodeCoreComponents } from "./options.ts";
 import { NodeStart, type StartPhase } from "./startup.ts";
 import { StoreMaintenance } from "./store-maintenance.ts";
 import { createAnswerGate, createFailover, createWaiterProof } from "./takeover.ts";
+
+/** How long a node whose database lost commands tries to leave word of them before it ends. */
+export const LOST_HISTORY_MARK_MS = 5000;
 
 export type NodePhase = StartPhase | "serving" | "stopping" | "stopped";
 

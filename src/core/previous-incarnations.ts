@@ -6,9 +6,10 @@ import { Recovery, type RecoveryProgress } from "../engine/recovery/self-recover
 import { sleep } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { HEARTBEAT_LOOK_MS, RECOVERY_BATCH_BYTES, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
+import { HEARTBEAT_LOOK_MS, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
 import type { NodeUnits } from "./components.ts";
 import { fenceNoticePoster } from "./fence-notice.ts";
+import { RECOVERY_BATCH_BYTES } from "./limits.ts";
 import { toldNumberOf } from "./takeover.ts";
 
 export class FormerLives {

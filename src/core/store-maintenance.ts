@@ -8,8 +8,12 @@ import { ObjectRemoval } from "../engine/gc/collector.ts";
 import { ScrubSchedule } from "../engine/scrub/schedule.ts";
 import { Scrubber } from "../engine/scrub/scrubber.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
-import { REMOVAL_INTERVAL_MS, SCRUB_LOOK_MS } from "../lib/limits.ts";
 import type { NodeUnits } from "./components.ts";
+
+/** How often it is looked whether one is due. */
+const SCRUB_LOOK_MS = 60_000;
+/** Pause between rounds that delete destroyed objects. */
+const REMOVAL_INTERVAL_MS = 10_000;
 
 export class StoreMaintenance {
   readonly compaction: CompactionLoop;

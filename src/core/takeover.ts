@@ -8,7 +8,7 @@ import { WalReadAhead } from "../engine/recovery/wal-prefetch.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { ANSWER_PROOF_MS, RECOVERY_BATCH_BYTES } from "../lib/limits.ts";
+import { ANSWER_PROOF_MS } from "../lib/limits.ts";
 import { isPassing } from "../lib/transient-error.ts";
 import { lastToldNumber } from "../metadata/membership/heartbeat-payload.ts";
 import { Failover } from "../ownership/failover.ts";
@@ -19,6 +19,7 @@ import { type AnswerGate, OPEN_GATE } from "../streams/ownership-gate.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import type { NodeUnits } from "./components.ts";
 import { fenceNoticePoster } from "./fence-notice.ts";
+import { RECOVERY_BATCH_BYTES } from "./limits.ts";
 import { canBeTakenOver, type NodeCoreComponents } from "./options.ts";
 
 /**

@@ -10,12 +10,19 @@
  */
 import { assert } from "../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
-import { MIRROR_CHUNK_ROWS_MAX, MIRROR_CHUNKS_MAX, MIRROR_CHUNKS_WALKED_MAX, MIRROR_REPAIRS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LogRow, SqlStore } from "../sql/sql-store.ts";
 import { listAll, type ObjectStore } from "../storage/object-store.ts";
 import { decodeLogChunk, encodeLogChunk, type LogChunk } from "./chunk-format.ts";
+import { MIRROR_CHUNKS_MAX } from "./limits.ts";
 import { logKey, logPrefix, type MirroredCluster, parseLogKey } from "./object-format.ts";
+
+/** Rows of one chunk of the log; its bytes are those of a page (`LOG_PAGE_BYTES`). */
+const MIRROR_CHUNK_ROWS_MAX = 4096;
+/** A chunk that reads back damaged is written again under another key, so often. */
+const MIRROR_REPAIRS_MAX = 9;
+/** Chunks that one copy of the log offers one by one before it lists the mirror, to skip what other nodes have copied. */
+const MIRROR_CHUNKS_WALKED_MAX = 4;
 
 export interface LogMirrorOptions {
   readonly store: ObjectStore;

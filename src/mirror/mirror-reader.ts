@@ -2,11 +2,13 @@
 
 import { mapConcurrently } from "../lib/async/map-concurrently.ts";
 import { isPicoError } from "../lib/errors.ts";
-import { MIRROR_READS_MAX } from "../lib/limits.ts";
 import type { LogRow } from "../sql/sql-store.ts";
 import { listAll, type ObjectStore } from "../storage/object-store.ts";
 import { decodeLogChunk, type LogChunk } from "./chunk-format.ts";
 import { logPrefix, parseLogKey, parseSnapshotKey, snapshotPrefix } from "./object-format.ts";
+
+/** Objects of the mirror that a restore reads at once. */
+const MIRROR_READS_MAX = 8;
 
 interface MirroredChunk {
   readonly key: string;

@@ -9,15 +9,7 @@
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { backOffMs } from "../lib/async/backoff.ts";
 import type { Clock } from "../lib/clock.ts";
-import {
-  MIRROR_CHUNKS_MAX,
-  MIRROR_INTERVAL_MS,
-  MIRROR_SNAPSHOT_INTERVAL_MS,
-  MIRROR_SNAPSHOT_LOG_BYTES,
-  PROBLEM_CHARACTERS_MAX,
-  REMOVAL_RETRY_MS_MAX,
-  REMOVAL_RETRY_MS_MIN,
-} from "../lib/limits.ts";
+import { MIB, PROBLEM_CHARACTERS_MAX, REMOVAL_RETRY_MS_MAX, REMOVAL_RETRY_MS_MIN } from "../lib/limits.ts";
 import { boundedText } from "../lib/plain-text.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
@@ -25,8 +17,16 @@ import { type HeldLog, isRemovalHeld } from "../metadata/log/gc-hold.ts";
 import type { View } from "../metadata/state/view.ts";
 import type { SqlStore } from "../sql/sql-store.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
+import { MIRROR_CHUNKS_MAX } from "./limits.ts";
 import { LogMirror } from "./log-mirror.ts";
 import { SnapshotMirror } from "./snapshot-mirror.ts";
+
+/** How far the mirror is behind while there is something new, but for the store's own time. */
+const MIRROR_INTERVAL_MS = 1000;
+/** A snapshot is due once this much log, and more than half the size of the last snapshot, has followed it. */
+const MIRROR_SNAPSHOT_LOG_BYTES = 4 * MIB;
+/** Between two looks whether a snapshot is due, or something older is left to delete. */
+export const MIRROR_SNAPSHOT_INTERVAL_MS = 5000;
 
 /** What the mirror asks the metadata log; all of it costs nothing. */
 export interface MirroredLog extends HeldLog {

@@ -11,7 +11,7 @@
  */
 import { equalBytes } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
-import { MIRROR_PART_BYTES, OBJECT_DELETE_KEYS_MAX } from "../lib/limits.ts";
+import { MIB, OBJECT_DELETE_KEYS_MAX } from "../lib/limits.ts";
 import { RowSum } from "../metadata/state/state-hash.ts";
 import type { SnapshotHead, SnapshotRow, SqlStore } from "../sql/sql-store.ts";
 import { type DeleteRefusal, listAll, type ObjectStore } from "../storage/object-store.ts";
@@ -27,6 +27,9 @@ import {
 } from "./object-format.ts";
 import { encodeSnapshotManifest, encodeSnapshotPart, type SnapshotManifest } from "./snapshot-format.ts";
 import { readSnapshotManifest, verifyMirroredSnapshot } from "./snapshot-reader.ts";
+
+/** Bytes of one part of a snapshot, except that one row always fits. */
+const MIRROR_PART_BYTES = 8 * MIB;
 
 export interface SnapshotMirrorOptions {
   readonly store: ObjectStore;

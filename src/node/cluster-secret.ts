@@ -5,10 +5,13 @@
  */
 import { backOffMs } from "../lib/async/backoff.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
-import { CLUSTER_SECRET_BYTES, START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
+import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { SqlStore } from "../sql/sql-store.ts";
+
+/** By which the nodes of a cluster know each other. */
+const CLUSTER_SECRET_BYTES = 32;
 
 export interface ClusterSecretParts {
   readonly sql: Pick<SqlStore, "clusterSecret">;

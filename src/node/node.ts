@@ -17,11 +17,12 @@ import { createAdminSource } from "../admin/service/node-admin-service.ts";
 import { awaitDatabase } from "../backends/await-database.ts";
 import { type NodeParts, openParts } from "../backends/open.ts";
 import { adminUrlsOf, findUnreachable, type ListenAddress, type Settings, type StreamListenerSettings } from "../config/settings.ts";
+import { assertLimitsAgree } from "../core/limit-checks.ts";
+import { END_NOTICE_MS } from "../core/limits.ts";
 import { NodeCore } from "../core/node-core.ts";
 import type { NodeCoreSettings } from "../core/options.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
-import { assertLimitsAgree, END_NOTICE_MS, UPLOAD_SEGMENTS_DEFAULT } from "../lib/limits.ts";
 import { systemRandom } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
@@ -37,6 +38,8 @@ import { RequestForwarder } from "../protocol/proxy/forwarder.ts";
 import { findShippedFiles } from "../storage/file/embedded-assets.ts";
 import { CountedStreams } from "../streams/service/metered-streams.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
+
+const UPLOAD_SEGMENTS_DEFAULT = 1000;
 
 export interface RunningNode {
   /** `host:port` as bound (IPv6 in brackets); null where there is no such listener. */

@@ -10,8 +10,11 @@
  * Each move lowers the load of a node without raising another one's to it, so the moves come to an end whatever the
  * counts; behind them each node is within its slack, and the plan is empty.
  */
-import { BALANCE_SLACK_SHARE, BALANCE_SLACK_STREAMS } from "../lib/limits.ts";
 import type { ListenerKind } from "./router.ts";
+
+/** A node with so many streams more or less than its share, or with this part of the share, is left alone. */
+export const BALANCE_SLACK_STREAMS = 2;
+export const BALANCE_SLACK_SHARE = 0.1;
 
 /** A node of the cluster. Streams on their way count where they go. */
 export interface BalanceNode {

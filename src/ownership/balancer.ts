@@ -10,17 +10,7 @@
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
-import {
-  BALANCE_INTERVAL_MS,
-  BALANCE_MOVES_MAX,
-  BALANCE_REST_MS_MAX,
-  BALANCE_REST_MS_MIN,
-  BALANCE_SETTLE_MS,
-  BALANCE_STREAMS_PER_TURN,
-  DRAIN_MOVES_MAX,
-  TRANSFER_TIMEOUT_MS,
-  TRANSFERS_PROPOSED_MAX,
-} from "../lib/limits.ts";
+import { TRANSFER_TIMEOUT_MS, TRANSFERS_PROPOSED_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { isTransferPending } from "../metadata/apply/ownership.ts";
 import type { Command, Outcome } from "../metadata/commands/command.ts";
@@ -28,8 +18,21 @@ import { isRemovalHeld } from "../metadata/log/gc-hold.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../metadata/state/entries.ts";
 import { type BalanceBounds, type BalanceNode, type Move, planMoves } from "./balance-plan.ts";
+import { DRAIN_MOVES_MAX } from "./limits.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 import { LISTENER_KINDS } from "./router.ts";
+
+/** Time between two rounds of the balancer. */
+const BALANCE_INTERVAL_MS = 1000;
+/** Streams being moved at once for balance. */
+const BALANCE_MOVES_MAX = 256;
+/** After a node has come or gone nothing is balanced for this long: a restart is no reason to move streams twice. */
+const BALANCE_SETTLE_MS = 10_000;
+/** A node that could not let go of a stream is left alone for this long, twice as long after each further time. */
+const BALANCE_REST_MS_MIN = 30_000;
+const BALANCE_REST_MS_MAX = 10 * 60_000;
+/** Streams looked at in one turn of the event loop for those that may move. */
+const BALANCE_STREAMS_PER_TURN = 4096;
 
 export interface BalancerOptions {
   readonly clock: Clock;

@@ -5,9 +5,14 @@
 
 import { RecentMap } from "../lib/collections/lru-map.ts";
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { HISTORY_EVENTS_MAX, MOVE_GROUP_MS, RELEASES_SEEN_MAX } from "../lib/limits.ts";
+import { HISTORY_EVENTS_MAX } from "../lib/limits.ts";
 import type { Command, Outcome } from "../metadata/commands/command.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
+
+/** Moves within this time count as one. */
+const MOVE_GROUP_MS = 60_000;
+/** Streams remembered as released and not yet acquired. */
+const RELEASES_SEEN_MAX = 10_000;
 
 /** Times are the database's. */
 export interface FailoverEvent {

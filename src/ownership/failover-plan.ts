@@ -5,18 +5,18 @@
 
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { isSameWal } from "../lib/identity/wal-identity.ts";
-import {
-  OWNER_SILENCE_MS,
-  RECOVERIES_MAX,
-  RECOVERY_LEAD_MS,
-  RECOVERY_RETRY_MS,
-  RECOVERY_STUCK_MS,
-  RECOVERY_UNNAMED_MS,
-} from "../lib/limits.ts";
+import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
 import { isSilent, type Sighting } from "../metadata/membership/failure-detector.ts";
 import type { RecoveryNews } from "../metadata/membership/heartbeat-monitor.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import { LISTENER_KINDS } from "./router.ts";
+
+/** So long before a silent node may be fenced, its heir begins to read its WAL. */
+export const RECOVERY_LEAD_MS = 2000;
+/** Fenced, and none of its WAL committed for this long, it is recovered by whoever comes, though another says that it is at it. */
+export const RECOVERY_STUCK_MS = 60_000;
+/** Failed nodes that one node recovers at once. */
+export const RECOVERIES_MAX = 2;
 
 /** What is known of a registration beside its entry; times are monotonic. */
 export interface FailoverKnowledge {

@@ -13,8 +13,11 @@
 import { type Clock, settlesWithin } from "../lib/clock.ts";
 import { ageMs, type SentAt } from "../lib/clock-reading.ts";
 import { messageOf, type PicoError, unavailable } from "../lib/errors.ts";
-import { ANSWER_PROOF_MS, ANSWER_PROOF_WAIT_MS, FENCE_DOUBT_MARGIN_MS } from "../lib/limits.ts";
+import { ANSWER_PROOF_MS, FENCE_DOUBT_MARGIN_MS } from "../lib/limits.ts";
 import type { AnswerGate } from "../streams/ownership-gate.ts";
+
+/** How long a response waits for proof that this node is not fenced. */
+export const ANSWER_PROOF_WAIT_MS = 5000;
 
 export interface AnswerProofOptions {
   readonly clock: Clock;

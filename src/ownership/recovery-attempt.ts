@@ -1,7 +1,7 @@
 /** One try of recovering another node, which may take as long as it gets on. */
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
-import { RECOVERY_ATTEMPT_MS } from "../lib/limits.ts";
+import { RECOVERY_ATTEMPT_MS } from "./limits.ts";
 
 /**
  * Runs `work`, whose signal aborts with `attempt`, with `stopping`, once the work has not said for long that it got on, and behind its end:

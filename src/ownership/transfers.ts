@@ -12,13 +12,17 @@
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { TRANSFER_LOOK_MS, TRANSFERS_PER_CUT_MAX, TRANSFERS_PROPOSED_MAX } from "../lib/limits.ts";
+import { TRANSFERS_PROPOSED_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { isTransferPending } from "../metadata/apply/ownership.ts";
 import type { Command, Outcome } from "../metadata/commands/command.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
+import { TRANSFERS_PER_CUT_MAX } from "./limits.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
+
+/** Between two looks for transfers, beside those that the log itself calls for. */
+const TRANSFER_LOOK_MS = 1000;
 
 export interface TransfersOptions {
   readonly clock: Clock;

@@ -7,8 +7,11 @@
  * are routed by the last view: at once, until it has been asked in vain for a while.
  */
 import { type Clock, sleep } from "../lib/clock.ts";
-import { ROUTE_CATCH_UP_MS, TRANSFER_NOTICE_MS } from "../lib/limits.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
+import { TRANSFER_NOTICE_MS } from "./limits.ts";
+
+/** A redirect waits this long for a view that lags, and none for as long behind that. */
+export const ROUTE_CATCH_UP_MS = 1000;
 
 export class ViewFreshness {
   /** Monotonic time until which the database is not asked again. */

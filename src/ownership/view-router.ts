@@ -11,15 +11,21 @@
 import type { Clock } from "../lib/clock.ts";
 import { RecentMap } from "../lib/collections/lru-map.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
-import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS, TRANSFER_HOLD_MS, TRANSFER_NOTICE_MS, TRANSFERS_SEEN_MAX } from "../lib/limits.ts";
+import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS } from "../lib/limits.ts";
 import { isTransferPending } from "../metadata/apply/ownership.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../metadata/state/entries.ts";
 import { servesClientsOf } from "./failover-plan.ts";
+import { TRANSFER_NOTICE_MS } from "./limits.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 import type { ListenerKind, Route, Router, RoutingMode } from "./router.ts";
 import { TransferWait } from "./transfer-wait.ts";
 import { ViewFreshness } from "./view-freshness.ts";
+
+/** The target of a transfer holds requests for the stream this long. */
+export const TRANSFER_HOLD_MS = 10_000;
+/** Transfers that a node remembers the first sight of. */
+const TRANSFERS_SEEN_MAX = 10_000;
 
 const HERE: Route = { kind: "here" };
 const RETRY_SECONDS = 1;

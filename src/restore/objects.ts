@@ -2,10 +2,10 @@
 import { highestMarker } from "../engine/gc/markers.ts";
 import { PicoError } from "../lib/errors.ts";
 import { formatCount } from "../lib/format-count.ts";
-import { RESTORE_ITEMS_MAX } from "../lib/limits.ts";
 import { objectKey, objectPrefix, parseObjectKey } from "../metadata/state/entries.ts";
 import { mirrorPrefix } from "../mirror/object-format.ts";
 import { listAll } from "../storage/object-store.ts";
+import { RESTORE_ITEMS_MAX } from "./limits.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 

@@ -5,7 +5,7 @@
  */
 import { PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { FAILOVER_TIMEOUT_MS_DEFAULT, RESTORE_OBJECT_ID_GAP, RESTORE_STREAM_ID_GAP } from "../lib/limits.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
 import { randomHex } from "../lib/random.ts";
 import type { Command, Outcome } from "../metadata/commands/command.ts";
 import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../metadata/commands/command-format.ts";
@@ -15,6 +15,10 @@ import type { MetadataLog } from "../metadata/metadata-log.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
+
+/** Ids passed over: far more than can have been handed out since the last mirrored command. */
+const RESTORE_STREAM_ID_GAP = 2 ** 36;
+const RESTORE_OBJECT_ID_GAP = 2 ** 32;
 
 /**
  * Registers those whose WAL is there and whose register command is not. Throws `corrupt` where the log has a later life instead.

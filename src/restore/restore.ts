@@ -18,13 +18,16 @@
  */
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { formatRegistration } from "../lib/identity/registration.ts";
-import { RESTORE_ITEMS_MAX, RESTORE_TRIES_MAX } from "../lib/limits.ts";
 import { Mirror } from "../mirror/mirror.ts";
+import { RESTORE_ITEMS_MAX } from "./limits.ts";
 import { RestoredLog } from "./log.ts";
 import { assertMarkerReached, compareObjects } from "./objects.ts";
 import type { RestoreOptions } from "./options.ts";
 import { registerRestore, takeBack } from "./registrations.ts";
 import { closeMoved, type LostStream, surveyWals } from "./wal.ts";
+
+/** Attempts while another process goes on writing to the mirror. */
+const RESTORE_TRIES_MAX = 3;
 
 export interface RestoreReport {
   readonly clusterIdentity: string;

@@ -9,7 +9,6 @@ import { openStoresAlone } from "../backends/open.ts";
 import type { StoredPlaces } from "../config/settings.ts";
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
-import { RESTORE_WAIT_MS } from "../lib/limits.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { SqliteStore } from "../sql/sqlite/sqlite-store.ts";
@@ -20,6 +19,9 @@ import { ProcessLock } from "../storage/file/process-lock.ts";
 import { formatS3Place, type S3Place } from "../storage/s3/transport/config.ts";
 import type { RestoreProgress } from "./options.ts";
 import { type RestoreReport, restoreDatabase } from "./restore.ts";
+
+/** How long a restore tries a bucket that does not answer; an attempt that is under way then comes to its own end. */
+const RESTORE_WAIT_MS = 60_000;
 
 export interface RestoreNodeOptions {
   readonly places: StoredPlaces;

@@ -3,7 +3,9 @@
  * segment `.` or `..`. All of it is ASCII, so that a comparison of strings is a comparison of bytes.
  */
 import { PicoError } from "../lib/errors.ts";
-import { OBJECT_DELETE_KEYS_MAX, OBJECT_KEY_BYTES_MAX, OBJECT_LIST_LIMIT_MAX } from "../lib/limits.ts";
+import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX } from "../lib/limits.ts";
+
+const OBJECT_KEY_BYTES_MAX = 512;
 
 const SEGMENT = /^[A-Za-z0-9._-]+$/;
 const PREFIX = /^[A-Za-z0-9._/-]*$/;

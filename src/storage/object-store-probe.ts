@@ -10,9 +10,12 @@
  */
 import { equalBytes, utf8Encoder } from "../lib/bytes.ts";
 import { messageOf, PicoError } from "../lib/errors.ts";
-import { PROBE_LEFTOVER_AGE_MS, PROBE_LEFTOVERS_MAX } from "../lib/limits.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import type { ListedObject, ObjectStore } from "./object-store.ts";
+
+/** Left-overs of probes that one start looks at, each at least this old. */
+const PROBE_LEFTOVERS_MAX = 100;
+export const PROBE_LEFTOVER_AGE_MS = 60 * 60_000;
 
 const NAME = /^[0-9a-f]{32}$/;
 

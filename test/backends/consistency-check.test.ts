@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test";
-import { assertDatabaseFitsStores } from "../../src/backends/consistency-check.ts";
+import { assertDatabaseFitsStores, WITNESS_OBJECTS } from "../../src/backends/consistency-check.ts";
 import { encodeMarker, markerKey, type StoreMarker } from "../../src/engine/gc/markers.ts";
-import { WITNESS_OBJECTS } from "../../src/lib/limits.ts";
 import type { Command } from "../../src/metadata/commands/command.ts";
 import { objectKey } from "../../src/metadata/state/entries.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { assertLimitsAgree } from "../../src/lib/limits.ts";
+import { assertLimitsAgree } from "../../src/core/limit-checks.ts";
 
 test("the limits agree with each other", () => {
   expect(assertLimitsAgree).not.toThrow();

@@ -2,13 +2,13 @@
 import type { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
 import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
-import { NodeCore } from "../../src/core/node-core.ts";
+import { LOST_HISTORY_MARK_MS, NodeCore } from "../../src/core/node-core.ts";
 import { encodeMarker, listMarkers, markerKey } from "../../src/engine/gc/markers.ts";
 import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { LOG_POLL_MS, LOST_HISTORY_MARK_MS } from "../../src/lib/limits.ts";
+import { LOG_POLL_MS } from "../../src/metadata/limits.ts";
 import { MemoryDirectory } from "../engine/wal/stores/memory-directory.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { codeOf } from "../support/code-of.ts";

@@ -1,10 +1,10 @@
 /** What a node asks of a bucket: one create for a lone append, and nothing at rest. Time is simulated, the store's answers are real. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { UPLOAD_INTERVAL_MS_DEFAULT } from "../../src/config/limits.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { UPLOAD_INTERVAL_MS_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { ObjectStore } from "../../src/storage/object-store.ts";
 import { S3ObjectStore } from "../../src/storage/s3/s3-object-store.ts";

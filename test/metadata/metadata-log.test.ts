@@ -1,14 +1,12 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { messageOf } from "../../src/lib/errors.ts";
-import {
-  CATCH_UP_WAIT_MS,
-  DATABASE_CLOCK_STEADY_MS,
-  LEASE_TTL_MS,
-  LOG_TRUNCATE_INTERVAL_MS,
-  PROPOSAL_TRIES_MAX,
-} from "../../src/lib/limits.ts";
 import type { Command } from "../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
+import { PROPOSAL_TRIES_MAX } from "../../src/metadata/log/proposer.ts";
+import { CATCH_UP_WAIT_MS } from "../../src/metadata/log/tailer.ts";
+import { DATABASE_CLOCK_STEADY_MS } from "../../src/metadata/membership/database-clock.ts";
+import { LEASE_TTL_MS } from "../../src/metadata/membership/limits.ts";
+import { LOG_TRUNCATE_INTERVAL_MS } from "../../src/metadata/membership/membership.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { A, B, createCommand, LogFixture, watch } from "./log-fixture.ts";
 import { PLAIN, registerCommand } from "./state-fixture.ts";

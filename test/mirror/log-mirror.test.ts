@@ -1,9 +1,10 @@
 import { beforeEach, expect, test } from "bun:test";
-import { LOG_PAGE_BYTES, MIRROR_CHUNKS_MAX } from "../../src/lib/limits.ts";
 import { decodeLogChunk } from "../../src/mirror/chunk-format.ts";
+import { MIRROR_CHUNKS_MAX } from "../../src/mirror/limits.ts";
 import { LogMirror } from "../../src/mirror/log-mirror.ts";
 import { logKey } from "../../src/mirror/object-format.ts";
 import { readSnapshotManifest } from "../../src/mirror/snapshot-reader.ts";
+import { LOG_PAGE_BYTES } from "../../src/sql/sqlite/limits.ts";
 import { listAll } from "../../src/storage/object-store.ts";
 import { registerCommand } from "../metadata/state-fixture.ts";
 import { codeOf } from "../support/code-of.ts";

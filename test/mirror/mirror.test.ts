@@ -1,6 +1,8 @@
 import { expect, test } from "bun:test";
-import { MIRROR_CHUNKS_MAX, MIRROR_SNAPSHOT_INTERVAL_MS, REMOVAL_RETRY_MS_MAX } from "../../src/lib/limits.ts";
+import { REMOVAL_RETRY_MS_MAX } from "../../src/lib/limits.ts";
 import { encodeLogChunk } from "../../src/mirror/chunk-format.ts";
+import { MIRROR_CHUNKS_MAX } from "../../src/mirror/limits.ts";
+import { MIRROR_SNAPSHOT_INTERVAL_MS } from "../../src/mirror/mirror.ts";
 import { logKey, manifestKey } from "../../src/mirror/object-format.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { noted } from "../support/noted-log.ts";

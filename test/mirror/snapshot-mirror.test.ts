@@ -1,5 +1,6 @@
 import { beforeEach, expect, test } from "bun:test";
-import { MIRROR_SNAPSHOT_INTERVAL_MS, OBJECT_DELETE_KEYS_MAX } from "../../src/lib/limits.ts";
+import { OBJECT_DELETE_KEYS_MAX } from "../../src/lib/limits.ts";
+import { MIRROR_SNAPSHOT_INTERVAL_MS } from "../../src/mirror/mirror.ts";
 import { logKey, manifestKey, partKey } from "../../src/mirror/object-format.ts";
 import { encodeSnapshotPart, type SnapshotManifest } from "../../src/mirror/snapshot-format.ts";
 import { SnapshotMirror } from "../../src/mirror/snapshot-mirror.ts";

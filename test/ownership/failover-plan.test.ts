@@ -1,17 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
-import {
-  OWNER_SILENCE_MS,
-  RECOVERIES_MAX,
-  RECOVERY_LEAD_MS,
-  RECOVERY_RETRY_MS,
-  RECOVERY_STUCK_MS,
-  RECOVERY_UNNAMED_MS,
-} from "../../src/lib/limits.ts";
+import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
 import type { WalLocation } from "../../src/metadata/commands/command.ts";
 import type { Sighting } from "../../src/metadata/membership/failure-detector.ts";
 import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
-import { type FailoverPlan, planFailover } from "../../src/ownership/failover-plan.ts";
+import { type FailoverPlan, planFailover, RECOVERIES_MAX, RECOVERY_LEAD_MS, RECOVERY_STUCK_MS } from "../../src/ownership/failover-plan.ts";
 import { nodeName, registerCommand, StateFixture } from "../metadata/state-fixture.ts";
 
 const NOW_MS = 1_000_000;

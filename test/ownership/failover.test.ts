@@ -1,10 +1,12 @@
 import { expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../src/lib/identity/registration.ts";
-import { HEARTBEAT_LOOK_MS, RECOVERY_ATTEMPT_MS, RECOVERY_RETRY_MS, RECOVERY_STUCK_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
+import { HEARTBEAT_LOOK_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
 import type { Outcome } from "../../src/metadata/commands/command.ts";
 import type { RecoveryNews } from "../../src/metadata/membership/heartbeat-monitor.ts";
 import { Failover } from "../../src/ownership/failover.ts";
+import { RECOVERY_STUCK_MS } from "../../src/ownership/failover-plan.ts";
+import { RECOVERY_ATTEMPT_MS } from "../../src/ownership/limits.ts";
 import { nodeName, registerCommand, StateFixture } from "../metadata/state-fixture.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { noted as noteLog } from "../support/noted-log.ts";

@@ -1,8 +1,8 @@
 import { expect, spyOn, test } from "bun:test";
 import { NEVER_SENT, type SentAt, sentNow } from "../../src/lib/clock-reading.ts";
 import { PicoError, unavailable } from "../../src/lib/errors.ts";
-import { ANSWER_PROOF_MS, ANSWER_PROOF_WAIT_MS, FENCE_DOUBT_MARGIN_MS } from "../../src/lib/limits.ts";
-import { AnswerProof } from "../../src/ownership/ownership-check.ts";
+import { ANSWER_PROOF_MS, FENCE_DOUBT_MARGIN_MS } from "../../src/lib/limits.ts";
+import { ANSWER_PROOF_WAIT_MS, AnswerProof } from "../../src/ownership/ownership-check.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { SESSION_IDLE_MS } from "../../src/lib/limits.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
+import { SESSION_IDLE_MS } from "../../src/streams/sessions/session-table.ts";
 import { codeOf } from "../support/code-of.ts";
 import { NO_ADDRESSES } from "../support/core-settings.ts";
 import { failure } from "../support/faulty-store.ts";

@@ -1,9 +1,11 @@
 import { describe, expect, test } from "bun:test";
 import { type RegistrationName, sameRegistration } from "../../src/lib/identity/registration.ts";
-import { OWNER_SILENCE_MS, ROUTE_CATCH_UP_MS, TRANSFER_HOLD_MS, TRANSFER_NOTICE_MS } from "../../src/lib/limits.ts";
+import { OWNER_SILENCE_MS } from "../../src/lib/limits.ts";
 import type { Command } from "../../src/metadata/commands/command.ts";
+import { TRANSFER_NOTICE_MS } from "../../src/ownership/limits.ts";
 import type { RoutingMode } from "../../src/ownership/router.ts";
-import { ViewRouter } from "../../src/ownership/view-router.ts";
+import { ROUTE_CATCH_UP_MS } from "../../src/ownership/view-freshness.ts";
+import { TRANSFER_HOLD_MS, ViewRouter } from "../../src/ownership/view-router.ts";
 import { DirectMetadata } from "../support/direct-metadata.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 

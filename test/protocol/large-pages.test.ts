@@ -1,14 +1,9 @@
 import { expect, test } from "bun:test";
 import { connect } from "node:http2";
 import { systemClock } from "../../src/lib/clock.ts";
-import {
-  ANSWER_ROOM_RETRY_MS,
-  LARGE_ANSWERS_BYTES_MAX,
-  MIB,
-  PAGE_BYTES_MAX,
-  PAGES_BYTES_MAX,
-  WORK_SLICE_BYTES,
-} from "../../src/lib/limits.ts";
+import { MIB, PAGE_BYTES_MAX, WORK_SLICE_BYTES } from "../../src/lib/limits.ts";
+import { LARGE_ANSWERS_BYTES_MAX, PAGES_BYTES_MAX } from "../../src/protocol/http/response-budget.ts";
+import { ANSWER_ROOM_RETRY_MS } from "../../src/protocol/live/live-reads.ts";
 import type { ReadRequest, StreamService } from "../../src/streams/stream-service.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
 import { openSocket } from "../e2e/cluster/open-sockets.ts";

@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test";
 import { PicoError } from "../../src/lib/errors.ts";
-import { PROBE_LEFTOVER_AGE_MS } from "../../src/lib/limits.ts";
-import { probeObjectStore } from "../../src/storage/object-store-probe.ts";
+import { PROBE_LEFTOVER_AGE_MS, probeObjectStore } from "../../src/storage/object-store-probe.ts";
 import { FaultyStore, failure } from "../support/faulty-store.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { SeededRandom } from "../support/seeded-random.ts";

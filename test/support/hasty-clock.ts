@@ -1,5 +1,5 @@
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { S3_RETRY_MS_MAX } from "../../src/lib/limits.ts";
+import { S3_RETRY_MS_MAX } from "../../src/storage/s3/transport/retry.ts";
 
 /**
  * The machine's clock whose pauses between tries are over at once, for stores behind a real socket. Time-outs are as

@@ -1,14 +1,8 @@
 /** A whole node in this process: memory stores, and real listeners on any free ports of loopback. */
 
+import { CATCH_UP_BYTES } from "../../src/cli/server/serve-settings.ts";
 import type { Settings } from "../../src/config/settings.ts";
-import {
-  BACKLOG_BYTES_DEFAULT,
-  CATCH_UP_BYTES,
-  MIB,
-  PAGE_BYTES_DEFAULT,
-  REQUEST_BYTES_DEFAULT,
-  SEGMENT_BYTES_DEFAULT,
-} from "../../src/lib/limits.ts";
+import { BACKLOG_BYTES_DEFAULT, MIB, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { type RunningNode, startNode } from "../../src/node/node.ts";
 import { silentLog } from "./silent-log.ts";

@@ -2,8 +2,10 @@
  * A stream service behind the real listeners of both protocols, on loopback. What a request's answer
  * depends on beside the service (clock, limits of live reads) can be set.
  */
+
+import { CATCH_UP_BYTES } from "../../src/cli/server/serve-settings.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { CATCH_UP_BYTES, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import { PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { WorkQueue } from "../../src/protocol/codec/work-queue.ts";
 import { createDurableStreamsListener } from "../../src/protocol/durable-streams/listener.ts";

@@ -3,6 +3,7 @@
  * A new life on the same store and state follows with `restart`, as after `kill -9`.
  */
 
+import { RECOVERY_BATCH_BYTES } from "../../src/core/limits.ts";
 import { Engine, type EngineSettings } from "../../src/engine/engine.ts";
 import { RemovalGate } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
@@ -13,7 +14,7 @@ import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
-import { BACKLOG_BYTES_DEFAULT, MIB, RECOVERY_BATCH_BYTES, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import { BACKLOG_BYTES_DEFAULT, MIB, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";

@@ -3,12 +3,12 @@ import type { TSchema } from "@sinclair/typebox";
 import { TypeCompiler, type ValueError } from "@sinclair/typebox/compiler";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { ADMIN_BODY_BYTES_MAX } from "../../lib/limits.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import { RequestBodies } from "../../protocol/http/request-body.ts";
 import { shorten } from "../../protocol/wire/quote-input.ts";
 import { annotate } from "../schemas/response-schema.ts";
 import { exchangeOf } from "./api-request.ts";
+import { ADMIN_BODY_BYTES_MAX } from "./limits.ts";
 
 const JSON_TYPE = "application/json";
 

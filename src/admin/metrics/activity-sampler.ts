@@ -6,10 +6,15 @@
  * moves them all and tears no hole.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { ACTIVITY_SAMPLE_MS, ACTIVITY_SAMPLES_MAX, EVENT_LOOP_PROBE_MS } from "../../lib/limits.ts";
 import { DurationHistogram, DurationWindow } from "../../lib/telemetry/duration-histogram.ts";
 import type { Traffic } from "../../protocol/http/request-stats.ts";
 import type { StreamFigures } from "../../streams/service/metered-streams.ts";
+import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
+
+/** Samples kept: ten minutes. */
+export const ACTIVITY_SAMPLES_MAX = 300;
+/** How often the lateness of a timer is measured. */
+const EVENT_LOOP_PROBE_MS = 100;
 
 /** What only grows. */
 interface Counts {

@@ -1,7 +1,7 @@
 /** Formats a node's statistics as the response of `GET /admin/activity`. */
-import { ACTIVITY_SAMPLE_MS } from "../../lib/limits.ts";
 import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
 import type { Activity } from "../schemas/activity.ts";
+import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
 import type { CacheFigures, NodeFigures } from "./node-stats.ts";
 
 /** Reported until the caches exist. */

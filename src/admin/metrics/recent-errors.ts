@@ -5,9 +5,12 @@
 import type { Clock } from "../../lib/clock.ts";
 import { RecentMap } from "../../lib/collections/lru-map.ts";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
-import { PROBLEM_CHARACTERS_MAX, PROBLEMS_MAX } from "../../lib/limits.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { LogFields, Logger } from "../../lib/telemetry/log.ts";
+
+/** Distinct warnings and errors of the log that are kept. */
+export const PROBLEMS_MAX = 20;
 
 export interface Problem {
   /** Wall clock of the last time. */

@@ -9,13 +9,13 @@ import { ClusterAnswer, NodeAnswer, NodesAnswer, StreamAnswer } from "../../admi
 import { GcAnswer, type GcOrder } from "../../admin/schemas/gc.ts";
 import { ScrubAnswer, type ScrubOrder } from "../../admin/schemas/scrub.ts";
 import { RemovedNodeAnswer, TransferAnswer, type TransferOrder } from "../../admin/schemas/transfer.ts";
+import { CLIENT_TIMEOUT_MS } from "../../client/core/limits.ts";
 import { isStreamError, StreamError } from "../../client/core/stream-error.ts";
 import { normalizeName, pathOf } from "../../client/core/stream-path.ts";
 import { codeByStatus } from "../../client/http/error-response.ts";
 import { type HttpRequest, type Refusal, Transport } from "../../client/http/transport.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { CLIENT_TIMEOUT_MS } from "../../lib/limits.ts";
 import { shorten } from "../../protocol/wire/quote-input.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
 import type { FlagValues } from "../framework/flag-values.ts";

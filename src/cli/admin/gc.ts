@@ -1,10 +1,12 @@
 /** `pico admin gc`: what waits to leave the object store, and holding it back while somebody copies the store. */
-import { REMOVAL_HOLD_SECONDS_DEFAULT, REMOVAL_HOLD_SECONDS_MAX } from "../../lib/limits.ts";
+import { REMOVAL_HOLD_SECONDS_MAX } from "../../lib/limits.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, refuseValue } from "../framework/flag-values.ts";
 import { AdminClient } from "./client.ts";
 import { describeHold, printReply } from "./output.ts";
+
+const REMOVAL_HOLD_SECONDS_DEFAULT = 3600;
 
 const SECONDS_BY_UNIT: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 24 * 3600 };
 

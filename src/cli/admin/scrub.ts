@@ -3,12 +3,13 @@ import type { ScrubRunTold } from "../../admin/schemas/scrub.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
-import { ADMIN_FOLLOW_MS, SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN } from "../../lib/limits.ts";
+import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN } from "../../lib/limits.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { AdminClient, AdminFailure } from "./client.ts";
+import { ADMIN_FOLLOW_MS } from "./limits.ts";
 import { printReply } from "./output.ts";
 
 const BAR_WIDTH = 24;

@@ -1,10 +1,11 @@
 /** `pico admin transfer`: moves a stream to another node. */
 import { sleep } from "../../lib/clock.ts";
-import { ADMIN_FOLLOW_MS, NODE_ID_MAX, NODE_ID_MIN, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
+import { NODE_ID_MAX, NODE_ID_MIN, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { requireNumber } from "../framework/flag-values.ts";
 import { AdminClient } from "./client.ts";
+import { ADMIN_FOLLOW_MS } from "./limits.ts";
 import { printReply } from "./output.ts";
 
 export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {

@@ -1,5 +1,5 @@
 /** `pico append`: each line of the input becomes a record. */
-import { BATCH_RECORDS_MAX, CLI_PRODUCER_IDS, OFFSET_MAX } from "../../lib/limits.ts";
+import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../lib/limits.ts";
 import { randomBelow } from "../../lib/random.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
 import { openStream } from "../connection/open-stream.ts";
@@ -13,6 +13,9 @@ import { AppendAcks } from "./acks.ts";
 import { AppendHints } from "./hints.ts";
 import { INPUT_ENCODINGS } from "./input-encoding.ts";
 import { AppendRun, AppendStopped } from "./run.ts";
+
+/** Producer ids that all appends of one stream share, since a stream remembers `PRODUCERS_MAX` of them. */
+export const CLI_PRODUCER_IDS = 1024;
 
 /** As a shell reports an end by SIGINT. */
 const EXIT_CODE_INTERRUPTED = 130;

@@ -1,7 +1,6 @@
 /** Turns the input of `pico append` into numbered lines of valid UTF-8. Holds at most one unfinished line. */
 import { isUtf8 } from "node:buffer";
 import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
-import { CLI_LINE_BYTES_MAX } from "../../lib/limits.ts";
 import {
   couldBeWindows1252,
   decodeWindows1252,
@@ -11,6 +10,7 @@ import {
   Utf16Converter,
 } from "./input-encoding.ts";
 import { InvalidInput } from "./invalid-input.ts";
+import { CLI_LINE_BYTES_MAX } from "./limits.ts";
 import { LineSplitter, LineTooLong } from "./line-splitter.ts";
 
 const LINE_FEED = 0x0a;

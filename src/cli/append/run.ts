@@ -5,7 +5,7 @@
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { CLI_INPUT_BYTES, CLI_LINE_BYTES_MAX } from "../../lib/limits.ts";
+import { KIB } from "../../lib/limits.ts";
 import type { LineProducer, LineTarget } from "../connection/stream-client.ts";
 import { describeFailure, remedyOf } from "../framework/format-error.ts";
 import type { DataInput } from "../framework/program-process.ts";
@@ -14,6 +14,10 @@ import type { AppendHints } from "./hints.ts";
 import { InputLines, type InputOptions } from "./input-lines.ts";
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
 import { JsonValues } from "./json-values.ts";
+import { CLI_LINE_BYTES_MAX } from "./limits.ts";
+
+/** Size of one chunk of input. */
+const CLI_INPUT_BYTES = 256 * KIB;
 
 /** Behind an acknowledgement these mean that the stream is not the one that took the lines. */
 const LOST_STREAM: readonly StreamErrorCode[] = ["not_found", "gone", "sequence_gap"];

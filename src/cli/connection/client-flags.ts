@@ -1,7 +1,8 @@
 /** Flags of every command that talks to a server, and the client settings that they stand for. */
+
+import { CLIENT_RETRY_TOTAL_MS } from "../../client/core/limits.ts";
 import type { ClientOptions } from "../../client/core/options.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { CLIENT_RETRY_TOTAL_MS } from "../../lib/limits.ts";
 import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, type GivenText, refuseAddress } from "../framework/flag-values.ts";
 import type { OutageNotice } from "./outage-notice.ts";

@@ -8,13 +8,18 @@ import { PicoClient } from "../../client/pico/client.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import type { PicoPage } from "../../client/pico/page.ts";
 import type { PicoStream } from "../../client/pico/stream.ts";
-import { CLI_PAGE_BYTES, CLI_QUEUE_BYTES, OFFSET_MAX } from "../../lib/limits.ts";
+import { MIB, OFFSET_MAX } from "../../lib/limits.ts";
 import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
 import { type GivenText, refuseValue } from "../framework/flag-values.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import { encodeRecordLines } from "./record-lines.ts";
 import type { LineOptions, LineTarget, StreamClient, StreamFacts } from "./stream-client.ts";
+
+/** Size of one page that is read. */
+const CLI_PAGE_BYTES = 1 * MIB;
+/** Lines that an append holds: a few requests, so that one can fill while another is under way. */
+export const CLI_QUEUE_BYTES = 4 * MIB;
 
 export class PicoStreamClient implements StreamClient {
   /** Asked once. */

@@ -9,9 +9,13 @@
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
-import { LINE_QUEUE_LEAVE_MS, LINE_QUEUE_LENGTH_MAX } from "../../lib/limits.ts";
+import { MIB } from "../../lib/limits.ts";
 import type { LogDestination } from "../../lib/telemetry/log.ts";
 import type { DataOutput } from "./program-process.ts";
+
+/** Characters of log that a server keeps while nobody reads them, and the time that the last ones have at its end. */
+export const LINE_QUEUE_LENGTH_MAX = 1 * MIB;
+export const LINE_QUEUE_LEAVE_MS = 1000;
 
 interface Line {
   readonly output: DataOutput;

@@ -2,18 +2,21 @@
  * The flags of `pico serve`: what the command line accepts and what the help says. Each has a variable of the same
  * name (`--node-id`, `PICO_NODE_ID`). `serve-settings.ts` gives the texts their meaning.
  */
+
 import {
   BLOCK_CACHE_BYTES_DEFAULT,
-  FAILOVER_TIMEOUT_MS_DEFAULT,
   LOG_CACHE_BYTES_DEFAULT,
-  LONG_POLL_SECONDS_DEFAULT,
-  PAGE_BYTES_DEFAULT,
-  REQUEST_BYTES_DEFAULT,
   SCRUB_INTERVAL_SECONDS_DEFAULT,
-  SSE_SECONDS_DEFAULT,
   STOP_TIMEOUT_SECONDS_DEFAULT,
   UPLOAD_BYTES_DEFAULT,
   UPLOAD_INTERVAL_MS_DEFAULT,
+} from "../../config/limits.ts";
+import {
+  FAILOVER_TIMEOUT_MS_DEFAULT,
+  LONG_POLL_SECONDS_DEFAULT,
+  PAGE_BYTES_DEFAULT,
+  REQUEST_BYTES_DEFAULT,
+  SSE_SECONDS_DEFAULT,
 } from "../../lib/limits.ts";
 import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 

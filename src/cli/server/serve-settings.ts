@@ -4,6 +4,15 @@
  */
 import { join, resolve } from "node:path";
 import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../config/bucket-uri.ts";
+import {
+  BLOCK_CACHE_BYTES_DEFAULT,
+  FAILOVER_TIMEOUT_MS_MIN,
+  LOG_CACHE_BYTES_DEFAULT,
+  SCRUB_INTERVAL_SECONDS_DEFAULT,
+  STOP_TIMEOUT_SECONDS_DEFAULT,
+  UPLOAD_BYTES_DEFAULT,
+  UPLOAD_INTERVAL_MS_DEFAULT,
+} from "../../config/limits.ts";
 import { isPostgresUrl, postgresPlaceFromUrl, postgresWalFromUri } from "../../config/postgres-uri.ts";
 import {
   assertPlacesDiffer,
@@ -21,28 +30,17 @@ import {
 } from "../../config/settings.ts";
 import { PicoError } from "../../lib/errors.ts";
 import {
-  BLOCK_CACHE_BYTES_DEFAULT,
-  CATCH_UP_BYTES,
   FAILOVER_TIMEOUT_MS_DEFAULT,
-  FAILOVER_TIMEOUT_MS_MAX,
-  FAILOVER_TIMEOUT_MS_MIN,
-  LOG_CACHE_BYTES_DEFAULT,
   LONG_POLL_SECONDS_DEFAULT,
   MIB,
-  NODE_EPOCH_MAX,
   NODE_ID_MAX,
   NODE_ID_MIN,
   PAGE_BYTES_DEFAULT,
   PAGE_BYTES_MAX,
   REQUEST_BYTES_DEFAULT,
   REQUEST_BYTES_MAX,
-  SCRUB_INTERVAL_SECONDS_DEFAULT,
-  SCRUB_INTERVAL_SECONDS_MAX,
   SLOTS_MAX,
   SSE_SECONDS_DEFAULT,
-  STOP_TIMEOUT_SECONDS_DEFAULT,
-  UPLOAD_BYTES_DEFAULT,
-  UPLOAD_INTERVAL_MS_DEFAULT,
 } from "../../lib/limits.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../../lib/telemetry/log.ts";
 import { ROUTING_MODES } from "../../ownership/router.ts";
@@ -56,6 +54,15 @@ import {
   parseOrigin,
   refuseValue,
 } from "../framework/flag-values.ts";
+
+/** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
+export const CATCH_UP_BYTES = 16 * MIB;
+/** The largest value of `--scrub-interval-sec`. */
+const SCRUB_INTERVAL_SECONDS_MAX = 365 * 24 * 3600;
+/** The longest failover timeout that can be set. */
+const FAILOVER_TIMEOUT_MS_MAX = 3600_000;
+/** Of an epoch that an operator chooses: each later start counts on from it, and a double must hold those too. */
+const NODE_EPOCH_MAX = 2 ** 52;
 
 const ACCEPT_QUEUE_MAX = 65_535;
 const SECONDS_MAX = 24 * 3600;

@@ -1,7 +1,7 @@
 /** When a failed attempt is repeated: bounded in count and time, with back-off and jitter, never sooner than the server asks. */
 import { backOffMs } from "../../lib/async/backoff.ts";
-import { CLIENT_ATTEMPTS_MAX, CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_TOTAL_MS } from "../../lib/limits.ts";
 import { type ClientClock, type ClientRandom, pause } from "./environment.ts";
+import { CLIENT_ATTEMPTS_MAX, CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_TOTAL_MS } from "./limits.ts";
 import { StreamError } from "./stream-error.ts";
 
 /** Bounds of the retries of one request; of a live read or a producer: of one outage, from the last progress on. */

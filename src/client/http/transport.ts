@@ -6,20 +6,20 @@
  * - Only requests that can be repeated without harm are repeated. To any other the answer that did not come is an
  *   `unknown_outcome`.
  */
-import {
-  CLIENT_ANSWER_BYTES_MAX,
-  CLIENT_ERROR_BYTES_MAX,
-  CLIENT_HOPS_MAX,
-  CLIENT_SILENCE_MS,
-  CLIENT_TIMEOUT_MS,
-} from "../../lib/limits.ts";
+import { KIB } from "../../lib/limits.ts";
 import { hideSecretsOfAddress } from "../../lib/plain-text.ts";
 import { Deadline, TimedOut } from "../core/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
+import { CLIENT_ANSWER_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
 import type { ClientOptions } from "../core/options.ts";
 import { RetryBudget, type RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
 import { discard, readBeginning, readWhole } from "./response-body.ts";
+
+/** Hops of one request over `307` and `308`. */
+const CLIENT_HOPS_MAX = 5;
+/** What is read of the body of an error answer. */
+const CLIENT_ERROR_BYTES_MAX = 64 * KIB;
 
 export interface HttpRequest {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";

@@ -8,13 +8,18 @@
  * - An outage is bounded by a `RetryBudget`; any page ends it.
  */
 import { backOffMs } from "../../lib/async/backoff.ts";
-import { CLIENT_QUICK_ANSWER_MS, CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN, CLIENT_UNWATCHED_MS } from "../../lib/limits.ts";
 import { TimedOut } from "../core/deadline.ts";
 import { pause } from "../core/environment.ts";
+import { CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN } from "../core/limits.ts";
 import type { RetryBudget } from "../core/retry.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { FollowOptions, From, Page, PageReadOptions } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
+
+/** Live answers that are empty and end sooner than this are followed by a pause. */
+const CLIENT_QUICK_ANSWER_MS = 500;
+/** A live read that asked for nothing this long looks first whether the stream is still the same. */
+const CLIENT_UNWATCHED_MS = 1000;
 
 /** A protocol, as this loop needs it. Each call is one attempt. */
 export interface LiveSource<Position, SomePage extends Page<Position>> {

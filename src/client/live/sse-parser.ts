@@ -3,8 +3,11 @@
  * stay bytes: what is not UTF-8 in a stream's records arrives as it was sent.
  */
 import { ByteWriter } from "../../lib/bytes.ts";
-import { CLIENT_EVENT_BYTES_MAX } from "../../lib/limits.ts";
+import { MIB } from "../../lib/limits.ts";
 import { StreamError } from "../core/stream-error.ts";
+
+/** The largest event held in memory. */
+const CLIENT_EVENT_BYTES_MAX = 64 * MIB;
 
 export interface SseEvent {
   /** `message` where the event has no name. */

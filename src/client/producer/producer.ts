@@ -10,23 +10,19 @@
  *   is ever sent. Everything not acknowledged, and each later call, is rejected with that error.
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
-import {
-  BATCH_RECORDS_MAX,
-  CLIENT_ATTEMPTS_MAX,
-  OFFSET_MAX,
-  PRODUCER_BATCH_BYTES,
-  PRODUCER_BATCH_RECORDS,
-  PRODUCER_CALLS_WAITING_MAX,
-  PRODUCER_ID_BYTES_MAX,
-  PRODUCER_QUEUE_BYTES,
-  PRODUCER_QUEUE_RECORDS,
-} from "../../lib/limits.ts";
+import { BATCH_RECORDS_MAX, OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
 import type { ClientSeams } from "../core/environment.ts";
+import { CLIENT_ATTEMPTS_MAX, PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS, PRODUCER_QUEUE_BYTES } from "../core/limits.ts";
 import type { RetryBudget, RetryOptions } from "../core/retry.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { AppendResult, ProducerStamp } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 import { ProducerQueue, type QueuedRecord } from "./queue.ts";
+
+/** Records in a producer's queue. */
+const PRODUCER_QUEUE_RECORDS = 10_000;
+/** Calls that wait for room in a producer's queue; beyond, they are refused. */
+const PRODUCER_CALLS_WAITING_MAX = 10_000;
 
 export interface ProducerOptions<Result extends TakenBatch = TakenBatch> {
   /** Names the writer over its restarts: 1 to 1,024 bytes. Two that write at once need two ids. */

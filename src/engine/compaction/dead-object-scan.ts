@@ -16,10 +16,10 @@
 
 import type { PacedWork } from "../../lib/async/throttled-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { PREPARED_OBJECT_TTL_MS } from "../../lib/limits.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
+import { PREPARED_OBJECT_TTL_MS } from "../objects/limits.ts";
 import { ObjectScan } from "../objects/object-scan.ts";
 import { keptRangeOf } from "../objects/retained-range.ts";
 import type { ScanComponents } from "../objects/scan-source.ts";

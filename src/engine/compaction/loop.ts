@@ -15,12 +15,6 @@ import { backOffMs } from "../../lib/async/backoff.ts";
 import { PacedWork } from "../../lib/async/throttled-slicer.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import {
-  COMPACTION_DAMAGE_RETRY_MS,
-  COMPACTION_READ_REFUSALS_MAX,
-  COMPACTION_RETRY_MS_MAX,
-  COMPACTION_ROUNDS_PER_LOOK,
-} from "../../lib/limits.ts";
 import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
@@ -28,6 +22,15 @@ import { MissingObject } from "../objects/scan-source.ts";
 import { type CompactionFigures, CompactionTooSlow, Compactor, type CompactorComponents, toUnusable, UnusableInputs } from "./compactor.ts";
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
 import { type CompactionPlan, planCompaction } from "./plan.ts";
+
+/** Of so many rounds one looks for dead bytes before it merges. */
+const COMPACTION_ROUNDS_PER_LOOK = 4;
+/** Back-off of rounds that failed. */
+const COMPACTION_RETRY_MS_MAX = 60_000;
+/** An object that the store refuses to read this often is left alone for `COMPACTION_LOOK_AGAIN_MS`. */
+const COMPACTION_READ_REFUSALS_MAX = 3;
+/** An input that could not be read is left alone for this long. */
+export const COMPACTION_DAMAGE_RETRY_MS = 60 * 60_000;
 
 export interface CompactionLoopComponents extends CompactorComponents {
   readonly onFatal: (error: unknown) => void;

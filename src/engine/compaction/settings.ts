@@ -1,21 +1,24 @@
 /** What compaction may do at a time, and when it begins; simulations and tests make it small. */
-import {
-  BLOCK_BYTES_TARGET,
-  COMPACTION_DEAD_SHARE_MIN,
-  COMPACTION_DEPTH_MAX,
-  COMPACTION_INPUT_BYTES_MAX,
-  COMPACTION_INPUTS_MAX,
-  COMPACTION_INTERVAL_MS,
-  COMPACTION_LEVEL_MAX,
-  COMPACTION_LOOK_AGAIN_MS,
-  COMPACTION_LOOK_PAUSE_MS,
-  COMPACTION_LOOKS_PER_ROUND,
-  COMPACTION_READ_BYTES,
-  COMPACTION_WINDOW_BYTES_MAX,
-  INDEX_LEAF_BYTES,
-  OBJECT_BYTES_TARGET,
-} from "../../lib/limits.ts";
+import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
+import { BLOCK_BYTES_TARGET, INDEX_LEAF_BYTES } from "../objects/limits.ts";
+import { COMPACTION_DEPTH_MAX, COMPACTION_INPUT_BYTES_MAX, COMPACTION_INPUTS_MAX } from "./limits.ts";
 import type { CompactionLimits } from "./plan.ts";
+
+/** Between two looks of the lease holder at what there is to merge; a look asks the store for nothing. */
+const COMPACTION_INTERVAL_MS = 1000;
+/** A level needs eight times the objects of the one above it: this one is never reached by merging alone. */
+const COMPACTION_LEVEL_MAX = 20;
+/** What a merge holds of its inputs, all together and of one; the object being written comes on top. */
+const COMPACTION_READ_BYTES = 32 * MIB;
+const COMPACTION_WINDOW_BYTES_MAX = 4 * MIB;
+/** Objects with this share of dead bytes are rewritten: so live objects hold at most 1.25 times the live bytes. */
+const COMPACTION_DEAD_SHARE_MIN = 0.2;
+/** Objects whose index one round looks at for dead bytes. */
+const COMPACTION_LOOKS_PER_ROUND = 4;
+/** An object of which a few streams died is looked at again after this long. */
+const COMPACTION_LOOK_AGAIN_MS = 10 * 60_000;
+/** Between two looks at one object, however many of its streams die. */
+const COMPACTION_LOOK_PAUSE_MS = 30_000;
 
 export interface CompactionSettings extends CompactionLimits {
   /** Between two looks at what there is to do. */

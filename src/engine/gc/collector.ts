@@ -11,13 +11,7 @@
 import { backOffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import {
-  OBJECT_DELETE_KEYS_MAX,
-  PROBLEM_CHARACTERS_MAX,
-  REMOVAL_BATCHES_PER_ROUND,
-  REMOVAL_RETRY_MS_MAX,
-  REMOVAL_RETRY_MS_MIN,
-} from "../../lib/limits.ts";
+import { OBJECT_DELETE_KEYS_MAX, PROBLEM_CHARACTERS_MAX, REMOVAL_RETRY_MS_MAX, REMOVAL_RETRY_MS_MIN } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -27,6 +21,9 @@ import { objectKey } from "../../metadata/state/entries.ts";
 import type { DeleteOutcome, ObjectStore } from "../../storage/object-store.ts";
 import type { RemovalGate } from "./delete-guard.ts";
 import { planRemoval, type RemovalPlan, type RemovalTry } from "./plan.ts";
+
+/** Delete requests in one round, each of up to `OBJECT_DELETE_KEYS_MAX` keys. */
+const REMOVAL_BATCHES_PER_ROUND = 16;
 
 export interface ObjectRemovalOptions {
   readonly clusterId: string;

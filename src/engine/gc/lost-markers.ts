@@ -3,10 +3,12 @@
  * database was set back, and may have gone on since with others under the same indexes.
  */
 import { isPicoError } from "../../lib/errors.ts";
-import { MARKERS_COMPARED_MAX } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
 import { readMarker, type StoreMarker } from "./markers.ts";
+
+/** Markers in a store, from the highest down, that are held against the command log: a few, unless the store refuses to delete. */
+const MARKERS_COMPARED_MAX = 100;
 
 export interface MarkedLog {
   readonly store: ObjectStore;

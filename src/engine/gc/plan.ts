@@ -6,8 +6,8 @@
  * of an older view needs it any more. A create that the store took late, though its answer was a time-out, may
  * put the object back; so only a delete that begins when no such create can come any more is the last.
  */
-import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "../../lib/limits.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
+import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "./limits.ts";
 
 /** What this process knows of an object that it tried to delete. */
 export interface RemovalTry {

@@ -14,12 +14,15 @@ import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { LATE_WRITE_MS, WAL_TRIM_INTERVAL_MS } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { ALL_NUMBERS, HELD_BACK, type WalStore } from "../wal/wal-store.ts";
 import type { RemovalGate } from "./delete-guard.ts";
+import { LATE_WRITE_MS } from "./limits.ts";
+
+/** Between two looks at what is left of WALs that may go; a trim that is wanted begins at once. */
+export const WAL_TRIM_INTERVAL_MS = 60_000;
 
 export interface WalTrimmerOptions {
   readonly clock: Clock;

@@ -4,11 +4,11 @@
  */
 import { concatBytes } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
-import { OBJECT_HEAD_READ_BYTES } from "../../lib/limits.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { BlockScan } from "./block-scan.ts";
 import { checkHead, DataObjectHead, headStart } from "./footer.ts";
 import { type DataObjectFooter, IndexEntries, type IndexEntry } from "./format.ts";
+import { OBJECT_HEAD_READ_BYTES } from "./limits.ts";
 import { RecordScan } from "./record-scan.ts";
 import { corrupt, type ScanComponents, ScannedObject } from "./scan-source.ts";
 import { StateScan } from "./state-scan.ts";

@@ -13,21 +13,20 @@ import { backOffMs } from "../../lib/async/backoff.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import {
-  OBJECT_CREATE_ATTEMPTS_MAX,
-  OBJECT_CREATE_MS_MAX,
-  OBJECT_GIVE_UP_MS,
-  PREPARED_OBJECT_TTL_MS,
-  UPLOAD_RETRY_MS_MAX,
-  UPLOAD_RETRY_MS_MIN,
-} from "../../lib/limits.ts";
+import { OBJECT_CREATE_MS_MAX } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { ObjectSummary } from "../../metadata/commands/command.ts";
 import type { Metadata, Proposal } from "../../metadata/log/metadata.ts";
 import { objectKey } from "../../metadata/state/entries.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
+import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "./limits.ts";
 import type { DataObjectDraft } from "./writer.ts";
+
+/** Tries of one object before the whole attempt begins again. */
+const OBJECT_CREATE_ATTEMPTS_MAX = 5;
+/** A failed attempt waits this long for the commands that give its objects up. */
+export const OBJECT_GIVE_UP_MS = 10_000;
 
 export interface ObjectStorerComponents {
   readonly clusterId: string;

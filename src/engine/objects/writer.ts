@@ -21,7 +21,7 @@
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
-import { BLOCK_BYTES_TARGET, INDEX_LEAF_BYTES, INDEX_TOP_BYTES_MAX, OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../lib/limits.ts";
+import { KIB, OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../lib/limits.ts";
 import type { ObjectSummary, RecordPlace } from "../../metadata/commands/command.ts";
 import { mergeRecordBatches } from "../records/record-batch.ts";
 import { BATCH_HEADER_BYTES, type RecordBatchView, RecordCursor } from "../records/record-batch-view.ts";
@@ -39,6 +39,10 @@ import {
   type IndexEntry,
   PART_COUNT_BYTES,
 } from "./format.ts";
+import { BLOCK_BYTES_TARGET, INDEX_LEAF_BYTES } from "./limits.ts";
+
+/** Size limit of a data object's top-level index. */
+const INDEX_TOP_BYTES_MAX = 64 * KIB;
 
 export interface DataObjectWriterOptions {
   readonly clusterId: string;

@@ -13,7 +13,10 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { RecentMap } from "../../lib/collections/lru-map.ts";
-import { READ_AHEAD_BYTES_MAX, READ_AHEAD_CACHE_SHARE } from "../../lib/limits.ts";
+import { READ_AHEAD_BYTES_MAX } from "./limits.ts";
+
+/** The share of the block cache that read-ahead may take. */
+export const READ_AHEAD_CACHE_SHARE = 1 / 4;
 
 /** What an entry costs beside its bytes: key, array, place in the map. */
 const ENTRY_OVERHEAD_BYTES = 256;

@@ -15,21 +15,20 @@ import { ByteReader, concatBytes } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import {
-  LARGE_READ_BYTES_MIN,
-  LARGE_READ_WAIT_MS,
-  LARGE_READS_BYTES_MAX,
-  OBJECT_HEAD_READ_BYTES,
-  PAGE_BYTES_MAX,
-} from "../../lib/limits.ts";
+import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
 import { checkHead, DataObjectHead, headStart } from "../objects/footer.ts";
 import { findPart, IndexEntries, type IndexEntry } from "../objects/format.ts";
+import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { decodeTailState } from "../records/tail-state-format.ts";
 import type { BlockCache } from "./block-cache.ts";
+import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX } from "./limits.ts";
+
+/** Who has waited so long for such a read to begin is answered: a store that hangs keeps their room for half a minute and more. */
+export const LARGE_READ_WAIT_MS = 20_000;
 
 /** What a reader needs of an object's metadata entry. */
 export type ReadableObject = Pick<ObjectEntry, "objectId" | "random" | "summary">;

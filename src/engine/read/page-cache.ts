@@ -7,8 +7,11 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { RecentMap } from "../../lib/collections/lru-map.ts";
-import { KEPT_PAGES_BYTES_MAX } from "../../lib/limits.ts";
+import { MIB } from "../../lib/limits.ts";
 import type { PageSlice } from "./page-builder.ts";
+
+/** Pages of all streams together that are kept for readers who ask for the same one. */
+const KEPT_PAGES_BYTES_MAX = 32 * MIB;
 
 /** What a kept page costs beside its bytes. */
 const PAGE_OVERHEAD_BYTES = 512;

@@ -7,7 +7,7 @@
  */
 
 import { RecentMap } from "../../lib/collections/lru-map.ts";
-import { READ_AHEAD_WINDOW_BYTES } from "../../lib/limits.ts";
+import { READ_AHEAD_WINDOW_BYTES } from "./limits.ts";
 
 /** One reader, from page to page. Bytes are counted from the beginning of its first one. */
 export class SequentialRead {

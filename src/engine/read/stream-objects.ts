@@ -5,12 +5,15 @@
 
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { HOLDING_LOOKS_MAX, OBJECT_READS_MAX } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { TailState } from "../records/tail-state.ts";
+import { OBJECT_READS_MAX } from "./limits.ts";
 import type { DataObjectReaders } from "./object-reader.ts";
+
+/** Data objects that are asked for a stream on behalf of an operator. */
+export const HOLDING_LOOKS_MAX = 256;
 
 export interface StreamHolding {
   readonly object: ObjectEntry;

@@ -12,16 +12,22 @@
 
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OBJECT_READS_MAX, READ_AHEAD_LOOKS_MAX, SEQUENTIAL_READS_MAX, STREAM_GAPS_MAX } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
+import { OBJECT_READS_MAX } from "./limits.ts";
 import { StreamGaps } from "./object-range-cache.ts";
 import type { DataObjectReaders } from "./object-reader.ts";
 import { PageBuilder } from "./page-builder.ts";
 import { SequentialRead, SequentialReads } from "./read-ahead-tracker.ts";
+
+/** What reads remember of streams in data objects: some 200 bytes each. */
+const STREAM_GAPS_MAX = 65_536;
+/** Looks at what to fetch ahead that are under way at once; and sequential readers that are remembered, some 200 bytes each. */
+const READ_AHEAD_LOOKS_MAX = 64;
+const SEQUENTIAL_READS_MAX = 16_384;
 
 /** Searches of the view's objects before a record counts as lost. */
 const SEARCHES_MAX = 3;

@@ -6,9 +6,9 @@
 import { WorkSlices } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { OBJECT_READS_MAX } from "../../lib/limits.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Engine } from "../engine.ts";
+import { OBJECT_READS_MAX } from "../read/limits.ts";
 
 export interface CacheWarmingComponents {
   readonly clock: Clock;

@@ -11,7 +11,7 @@
 import { sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { RECOVERY_END_MS, RECOVERY_WARM_BYTES_MAX } from "../../lib/limits.ts";
+import { MIB, RECOVERY_END_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
@@ -19,6 +19,9 @@ import { stopping } from "../objects/put.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
 import { type BatchReplayComponents, replayInBatches } from "./batch-replay.ts";
 import { type EarlySurvey, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
+
+/** Of a longer WAL the ends of streams are not read into the block cache: they could push out what the heir's own readers need. */
+const RECOVERY_WARM_BYTES_MAX = 32 * MIB;
 
 export interface ForeignRecoveryComponents extends BatchReplayComponents {
   readonly random: Random;

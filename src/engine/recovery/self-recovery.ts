@@ -12,13 +12,13 @@
 import { sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { CLOSES_PER_COMMIT_MAX } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
 import { type CachedSegment, type LogCache, LogEntry } from "../log-cache/log-cache.ts";
 import { emptyTailState } from "../records/tail-state-format.ts";
+import { CLOSES_PER_COMMIT_MAX } from "../upload/limits.ts";
 import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";

@@ -23,24 +23,26 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import {
-  SEGMENT_BYTES_DEFAULT,
-  TAKEOVER_ATTEMPTS_MAX,
-  TAKEOVER_KEPT_BYTES,
-  TAKEOVER_READ_BYTES,
-  TAKEOVER_READS_MAX,
-  TAKEOVER_ROUNDS_MAX,
-  TAKEOVER_ROUNDS_OUTRUN,
-  WAL_BAD_READS_MAX,
-  WAL_RETRY_MS_MAX,
-  WAL_RETRY_MS_MIN,
-} from "../../lib/limits.ts";
+import { MIB, SEGMENT_BYTES_DEFAULT } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { cacheCostBytes } from "../log-cache/log-cache.ts";
 import { stopping } from "../objects/put.ts";
+import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "../wal/limits.ts";
 import { type DecodedSegment, decodeSegment, describeSegment, encodeTombstone } from "../wal/segment-format.ts";
 import type { WalStore } from "../wal/wal-store.ts";
+
+/** Reads of a takeover under way at once: of small segments so many, of large ones as many as are about so many bytes. */
+export const TAKEOVER_READS_MAX = 32;
+const TAKEOVER_READ_BYTES = 64 * MIB;
+/** Segment bytes that a takeover keeps from its check to its replay; what is beyond is read again. */
+const TAKEOVER_KEPT_BYTES = 64 * MIB;
+/** Attempts of one read or create in a takeover before it gives up; the caller may start it again. */
+const TAKEOVER_ATTEMPTS_MAX = 20;
+/** Times that a takeover may find a writer, not yet aware of its fence, to have been faster. */
+const TAKEOVER_ROUNDS_MAX = 1000;
+/** Each time it has lost so many it leaves the writer a fence notice. One or two are what a dead writer's last creates take. */
+const TAKEOVER_ROUNDS_OUTRUN = 3;
 
 /** Each of the reads under way at once is followed by so many less one before their number is decided anew. */
 const READS_PER_SIZE = 4;

@@ -3,9 +3,13 @@
  * Between two of them it only looks at the clock.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_FIRST_MS, SCRUB_RETRY_AFTER_MS } from "../../lib/limits.ts";
+import { SCRUB_AGE_SECONDS_DEFAULT } from "../../lib/limits.ts";
 import type { ScrubRequest } from "./report.ts";
 import type { Scrubber } from "./scrubber.ts";
+
+/** A node that has just started, or could not finish one, does the next one sooner than an interval. */
+export const SCRUB_FIRST_MS = 3600_000;
+export const SCRUB_RETRY_AFTER_MS = 3600_000;
 
 export interface ScrubScheduleOptions {
   readonly scrubber: Pick<Scrubber, "start">;

@@ -19,17 +19,7 @@ import { backOffMs } from "../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import {
-  OBJECT_DELETE_KEYS_MAX,
-  OBJECT_LIST_LIMIT_MAX,
-  PROBLEM_CHARACTERS_MAX,
-  SCRUB_BYTES_PER_SECOND,
-  SCRUB_LOOKS_MAX,
-  SCRUB_ORPHANS_MAX,
-  SCRUB_RETRY_MS_MAX,
-  SCRUB_RETRY_MS_MIN,
-  SCRUB_TRIES_MAX,
-} from "../../lib/limits.ts";
+import { MIB, OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -39,6 +29,17 @@ import type { ListedObject, ListPage, ObjectStore } from "../../storage/object-s
 import { judgeKey, type KeyVerdict } from "./classify-key.ts";
 import { type DeletionRefusal, ScrubReport, type ScrubRequest, type ScrubRun } from "./report.ts";
 import { verifyObject } from "./verify-object.ts";
+
+/** Orphans that one run remembers for their delete, some 150 bytes each; the others are left to the next. */
+const SCRUB_ORPHANS_MAX = 100_000;
+/** Objects that are asked for at once where the list did not have them. */
+const SCRUB_LOOKS_MAX = 16;
+/** Rate limit of the reads that verify objects. */
+const SCRUB_BYTES_PER_SECOND = 64 * MIB;
+/** Tries of a call that changes nothing. */
+export const SCRUB_TRIES_MAX = 5;
+const SCRUB_RETRY_MS_MIN = 200;
+const SCRUB_RETRY_MS_MAX = 10_000;
 
 /** What has to let a delete pass: see `RemovalGate.allow`. */
 export interface ScrubGate {

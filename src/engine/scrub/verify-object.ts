@@ -5,9 +5,13 @@
 import { concatBytes, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OBJECT_HEAD_READ_BYTES, SCRUB_READ_BYTES } from "../../lib/limits.ts";
+import { MIB } from "../../lib/limits.ts";
 import { checkHead, DataObjectHead, headStart, type ObjectIdentity } from "../objects/footer.ts";
 import { DATA_OBJECT_MAGIC, IndexEntries, type IndexEntry } from "../objects/format.ts";
+import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";
+
+/** Size of one read during verification, except that one block always fits. */
+export const SCRUB_READ_BYTES = 4 * MIB;
 
 /** Exactly the bytes [start, end). Throws what it wants to end the reading with, and `corrupt` where there are fewer. */
 export type ReadRange = (start: number, end: number) => Promise<Uint8Array>;

@@ -16,10 +16,10 @@ import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { CLOSES_PER_COMMIT_MAX } from "../../lib/limits.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
 import type { CachedSegment, LogCache } from "../log-cache/log-cache.ts";
 import type { WalWriter } from "../wal/writer.ts";
+import { CLOSES_PER_COMMIT_MAX } from "./limits.ts";
 import { UPLOAD_LOOK_MS, type Uploader, type UploadSource } from "./uploader.ts";
 
 export interface UploadLoopOptions {

@@ -18,7 +18,7 @@ import { WorkSlices } from "../../lib/async/time-slicer.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { KIB, PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN, UPLOADS_FAILING_MS } from "../../lib/limits.ts";
+import { KIB } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -26,11 +26,15 @@ import { LoopRecord } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
 import { type CachedSegment, foldEntriesInSlices, type LogEntry } from "../log-cache/log-cache.ts";
+import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { keptRangeOf } from "../objects/retained-range.ts";
 import { DataObjectWriter, type OffsetRange, workBytesOf } from "../objects/writer.ts";
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
+
+/** A node whose uploads have failed for this long takes no streams of others: they could not leave again. */
+export const UPLOADS_FAILING_MS = 5_000;
 
 /** The interval (from, to] of a WAL, with its segments that hold entries. */
 export interface UploadSource {

@@ -4,9 +4,12 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import { WAL_SLAB_BYTES } from "../../lib/limits.ts";
+import { KIB } from "../../lib/limits.ts";
 import { type WalPosition, WalSegment } from "./segment.ts";
 import { reserveSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
+
+/** Buffer that small segments are collected in; a segment keeps only what it needs. */
+export const WAL_SLAB_BYTES = 64 * KIB;
 
 export class OpenSegment {
   #slab: ByteWriter | null = null;

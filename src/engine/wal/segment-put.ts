@@ -10,8 +10,8 @@ import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
+import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "./limits.ts";
 import { decodeSegment, describeSegment } from "./segment-format.ts";
 import type { WalStore } from "./wal-store.ts";
 

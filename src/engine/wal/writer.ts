@@ -35,15 +35,19 @@ import { NEVER_SENT, type SentAt, sentNow } from "../../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { fencedNode } from "../../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { GATHER_MS_MAX, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, STALL_ANSWER_MS } from "../../lib/limits.ts";
+import { SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
+import { STALL_ANSWER_MS } from "./limits.ts";
 import { OpenSegment } from "./open-segment.ts";
 import type { WalPosition, WalSegment } from "./segment.ts";
 import { describeSegment, encodeSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
 import { settleSegment } from "./segment-put.ts";
 import { FenceDoubt, type FenceDoubtOptions } from "./stale-ack-guard.ts";
 import type { WalStore } from "./wal-store.ts";
+
+/** How long a segment waits at most for the writers whom the one before has answered. */
+export const GATHER_MS_MAX = 5;
 
 export interface WalWriterOptions extends FenceDoubtOptions {
   readonly store: WalStore;

@@ -15,22 +15,20 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
 import { fencedNode } from "../../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import {
-  COMMAND_BATCH_BYTES_MAX,
-  COMMANDS_PER_BATCH_MAX,
-  PROPOSAL_OVERDUE_MS,
-  PROPOSAL_RETRY_MAX_MS,
-  PROPOSAL_RETRY_MIN_MS,
-  PROPOSAL_TRIES_MAX,
-  PROPOSALS_WAITING_MAX,
-} from "../../lib/limits.ts";
+import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { BatchInsert, BatchOutcome, LogRow, SqlStore } from "../../sql/sql-store.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { BATCH_OVERHEAD_BYTES, encodeBatch, encodeCommand } from "../commands/command-format.ts";
 import { refused } from "../commands/outcome.ts";
+import { COMMAND_BATCH_BYTES_MAX, PROPOSALS_WAITING_MAX } from "./limits.ts";
 import type { Proposal } from "./metadata.ts";
+
+/** A batch whose outcome is not known after this long is overdue: the database is slow or away. */
+const PROPOSAL_OVERDUE_MS = 1000;
+/** Inserts of a batch that SQL refused for certain, before its proposals answer `unavailable`. */
+export const PROPOSAL_TRIES_MAX = 3;
 
 export type FenceMark = BatchInsert["fences"][number];
 

@@ -15,11 +15,13 @@
  */
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { SNAPSHOT_EVERY_COMMANDS } from "../../lib/limits.ts";
 import type { SnapshotHead, SnapshotRow, SqlStore } from "../../sql/sql-store.ts";
 import type { MetadataState } from "../state/state.ts";
 import { encodeRowValue, type StateRow } from "../state/state-format.ts";
 import { verifySnapshot } from "./snapshot-loader.ts";
+
+/** Commands applied between two snapshots. */
+export const SNAPSHOT_EVERY_COMMANDS = 1024;
 
 /** Rows encoded without a pause: about a millisecond, to which a collection of garbage may add its own. */
 const ENCODE_ROWS_MAX = 256;

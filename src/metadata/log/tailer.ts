@@ -11,12 +11,15 @@
  */
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import { CATCH_UP_WAIT_MS, LOG_PAGE_ROWS } from "../../lib/limits.ts";
+import { LOG_PAGE_ROWS } from "../../lib/limits.ts";
 import type { LogPage, LogRow, SqlStore } from "../../sql/sql-store.ts";
 import { apply, type CommandRow, isRepeat } from "../apply/apply.ts";
 import type { Outcome } from "../commands/command.ts";
 import { decodeBatch } from "../commands/command-format.ts";
 import type { MetadataState } from "../state/state.ts";
+
+/** A catch-up waits this long for the database before it answers `unavailable`. */
+export const CATCH_UP_WAIT_MS = 5000;
 
 export interface LogTailerOptions {
   readonly store: SqlStore;

@@ -3,9 +3,13 @@
  * not applied, stay, so that nobody who lives has to start again; beyond a hard cap the older half goes too. The row
  * at the snapshot's own index always stays: it proves to a loader that log and snapshot belong together.
  */
-import { LOG_KEEP_MS, LOG_ROWS_MAX } from "../../lib/limits.ts";
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { LiveNodes } from "../state/live-nodes.ts";
+
+/** Log rows younger than this survive truncation. */
+export const LOG_KEEP_MS = 10 * 60_000;
+/** Beyond this many rows truncation spares neither young ones nor those that a slow node has not applied. */
+export const LOG_ROWS_MAX = 200_000;
 
 export class LogTruncation {
   readonly #store: SqlStore;

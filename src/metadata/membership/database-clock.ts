@@ -5,7 +5,10 @@
  * steps against the monotonic one cannot be trusted for a while, and expiry pauses (FAULTS C1).
  */
 import type { Clock } from "../../lib/clock.ts";
-import { DATABASE_CLOCK_JUMP_MS, DATABASE_CLOCK_STEADY_MS } from "../../lib/limits.ts";
+import { DATABASE_CLOCK_JUMP_MS } from "../../lib/limits.ts";
+
+/** How long expiry pauses after the database's clock has jumped. */
+export const DATABASE_CLOCK_STEADY_MS = 60_000;
 
 interface Sample {
   /** Database time minus monotonic time. */

@@ -8,8 +8,11 @@
  */
 
 import { RecentMap } from "../../lib/collections/lru-map.ts";
-import { STATE_MARK_ROWS, STATE_MARKS_MAX } from "../../lib/limits.ts";
 import type { HashedRows } from "../state/state-hash.ts";
+
+/** Nodes compare their states at the multiples of this many rows, and remember so many marks. */
+export const STATE_MARK_ROWS = 64;
+const STATE_MARKS_MAX = 64;
 
 export interface StateMark {
   readonly index: number;

@@ -9,7 +9,7 @@
  *   long as looks do, and one of them comes in that time. So a database that is slow all the time does not begin the watch
  *   anew for ever.
  */
-import { HEARTBEAT_INTERVAL_MS, PREDECESSOR_WATCH_MS_MAX } from "../../lib/limits.ts";
+import { HEARTBEAT_INTERVAL_MS, PREDECESSOR_WATCH_MS_MAX } from "./limits.ts";
 
 export interface Sighting {
   /** 0: no heartbeat yet. */

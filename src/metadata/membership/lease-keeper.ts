@@ -7,8 +7,8 @@
 import type { Clock } from "../../lib/clock.ts";
 import { ageMs, NEVER_SENT, sentNow } from "../../lib/clock-reading.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { LEASE_TTL_MS } from "../../lib/limits.ts";
 import type { Lease, SqlStore } from "../../sql/sql-store.ts";
+import { LEASE_TTL_MS } from "./limits.ts";
 
 export interface LeaseKeeperOptions {
   readonly registration: RegistrationName;

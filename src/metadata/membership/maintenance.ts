@@ -3,11 +3,14 @@
  * owns, and gives up prepared objects whose uploader never committed them. Both are commands that apply
  * checks again by the row's own time, so a holder that is late, or wrong, changes nothing.
  */
-import { MAINTENANCE_COMMANDS_PER_ROUND, MAINTENANCE_STREAMS_PER_ROUND, PREPARED_OBJECT_GRACE_MS } from "../../lib/limits.ts";
 import type { Command } from "../commands/command.ts";
 import type { Proposal } from "../log/metadata.ts";
 import type { StreamEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
+import { MAINTENANCE_COMMANDS_PER_ROUND, PREPARED_OBJECT_GRACE_MS } from "./limits.ts";
+
+/** Streams examined in one maintenance round. */
+export const MAINTENANCE_STREAMS_PER_ROUND = 20_000;
 
 export interface MaintenanceOptions {
   readonly state: MetadataState;

@@ -7,16 +7,7 @@ import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import {
-  HEARTBEAT_INTERVAL_MS,
-  HEARTBEAT_LOOK_MS,
-  HEARTBEATS_PER_FAILOVER_MIN,
-  LEASE_TTL_MS,
-  LOG_TRUNCATE_INTERVAL_MS,
-  MAINTENANCE_COMMANDS_PER_ROUND,
-  MAINTENANCE_INTERVAL_MS,
-  OWNER_SILENCE_MS,
-} from "../../lib/limits.ts";
+import { HEARTBEAT_LOOK_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LogRow, SqlStore } from "../../sql/sql-store.ts";
@@ -31,7 +22,15 @@ import { HeartbeatWatch } from "./heartbeat-monitor.ts";
 import { decodeLoad, encodeLoad, type NodeLoad } from "./heartbeat-payload.ts";
 import { HeartbeatSender } from "./heartbeat-sender.ts";
 import { LeaseKeeper } from "./lease-keeper.ts";
+import { HEARTBEAT_INTERVAL_MS, LEASE_TTL_MS, MAINTENANCE_COMMANDS_PER_ROUND } from "./limits.ts";
 import { Maintenance } from "./maintenance.ts";
+
+/** Pause between rounds of the loops that save a snapshot and truncate the command log. */
+export const LOG_TRUNCATE_INTERVAL_MS = 60_000;
+/** Pause between maintenance rounds; there is none after a round that was full of commands. */
+const MAINTENANCE_INTERVAL_MS = 1000;
+/** A node with a short failover limit sends them more often: so many in that time. */
+const HEARTBEATS_PER_FAILOVER_MIN = 4;
 
 export interface MembershipOptions {
   readonly name: RegistrationName;

@@ -13,10 +13,10 @@
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
 import { formatRegistration, sameRegistration } from "../../lib/identity/registration.ts";
-import { PREDECESSOR_LOOK_MS, PREDECESSOR_WATCH_MS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
+import { PREDECESSOR_LOOK_MS, PREDECESSOR_WATCH_MS_MAX } from "./limits.ts";
 
 export interface PredecessorWatch {
   readonly sql: Pick<SqlStore, "checkWrites" | "readHeartbeats">;

@@ -6,8 +6,8 @@
  */
 import type { Clock } from "../../lib/clock.ts";
 import { formatRegistration } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_LIVE_MS } from "../../lib/limits.ts";
 import type { Heartbeat } from "../../sql/sql-store.ts";
+import { HEARTBEAT_LIVE_MS } from "./limits.ts";
 import type { View } from "./view.ts";
 
 interface Seen {

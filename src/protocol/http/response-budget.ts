@@ -6,9 +6,14 @@
  */
 import type { Server, UnderlyingSource } from "bun";
 import { PicoError } from "../../lib/errors.ts";
-import { LARGE_ANSWERS_BYTES_MAX, PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX, PAGES_BYTES_MAX } from "../../lib/limits.ts";
+import { MIB, PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { Exchange } from "./exchange.ts";
+
+/** Pages that clients may be slow to take, about: with many requests under way each may ask for less, never for less than the default. */
+export const PAGES_BYTES_MAX = 256 * MIB;
+/** Answers of a listener that are larger than such a share, all together: single records, long lists. One always fits. */
+export const LARGE_ANSWERS_BYTES_MAX = 256 * MIB;
 
 /** Gives back what was taken; again, it does nothing. Null: nothing was taken, since it fits a share. */
 export type GiveBack = (() => void) | null;

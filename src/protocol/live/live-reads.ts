@@ -10,11 +10,16 @@
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { ANSWER_ROOM_RETRY_MS, LIVE_READS_PER_TURN, SSE_HEARTBEAT_MS } from "../../lib/limits.ts";
+import { SSE_HEARTBEAT_MS } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { SSE_COMMENT } from "../codec/sse-encoder.ts";
 import type { LiveReadObserver } from "../http/request-stats.ts";
 import { type AnswerRoom, type GiveBack, pacedBody } from "../http/response-budget.ts";
+
+/** An event stream that finds no room for its next page looks again after this. */
+export const ANSWER_ROOM_RETRY_MS = 1000;
+/** Live reads of a listener that are served in one turn of the event loop; what came in meanwhile goes before the others. */
+export const LIVE_READS_PER_TURN = 32;
 
 /**
  * Whole events, data together with the control event behind it: between two chunks a node that forwards the stream may end it.

@@ -1,7 +1,12 @@
 /** Connections to other nodes, kept for a while between two requests; those to one node are used the last one first. */
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { FORWARD_CONNECT_MS, FORWARD_IDLE_CONNECTIONS_MAX, FORWARD_IDLE_MS } from "../../lib/limits.ts";
 import { OwnerConnection } from "./connection.ts";
+
+/** Until a connection to the owner stands; then the owner cannot be reached. Time for two packets to get lost. */
+export const FORWARD_CONNECT_MS = 5000;
+/** Connections to one owner that are kept for the next request, and how long: less than the owner itself keeps them. */
+const FORWARD_IDLE_CONNECTIONS_MAX = 64;
+const FORWARD_IDLE_MS = 20_000;
 
 interface Idle {
   readonly connection: OwnerConnection;

@@ -13,10 +13,13 @@ import net from "node:net";
 import tls from "node:tls";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, unavailable } from "../../lib/errors.ts";
-import { FORWARD_BUFFER_BYTES } from "../../lib/limits.ts";
+import { KIB } from "../../lib/limits.ts";
 import type { BodyPieces } from "../http/request-body.ts";
 import { type AnswerRoom, type GiveBack, pacedBody } from "../http/response-budget.ts";
 import { type AnswerHead, AnswerParser } from "./response-parser.ts";
+
+/** Of an answer, what the client has not taken yet; beyond, the owner is not read. */
+export const FORWARD_BUFFER_BYTES = 256 * KIB;
 
 export interface OwnerRequest {
   /** Request line and fields with the empty line behind them, a character a byte. */

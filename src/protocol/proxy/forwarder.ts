@@ -11,7 +11,6 @@
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { FORWARD_LOOK_MS, FORWARD_SILENCE_MS, FORWARDED_REQUESTS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
 import { type Exchange, NEEDS_LENGTH_HEADER, needsContentLength, targetOf } from "../http/exchange.ts";
@@ -22,7 +21,13 @@ import { bodyOf, bodyOfUnknownLength } from "../http/response.ts";
 import { roomOf, takeRoom } from "../http/response-budget.ts";
 import { LostConnection, NoConnection, type OwnerAnswer, type OwnerConnection } from "./connection.ts";
 import { OwnerConnections } from "./connection-pool.ts";
+import { FORWARD_SILENCE_MS } from "./limits.ts";
 import { type AnswerHead, MalformedAnswer } from "./response-parser.ts";
+
+/** Requests of a node that it has passed on and not answered yet, live reads included: each has a connection of its own. */
+const FORWARDED_REQUESTS_MAX = 10_000;
+/** How often it is looked whether the owners of what is passed on are still there. */
+export const FORWARD_LOOK_MS = 500;
 
 export interface RequestForwarderParts {
   readonly marks: ForwardMarks;

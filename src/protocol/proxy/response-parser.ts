@@ -4,7 +4,10 @@
  *
  * Strict where reading on could take bytes of one answer for those of another: what it does not know ends the connection.
  */
-import { FORWARD_HEAD_BYTES_MAX } from "../../lib/limits.ts";
+import { KIB } from "../../lib/limits.ts";
+
+/** Head of an owner's answer. */
+export const FORWARD_HEAD_BYTES_MAX = 64 * KIB;
 
 export interface AnswerHead {
   readonly status: number;

@@ -3,7 +3,8 @@
  * out soon. Where the one in its place is silent too it is the server, which keeps what was given up for as long as it waits for
  * a standby: then each wait is twice as long as the one before, so that its connections are not used up.
  */
-import { POSTGRES_FAILOVER_CALL_MS, SQL_CALL_TIMEOUT_MS } from "../../lib/limits.ts";
+import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
+import { POSTGRES_FAILOVER_CALL_MS } from "./limits.ts";
 
 export class PostgresPatience {
   #ms = POSTGRES_FAILOVER_CALL_MS;

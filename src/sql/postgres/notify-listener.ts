@@ -6,11 +6,15 @@
  */
 import { backOffMs } from "../../lib/async/backoff.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
-import { POSTGRES_LISTEN_CHECK_MS, POSTGRES_LISTEN_RETRY_MAX_MS, POSTGRES_LISTEN_RETRY_MIN_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { PostgresPlace } from "./config.ts";
 import { POSTGRES_LOG_CHANNEL } from "./schema.ts";
 import { PostgresSession } from "./session.ts";
+
+/** How often the connection that listens is asked whether it lives, and the pace of its return. */
+export const POSTGRES_LISTEN_CHECK_MS = 10_000;
+export const POSTGRES_LISTEN_RETRY_MIN_MS = 100;
+const POSTGRES_LISTEN_RETRY_MAX_MS = 5000;
 
 export interface PostgresListenerOptions {
   readonly place: PostgresPlace;

@@ -10,7 +10,7 @@
  */
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { SQL_CALL_TIMEOUT_MS, SQL_CALLS_WAITING_MAX } from "../../lib/limits.ts";
+import { SQL_CALL_TIMEOUT_MS, SQL_CALLS_WAITING_MAX } from "../sqlite/limits.ts";
 import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
 import { noAnswer, type PostgresOperation } from "./errors.ts";
 import { PostgresSession } from "./session.ts";

@@ -10,7 +10,6 @@
 import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_LOAD_BYTES_MAX, LOG_PAGE_BYTES, POSTGRES_TRUNCATE_ROWS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type {
   BatchInsert,
@@ -25,6 +24,7 @@ import type {
   SnapshotWrite,
   SqlStore,
 } from "../sql-store.ts";
+import { HEARTBEAT_LOAD_BYTES_MAX, LOG_PAGE_BYTES } from "../sqlite/limits.ts";
 import { PostgresPatience } from "./adaptive-timeout.ts";
 import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
 import type { PostgresOperation } from "./errors.ts";
@@ -34,6 +34,9 @@ import { makePostgresSecret, POSTGRES_WAITS_FOR_STANDBY, preparePostgresSchema, 
 import type { PostgresParameter, PostgresSession, PostgresTransaction, TransactionKind } from "./session.ts";
 import { importIntoPostgres, readPostgresSnapshot, writePostgresSnapshot } from "./snapshot.ts";
 import { arrayText, integer } from "./values.ts";
+
+/** Rows of the log that one statement removes. */
+export const POSTGRES_TRUNCATE_ROWS = 10_000;
 
 export interface PostgresStoreOptions {
   readonly place: PostgresPlace;

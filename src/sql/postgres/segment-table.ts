@@ -9,12 +9,18 @@ import { concatBytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { POSTGRES_PART_BYTES, POSTGRES_TRIM_BYTES, POSTGRES_TRIM_ROWS } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/limits.ts";
 import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
 import { PostgresPool } from "./pool.ts";
 import { hasPostgresTable, makePostgresNamespace, POSTGRES_SCHEMA_LOCK, POSTGRES_WAITS_FOR_STANDBY } from "./schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction } from "./session.ts";
 import { integer } from "./values.ts";
+
+/** A segment of a WAL is read in parts of this size; what is written at once beyond it is given more time. */
+const POSTGRES_PART_BYTES = 512 * KIB;
+/** Segments of a WAL that one statement removes, and their bytes; one always goes. */
+const POSTGRES_TRIM_ROWS = 100;
+const POSTGRES_TRIM_BYTES = 32 * MIB;
 
 export const POSTGRES_SEGMENTS_VERSION = 1;
 

@@ -13,23 +13,28 @@ import net from "node:net";
 import postgres from "postgres";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import {
-  POSTGRES_IDLE_TRANSACTION_MS,
-  POSTGRES_KEEP_ALIVE_SECONDS,
-  POSTGRES_LEAVE_SECONDS,
-  POSTGRES_LOCK_TIMEOUT_MS,
-  POSTGRES_LONG_IDLE_MS,
-  POSTGRES_SERVER_KEEP_ALIVE_SECONDS,
-  POSTGRES_SERVER_PROBE_SECONDS,
-  POSTGRES_SERVER_PROBES,
-  POSTGRES_STATEMENT_TIMEOUT_MS,
-  POSTGRES_TRANSACTION_TIMEOUT_MS,
-  SQL_CALL_TIMEOUT_MS,
-} from "../../lib/limits.ts";
 import { transferMs } from "../../lib/transfer-time.ts";
+import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
 import { formatPostgresPlace, type PostgresPlace, type PostgresTls } from "./config.ts";
 import { endsSession, isRefusedForGood, noAnswer, type PostgresOperation, postgresError } from "./errors.ts";
+import {
+  POSTGRES_IDLE_TRANSACTION_MS,
+  POSTGRES_LOCK_TIMEOUT_MS,
+  POSTGRES_STATEMENT_TIMEOUT_MS,
+  POSTGRES_TRANSACTION_TIMEOUT_MS,
+} from "./limits.ts";
 import { bytesOfText, textOfBytes, toNumber } from "./values.ts";
+
+/** The same for one that only reads, and so keeps nobody waiting. */
+const POSTGRES_LONG_IDLE_MS = 60_000;
+/** A connection without traffic is probed by the system after this. */
+const POSTGRES_KEEP_ALIVE_SECONDS = 10;
+/** The server probes a silent client's host after this, so often again, and ends the session behind so many without an answer. */
+const POSTGRES_SERVER_KEEP_ALIVE_SECONDS = 5;
+const POSTGRES_SERVER_PROBE_SECONDS = 2;
+const POSTGRES_SERVER_PROBES = 3;
+/** The time that a connection is given to be closed well. */
+const POSTGRES_LEAVE_SECONDS = 1;
 
 export type PostgresParameter = string | number | bigint | boolean | Uint8Array | null;
 

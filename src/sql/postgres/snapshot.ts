@@ -1,9 +1,14 @@
 /** Reading and writing a whole snapshot in Postgres: transactions of many statements. */
 import { PicoError } from "../../lib/errors.ts";
-import { POSTGRES_WRITE_BYTES, POSTGRES_WRITE_ROWS, SNAPSHOT_PAGE_ROWS } from "../../lib/limits.ts";
+import { MIB } from "../../lib/limits.ts";
 import type { ImportPart, LogRow, SnapshotHead, SnapshotRow, SnapshotWrite } from "../sql-store.ts";
+import { SNAPSHOT_PAGE_ROWS } from "../sqlite/limits.ts";
 import type { PostgresTransaction } from "./session.ts";
 import { arrayText, integer } from "./values.ts";
+
+/** Rows and bytes that one statement brings into a snapshot; one row always fits. */
+const POSTGRES_WRITE_ROWS = 1000;
+const POSTGRES_WRITE_BYTES = 4 * MIB;
 
 interface HeadColumns {
   readonly snapshot_index: number;

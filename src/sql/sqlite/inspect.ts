@@ -9,8 +9,9 @@
 import { constants, Database } from "bun:sqlite";
 import fs from "node:fs";
 import { pathToFileURL } from "node:url";
-import { MIB, SQLITE_BUSY_MS } from "../../lib/limits.ts";
+import { MIB } from "../../lib/limits.ts";
 import type { MetadataReader } from "../sql-store.ts";
+import { SQLITE_BUSY_MS } from "./limits.ts";
 import { SqliteSnapshotCursor } from "./snapshot.ts";
 import { SqliteStatements } from "./statements.ts";
 import { toNumber } from "./transaction.ts";

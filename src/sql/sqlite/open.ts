@@ -8,7 +8,7 @@ import fs from "node:fs";
 import { dirname, resolve } from "node:path";
 import { canSyncDirectories } from "../../lib/directory-sync.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { SQLITE_BUSY_MS } from "../../lib/limits.ts";
+import { SQLITE_BUSY_MS } from "./limits.ts";
 import { mountKindOf } from "./mount-table.ts";
 import { databaseError } from "./transaction.ts";
 

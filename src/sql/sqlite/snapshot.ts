@@ -4,8 +4,8 @@
  */
 import type { Database } from "bun:sqlite";
 import { PicoError } from "../../lib/errors.ts";
-import { SNAPSHOT_PAGE_ROWS } from "../../lib/limits.ts";
 import type { SnapshotHead, SnapshotRow } from "../sql-store.ts";
+import { SNAPSHOT_PAGE_ROWS } from "./limits.ts";
 import { databaseError, toNumber } from "./transaction.ts";
 
 interface HeadColumns {

@@ -11,7 +11,6 @@ import { InvariantError } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { SQL_CALL_TIMEOUT_MS, SQL_CALLS_WAITING_MAX } from "../../lib/limits.ts";
 import type {
   BatchInsert,
   BatchOutcome,
@@ -24,6 +23,7 @@ import type {
   SnapshotWrite,
   SqlStore,
 } from "../sql-store.ts";
+import { SQL_CALL_TIMEOUT_MS, SQL_CALLS_WAITING_MAX } from "./limits.ts";
 import { SQLITE_MEMORY_PATH } from "./open.ts";
 import { isReadOnly, type SqliteAnswer, type SqliteCall, type SqliteRequest } from "./worker-messages.ts";
 

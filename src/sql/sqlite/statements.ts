@@ -13,7 +13,6 @@ import type { Database } from "bun:sqlite";
 import { assert } from "../../lib/assert.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_LOAD_BYTES_MAX, LOG_PAGE_BYTES } from "../../lib/limits.ts";
 import type {
   BatchInsert,
   BatchOutcome,
@@ -26,6 +25,7 @@ import type {
   SnapshotRow,
   SnapshotWrite,
 } from "../sql-store.ts";
+import { HEARTBEAT_LOAD_BYTES_MAX, LOG_PAGE_BYTES } from "./limits.ts";
 import { makeSqliteSecret, prepareSqliteSchema, readSqliteSecret } from "./schema.ts";
 import { readSnapshotHead, SqliteSnapshotCursor } from "./snapshot.ts";
 import { integer, runRead, runWrite, toNumber } from "./transaction.ts";

@@ -25,12 +25,12 @@ import { join, resolve } from "node:path";
 import { withDeadline } from "../../lib/async/with-timeout.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { FILE_CALL_TIMEOUT_MS, TEMPORARY_FILE_KEEP_MS } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "../object-key.ts";
 import type { DeleteOutcome, ListPage, ObjectStore } from "../object-store.ts";
 import { DurableFolders, folderOf, makeFolder, removeIfEmpty } from "./durable-mkdir.ts";
 import { errnoOf, fileError, isAbsence, unknownFileOutcome } from "./errors.ts";
+import { FILE_CALL_TIMEOUT_MS, TEMPORARY_FILE_KEEP_MS } from "./limits.ts";
 import { listFiles } from "./list.ts";
 
 const TEMPORARY_FOLDER = "~temporary";

@@ -6,12 +6,14 @@
 import { DeleteObjectsCommand } from "@aws-sdk/client-s3";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { isPicoError, type PicoError } from "../../lib/errors.ts";
-import { S3_DELETES_AT_ONCE } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { DeleteOutcome } from "../object-store.ts";
 import type { S3Connection } from "./transport/connection.ts";
 import { isRefusedAs, S3Error } from "./transport/errors.ts";
 import type { S3Calls } from "./transport/retry.ts";
+
+/** Single deletes of one call that are under way at once, where a store has no others. */
+const S3_DELETES_AT_ONCE = 16;
 
 /** Refusals of the call as such, whatever the keys. */
 const UNSUPPORTED_STATUSES: readonly (number | null)[] = [400, 405, 411, 415, 501];

@@ -9,13 +9,16 @@
  */
 import { ListObjectsV2Command, type ListObjectsV2CommandOutput } from "@aws-sdk/client-s3";
 import type { PicoError } from "../../lib/errors.ts";
-import { OBJECT_LIST_LIMIT_MAX, S3_LIST_PAGES_MAX } from "../../lib/limits.ts";
+import { OBJECT_LIST_LIMIT_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { isObjectKey } from "../object-key.ts";
 import type { ListedObject, ListPage } from "../object-store.ts";
 import type { S3Connection } from "./transport/connection.ts";
 import { badAnswer, refusalOf, storeError } from "./transport/errors.ts";
 import type { S3Calls } from "./transport/retry.ts";
+
+/** Pages that one list asks for: empty ones, and all of them where a store lists in no order. */
+const S3_LIST_PAGES_MAX = 10_000;
 
 /** Least keys of a page that is asked for: in one of a single key no order would show. */
 const PAGE_KEYS_MIN = 32;

@@ -21,7 +21,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { WorkSlices } from "../../lib/async/time-slicer.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS, TRANSFERS_PROPOSED_MAX } from "../../lib/limits.ts";
+import { TRANSFERS_PROPOSED_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import { commandVersionOf } from "../../metadata/commands/command-format.ts";
@@ -30,6 +30,7 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { deadlineAfter } from "../sessions/expiry.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import { type SessionTable, settle } from "../sessions/session-table.ts";
+import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "./limits.ts";
 
 /** The most time that a graceful stop spends on storing deadlines. The node's other streams are unavailable meanwhile. */
 const STORE_DEADLINES_MS_MAX = 5000;

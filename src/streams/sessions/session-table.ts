@@ -16,7 +16,7 @@ import { emptyTailState } from "../../engine/records/tail-state-format.ts";
 import { type Clock, settlesWithin, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { PROPOSAL_WAIT_MS, SESSION_IDLE_MS, SESSION_IDLE_MS_MIN, SESSION_PRODUCERS_MANY, SESSION_PRODUCERS_MAX } from "../../lib/limits.ts";
+import { PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata, Proposal } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
@@ -24,6 +24,16 @@ import type { View } from "../../metadata/state/view.ts";
 import type { AnswerGate } from "../ownership-gate.ts";
 import type { MaybePromise } from "../stream-service.ts";
 import { StreamSession } from "./session.ts";
+
+/** A session without requests this long is dropped once its last entry is uploaded. */
+export const SESSION_IDLE_MS = 60_000;
+/**
+ * What the producers of all sessions that remember many take, in places of `PRODUCERS_MAX`, each some 350 bytes of memory. Beyond,
+ * such a session is dropped when it is idle for a moment.
+ */
+export const SESSION_PRODUCERS_MAX = 1_000_000;
+const SESSION_PRODUCERS_MANY = 100;
+export const SESSION_IDLE_MS_MIN = 1000;
 
 /** What the table tells its owner. */
 export interface SessionTableEvents {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { ActivitySampler } from "../../../src/admin/metrics/activity-sampler.ts";
-import { ACTIVITY_SAMPLE_MS, ACTIVITY_SAMPLES_MAX } from "../../../src/lib/limits.ts";
+import { ACTIVITY_SAMPLES_MAX, ActivitySampler } from "../../../src/admin/metrics/activity-sampler.ts";
+import { ACTIVITY_SAMPLE_MS } from "../../../src/admin/metrics/limits.ts";
 import { Traffic } from "../../../src/protocol/http/request-stats.ts";
 import { StreamFigures } from "../../../src/streams/service/metered-streams.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
-import { ProblemLog } from "../../../src/admin/metrics/recent-errors.ts";
+import { PROBLEMS_MAX, ProblemLog } from "../../../src/admin/metrics/recent-errors.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { PROBLEM_CHARACTERS_MAX, PROBLEMS_MAX } from "../../../src/lib/limits.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../../src/lib/limits.ts";
 import { createLogger, silentLogger } from "../../../src/lib/telemetry/log.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 

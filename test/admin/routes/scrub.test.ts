@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Static } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
+import { ADMIN_BODY_BYTES_MAX } from "../../../src/admin/http/limits.ts";
 import { ScrubAnswer, type ScrubOrder } from "../../../src/admin/schemas/scrub.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { ADMIN_BODY_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { openAdmin, type TestAdmin } from "../../support/admin-listener.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 

@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
 import { AppendAcks } from "../../../src/cli/append/acks.ts";
 import { AppendHints } from "../../../src/cli/append/hints.ts";
+import { CLI_LINE_BYTES_MAX } from "../../../src/cli/append/limits.ts";
 import { AppendRun, AppendStopped } from "../../../src/cli/append/run.ts";
 import type { LineProducer, LineTarget } from "../../../src/cli/connection/stream-client.ts";
 import { FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import type { DataInput } from "../../../src/cli/framework/program-process.ts";
 import { StreamError } from "../../../src/client/core/stream-error.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
-import { CLI_LINE_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { FakeProcess } from "../fake-process.ts";
 
 /** Input that comes when the test says so. */

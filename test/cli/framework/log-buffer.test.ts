@@ -1,8 +1,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { LineQueue } from "../../../src/cli/framework/log-buffer.ts";
+import { LINE_QUEUE_LEAVE_MS, LINE_QUEUE_LENGTH_MAX, LineQueue } from "../../../src/cli/framework/log-buffer.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
-import { LINE_QUEUE_LEAVE_MS, LINE_QUEUE_LENGTH_MAX } from "../../../src/lib/limits.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 
 /** An output whose reader a test can stop, and whose disk it can fill. */

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import { CompactionTooSlow, UnusableInputs } from "../../../src/engine/compaction/compactor.ts";
+import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { PREPARED_OBJECT_TTL_MS } from "../../../src/lib/limits.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { settled } from "../../support/manual-clock.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
-import type { CompactionLoop } from "../../../src/engine/compaction/loop.ts";
+import { COMPACTION_DAMAGE_RETRY_MS, type CompactionLoop } from "../../../src/engine/compaction/loop.ts";
+import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { COMPACTION_DAMAGE_RETRY_MS, PREPARED_OBJECT_TTL_MS } from "../../../src/lib/limits.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { quiet } from "../../support/manual-clock.ts";
 import { namedStream } from "../objects/data-object-fixtures.ts";

@@ -1,13 +1,8 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import { ObjectRemoval } from "../../../src/engine/gc/collector.ts";
 import { RemovalGate } from "../../../src/engine/gc/delete-guard.ts";
-import {
-  LATE_WRITE_MS,
-  OBJECT_DELETE_KEYS_MAX,
-  REMOVAL_DELAY_MS,
-  REMOVAL_RETRY_MS_MAX,
-  REMOVAL_RETRY_MS_MIN,
-} from "../../../src/lib/limits.ts";
+import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "../../../src/engine/gc/limits.ts";
+import { OBJECT_DELETE_KEYS_MAX, REMOVAL_RETRY_MS_MAX, REMOVAL_RETRY_MS_MIN } from "../../../src/lib/limits.ts";
 import type { LogFields } from "../../../src/lib/telemetry/log.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import { codeOf } from "../../support/code-of.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "../../../src/engine/gc/limits.ts";
 import { planRemoval, type RemovalFacts, type RemovalTry } from "../../../src/engine/gc/plan.ts";
-import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "../../../src/lib/limits.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 
 const NOW_MS = 1_800_000_000_000;

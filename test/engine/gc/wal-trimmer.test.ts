@@ -1,11 +1,11 @@
 import { beforeEach, expect, test } from "bun:test";
 import { RemovalGate } from "../../../src/engine/gc/delete-guard.ts";
-import { WalTrimmer } from "../../../src/engine/gc/wal-trimmer.ts";
+import { LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
+import { WAL_TRIM_INTERVAL_MS, WalTrimmer } from "../../../src/engine/gc/wal-trimmer.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { ALL_NUMBERS, type WalStore } from "../../../src/engine/wal/wal-store.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { LATE_WRITE_MS, WAL_TRIM_INTERVAL_MS } from "../../../src/lib/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
 import { FaultyStore, failure } from "../../support/faulty-store.ts";

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { BlockCache } from "../../../src/engine/read/block-cache.ts";
-import { READ_AHEAD_CACHE_SHARE } from "../../../src/lib/limits.ts";
+import { BlockCache, READ_AHEAD_CACHE_SHARE } from "../../../src/engine/read/block-cache.ts";
 
 const ENTRY_BYTES = 256 + 44;
 

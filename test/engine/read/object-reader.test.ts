@@ -1,9 +1,10 @@
 import { describe, expect, test } from "bun:test";
+import { OBJECT_HEAD_READ_BYTES } from "../../../src/engine/objects/limits.ts";
 import type { SealedDataObject } from "../../../src/engine/objects/writer.ts";
-import type { DataObjectReaders, ReadableObject } from "../../../src/engine/read/object-reader.ts";
+import { LARGE_READ_BYTES_MIN } from "../../../src/engine/read/limits.ts";
+import { type DataObjectReaders, LARGE_READ_WAIT_MS, type ReadableObject } from "../../../src/engine/read/object-reader.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
-import { LARGE_READ_BYTES_MIN, LARGE_READ_WAIT_MS, OBJECT_HEAD_READ_BYTES } from "../../../src/lib/limits.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 import { buildObjects, CLUSTER_ID, namedStream, ReadOnlyStore, readersOf, type StreamInput } from "../objects/data-object-fixtures.ts";
 import { Chance, readable } from "../records/record-fixtures.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { READ_AHEAD_WINDOW_BYTES } from "../../../src/engine/read/limits.ts";
 import { SequentialRead, SequentialReads } from "../../../src/engine/read/read-ahead-tracker.ts";
-import { READ_AHEAD_WINDOW_BYTES } from "../../../src/lib/limits.ts";
 
 function readOf(readBytes: number, aheadUntil = 0): SequentialRead {
   return Object.assign(new SequentialRead(), { readBytes, aheadUntil });

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
+import { OBJECT_READS_MAX } from "../../../src/engine/read/limits.ts";
 import type { DataObjectReaders } from "../../../src/engine/read/object-reader.ts";
-import { findStreamHoldings } from "../../../src/engine/read/stream-objects.ts";
+import { findStreamHoldings, HOLDING_LOOKS_MAX } from "../../../src/engine/read/stream-objects.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
-import { HOLDING_LOOKS_MAX, OBJECT_READS_MAX } from "../../../src/lib/limits.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
 import { codeOf } from "../../support/code-of.ts";

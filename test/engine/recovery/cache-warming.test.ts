@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
+import { OBJECT_READS_MAX } from "../../../src/engine/read/limits.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { warmCache } from "../../../src/engine/recovery/cache-warming.ts";
 import { InvariantError } from "../../../src/lib/assert.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { OBJECT_READS_MAX } from "../../../src/lib/limits.ts";
 import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
 import { create, entryOf, NodeGroup } from "../../ownership/node-group.ts";
 

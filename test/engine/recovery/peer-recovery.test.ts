@@ -1,9 +1,10 @@
 import { describe, expect, test } from "bun:test";
+import { RECOVERY_BATCH_BYTES } from "../../../src/core/limits.ts";
 import { recoverForeign } from "../../../src/engine/recovery/peer-recovery.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { RECOVERY_BATCH_BYTES, RECOVERY_END_MS } from "../../../src/lib/limits.ts";
+import { RECOVERY_END_MS } from "../../../src/lib/limits.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { noted } from "../../support/noted-log.ts";

@@ -1,6 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
+import { CLOSES_PER_COMMIT_MAX } from "../../../src/engine/upload/limits.ts";
 import { encodeWalEntry } from "../../../src/engine/wal/entry.ts";
 import { encodeSegmentHeader, reserveSegmentHeader } from "../../../src/engine/wal/segment-format.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
@@ -8,7 +9,7 @@ import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { CLOSES_PER_COMMIT_MAX, KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { MemoryObjectStore } from "../../../src/storage/memory-object-store.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { watchCloses } from "../../support/commits.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { WalReadAhead } from "../../../src/engine/recovery/wal-prefetch.ts";
+import { TAKEOVER_READS_MAX } from "../../../src/engine/recovery/wal-takeover.ts";
 import { InvariantError } from "../../../src/lib/assert.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { TAKEOVER_READS_MAX } from "../../../src/lib/limits.ts";
 import { hastyClock, MemoryWal, OWNER, seededRandom, segmentBytes, TAKER, turn } from "../wal/wal-fixtures.ts";
 
 const SUSPECT = { name: OWNER, committedNumber: 0 };

@@ -1,8 +1,7 @@
 /** When a scrub begins by itself. */
 import { expect, test } from "bun:test";
 import { ScrubReport, type ScrubRequest, type ScrubRun } from "../../../src/engine/scrub/report.ts";
-import { isScrubDue, ScrubSchedule } from "../../../src/engine/scrub/schedule.ts";
-import { SCRUB_FIRST_MS, SCRUB_RETRY_AFTER_MS } from "../../../src/lib/limits.ts";
+import { isScrubDue, SCRUB_FIRST_MS, SCRUB_RETRY_AFTER_MS, ScrubSchedule } from "../../../src/engine/scrub/schedule.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 const DAY_MS = 24 * 3600_000;

@@ -2,9 +2,9 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import type { DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
-import { Scrubber, type ScrubGate } from "../../../src/engine/scrub/scrubber.ts";
+import { SCRUB_TRIES_MAX, Scrubber, type ScrubGate } from "../../../src/engine/scrub/scrubber.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { ADMIN_ITEMS_MAX, SCRUB_TRIES_MAX } from "../../../src/lib/limits.ts";
+import { ADMIN_ITEMS_MAX } from "../../../src/lib/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
 import { FaultyStore, failure } from "../../support/faulty-store.ts";

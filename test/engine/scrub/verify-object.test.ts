@@ -1,8 +1,8 @@
 /** The verification of a data object: nothing of it goes unlooked at. */
 import { expect, test } from "bun:test";
-import { verifyObject } from "../../../src/engine/scrub/verify-object.ts";
+import { OBJECT_HEAD_READ_BYTES } from "../../../src/engine/objects/limits.ts";
+import { SCRUB_READ_BYTES, verifyObject } from "../../../src/engine/scrub/verify-object.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { OBJECT_HEAD_READ_BYTES, SCRUB_READ_BYTES } from "../../../src/lib/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { buildObjects, CLUSTER_ID, namedStream } from "../objects/data-object-fixtures.ts";
 

@@ -1,8 +1,9 @@
 import { expect, test } from "bun:test";
+import { CLOSES_PER_COMMIT_MAX } from "../../../src/engine/upload/limits.ts";
+import { WAL_RETRY_MS_MAX } from "../../../src/engine/wal/limits.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { assert } from "../../../src/lib/assert.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { CLOSES_PER_COMMIT_MAX, WAL_RETRY_MS_MAX } from "../../../src/lib/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { watchCloses } from "../../support/commits.ts";
 import { GatedWal } from "../../support/gated-wal.ts";

@@ -1,23 +1,16 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { type CachedSegment, LogCache } from "../../../src/engine/log-cache/log-cache.ts";
+import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX } from "../../../src/engine/objects/limits.ts";
+import { OBJECT_GIVE_UP_MS } from "../../../src/engine/objects/put.ts";
 import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
 import { DataObjectReaders } from "../../../src/engine/read/object-reader.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
-import { Uploader, type UploadSource } from "../../../src/engine/upload/uploader.ts";
+import { UPLOADS_FAILING_MS, Uploader, type UploadSource } from "../../../src/engine/upload/uploader.ts";
 import { type ErrorCode, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import {
-  MIB,
-  OBJECT_BYTES_TARGET,
-  OBJECT_CREATE_MS_MAX,
-  OBJECT_GIVE_UP_MS,
-  PREPARED_OBJECT_TTL_MS,
-  UPLOAD_RETRY_MS_MAX,
-  UPLOADS_FAILING_MS,
-  WORK_SLICE_STEPS,
-} from "../../../src/lib/limits.ts";
+import { MIB, OBJECT_BYTES_TARGET, OBJECT_CREATE_MS_MAX, WORK_SLICE_STEPS } from "../../../src/lib/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { MemoryObjectStore } from "../../../src/storage/memory-object-store.ts";

@@ -1,8 +1,9 @@
 /** What the log is told while the WAL takes no writes. */
 import { expect, test } from "bun:test";
 import { UPLOAD_LOOK_MS } from "../../../src/engine/upload/uploader.ts";
+import { STALL_ANSWER_MS, WAL_RETRY_MS_MAX } from "../../../src/engine/wal/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { SEGMENTS_IN_FLIGHT_OBJECT, STALL_ANSWER_MS, WAL_RETRY_MS_MAX } from "../../../src/lib/limits.ts";
+import { SEGMENTS_IN_FLIGHT_OBJECT } from "../../../src/lib/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";

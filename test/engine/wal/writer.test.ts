@@ -1,12 +1,14 @@
 import { describe, expect, test } from "bun:test";
+import { WAL_RETRY_MS_MAX } from "../../../src/engine/wal/limits.ts";
+import { WAL_SLAB_BYTES } from "../../../src/engine/wal/open-segment.ts";
 import type { WalSegment } from "../../../src/engine/wal/segment.ts";
 import { decodeSegment, SEGMENT_HEADER_BYTES } from "../../../src/engine/wal/segment-format.ts";
-import { WalWriter, type WalWriterOptions } from "../../../src/engine/wal/writer.ts";
+import { GATHER_MS_MAX, WalWriter, type WalWriterOptions } from "../../../src/engine/wal/writer.ts";
 import { concatBytes, utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { NEVER_SENT, type SentAt, sentNow } from "../../../src/lib/clock-reading.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { formatRegistration } from "../../../src/lib/identity/registration.ts";
-import { FENCE_DOUBT_MARGIN_MS, GATHER_MS_MAX, SEGMENT_BYTES_MAX, WAL_RETRY_MS_MAX, WAL_SLAB_BYTES } from "../../../src/lib/limits.ts";
+import { FENCE_DOUBT_MARGIN_MS, SEGMENT_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { codeOf, hastyClock, MemoryWal, OWNER, seededRandom, segmentBytes, TAKER, tombstoneBytes, turn, until } from "./wal-fixtures.ts";
 

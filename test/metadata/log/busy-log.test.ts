@@ -1,7 +1,7 @@
 /** What must come to an end although other nodes fill the log. */
 import { expect, test } from "bun:test";
 import { sleep } from "../../../src/lib/clock.ts";
-import { SNAPSHOT_EVERY_COMMANDS } from "../../../src/lib/limits.ts";
+import { SNAPSHOT_EVERY_COMMANDS } from "../../../src/metadata/log/snapshotter.ts";
 import { A, B, LogFixture, type TestNode, watch } from "../log-fixture.ts";
 import { registerCommand } from "../state-fixture.ts";
 

@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { InvariantError } from "../../../src/lib/assert.ts";
-import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS, PROPOSALS_WAITING_MAX } from "../../../src/lib/limits.ts";
+import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS } from "../../../src/lib/limits.ts";
 import { decodeBatch } from "../../../src/metadata/commands/command-format.ts";
+import { PROPOSALS_WAITING_MAX } from "../../../src/metadata/log/limits.ts";
 import { Proposer } from "../../../src/metadata/log/proposer.ts";
 import { quiet } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";

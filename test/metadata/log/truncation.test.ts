@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test";
-import { LOG_KEEP_MS, LOG_ROWS_MAX } from "../../../src/lib/limits.ts";
-import { LogTruncation } from "../../../src/metadata/log/truncation.ts";
+import { LOG_KEEP_MS, LOG_ROWS_MAX, LogTruncation } from "../../../src/metadata/log/truncation.ts";
 import type { LiveNodes } from "../../../src/metadata/state/live-nodes.ts";
 import type { SqlStore } from "../../../src/sql/sql-store.ts";
 

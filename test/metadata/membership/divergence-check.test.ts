@@ -1,6 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { STATE_MARK_ROWS } from "../../../src/lib/limits.ts";
-import { StateMarks } from "../../../src/metadata/membership/divergence-check.ts";
+import { STATE_MARK_ROWS, StateMarks } from "../../../src/metadata/membership/divergence-check.ts";
 import { decodeLoad, encodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
 import type { MetadataState } from "../../../src/metadata/state/state.ts";
 import { A, B, createCommand, LogFixture, type TestNode } from "../log-fixture.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { HEARTBEAT_LIVE_MS } from "../../../src/lib/limits.ts";
+import { HEARTBEAT_LIVE_MS } from "../../../src/metadata/state/limits.ts";
 import { LiveNodes } from "../../../src/metadata/state/live-nodes.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

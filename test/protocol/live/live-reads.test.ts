@@ -1,11 +1,18 @@
 import { describe, expect, test } from "bun:test";
 import type { Clock } from "../../../src/lib/clock.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { ANSWER_ROOM_RETRY_MS, LIVE_READS_PER_TURN, MIB, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../src/lib/limits.ts";
+import { MIB, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../src/lib/limits.ts";
 import { SSE_COMMENT } from "../../../src/protocol/codec/sse-encoder.ts";
 import { AnswerRoom } from "../../../src/protocol/http/response-budget.ts";
 import { makePageSource, type PageEvents } from "../../../src/protocol/live/live-pages.ts";
-import { type EventSource, LiveReads, type NextChunk, type TakeRoom } from "../../../src/protocol/live/live-reads.ts";
+import {
+  ANSWER_ROOM_RETRY_MS,
+  type EventSource,
+  LIVE_READS_PER_TURN,
+  LiveReads,
+  type NextChunk,
+  type TakeRoom,
+} from "../../../src/protocol/live/live-reads.ts";
 import type { ReadRequest } from "../../../src/streams/stream-service.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";

@@ -1,8 +1,8 @@
 import { afterEach, expect, test } from "bun:test";
 import { systemClock } from "../../../src/lib/clock.ts";
-import { FORWARD_BUFFER_BYTES, KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { AnswerRoom } from "../../../src/protocol/http/response-budget.ts";
-import { type OwnerAnswer, OwnerConnection } from "../../../src/protocol/proxy/connection.ts";
+import { FORWARD_BUFFER_BYTES, type OwnerAnswer, OwnerConnection } from "../../../src/protocol/proxy/connection.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 

@@ -5,14 +5,7 @@ import { connect } from "node:net";
 import type { Socket } from "bun";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import {
-  FORWARD_BUFFER_BYTES,
-  FORWARD_CONNECT_MS,
-  FORWARD_LOOK_MS,
-  FORWARD_SILENCE_MS,
-  MIB,
-  REQUEST_BYTES_DEFAULT,
-} from "../../../src/lib/limits.ts";
+import { MIB, REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
 import type { Route } from "../../../src/ownership/router.ts";
 import { createDurableStreamsListener } from "../../../src/protocol/durable-streams/listener.ts";
 import { openExchange } from "../../../src/protocol/http/exchange.ts";
@@ -22,7 +15,10 @@ import { RequestBodies } from "../../../src/protocol/http/request-body.ts";
 import { Traffic } from "../../../src/protocol/http/request-stats.ts";
 import { createPicoListener } from "../../../src/protocol/pico/listener.ts";
 import type { ProtocolContext } from "../../../src/protocol/pipeline/context.ts";
-import { RequestForwarder } from "../../../src/protocol/proxy/forwarder.ts";
+import { FORWARD_BUFFER_BYTES } from "../../../src/protocol/proxy/connection.ts";
+import { FORWARD_CONNECT_MS } from "../../../src/protocol/proxy/connection-pool.ts";
+import { FORWARD_LOOK_MS, RequestForwarder } from "../../../src/protocol/proxy/forwarder.ts";
+import { FORWARD_SILENCE_MS } from "../../../src/protocol/proxy/limits.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { openSocket } from "../../e2e/cluster/open-sockets.ts";

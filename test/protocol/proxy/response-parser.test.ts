@@ -1,6 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { FORWARD_HEAD_BYTES_MAX } from "../../../src/lib/limits.ts";
-import { AnswerParser, MalformedAnswer } from "../../../src/protocol/proxy/response-parser.ts";
+import { AnswerParser, FORWARD_HEAD_BYTES_MAX, MalformedAnswer } from "../../../src/protocol/proxy/response-parser.ts";
 
 const latin1 = (text: string) => Uint8Array.from(Buffer.from(text, "latin1"));
 

@@ -1,5 +1,6 @@
 /** Stops processes in the middle of something (SIGSTOP), for moments and for longer than every limit. */
-import { FAILOVER_TIMEOUT_MS_MIN } from "../../../src/lib/limits.ts";
+
+import { FAILOVER_TIMEOUT_MS_MIN } from "../../../src/config/limits.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 

@@ -1,5 +1,7 @@
 /** Takes a service away for a while: for everybody, or for one host that is cut off from it. Or makes it slow. */
-import { PREPARED_OBJECT_GRACE_MS, PREPARED_OBJECT_TTL_MS } from "../../../src/lib/limits.ts";
+
+import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
+import { PREPARED_OBJECT_GRACE_MS } from "../../../src/metadata/membership/limits.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 import type { SimService } from "../seams/service-link.ts";

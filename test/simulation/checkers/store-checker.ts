@@ -2,10 +2,11 @@
  * Holds the bucket against the reference state: each delete against the record that allows it and the marker
  * that protects it, each marker against the log, and, once everything has settled, each key against what is known.
  */
+
+import { LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
 import { decodeMarker, parseMarkerKey, type StoreMarker } from "../../../src/engine/gc/markers.ts";
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { LATE_WRITE_MS } from "../../../src/lib/limits.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import type { MetadataState } from "../../../src/metadata/state/state.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";

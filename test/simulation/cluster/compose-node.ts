@@ -2,6 +2,7 @@
 
 import { orderRemoval, orderSlots, orderTransfer } from "../../../src/admin/service/operations.ts";
 import { EXCLUSIVE_LIFE, UNPROVEN_LIFE } from "../../../src/backends/incarnation-lock.ts";
+import { RECOVERY_BATCH_BYTES } from "../../../src/core/limits.ts";
 import { NodeCore } from "../../../src/core/node-core.ts";
 import type { NodeCoreComponents, NodeCoreSettings } from "../../../src/core/options.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
@@ -9,7 +10,6 @@ import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { type ErrorCode, isPicoError } from "../../../src/lib/errors.ts";
 import { sameRegistration } from "../../../src/lib/identity/registration.ts";
-import { RECOVERY_BATCH_BYTES } from "../../../src/lib/limits.ts";
 import { type SimulationOptions, walKindOf } from "../scenario/options.ts";
 import { ServiceLink } from "../seams/service-link.ts";
 import { SimLocalDirectory } from "../seams/sim-local-directory.ts";

@@ -2,8 +2,7 @@
  * Makes snapshots come after as few commands as the options say: each applied command counts for many.
  * A run has hundreds of commands, and the server's own distance between two snapshots is a thousand.
  */
-import { SNAPSHOT_EVERY_COMMANDS } from "../../../src/lib/limits.ts";
-import { Snapshotter } from "../../../src/metadata/log/snapshotter.ts";
+import { SNAPSHOT_EVERY_COMMANDS, Snapshotter } from "../../../src/metadata/log/snapshotter.ts";
 
 const { noteApplied } = Snapshotter.prototype;
 

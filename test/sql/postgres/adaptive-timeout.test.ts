@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
-import { POSTGRES_FAILOVER_CALL_MS, SQL_CALL_TIMEOUT_MS } from "../../../src/lib/limits.ts";
 import { PostgresPatience } from "../../../src/sql/postgres/adaptive-timeout.ts";
+import { POSTGRES_FAILOVER_CALL_MS } from "../../../src/sql/postgres/limits.ts";
+import { SQL_CALL_TIMEOUT_MS } from "../../../src/sql/sqlite/limits.ts";
 
 test("patience doubles with each silence up to that of any call, and an answer ends it", () => {
   const patience = new PostgresPatience();

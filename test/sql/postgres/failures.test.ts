@@ -7,25 +7,21 @@ import { POSTGRES_DATABASE, startPostgres } from "../../../scripts/postgres.ts";
 import { BackgroundLoop } from "../../../src/lib/async/background-loop.ts";
 import { type Clock, sleep, systemClock } from "../../../src/lib/clock.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import {
-  FAILOVER_TIMEOUT_MS_DEFAULT,
-  HEARTBEAT_INTERVAL_MS,
-  POSTGRES_LISTEN_CHECK_MS,
-  POSTGRES_LISTEN_RETRY_MIN_MS,
-  POSTGRES_STATEMENT_TIMEOUT_MS,
-  POSTGRES_TRUNCATE_ROWS,
-  SQL_CALL_TIMEOUT_MS,
-} from "../../../src/lib/limits.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/lib/limits.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { silentLogger } from "../../../src/lib/telemetry/log.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../../src/metadata/membership/limits.ts";
 import { awaitStandstill } from "../../../src/metadata/membership/predecessor-monitor.ts";
 import { MetadataLog } from "../../../src/metadata/metadata-log.ts";
 import type { PostgresPlace } from "../../../src/sql/postgres/config.ts";
 import { isRefusedForGood } from "../../../src/sql/postgres/errors.ts";
+import { POSTGRES_STATEMENT_TIMEOUT_MS } from "../../../src/sql/postgres/limits.ts";
+import { POSTGRES_LISTEN_CHECK_MS, POSTGRES_LISTEN_RETRY_MIN_MS } from "../../../src/sql/postgres/notify-listener.ts";
 import { PostgresPool } from "../../../src/sql/postgres/pool.ts";
-import { PostgresStore } from "../../../src/sql/postgres/postgres-store.ts";
+import { POSTGRES_TRUNCATE_ROWS, PostgresStore } from "../../../src/sql/postgres/postgres-store.ts";
 import { PostgresSession } from "../../../src/sql/postgres/session.ts";
 import type { BatchInsert } from "../../../src/sql/sql-store.ts";
+import { SQL_CALL_TIMEOUT_MS } from "../../../src/sql/sqlite/limits.ts";
 import { createCommand } from "../../metadata/log-fixture.ts";
 import { nodeName, registerCommand, StateFixture } from "../../metadata/state-fixture.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";

@@ -2,12 +2,14 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../src/lib/errors.ts";
-import { OBJECT_BYTES_TARGET, S3_ATTEMPTS_MAX, S3_CALL_TIMEOUT_MS, S3_OBJECT_BYTES_MAX } from "../../../src/lib/limits.ts";
+import { OBJECT_BYTES_TARGET } from "../../../src/lib/limits.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import type { Logger } from "../../../src/lib/telemetry/log.ts";
 import { listAll } from "../../../src/storage/object-store.ts";
 import { probeObjectStore } from "../../../src/storage/object-store-probe.ts";
 import { S3ObjectStore } from "../../../src/storage/s3/s3-object-store.ts";
+import { S3_CALL_TIMEOUT_MS, S3_OBJECT_BYTES_MAX } from "../../../src/storage/s3/transport/limits.ts";
+import { S3_ATTEMPTS_MAX } from "../../../src/storage/s3/transport/retry.ts";
 import { FAKE_BUCKET, type FakeAnswer, type FakeRequest, FakeS3, type Habits, refusal } from "../../support/fake-s3.ts";
 import { HastyClock } from "../../support/hasty-clock.ts";
 import { setAwsEnvironment, useTestCredentials } from "../../support/minio.ts";

@@ -1,7 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
+import { STALL_ANSWER_MS } from "../../../src/engine/wal/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { PAGE_BYTES_MAX, PROPOSAL_WAIT_MS, STALL_ANSWER_MS, STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
+import { PAGE_BYTES_MAX, PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { CreateRequest, CreateResult } from "../../../src/streams/stream-service.ts";
 import { codeOf } from "../../support/code-of.ts";

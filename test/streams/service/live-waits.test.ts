@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { SESSION_IDLE_MS, SSE_HEARTBEAT_MS } from "../../../src/lib/limits.ts";
+import { SSE_HEARTBEAT_MS } from "../../../src/lib/limits.ts";
+import { SESSION_IDLE_MS } from "../../../src/streams/sessions/session-table.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 import { listenTo } from "../../support/test-listener.ts";

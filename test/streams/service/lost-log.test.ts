@@ -1,9 +1,10 @@
 /** What was acknowledged and never uploaded is gone with a write-ahead log that is lost and given up. What comes then must not be. */
 import { describe, expect, test } from "bun:test";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { MIB, SESSION_IDLE_MS } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/limits.ts";
 import { listAll } from "../../../src/storage/object-store.ts";
 import { CommittedReads } from "../../../src/streams/service/committed-reads.ts";
+import { SESSION_IDLE_MS } from "../../../src/streams/sessions/session-table.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { bodiesOf, TestNode, type TestNodeOptions } from "../../support/test-node.ts";

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { MIB, PRODUCER_ID_BYTES_MAX, PRODUCER_IDLE_MS, PRODUCERS_MAX, SESSION_IDLE_MS } from "../../../src/lib/limits.ts";
+import { MIB, PRODUCER_ID_BYTES_MAX, PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../src/lib/limits.ts";
+import { SESSION_IDLE_MS } from "../../../src/streams/sessions/session-table.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";

@@ -3,12 +3,18 @@ import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { PRODUCERS_MAX, PROPOSAL_WAIT_MS, SESSION_IDLE_MS, SESSION_IDLE_MS_MIN, SESSION_PRODUCERS_MAX } from "../../../src/lib/limits.ts";
+import { PRODUCERS_MAX, PROPOSAL_WAIT_MS } from "../../../src/lib/limits.ts";
 import type { Command, ForkOrigin } from "../../../src/metadata/commands/command.ts";
 import { MemoryObjectStore } from "../../../src/storage/memory-object-store.ts";
 import { OPEN_GATE } from "../../../src/streams/ownership-gate.ts";
 import type { StreamSession } from "../../../src/streams/sessions/session.ts";
-import { initialTailState, SessionTable } from "../../../src/streams/sessions/session-table.ts";
+import {
+  initialTailState,
+  SESSION_IDLE_MS,
+  SESSION_IDLE_MS_MIN,
+  SESSION_PRODUCERS_MAX,
+  SessionTable,
+} from "../../../src/streams/sessions/session-table.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";

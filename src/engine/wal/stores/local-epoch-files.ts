@@ -6,7 +6,6 @@
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { WAL_FILES_READ_MAX } from "../../../lib/limits.ts";
 import type { LocalDirectory } from "../../../storage/file/wal-directory.ts";
 import {
   FRAME_HEADER_BYTES,
@@ -17,6 +16,9 @@ import {
   WAL_PAGE_BYTES,
 } from "./local-file-format.ts";
 import { closeQuietly, type FrameFile } from "./local-file-pool.ts";
+
+/** WAL files of one life that a start scans at once, each through a buffer of 1 MiB. */
+const WAL_FILES_READ_MAX = 4;
 
 export interface WalLife {
   readonly registration: RegistrationName;

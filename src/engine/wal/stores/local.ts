@@ -21,7 +21,7 @@
 import { assert } from "../../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { SEGMENTS_IN_FLIGHT_LOCAL, WAL_FILE_BYTES, WAL_FIRST_FILE_BYTES } from "../../../lib/limits.ts";
+import { MIB, SEGMENTS_IN_FLIGHT_LOCAL, WAL_FILE_BYTES } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import { isOutOfDescriptors } from "../../../storage/file/errors.ts";
 import type { LocalDirectory, LocalFile } from "../../../storage/file/wal-directory.ts";
@@ -38,6 +38,9 @@ import {
   type WalFileName,
 } from "./local-file-format.ts";
 import { closeQuietly, type FrameFile, WalFilePool } from "./local-file-pool.ts";
+
+/** Size of the first files of a local WAL. */
+const WAL_FIRST_FILE_BYTES = 4 * MIB;
 
 export interface LocalDiskWalOptions {
   readonly directory: LocalDirectory;

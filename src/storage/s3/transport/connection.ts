@@ -12,15 +12,21 @@
 import { type S3Client, S3ServiceException } from "@aws-sdk/client-s3";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { S3_ERROR_BYTES_MAX, S3_OBJECT_BYTES_MAX, S3_WATCHED_BYTES_MIN } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/limits.ts";
 import { formatS3Place, type S3Place } from "./config.ts";
 import { type CredentialProvider, type Credentials, standardCredentials } from "./credentials.ts";
 import { type ObjectEndpoint, openClient } from "./endpoint.ts";
 import { readErrorDocument } from "./error-xml.ts";
 import { badAnswer, connectionFailure, credentialFailure, refusalOf, S3Error } from "./errors.ts";
+import { S3_OBJECT_BYTES_MAX } from "./limits.ts";
 import type { Receiving } from "./retry.ts";
 import { EMPTY_SHA256, hashBody } from "./sha256.ts";
 import { S3Signer } from "./sigv4.ts";
+
+/** The progress of responses larger than this is checked while they arrive. */
+const S3_WATCHED_BYTES_MIN = 64 * KIB;
+/** What is read of the body of an answer that is an error, or of one to a write. */
+const S3_ERROR_BYTES_MAX = 64 * KIB;
 
 /** Refusals that other credentials may get past: those that we have were replaced, or have expired. */
 const STALE_CREDENTIALS_CODES: ReadonlySet<string> = new Set([

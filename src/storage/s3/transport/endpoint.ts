@@ -3,9 +3,9 @@
  * (`AWS_REGION`, `AWS_ENDPOINT_URL_S3`, ...) and the profile. No request is sent.
  */
 import { HeadObjectCommand, S3Client } from "@aws-sdk/client-s3";
-import { S3_CONTROL_SOCKETS_MAX } from "../../../lib/limits.ts";
 import { hasNamesBelow, type S3Place } from "./config.ts";
 import type { CredentialProvider } from "./credentials.ts";
+import { S3_CONTROL_SOCKETS_MAX } from "./limits.ts";
 
 /** For a store of its own that has no regions. */
 const REGION_DEFAULT = "us-east-1";

@@ -8,22 +8,18 @@ import { backOffMs } from "../../../lib/async/backoff.ts";
 import { CallGate } from "../../../lib/async/semaphore.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import {
-  S3_ATTEMPT_TIMEOUT_MS,
-  S3_ATTEMPTS_MAX,
-  S3_CALL_TIMEOUT_MS,
-  S3_READ_TIMEOUT_MS_MAX,
-  S3_READS_MAX,
-  S3_RETRY_MS_MAX,
-  S3_RETRY_MS_MIN,
-  S3_WRITES_MAX,
-} from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import { transferMs } from "../../../lib/transfer-time.ts";
 import type { S3Place } from "./config.ts";
 import { TransferDeadline } from "./download-timeout.ts";
 import { connectionFailure, lateAnswer, S3Error, storeError } from "./errors.ts";
+import { S3_ATTEMPT_TIMEOUT_MS, S3_CALL_TIMEOUT_MS, S3_READ_TIMEOUT_MS_MAX, S3_READS_MAX, S3_WRITES_MAX } from "./limits.ts";
 import { WriteTimes } from "./upload-timeout.ts";
+
+/** Attempts of one call, and the backoff between them. */
+export const S3_ATTEMPTS_MAX = 5;
+const S3_RETRY_MS_MIN = 50;
+export const S3_RETRY_MS_MAX = 2_000;
 
 export interface S3Call {
   /** For messages: `create`. */

@@ -3,8 +3,13 @@
  * megabyte a second is found out by writes that run out of time: each doubles what the next ones get. One that needs less than half of
  * its time halves it again.
  */
-import { OBJECT_CREATE_MS_MAX, S3_CALL_TIMEOUT_MS, S3_SLOW_WRITE_BYTES_MIN, S3_WRITE_PATIENCE_MAX } from "../../../lib/limits.ts";
+import { MIB, OBJECT_CREATE_MS_MAX } from "../../../lib/limits.ts";
 import { transferMs } from "../../../lib/transfer-time.ts";
+import { S3_CALL_TIMEOUT_MS } from "./limits.ts";
+
+/** From this size on a write that runs out of time says that the way is slow. Writes are given at most so many times that for their bytes. */
+const S3_SLOW_WRITE_BYTES_MIN = MIB;
+const S3_WRITE_PATIENCE_MAX = 16;
 
 export class WriteTimes {
   /** How many times as long as at first. */
