@@ -1,76 +1,261 @@
-/** Rules about the sources as a whole that no type expresses. */
-import { expect, test } from "bun:test";
-import { join } from "node:path";
-import { Glob } from "bun";
+/** Rules about `src/` as a whole that no type can express: which folder may import which, and where the outside world enters. */
+import { describe, expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { join, posix } from "node:path";
+import { Glob, Transpiler } from "bun";
+import ts from "typescript";
 
-const sources = await readSources();
+/** Every folder of `src/`, bottom layer first. A file may import from its own folder and from earlier ones. */
+const FOLDER_ORDER: readonly string[] = [
+  "lib",
+  "lib/identity",
+  "lib/collections",
+  "lib/telemetry",
+  "lib/async",
+  "storage",
+  "storage/file",
+  "storage/s3/transport",
+  "storage/s3",
+  "sql",
+  "sql/sqlite",
+  "sql/postgres",
+  "metadata/commands",
+  "metadata/state",
+  "metadata/apply",
+  "metadata/log",
+  "metadata/membership",
+  "metadata",
+  "engine/records",
+  "engine/wal",
+  "engine/wal/stores",
+  "engine/log-cache",
+  "engine/objects",
+  "engine/read",
+  "engine/gc",
+  "engine/upload",
+  "engine/compaction",
+  "engine/scrub",
+  "engine",
+  "engine/recovery",
+  "mirror",
+  "streams",
+  "streams/sessions",
+  "streams/service",
+  "ownership",
+  "protocol/wire",
+  "protocol/codec",
+  "protocol/http",
+  "protocol/live",
+  "protocol/proxy",
+  "protocol/pipeline",
+  "protocol/pico",
+  "protocol/durable-streams",
+  "config",
+  "backends",
+  "backup",
+  "restore",
+  "core",
+  "admin/schemas",
+  "admin/metrics",
+  "admin/service",
+  "admin/http",
+  "admin/openapi",
+  "admin/routes",
+  "admin",
+  "doctor",
+  "node",
+  "client/core",
+  "client/http",
+  "client/live",
+  "client/producer",
+  "client/pico",
+  "client/durable-streams",
+  "client",
+  "cli/framework",
+  "cli/connection",
+  "cli/streams",
+  "cli/append",
+  "cli/server",
+  "cli/admin",
+  "cli/completion",
+  "cli",
+];
 
-/** Imports go down only; folders of one level do not know each other. The operators' listener shares the protocols' HTTP parts. */
-const levels: Readonly<Record<string, number>> = {
-  lib: 0,
-  storage: 1,
-  sql: 2,
-  metadata: 3,
-  engine: 4,
-  mirror: 5,
-  streams: 6,
-  ownership: 7,
-  protocol: 8,
-  config: 9,
-  backends: 10,
-  backup: 11,
-  restore: 12,
-  core: 13,
-  admin: 14,
-  doctor: 15,
-  node: 16,
-  client: 17,
-  cli: 18,
-};
+/** Pairs of folders that do not import each other, whatever their order. Subfolders are included. */
+const INDEPENDENT_FOLDERS: readonly (readonly [string, string])[] = [
+  ["storage/", "sql/"],
+  ["engine/", "mirror/"],
+  ["protocol/pico/", "protocol/durable-streams/"],
+  ["client/pico/", "client/durable-streams/"],
+];
 
-/** The client runs in programs that have no seams of ours; its defaults are the globals, all in one file. */
-const CLIENT_SEAMS = "client/core/environment.ts";
+/** The client ships to browsers and Node, so it must not pull in the server. */
+const CLIENT_MAY_IMPORT = ["client/", "lib/", "protocol/wire/", "protocol/codec/"];
+const CLIENT_MAY_IMPORT_TYPES = ["engine/records/record.ts"];
 
-/** Calls that the linter cannot tell by a global's name (timers, `fetch` and `process` are its part), and where they may be. */
-const edges: readonly { readonly call: RegExp; readonly allowed: readonly string[] }[] = [
-  { call: /\bDate\.now\(|\bnew Date\(\)/, allowed: ["lib/clock.ts", "storage/", "sql/", CLIENT_SEAMS] },
-  { call: /\bMath\.random\(|\bcrypto\.(getRandomValues|randomUUID|randomBytes)\(/, allowed: ["lib/random.ts", CLIENT_SEAMS] },
+/** The client's default clock and randomness are the globals, all used in this one file. */
+const CLIENT_ENVIRONMENT = "client/core/environment.ts";
+
+/** Calls that the linter cannot recognize by a global's name (it covers timers, `fetch` and `process`), and where they are allowed. */
+const EDGES: readonly { readonly call: RegExp; readonly allowed: readonly string[] }[] = [
+  { call: /\bDate\.now\(|\bnew Date\b(?!\([^)])/, allowed: ["lib/clock.ts", "storage/", "sql/", CLIENT_ENVIRONMENT] },
+  { call: /\bMath\.random\(|\bcrypto\.(getRandomValues|randomUUID|randomBytes)\(/, allowed: ["lib/random.ts", CLIENT_ENVIRONMENT] },
   { call: /\bcrypto\.subtle\b|\bBun\.(file|write|spawn)\b/, allowed: ["storage/", "sql/"] },
   { call: /\bBun\.env\b|\bBun\.sleep\b/, allowed: [] },
 ];
 
-async function readSources(): Promise<ReadonlyMap<string, string>> {
-  const root = join(import.meta.dir, "../src");
-  const texts = new Map<string, string>();
-  for await (const path of new Glob("**/*.ts").scan(root)) {
-    const text = await Bun.file(join(root, path)).text();
-    // Comments may name what the code must not call.
-    texts.set(path.replaceAll("\\", "/"), text.replace(/\/\*[\s\S]*?\*\/|(?<=^|\s)\/\/.*$/gm, ""));
-  }
-  return texts;
+/** Source text by path below `src/`. */
+type Sources = ReadonlyMap<string, string>;
+
+interface Import {
+  readonly from: string;
+  readonly to: string;
+  readonly isTypeOnly: boolean;
 }
 
-test("imports between the folders of src follow the design, never back", () => {
-  const wrong: string[] = [];
-  for (const [path, text] of sources) {
-    const from = path.split("/")[0] ?? "";
-    for (const [, relative = ""] of text.matchAll(/(?:from|import)\s*\(?\s*"(\.[^"]*\.ts)"/g)) {
-      const to = join(path, "..", relative).split("/")[0] ?? "";
-      const [above, below] = [levels[from], levels[to]];
-      if (from !== to && (above === undefined || below === undefined || above <= below)) wrong.push(`${path} imports ${to}/`);
-    }
+function readSources(): Sources {
+  const root = join(import.meta.dir, "../src");
+  const paths = [...new Glob("**/*.ts").scanSync(root)].sort();
+  return new Map(paths.map((path) => [path.replaceAll("\\", "/"), readFileSync(join(root, path), "utf8")]));
+}
+
+/** Finds relative imports of every form: static, dynamic, type-only and re-exports. */
+function findImports(sources: Sources): Import[] {
+  const imports: Import[] = [];
+  for (const [from, text] of sources) {
+    const add = (specifier: ts.Node | undefined, isTypeOnly: boolean): void => {
+      if (specifier === undefined || !ts.isStringLiteralLike(specifier) || !specifier.text.startsWith(".")) return;
+      const to = posix.join(posix.dirname(from), specifier.text);
+      // The version number comes from the manifest.
+      if (to !== "../package.json") imports.push({ from, to, isTypeOnly });
+    };
+    const visit = (node: ts.Node): void => {
+      if (ts.isImportDeclaration(node)) add(node.moduleSpecifier, node.importClause?.isTypeOnly ?? false);
+      else if (ts.isExportDeclaration(node)) add(node.moduleSpecifier, node.isTypeOnly);
+      else if (ts.isImportTypeNode(node) && ts.isLiteralTypeNode(node.argument)) add(node.argument.literal, true);
+      else if (ts.isCallExpression(node) && node.expression.kind === ts.SyntaxKind.ImportKeyword) add(node.arguments[0], false);
+      ts.forEachChild(node, visit);
+    };
+    visit(ts.createSourceFile(from, text, ts.ScriptTarget.Latest));
   }
-  expect(wrong).toEqual([]);
-  expect(sources.size).toBeGreaterThan(10);
+  return imports;
+}
+
+function findUnlistedFolders(sources: Sources): string[] {
+  const folders = new Set([...sources.keys()].map((path) => posix.dirname(path)));
+  return [...folders].filter((folder) => !FOLDER_ORDER.includes(folder));
+}
+
+function findForbiddenImports(sources: Sources, imports: readonly Import[] = findImports(sources)): string[] {
+  return imports.flatMap((found) => {
+    const reason = sources.has(found.to) ? whyForbidden(found) : "not a file of src";
+    return reason === null ? [] : [`${found.from} imports ${found.to}: ${reason}`];
+  });
+}
+
+function whyForbidden({ from, to, isTypeOnly }: Import): string | null {
+  if (FOLDER_ORDER.indexOf(posix.dirname(to)) > FOLDER_ORDER.indexOf(posix.dirname(from))) return "a later folder";
+  for (const [left, right] of INDEPENDENT_FOLDERS) {
+    if ((from.startsWith(left) && to.startsWith(right)) || (from.startsWith(right) && to.startsWith(left))) return "independent folders";
+  }
+  if (!from.startsWith("client/")) return null;
+  const allowed = isTypeOnly ? [...CLIENT_MAY_IMPORT, ...CLIENT_MAY_IMPORT_TYPES] : CLIENT_MAY_IMPORT;
+  return allowed.some((prefix) => to.startsWith(prefix)) ? null : "server code in the client";
+}
+
+/** Reports at least one cycle in each group of files that import each other. */
+function findCycles(sources: Sources, imports: readonly Import[] = findImports(sources)): string[] {
+  const importsByFile = Map.groupBy(imports, ({ from }) => from);
+  const cycles: string[] = [];
+  const visited = new Set<string>();
+  const visit = (file: string, trail: readonly string[]): void => {
+    if (trail.includes(file)) cycles.push([...trail.slice(trail.indexOf(file)), file].join(" -> "));
+    if (visited.has(file)) return;
+    visited.add(file);
+    for (const { to } of importsByFile.get(file) ?? []) visit(to, [...trail, file]);
+  };
+  for (const file of sources.keys()) visit(file, []);
+  return cycles;
+}
+
+function findMisplacedCalls(sources: Sources): string[] {
+  // Transpiling drops the comments, which may name what the code must not call.
+  const transpiler = new Transpiler({ loader: "ts", deadCodeElimination: false });
+  return [...sources].flatMap(([path, text]) => {
+    const code = transpiler.transformSync(text);
+    return EDGES.flatMap(({ call, allowed }) => {
+      const found = call.exec(code)?.[0];
+      return found === undefined || allowed.some((prefix) => path.startsWith(prefix)) ? [] : [`${path} calls ${found}`];
+    });
+  });
+}
+
+describe("src", () => {
+  const sources = readSources();
+  const imports = findImports(sources);
+
+  test("the folder order lists exactly the folders that exist", () => {
+    expect(findUnlistedFolders(sources)).toEqual([]);
+    const folders = new Set([...sources.keys()].map((path) => posix.dirname(path)));
+    expect(FOLDER_ORDER.filter((folder) => !folders.has(folder))).toEqual([]);
+  });
+
+  test("imports follow the folder order", () => {
+    expect(findForbiddenImports(sources, imports)).toEqual([]);
+  });
+
+  test("there is no import cycle, type-only imports included", () => {
+    expect(findCycles(sources, imports)).toEqual([]);
+  });
+
+  test("time, randomness, the network and the environment enter at the edges only", () => {
+    expect(findMisplacedCalls(sources)).toEqual([]);
+  });
 });
 
-test("time, randomness, the network and the environment enter at the edges only", () => {
-  const wrong: string[] = [];
-  for (const [path, text] of sources) {
-    for (const { call, allowed } of edges) {
-      const found = call.exec(text)?.[0];
-      if (found !== undefined && !allowed.some((place) => path.startsWith(place))) wrong.push(`${path} calls ${found}`);
-    }
-  }
-  expect(wrong).toEqual([]);
+describe("the checks detect", () => {
+  const sourcesOf = (files: Record<string, string>): Sources => new Map(Object.entries(files));
+
+  test.each([
+    'import { a } from "../../streams/a.ts";',
+    'import type { A } from "../../streams/a.ts";',
+    'import "../../streams/a.ts";',
+    'export { a } from "../../streams/a.ts";',
+    'const load = () => import("../../streams/a.ts");',
+    'type A = import("../../streams/a.ts").A;',
+  ])("an import from a later folder: %s", (text) => {
+    const sources = sourcesOf({ "engine/wal/a.ts": text, "streams/a.ts": "" });
+    expect(findForbiddenImports(sources)).toEqual(["engine/wal/a.ts imports streams/a.ts: a later folder"]);
+  });
+
+  test.each([
+    ["sql/a.ts", "storage/file/a.ts", "independent folders"],
+    ["mirror/a.ts", "engine/wal/a.ts", "independent folders"],
+    ["protocol/durable-streams/a.ts", "protocol/pico/a.ts", "independent folders"],
+    ["client/durable-streams/a.ts", "client/pico/a.ts", "independent folders"],
+    ["client/core/a.ts", "protocol/http/a.ts", "server code in the client"],
+    ["client/core/a.ts", "engine/records/record.ts", "server code in the client"],
+  ])("%s importing %s", (from, to, reason) => {
+    const sources = sourcesOf({ [from]: `import { a } from "${posix.relative(posix.dirname(from), to)}";`, [to]: "" });
+    expect(findForbiddenImports(sources)).toEqual([`${from} imports ${to}: ${reason}`]);
+  });
+
+  test("an import from outside src", () => {
+    const sources = sourcesOf({ "lib/a.ts": 'import { b } from "../../test/b.ts";' });
+    expect(findForbiddenImports(sources)).toEqual(["lib/a.ts imports ../test/b.ts: not a file of src"]);
+  });
+
+  test("a cycle that closes through a type", () => {
+    const sources = sourcesOf({ "lib/a.ts": 'import { b } from "./b.ts";', "lib/b.ts": 'import type { A } from "./a.ts";' });
+    expect(findCycles(sources)).toEqual(["lib/a.ts -> lib/b.ts -> lib/a.ts"]);
+  });
+
+  test("a folder that is not in the order", () => {
+    expect(findUnlistedFolders(sourcesOf({ "engine/extra/a.ts": "", "engine/a.ts": "" }))).toEqual(["engine/extra"]);
+  });
+
+  test.each(["Date.now()", "new Date()", "Math.random()", "Bun.env"])("%s in code, but not in a comment", (call) => {
+    const sources = sourcesOf({ "engine/a.ts": `export const a = ${call};`, "engine/b.ts": `// ${call}` });
+    expect(findMisplacedCalls(sources)).toEqual([expect.stringMatching(/^engine\/a\.ts calls /)]);
+  });
 });
