@@ -3,10 +3,9 @@
  * the dashboard's pages. No `GET` of the API opens a stream or queries the database, so the listener responds
  * from the first moment of startup, however long the WAL replay takes.
  */
-import type { Exchange } from "../protocol/http/exchange.ts";
+import type { Exchange, ExchangeHandler } from "../protocol/http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../protocol/http/listener.ts";
-import { judgeExchange, refusing, withExchange } from "../protocol/pipeline/middleware.ts";
-import type { MaybePromise } from "../streams/stream-service.ts";
+import { Pipeline, type PipelineProtocol } from "../protocol/pipeline/pipeline.ts";
 import { createAdminApi } from "./api.ts";
 import { toApiRequest } from "./http/api-request.ts";
 import type { AdminContext } from "./http/context.ts";
@@ -15,28 +14,21 @@ import { errorResponse, preflightResponse, thrownErrorResponse } from "./http/re
 import { StaticFiles } from "./http/static-files.ts";
 
 export function createAdminListener(context: AdminContext): HttpListener {
-  const { policy, log, pico } = context;
+  const { policy, clock, log, pico } = context;
   const api = createAdminApi(context);
   const files = new StaticFiles(context.files);
 
-  function handle(exchange: Exchange): MaybePromise<Response> {
-    // The Pico protocol makes its own checks and has its own error format.
-    if (isBelowPico(exchange.rawPath)) return pico.handle(exchange);
-
-    const origin = judgeExchange(policy, exchange);
-    if (exchange.method === "OPTIONS") return preflightResponse(exchange);
-    if (!origin.isAllowed) {
-      const page = isLinkNavigation(exchange) ? files.handle(exchange) : null;
-      return page ?? errorResponse(exchange, 403, `refused: the ${origin.reason}`);
-    }
-
-    // An authentication check belongs here: every route and file is served below, and no request body has been read yet.
-
-    return files.handle(exchange) ?? api.handle(toApiRequest(exchange));
-  }
-
-  const handleError = (exchange: Exchange, error: unknown) => thrownErrorResponse(exchange, error, log);
-  return createHttpListener(context, withExchange(refusing(handle, handleError)), (error) => {
+  const protocol: PipelineProtocol = {
+    handle: (exchange) => files.handle(exchange) ?? api.handle(toApiRequest(exchange)),
+    preflight: preflightResponse,
+    errorResponse: (exchange, error) => thrownErrorResponse(exchange, error, log),
+    forbiddenOrigin: (exchange, reason) =>
+      (isLinkNavigation(exchange) ? files.handle(exchange) : null) ?? errorResponse(exchange, 403, `refused: the ${reason}`),
+  };
+  const pipeline = new Pipeline(protocol, { policy, clock });
+  // The Pico protocol has its own pipeline, with its own error format.
+  const handle: ExchangeHandler = (exchange) => (isBelowPico(exchange.rawPath) ? pico.handle(exchange) : pipeline.handle(exchange));
+  return createHttpListener(context, handle, (error) => {
     log.error("admin request failed before routing", { error });
     return Response.json({ error: "the server failed; its log has the cause" }, { status: 500 });
   });

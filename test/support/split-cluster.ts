@@ -13,7 +13,6 @@ import { type Exchange, targetOf } from "../../src/protocol/http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../../src/protocol/http/listener.ts";
 import type { BodyPieces } from "../../src/protocol/http/request-body.ts";
 import { roomOf } from "../../src/protocol/http/response-budget.ts";
-import { withExchange } from "../../src/protocol/pipeline/middleware.ts";
 import type { OwnerAnswer } from "../../src/protocol/proxy/connection.ts";
 import { OwnerConnections } from "../../src/protocol/proxy/connection-pool.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../src/protocol/wire/header-names.ts";
@@ -100,7 +99,7 @@ class Front {
   ) {
     this.#listener = createHttpListener(
       { clock: systemClock },
-      withExchange((exchange) => this.#answer(exchange)),
+      (exchange) => this.#answer(exchange),
       (error) => new Response(`the front failed: ${String(error)}`, { status: 502 }),
     );
     this.address = this.#listener.listen({ hostname: "127.0.0.1", port: 0 }).address;

@@ -2,16 +2,16 @@
  * Serves the Pico protocol under `/pico` on the admin listener, with the same handler as the Pico listener. It exists
  * for the pages served here, which may not call any other origin. The admin listener's origin policy applies.
  */
+import type { InvariantError } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { type Exchange, mountedAt } from "../../protocol/http/exchange.ts";
 import type { OriginPolicy } from "../../protocol/http/origin-policy.ts";
 import type { RequestObserver } from "../../protocol/http/request-stats.ts";
 import { openPicoContext, type PicoContext } from "../../protocol/pico/context.ts";
-import { createPicoHandler } from "../../protocol/pico/handler.ts";
-import { picoError } from "../../protocol/pico/responses.ts";
+import { picoProtocol } from "../../protocol/pico/handler.ts";
 import type { ProtocolContext } from "../../protocol/pipeline/context.ts";
-import { type ExchangeHandler, refusing, watched } from "../../protocol/pipeline/middleware.ts";
+import { Pipeline } from "../../protocol/pipeline/pipeline.ts";
 import { shorten } from "../../protocol/wire/quote-input.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 
@@ -34,26 +34,19 @@ export interface PicoMountDeps {
 }
 
 export class PicoMount {
-  readonly #handler: ExchangeHandler;
+  readonly #pipeline: Pipeline;
   #context: PicoContext | null = null;
   #isOpen = false;
 
   constructor({ policy, log, clock, observer }: PicoMountDeps) {
-    const pico = createPicoHandler({
-      policy,
-      log,
-      context: () => (this.#isOpen ? this.#context : null),
-      // A request that is in flight when the mount closes may still hit a broken invariant.
-      onInvariantBroken: (error) => this.#context?.onInvariantBroken(error),
-    });
-    const handler = refusing(
-      (exchange) => {
-        checkDestination(exchange);
-        return pico(exchange);
-      },
-      (exchange, error) => picoError(exchange, error, log),
-    );
-    this.#handler = watched(handler, clock, observer);
+    const pico = picoProtocol(() => (this.#isOpen ? this.#context : null), log);
+    const handle = (exchange: Exchange) => {
+      checkDestination(exchange);
+      return pico.handle(exchange);
+    };
+    // A request that is in flight when the mount closes may still hit a broken invariant.
+    const onInvariantBroken = (error: InvariantError) => this.#context?.onInvariantBroken(error);
+    this.#pipeline = new Pipeline({ ...pico, handle }, { policy, clock, observer, onInvariantBroken });
   }
 
   /** Starts serving the node's streams. Until then, every request fails with `unavailable`. */
@@ -69,7 +62,7 @@ export class PicoMount {
 
   /** Handles a request whose path satisfies `isBelowPico`. */
   handle(exchange: Exchange): MaybePromise<Response> {
-    return this.#handler(mountedAt(exchange, PICO_PATH));
+    return this.#pipeline.handle(mountedAt(exchange, PICO_PATH));
   }
 }
 

@@ -6,15 +6,16 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { WAITERS_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
 import { asksForCommitted, markCommitted } from "../http/committed-read.ts";
-import type { Exchange } from "../http/exchange.ts";
+import { type Exchange, methodNotAllowed } from "../http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../http/listener.ts";
 import { isNotModified, preconditionOf } from "../http/preconditions.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../http/response.ts";
 import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
-import { judgeExchange, methodNotAllowed, originPolicyOf, refusing, watched, withExchange } from "../pipeline/middleware.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
+import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { RoutedStreams } from "../pipeline/owner-routing.ts";
+import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { durableStreamsTailEtag } from "../wire/etag.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
@@ -33,12 +34,8 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   const context: DurableStreamsContext = { ...base, liveReads };
   const { router, forwarder = null } = base;
   const routed = new RoutedStreams({ router, forwarder, listener: "durableStreams", redirect: durableStreamsRedirect });
-  const policy = originPolicyOf(base.settings);
 
   function handle(exchange: Exchange): MaybePromise<Response> {
-    const verdict = judgeExchange(policy, exchange, base.forwardMarks);
-    if (exchange.method === "OPTIONS") return durableStreamsOptions(exchange);
-    if (!verdict.isAllowed) throw new PicoError("forbidden_origin", verdict.reason);
     if (exchange.rawPath === "/") return refuseRoot(exchange);
     const name = parseStreamName(exchange.rawPath);
     const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
@@ -47,11 +44,21 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
     return routed.follow(exchange, name, serve, asksForCommitted(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
   }
 
-  const handler = refusing(handle, (exchange, error) => durableStreamsError(exchange, error, base.log), {
-    onInvariantBroken: base.onInvariantBroken,
-    again: (exchange, error) => routed.again(exchange, error),
+  const protocol: PipelineProtocol = {
+    handle,
+    preflight: durableStreamsOptions,
+    errorResponse: (exchange, error) => durableStreamsError(exchange, error, base.log),
+    reroute: (exchange, error) => routed.again(exchange, error),
+    forwardMarks: () => base.forwardMarks,
+  };
+  const { settings, clock, observers, onInvariantBroken } = base;
+  const pipeline = new Pipeline(protocol, {
+    policy: originPolicyOf(settings),
+    clock,
+    observer: observers?.durableStreams,
+    onInvariantBroken,
   });
-  return createHttpListener(base, withExchange(watched(handler, base.clock, base.observers?.durableStreams)), (error) => {
+  return createHttpListener(base, pipeline.handle, (error) => {
     base.log.error("request failed before it reached the protocol", { error });
     return new Response("the server failed; its log has the cause", { status: 500, headers: { "content-type": "text/plain" } });
   });

@@ -3,7 +3,9 @@
  * answer to it carries. Made for each request of the hot path, so it makes nothing it does not need.
  */
 import type { Server } from "bun";
+import { PicoError } from "../../lib/errors.ts";
 import type { AnswerGate } from "../../streams/ownership-gate.ts";
+import type { MaybePromise } from "../../streams/stream-service.ts";
 import { NO_QUERY, QueryParameters } from "../wire/query.ts";
 import { type Operation, operationOf } from "./request-stats.ts";
 
@@ -49,6 +51,12 @@ export interface Exchange {
   error: unknown;
   /** What its answer passes before it leaves, where this node answers as the stream's owner; else null. */
   gate: AnswerGate | null;
+}
+
+export type ExchangeHandler = (exchange: Exchange) => MaybePromise<Response>;
+
+export function methodNotAllowed({ method }: Exchange): PicoError {
+  return new PicoError("method_not_allowed", `method ${method} is not supported here; the Allow header lists those that are`);
 }
 
 export function openExchange(request: Request, server: Server<unknown> | null): Exchange {

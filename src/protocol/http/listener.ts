@@ -4,12 +4,10 @@
  * (`docs/dependencies.md` explains why); the admin listener passes its API requests on to its own routes.
  */
 
-import type { Server } from "bun";
 import { Elysia } from "elysia";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
-import type { Exchange } from "./exchange.ts";
+import { type Exchange, type ExchangeHandler, openExchange } from "./exchange.ts";
 
 /**
  * The idle timeout of a connection, which also ends a stalled upload. Live reads are exempt (`suspendIdleTimer`): they
@@ -26,8 +24,6 @@ const IDLE_POLL_MS = 10;
  * `RequestBodies` enforces the real limit, from `Content-Length` or while reading.
  */
 const BUN_BODY_BYTES_MAX = Number.MAX_SAFE_INTEGER;
-
-export type RequestHandler = (request: Request, server: Server<unknown> | null) => MaybePromise<Response>;
 
 export interface ListenerTiming {
   readonly clock: Clock;
@@ -58,7 +54,7 @@ export interface HttpListener {
 /** `onFailure` turns an error that `handle` threw into a response. It must not throw. */
 export function createHttpListener(
   { clock, idleSeconds = IDLE_SECONDS }: ListenerTiming,
-  handle: RequestHandler,
+  handle: ExchangeHandler,
   onFailure: (error: unknown) => Response,
 ): HttpListener {
   const app = new Elysia({
@@ -66,7 +62,7 @@ export function createHttpListener(
   })
     .onError(({ error }) => onFailure(error))
     // A catch-all route would cost two router lookups and two more promises per request.
-    .onRequest(({ request, server }) => handle(request, server));
+    .onRequest(({ request, server }) => handle(openExchange(request, server)));
 
   return {
     listen({ hostname, port }) {

@@ -6,11 +6,10 @@
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { asksForCommitted, markCommitted } from "../http/committed-read.ts";
-import type { Exchange } from "../http/exchange.ts";
-import type { OriginPolicy } from "../http/origin-policy.ts";
+import { type Exchange, methodNotAllowed } from "../http/exchange.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
-import { type ExchangeHandler, judgeExchange, methodNotAllowed, refusing } from "../pipeline/middleware.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
+import type { PipelineProtocol } from "../pipeline/pipeline.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { PICO_HEADERS } from "../wire/header-names.ts";
 import { parseStreamName, reservedSegmentOf } from "../wire/stream-name.ts";
@@ -23,34 +22,24 @@ import { readCommittedFromPico, readFromPico } from "./read.ts";
 import { bodylessNotFound, picoError, picoOptions } from "./responses.ts";
 import { refuseUnbuilt } from "./unsupported.ts";
 
-export interface PicoHandlerParts {
-  /** Which pages may ask. */
-  readonly policy: OriginPolicy;
-  readonly log: ProtocolContext["log"];
-  /** Null while there is nothing to serve: `unavailable`. */
-  readonly context: () => PicoContext | null;
-  readonly onInvariantBroken: ProtocolContext["onInvariantBroken"];
+/** `context` returns null while the node is not serving. */
+export function picoProtocol(context: () => PicoContext | null, log: ProtocolContext["log"]): PipelineProtocol {
+  return {
+    handle: (exchange) => handle(context(), exchange),
+    preflight: picoOptions,
+    errorResponse: (exchange, error) => picoError(exchange, error, log),
+    reroute: (exchange, error) => context()?.routed.again(exchange, error) ?? Promise.reject(error),
+    forwardMarks: () => context()?.forwardMarks,
+  };
 }
 
-/** Answers everything; throws nothing. */
-export function createPicoHandler({ policy, log, context, onInvariantBroken }: PicoHandlerParts): ExchangeHandler {
-  function handle(exchange: Exchange): MaybePromise<Response> {
-    const ready = context();
-    const verdict = judgeExchange(policy, exchange, ready?.forwardMarks);
-    if (exchange.method === "OPTIONS") return picoOptions(exchange);
-    if (!verdict.isAllowed) throw new PicoError("forbidden_origin", verdict.reason);
-    if (ready === null) throw unavailable("this node is starting or stopping");
-    if (exchange.rawPath === "/") return handleRoot(ready, exchange);
-    const name = parseStreamName(exchange.rawPath);
-    exchange.gate = ready.gate ?? null;
-    const committed = asksForCommitted(exchange) ? () => dispatchCommitted(ready, exchange, name) : null;
-    return ready.routed.follow(exchange, name, () => dispatch(ready, exchange, name), committed);
-  }
-
-  return refusing(handle, (exchange, error) => picoError(exchange, error, log), {
-    onInvariantBroken,
-    again: (exchange, error) => context()?.routed.again(exchange, error) ?? Promise.reject(error),
-  });
+function handle(context: PicoContext | null, exchange: Exchange): MaybePromise<Response> {
+  if (context === null) throw unavailable("this node is starting or stopping");
+  if (exchange.rawPath === "/") return handleRoot(context, exchange);
+  const name = parseStreamName(exchange.rawPath);
+  exchange.gate = context.gate ?? null;
+  const committed = asksForCommitted(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
+  return context.routed.follow(exchange, name, () => dispatch(context, exchange, name), committed);
 }
 
 function dispatch(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {

@@ -1,0 +1,134 @@
+/**
+ * The steps that every HTTP request goes through, on every listener:
+ *
+ *  1. The origin check, and the response to a preflight.
+ *  2. Authentication. There is none yet; `#admit` marks its place.
+ *  3. The protocol's handler. If it finds that another node owns the stream, the request is routed again.
+ *  4. Any error becomes a response in the protocol's format.
+ *  5. The ownership check: a response that reports a stream's state waits until this node is known to still own the stream.
+ *  6. The response is counted.
+ *
+ * A handler that does not wait is served without creating a promise.
+ */
+import { InvariantError } from "../../lib/assert.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import type { MaybePromise } from "../../streams/stream-service.ts";
+import { dropBody, type Exchange, type ExchangeHandler } from "../http/exchange.ts";
+import type { ForwardMarks } from "../http/forward-headers.ts";
+import type { OriginPolicy } from "../http/origin-policy.ts";
+import type { RequestObserver } from "../http/request-stats.ts";
+import { toRefusal } from "../wire/error-table.ts";
+import { checkRequestOrigin } from "./origin-check.ts";
+import { ownedElsewhere } from "./owner-routing.ts";
+
+/** What a protocol, or the admin API, contributes to the pipeline. */
+export interface PipelineProtocol {
+  handle: ExchangeHandler;
+  preflight(exchange: Exchange): Response;
+  /** Must not throw. */
+  errorResponse(exchange: Exchange, error: unknown): Response;
+  /** Responds to a web page that is not allowed. @default a `forbidden_origin` error */
+  forbiddenOrigin?(exchange: Exchange, reason: string): MaybePromise<Response>;
+  /** Routes a request again after `handle` failed with an `ownedElsewhere` error. Rejects if there is no other node to try. */
+  reroute?(exchange: Exchange, error: unknown): Promise<Response>;
+  /** Recognizes requests that another node forwarded. */
+  forwardMarks?(): ForwardMarks | undefined;
+}
+
+export interface PipelineDeps {
+  readonly policy: OriginPolicy;
+  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly observer?: RequestObserver | undefined;
+  /** Stops the node. */
+  readonly onInvariantBroken?: (error: InvariantError) => void;
+}
+
+export class Pipeline {
+  constructor(
+    private readonly protocol: PipelineProtocol,
+    private readonly deps: PipelineDeps,
+  ) {}
+
+  /** Never throws or rejects. */
+  readonly handle: ExchangeHandler = (exchange) => {
+    const startedMs = this.deps.observer === undefined ? 0 : this.deps.clock.monotonicMs();
+    let response: MaybePromise<Response>;
+    try {
+      response = this.#admit(exchange) ?? this.protocol.handle(exchange);
+    } catch (error) {
+      return this.#fail(exchange, error, startedMs);
+    }
+    if (!(response instanceof Promise)) return this.#send(exchange, response, startedMs);
+    return response.then(
+      (ready) => this.#send(exchange, ready, startedMs),
+      (error: unknown) => this.#fail(exchange, error, startedMs),
+    );
+  };
+
+  /** Returns null if the request may go on to the protocol. Runs before the body is read. */
+  #admit(exchange: Exchange): MaybePromise<Response> | null {
+    const { protocol } = this;
+    const origin = checkRequestOrigin(this.deps.policy, exchange, protocol.forwardMarks?.());
+    if (exchange.method === "OPTIONS") return protocol.preflight(exchange);
+    if (!origin.isAllowed) {
+      if (protocol.forbiddenOrigin === undefined) throw new PicoError("forbidden_origin", origin.reason);
+      return protocol.forbiddenOrigin(exchange, origin.reason);
+    }
+    // Authentication belongs here: after preflights, which carry no credentials, and before every handler.
+    return null;
+  }
+
+  #fail(exchange: Exchange, error: unknown, startedMs: number): MaybePromise<Response> {
+    if (this.protocol.reroute === undefined || ownedElsewhere(error) === null) {
+      return this.#send(exchange, this.#errorResponse(exchange, error), startedMs);
+    }
+    return this.protocol
+      .reroute(exchange, error)
+      .catch((lastError: unknown) => this.#errorResponse(exchange, lastError))
+      .then((response) => this.#send(exchange, response, startedMs));
+  }
+
+  #errorResponse(exchange: Exchange, error: unknown): Response {
+    exchange.error = error;
+    if (error instanceof InvariantError) this.deps.onInvariantBroken?.(error);
+    return this.protocol.errorResponse(exchange, error);
+  }
+
+  /** The ownership check comes last, because the process may have been paused, and fenced, since it built the response. */
+  #send(exchange: Exchange, response: Response, startedMs: number): MaybePromise<Response> {
+    dropBody(exchange);
+    const { gate } = exchange;
+    if (gate === null || !reportsOwnerState(exchange, response) || gate.isOpen) return this.#count(exchange, response, startedMs);
+    return gate.whenOpen().then(
+      () => this.#count(exchange, response, startedMs),
+      async (error: unknown) => {
+        // Cancelling ends the body's source, such as a live read. If that fails, there is nothing left to release.
+        await response.body?.cancel().catch(() => {});
+        return this.#count(exchange, this.#errorResponse(exchange, error), startedMs);
+      },
+    );
+  }
+
+  #count(exchange: Exchange, response: Response, startedMs: number): Response {
+    const { observer, clock } = this.deps;
+    if (observer === undefined) return response;
+    try {
+      observer.answered(exchange.operation, response.status, clock.monotonicMs() - startedMs);
+      if (exchange.error !== undefined) observer.refused(toRefusal(exchange.error).errorCode);
+    } catch {
+      // A failing observer may lose a count, but never a response.
+    }
+    return response;
+  }
+}
+
+/**
+ * Redirects and server errors say nothing about a stream. A completed write stays done whichever node owns the stream now, and must
+ * not be turned into a 503: clients take that to mean that nothing happened, and would write again.
+ */
+function reportsOwnerState({ method }: Exchange, { status }: Response): boolean {
+  if (status >= 500 || (status >= 300 && status < 400 && status !== 304)) return false;
+  const isCompletedWrite = status < 300 && (method === "POST" || method === "DELETE" || status === 201);
+  return !isCompletedWrite;
+}
