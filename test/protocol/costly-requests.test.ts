@@ -82,7 +82,7 @@ describe("costly requests", () => {
     function* job() {
       yield;
     }
-    for (let count = 0; count < LANE_JOBS_MAX.list; count++) void work.run("list", job());
+    for (let count = 0; count < LANE_JOBS_MAX.largeList; count++) void work.run("largeList", job());
     const response = await fetch(`${pico}/?limit=10000`);
     expect([response.status, response.headers.get("retry-after")]).toEqual([503, "1"]);
   });

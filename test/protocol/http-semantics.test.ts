@@ -84,6 +84,7 @@ describe("a request in another spelling", () => {
   test.each([
     ["pico", "offset=1", "seq"],
     ["pico", "Seq=1", "seq"],
+    ["pico", "startSeq=1", "seq"],
     ["pico", "from=1&live=sse", "seq"],
     ["durableStreams", "seq=1", "offset"],
   ] as const)("%s: ?%s is rejected and names %s", async (listener, query, right) => {

@@ -118,7 +118,12 @@ describe("a JSON array with more values than one record batch holds", () => {
 test("the official producer's batch on a +json stream, which is not an array, is stored value by value", async () => {
   const url = urlOf(await new TestNode().start(1));
   const producer = new IdempotentProducer(await DurableStream.create({ url, contentType: "application/cloudevents+json" }), "p");
-  for (const value of ['{"a":1}', ' {"a": 2}\n', "[3,4]", '"five"']) producer.append(value);
+  for (const value of ['{"a":1}', ' {"a": 2}\n', '"five"']) producer.append(value);
   await producer.flush();
-  expect(await readAll(url)).toBe('{"a":1},{"a":2},3,4,"five"');
+  expect(await readAll(url)).toBe('{"a":1},{"a":2},"five"');
+});
+
+test.each(["2024-01-02", "007", "truefalse", "[1,2][3]", '{"a":1}2', '1"a"'])("%s is rejected on a +json stream", async (body) => {
+  const url = urlOf(await new TestNode().start(1));
+  expect((await fetch(url, { method: "PUT", headers: { "content-type": "application/cloudevents+json" }, body })).status).toBe(400);
 });

@@ -46,7 +46,7 @@ type Expected = "value" | "firstValue" | "key" | "firstKey" | "colon" | "commaOr
 /**
  * The records of a Durable Streams JSON body (9.1): one per element of a top-level array, so none for `[]`, and one for any
  * other value. Only white space between tokens is removed, so member order, repeated members and the text of numbers stay
- * as sent. Throws `bad_request` unless the body is one JSON value in UTF-8, or with `allowsSequence` several in a row.
+ * as sent. Throws `bad_request` unless the body is one JSON value in UTF-8, or with `allowsSequence` several objects or strings in a row.
  */
 export function* splitJsonBody(body: Uint8Array, allowsSequence = false): Steps<PackedRecords> {
   const start = startOfJson(body);
@@ -160,6 +160,7 @@ class JsonScanner {
   #expected: Expected = "value";
   /** The previous step ended inside a string. */
   #isInString = false;
+  #firstValueAt = -1;
 
   constructor(
     private readonly body: Uint8Array,
@@ -181,6 +182,7 @@ class JsonScanner {
         at += 1;
         continue;
       }
+      if (this.#firstValueAt < 0) this.#firstValueAt = at;
       const depth = this.#depth;
       const expected = this.#expected;
       const isInObject = depth > 0 && this.#open[depth - 1] === 1;
@@ -190,7 +192,7 @@ class JsonScanner {
         this.#depth -= 1;
         this.#expected = "commaOrEnd";
         at += 1;
-      } else if (expected === "commaOrEnd" && depth === 0 && onNextValue !== undefined) {
+      } else if (expected === "commaOrEnd" && depth === 0 && onNextValue !== undefined && this.#isSequence(byte)) {
         onNextValue(at);
         this.#expected = "value";
       } else if (expected === "commaOrEnd") {
@@ -222,6 +224,12 @@ class JsonScanner {
     if (at < body.length) return false;
     if (this.#isInString || this.#depth > 0 || this.#expected !== "commaOrEnd") throw unexpected(body, at);
     return true;
+  }
+
+  /** Only objects and strings can follow each other unambiguously: `2024-01-02` must not be read as five numbers. */
+  #isSequence(nextByte: number): boolean {
+    const first = this.body[this.#firstValueAt];
+    return (first === OPEN_BRACE || first === QUOTE) && (nextByte === OPEN_BRACE || nextByte === QUOTE);
   }
 
   #enter(isObject: boolean): void {

@@ -15,11 +15,13 @@ export type Job<T> = Generator<Promise<unknown> | undefined, T, void>;
 /** A job that never waits, so it can also run outside the queue. */
 export type Steps<T> = Generator<undefined, T, void>;
 
-/** Unfinished jobs per lane. */
+/** Unfinished jobs per lane. Unusually large jobs have their own lanes, so that ordinary ones do not wait behind them. */
 export const LANE_JOBS_MAX = {
   /** The budget for request bodies already bounds these, and some producers drop a batch that gets 503. */
   parse: Number.POSITIVE_INFINITY,
+  largeParse: Number.POSITIVE_INFINITY,
   list: 256,
+  largeList: 256,
   admin: 256,
   /** The budget for responses already bounds these, and a response that has begun cannot be rejected. */
   page: Number.POSITIVE_INFINITY,
@@ -43,7 +45,7 @@ interface Entry {
 export class WorkQueue {
   /** Runnable jobs. The lane whose turn is next comes first; an empty lane is absent. */
   readonly #runnable = new Map<Lane, Set<Entry>>();
-  readonly #counts: Record<Lane, number> = { parse: 0, list: 0, admin: 0, page: 0 };
+  readonly #counts: Record<Lane, number> = { parse: 0, largeParse: 0, list: 0, largeList: 0, admin: 0, page: 0 };
   #isScheduled = false;
   #scheduledMs = 0;
 
@@ -52,7 +54,7 @@ export class WorkQueue {
   /** Resolves with the job's result. Rejects with its error, or with `unavailable` if the lane is full or `signal` aborts. */
   run<T>(lane: Lane, job: Job<T>, signal?: AbortSignal): Promise<T> {
     if (this.#counts[lane] >= LANE_JOBS_MAX[lane]) {
-      return Promise.reject(unavailable(`${LANE_JOBS_MAX[lane]} large ${lane} requests are already waiting on this node`));
+      return Promise.reject(unavailable(`${LANE_JOBS_MAX[lane]} requests of this kind are already waiting on this node`));
     }
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     const step: Entry["step"] = () => {
@@ -145,8 +147,11 @@ export function runAtOnce<T>(steps: Steps<T>): T {
 
 /** Parsing this much takes well under a millisecond. */
 const INLINE_PARSE_BYTES_MAX = 32 * 1024;
+/** Clients batch up to 1 MiB of values by default. */
+const ORDINARY_PARSE_BYTES_MAX = 1.5 * 1024 * 1024;
 
 /** Parses a request body: a small one at once, a large one in the queue. */
 export function parseBody<T>(queue: WorkQueue, body: Uint8Array, parse: (body: Uint8Array) => Steps<T>): MaybePromise<T> {
-  return body.length <= INLINE_PARSE_BYTES_MAX ? runAtOnce(parse(body)) : queue.run("parse", parse(body));
+  if (body.length <= INLINE_PARSE_BYTES_MAX) return runAtOnce(parse(body));
+  return queue.run(body.length <= ORDINARY_PARSE_BYTES_MAX ? "parse" : "largeParse", parse(body));
 }

@@ -1,6 +1,7 @@
 /** `POST {stream}`: append and close (Durable Streams 5.2, 5.3). */
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
@@ -10,7 +11,7 @@ import type { Exchange, Head, HeaderRecord } from "../http/exchange.ts";
 import { readProducer } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
 import { NO_STORE } from "../http/response.ts";
-import { appendInOrder } from "../pipeline/ordered-append.ts";
+import { appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
 import { padOffset } from "../wire/etag.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
@@ -22,6 +23,8 @@ import { durableStreamsAppendHeaders } from "./schemas.ts";
 const NO_HEADERS: NewRecord["headers"] = [];
 /** Numbers of producers are kept exact for JavaScript clients (5.2.1). */
 const PRODUCER_NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
+/** If its stream was deleted and created again, an official producer retries the gap forever and without a pause. */
+const UNKNOWN_PRODUCER_DELAY_MS = 100;
 
 export function appendToDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): MaybePromise<Response> {
   const body = context.bodies.read(exchange);
@@ -40,30 +43,30 @@ export function recordsOf({ work }: DurableStreamsContext, body: Uint8Array, mim
 function append(context: DurableStreamsContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
   checkPart(durableStreamsAppendHeaders, exchange.headers);
   const request = readAppendRequest(exchange.headers, name, body);
-  const attempt = () => {
+  const attempt = (next: UndecodedAppend) => {
     const records = request.mimeType === null ? [] : recordsOf(context, body, request.mimeType);
-    return records instanceof Promise ? records.then((ready) => submit(context, request, ready)) : submit(context, request, records);
+    return records instanceof Promise ? records.then((ready) => submit(context, next, ready)) : submit(context, next, records);
   };
   // The callback does not refer to the records, so they can be collected while the append waits for the WAL.
-  return appendInOrder(context.clock, request.producer, attempt).then((done) => appendAnswer(exchange, request.producer, done));
+  return appendInOrder(context, exchange, request, attempt).then((done) => appendAnswer(exchange, request.producer, done));
 }
 
-function submit({ service }: DurableStreamsContext, request: Omit<AppendRequest, "records">, records: NewRecords): Promise<AppendResult> {
+function submit({ service, clock }: DurableStreamsContext, request: UndecodedAppend, records: NewRecords): Promise<AppendResult> {
   if (request.mimeType !== null && records.length === 0) {
     throw new PicoError("bad_request", "body is an empty array: nothing to append", { what: "body" });
   }
   const result = service.append({ ...request, records });
-  return request.producer === null ? result : result.catch(rethrowUnknownProducerAsGap);
+  return request.producer === null ? result : result.catch((error: unknown) => rethrowUnknownProducerAsGap(clock, error));
 }
 
 /** A new producer's second batch can overtake its first. The official clients retry a gap, but drop a batch that gets 400. */
-function rethrowUnknownProducerAsGap(error: unknown): never {
-  if (isPicoError(error, "bad_request") && error.facts.isUnknownProducer === true)
-    throw new PicoError("sequence_gap", error.message, error.facts);
-  throw error;
+async function rethrowUnknownProducerAsGap(clock: Clock, error: unknown): Promise<never> {
+  if (!isPicoError(error, "bad_request") || error.facts.isUnknownProducer !== true) throw error;
+  await sleep(clock, UNKNOWN_PRODUCER_DELAY_MS);
+  throw new PicoError("sequence_gap", error.message, error.facts);
 }
 
-function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): Omit<AppendRequest, "records"> {
+function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): UndecodedAppend {
   const close = isFlagSet(headers[DURABLE_STREAMS_HEADERS.closed]);
   const contentType = headers["content-type"];
   const hasBody = body.length > 0;

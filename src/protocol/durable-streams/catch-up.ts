@@ -14,7 +14,7 @@ import { type Exchange, type Head, needsContentLength } from "../http/exchange.t
 import { isNotModified } from "../http/preconditions.ts";
 import { bodyOf, CACHEABLE } from "../http/response.ts";
 import { type AnswerRoom, roomOf } from "../http/response-budget.ts";
-import { type EncodePart, type PageSources, readNextPage, streamPages } from "../http/streamed-pages.ts";
+import { type EncodePart, type PageSources, readNextPage, streamedPageBytes, streamPages } from "../http/streamed-pages.ts";
 import { durableStreamsEtag } from "../wire/etag.ts";
 import {
   carryOf,
@@ -82,7 +82,7 @@ async function findEnd(
   while (last < tail && sizeBytes < bytesMax) {
     // Cached pages are read without waiting, so let other requests run in between.
     await takeTurn(deps.work);
-    const request = { name, from: last, recordsMax: tail - last, bytesMax: Math.min(room.shareBytes, bytesMax - sizeBytes) };
+    const request = { name, from: last, recordsMax: tail - last, bytesMax: Math.min(streamedPageBytes(room), bytesMax - sizeBytes) };
     const page = await readNextPage(deps, streamId, request);
     room.check(page.sizeBytes);
     last = page.next;

@@ -5,9 +5,10 @@ import type { ReadPage } from "../../streams/stream-service.ts";
 import { base64Pieces, type Pieces } from "../codec/chunks.ts";
 import { PageCache } from "../codec/page-encoding.ts";
 import { sseEventPiecesIdLast } from "../codec/sse-encoder.ts";
+import type { WorkQueue } from "../codec/work-queue.ts";
 import type { PageEvents } from "../live/live-pages.ts";
 import { formatOffset } from "./offset.ts";
-import { dataParts, isText } from "./page.ts";
+import { dataParts, isText, prepareDataParts } from "./page.ts";
 import { type CarriedText, resumeText, startsInsideCharacter } from "./text-carry.ts";
 
 /** The last encoding of a page. Readers at the tail nearly always need the same one. */
@@ -33,6 +34,7 @@ export interface DurableStreamsEventsOptions {
   readonly first: ReadPage;
   readonly carry: Uint8Array;
   readonly cursor: () => bigint;
+  readonly work: WorkQueue;
   /**
    * The client may have the first bytes of a character from a catch-up read, and it honours `Stream-SSE-Data-Encoding`. The remaining
    * bytes cannot travel as text, so a text stream that starts with them is sent in base64.
@@ -44,11 +46,12 @@ export class DurableStreamsEvents implements PageEvents {
   readonly isBase64: boolean;
   readonly #isText: boolean;
   readonly #cursor: () => bigint;
+  readonly #work: WorkQueue;
   #carry: Uint8Array;
   /** No byte has been sent yet, and the first one may turn out to need base64. */
   #isEncodingUnconfirmed: boolean;
 
-  constructor({ first, carry, cursor, mayHoldPartialCharacter }: DurableStreamsEventsOptions) {
+  constructor({ first, carry, cursor, work, mayHoldPartialCharacter }: DurableStreamsEventsOptions) {
     const mime = mimeOf(first.info.settings.contentType);
     const mayNeedBase64 = mayHoldPartialCharacter && carry.length === 0 && isText(first);
     this.isBase64 =
@@ -57,6 +60,7 @@ export class DurableStreamsEvents implements PageEvents {
     this.#isEncodingUnconfirmed = mayNeedBase64 && this.#isText;
     this.#carry = carry;
     this.#cursor = cursor;
+    this.#work = work;
   }
 
   /** The encoding is announced in a header, so changing it takes a new response. */
@@ -72,6 +76,10 @@ export class DurableStreamsEvents implements PageEvents {
       events.cursor = cursor;
     }
     return events.chunk;
+  }
+
+  prepare(page: ReadPage): Promise<void> {
+    return prepareDataParts(this.#work, page);
   }
 
   *pieces(page: ReadPage): Pieces {

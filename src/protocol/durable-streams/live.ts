@@ -67,7 +67,7 @@ export async function followDurableStream(context: DurableStreamsContext, exchan
     return lastCursor;
   };
   const mayHoldPartialCharacter = typeof request.from === "number" && request.from > 0 && canSwitchEncoding(exchange);
-  const events = new DurableStreamsEvents({ first, carry, cursor: presentCursor, mayHoldPartialCharacter });
+  const events = new DurableStreamsEvents({ first, carry, cursor: presentCursor, work: context.work, mayHoldPartialCharacter });
   // Behind the head of an event stream nothing can be refused, and its readers may take one that is over at once for their end.
   const room = roomOf(exchange);
   const giveBack = room.take(first.sizeBytes);

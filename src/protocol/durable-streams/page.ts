@@ -3,8 +3,8 @@ import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
-import { PageCache, partsOf, SteppedPageCache } from "../codec/page-encoding.ts";
-import { runAtOnce, type WorkQueue } from "../codec/work-queue.ts";
+import { PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
+import { runAtOnce, type Steps, type WorkQueue } from "../codec/work-queue.ts";
 import type { Exchange, Head } from "../http/exchange.ts";
 import { type Body, NO_STORE, sharedBody } from "../http/response.ts";
 import { respondWhenEncoded } from "../http/response-budget.ts";
@@ -25,7 +25,7 @@ export interface DurableStreamsRead {
 export type PageEnd = Pick<ReadPage, "next" | "isUpToDate" | "isEnd">;
 
 /** Encoded once for all readers of a page. */
-const jsonParts = new PageCache((page) => runAtOnce(new JsonArrayEncoder().encode(page, true)));
+const jsonParts = new WeakMap<ReadPage, readonly Uint8Array[]>();
 const jsonBodies = new SteppedPageCache(function* (page) {
   return sharedBody([concatBytes(yield* new JsonArrayEncoder().encode(page, true))]);
 });
@@ -46,7 +46,18 @@ export function carryOf(read: DurableStreamsRead, page: ReadPage): Uint8Array {
 
 /** The records' bytes, or a JSON array of them. The parts share memory with the page. */
 export function dataParts(page: ReadPage): readonly Uint8Array[] {
-  return isJson(page) ? jsonParts.get(page) : partsOf(page);
+  return isJson(page) ? (jsonParts.get(page) ?? runAtOnce(encodeJsonParts(page))) : partsOf(page);
+}
+
+/** Does the work of `dataParts` for a large page in the queue. */
+export async function prepareDataParts(work: WorkQueue, page: ReadPage): Promise<void> {
+  if (isJson(page) && !jsonParts.has(page)) await runEncoder(work, page, encodeJsonParts(page));
+}
+
+function* encodeJsonParts(page: ReadPage): Steps<readonly Uint8Array[]> {
+  const parts = yield* new JsonArrayEncoder().encode(page, true);
+  jsonParts.set(page, parts);
+  return parts;
 }
 
 export function pageHeaders(end: PageEnd, nextCarry: Uint8Array = EMPTY_BYTES): Head {

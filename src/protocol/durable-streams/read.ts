@@ -6,6 +6,7 @@ import type { MaybePromise } from "../../streams/stream-service.ts";
 import { refuseLive } from "../http/committed-read.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
 import { roomOf } from "../http/response-budget.ts";
+import { streamedPageBytes } from "../http/streamed-pages.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { checkPart } from "../wire/schema-check.ts";
 import { catchUp } from "./catch-up.ts";
@@ -53,6 +54,6 @@ function parseRead(
   }
   const { from, carry } = lastEventId !== null ? parseLastEventId(lastEventId) : offset === undefined ? START : parseReadOffset(offset);
   const isSinglePage = live !== undefined || settings.catchUpBytes === null;
-  const bytesMax = isSinglePage ? Math.min(settings.pageBytes, PAGE_BYTES_MAX) : roomOf(exchange).shareBytes;
+  const bytesMax = isSinglePage ? Math.min(settings.pageBytes, PAGE_BYTES_MAX) : streamedPageBytes(roomOf(exchange));
   return { request: { name, from, recordsMax: 0, bytesMax }, carry, live, cursor: query.get("cursor"), isReconnect: lastEventId !== null };
 }

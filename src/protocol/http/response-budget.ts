@@ -50,8 +50,13 @@ export class AnswerRoom {
 
   /** For something of `bytes`, which fits whatever its size where nothing else is there. Throws `unavailable`. */
   take(bytes: number): GiveBack {
-    if (this.#isShare(bytes)) return null;
     this.check(bytes);
+    return this.takeRegardless(bytes);
+  }
+
+  /** As `take`, but never rejects. For a page that fit its share when it was read, in a response that has already begun. */
+  takeRegardless(bytes: number): GiveBack {
+    if (this.#isShare(bytes)) return null;
     this.#takenBytes += bytes;
     let isTaken = true;
     return () => {

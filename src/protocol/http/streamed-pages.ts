@@ -7,6 +7,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { KIB } from "../../lib/limits.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../streams/stream-service.ts";
 import { runEncoder } from "../codec/page-encoding.ts";
 import type { Steps, WorkQueue } from "../codec/work-queue.ts";
@@ -32,6 +33,13 @@ export interface PagedRead {
 /** Encodes the next part of the body. Called once per page, in order. */
 export type EncodePart = (page: ReadPage, isLast: boolean) => Steps<Uint8Array>;
 
+/** Larger pages are not faster, and many readers at once would exhaust the budget. */
+const STREAMED_PAGE_BYTES_MAX = 512 * KIB;
+
+export function streamedPageBytes(room: AnswerRoom): number {
+  return Math.min(room.shareBytes, STREAMED_PAGE_BYTES_MAX);
+}
+
 /** Aborts the body if a large record does not fit into `room`. */
 export function streamPages(
   sources: PageSources,
@@ -51,13 +59,15 @@ export function streamPages(
       giveBack?.();
       if (next >= last) return controller.close();
       try {
-        current ??= await readNextPage(sources, streamId, { name, from: next, recordsMax: last - next, bytesMax: room.shareBytes });
-        giveBack = room.take(current.sizeBytes);
+        current ??= await readNextPage(sources, streamId, { name, from: next, recordsMax: last - next, bytesMax: streamedPageBytes(room) });
+        // A page of several records was cut to the share, which may have shrunk since. Only a single record can be of any size.
+        const take = current.next - current.from > 1 ? room.takeRegardless.bind(room) : room.take.bind(room);
+        giveBack = take(current.sizeBytes);
         next = current.next;
         const part = await runEncoder(sources.work, current, encode(current, next >= last));
         current = null;
         giveBack?.();
-        giveBack = room.take(part.length);
+        giveBack = take(part.length);
         controller.enqueue(part);
       } catch (error) {
         giveBack?.();

@@ -17,6 +17,8 @@ export interface PageEvents {
   encode(page: ReadPage): Uint8Array;
   /** The same for a page above `PAGE_BYTES_MAX`, which is one record: made anew for each walk. */
   pieces(page: ReadPage): Pieces;
+  /** Called before `pieces`, for work that takes too long to do at once. */
+  prepare?(page: ReadPage): Promise<void>;
   /** True ends the response before `page`, and the client reconnects. */
   needsNewResponse?(page: ReadPage): boolean;
   /** Called once per page, after its last encoding. */
@@ -47,6 +49,7 @@ export function makePageSource(
 /** Bytes of a page's events. Those of a large page are not in memory meanwhile. */
 export async function measureEvents(events: PageEvents, page: ReadPage, clock: Clock): Promise<number> {
   if (!isLarge(page)) return events.encode(page).length;
+  await events.prepare?.(page);
   let sizeBytes = 0;
   await forEachPiece(events.pieces(page), clock, (piece) => {
     sizeBytes += piece.length;
@@ -176,6 +179,7 @@ class PageSource implements EventSource, Waiter {
       this.#eventsBytes = await measureEvents(events, page, parts.clock);
     }
     this.#take(this.#eventsBytes, takeRoom);
+    await events.prepare?.(page);
     const chunk = new ByteWriter(this.#eventsBytes);
     await forEachPiece(events.pieces(page), parts.clock, (piece) => chunk.bytes(piece));
     events.onSent?.(page);

@@ -10,7 +10,7 @@ import type { Exchange, Head, HeaderRecord } from "../http/exchange.ts";
 import { headerBytes, readProducer, readU64 } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
 import { NO_STORE } from "../http/response.ts";
-import { appendInOrder } from "../pipeline/ordered-append.ts";
+import { appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../wire/header-names.ts";
 import { U64_MAX } from "../wire/integers.ts";
@@ -49,22 +49,22 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   checkPart(picoAppendHeaders, headers);
   refuseUnbuiltHeaders(headers);
   const request = readAppendRequest(headers, name);
-  const attempt = () => {
+  const attempt = (next: UndecodedAppend) => {
     const records = decodePicoBody(context.work, headers, body);
-    return records instanceof Promise ? records.then((ready) => submit(context, request, ready)) : submit(context, request, records);
+    return records instanceof Promise ? records.then((ready) => submit(context, next, ready)) : submit(context, next, records);
   };
   // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
-  return appendInOrder(context.clock, request.producer, attempt).then((result) => appendAnswer(exchange, request.producer, result));
+  return appendInOrder(context, exchange, request, attempt).then((result) => appendAnswer(exchange, request.producer, result));
 }
 
-function submit({ service }: PicoContext, request: Omit<AppendRequest, "records">, records: readonly NewRecord[]): Promise<AppendResult> {
+function submit({ service }: PicoContext, request: UndecodedAppend, records: readonly NewRecord[]): Promise<AppendResult> {
   if (records.length === 0 && !request.close) {
     throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the stream", { what: "body" });
   }
   return service.append({ ...request, records });
 }
 
-function readAppendRequest(headers: HeaderRecord, name: string): Omit<AppendRequest, "records"> {
+function readAppendRequest(headers: HeaderRecord, name: string): UndecodedAppend {
   return {
     name,
     close: isFlagSet(headers[PICO_HEADERS.closed]),

@@ -35,7 +35,8 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   const finish = (first: ListResult): MaybePromise<Response> => {
     const body = new ListBody();
     if (!first.hasMore || request.limit <= STEP_ITEMS) return respond(body.add(first).finish());
-    return context.work.run("list", listRest(context.service, request, first, body), exchange.request.signal).then(respond);
+    const lane = request.limit > LIST_LIMIT_DEFAULT ? "largeList" : "list";
+    return context.work.run(lane, listRest(context.service, request, first, body), exchange.request.signal).then(respond);
   };
   const first = context.service.list({ ...request, limit: Math.min(request.limit, STEP_ITEMS) });
   return first instanceof Promise ? first.then(finish) : finish(first);

@@ -13,17 +13,8 @@ import { titleCase } from "../wire/schema-check.ts";
 /** A header that this listener would ignore, and its equivalent here; null if only the other listener has the feature. */
 type HeaderSpellings = readonly (readonly [wrong: string, right: string | null])[];
 
-const POSITION_NAMES: ReadonlySet<string> = new Set([
-  "seq",
-  "offset",
-  "from",
-  "start",
-  "start_seq",
-  "next_seq",
-  "position",
-  "after",
-  "since",
-]);
+/** Matches a name in any letter case, with or without `_` and `-`. */
+const POSITION_NAME = /^(?:(?:start|next|from)?[_-]?(?:seq|offset)|from|start|position|after|since|last[_-]?event[_-]?id)$/i;
 
 const SHARED_HEADERS = ["ttl", "expiresAt", "closed", "producerId", "producerEpoch", "producerSeq"] as const;
 
@@ -44,7 +35,7 @@ export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = [
 export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | "offset"): void {
   if (query.get(right) !== undefined) return;
   for (const name of query.names()) {
-    if (!POSITION_NAMES.has(name.toLowerCase())) continue;
+    if (!POSITION_NAME.test(name)) continue;
     const given = `${name}=${query.get(name)}`;
     throw new PicoError(
       "bad_request",

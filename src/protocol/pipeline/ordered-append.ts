@@ -5,33 +5,58 @@
  * `sequence_gap`, which clients resolve by retrying. At the start of an epoch the protocols prescribe 400, and clients drop the
  * batch. Such a request therefore waits a moment for its predecessor before it is rejected.
  */
-import type { ProducerStamp } from "../../engine/records/tail-state.ts";
-import { type Clock, sleep } from "../../lib/clock.ts";
+import { sleep } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import type { AppendResult } from "../../streams/stream-service.ts";
+import type { AppendRequest, AppendResult, Precondition } from "../../streams/stream-service.ts";
+import type { Exchange } from "../http/exchange.ts";
+import type { ProtocolContext } from "./context.ts";
 
-/** The pauses between attempts: two seconds in total. Few, because each attempt decodes the body again. */
+/** An append whose body is not decoded yet. Decoded records can take 100 times its memory, so each attempt decodes it again. */
+export type UndecodedAppend = Omit<AppendRequest, "records">;
+
+type Attempt = (request: UndecodedAppend) => Promise<AppendResult>;
+type Deps = Pick<ProtocolContext, "clock" | "service">;
+
+/** The pauses between attempts: two seconds in total. */
 const RETRY_PAUSES_MS = [20, 80, 300, 600, 1000] as const;
 
 /** Clients keep only a few requests in flight, so a higher sequence has not overtaken sequence 0. */
 const OVERTAKING_SEQ_MAX = 64n;
 
-/** `attempt` decodes the body each time: decoded records can take 100 times its memory, so they are not held while waiting. */
-export function appendInOrder(clock: Clock, producer: ProducerStamp | null, attempt: () => Promise<AppendResult>): Promise<AppendResult> {
-  const mayHaveOvertaken = producer !== null && producer.seq > 0n && producer.seq <= OVERTAKING_SEQ_MAX;
-  return mayHaveOvertaken ? attemptUntilInOrder(clock, attempt) : attempt();
+export function appendInOrder(deps: Deps, exchange: Exchange, request: UndecodedAppend, attempt: Attempt): Promise<AppendResult> {
+  const seq = request.producer?.seq ?? 0n;
+  const result = attempt(request);
+  if (seq === 0n || seq > OVERTAKING_SEQ_MAX) return result;
+  return result.catch((error: unknown) => retryWhileEarly(deps, exchange.request.signal, request, attempt, error));
 }
 
-async function attemptUntilInOrder(clock: Clock, attempt: () => Promise<AppendResult>): Promise<AppendResult> {
+/**
+ * Stops when the client leaves or the name belongs to a new stream. The producer may have started over by then, and this request
+ * would take the sequence of another one, which would then be acknowledged as a duplicate and lost.
+ */
+async function retryWhileEarly(
+  deps: Deps,
+  client: AbortSignal,
+  request: UndecodedAppend,
+  attempt: Attempt,
+  firstError: unknown,
+): Promise<AppendResult> {
+  if (!isEarlyInEpoch(firstError)) throw firstError;
+  const { streamId } = await deps.service.head(request.name);
+  const precondition: Precondition = (info) => {
+    if (info.streamId !== streamId || client.aborted) throw firstError;
+    request.precondition?.(info);
+  };
   for (const pauseMs of RETRY_PAUSES_MS) {
+    await sleep(deps.clock, pauseMs);
+    if (client.aborted) break;
     try {
-      return await attempt();
+      return await attempt({ ...request, precondition });
     } catch (error) {
-      if (!isEarlyInEpoch(error)) throw error;
+      if (error === firstError || !isEarlyInEpoch(error)) throw error;
     }
-    await sleep(clock, pauseMs);
   }
-  return attempt();
+  throw firstError;
 }
 
 function isEarlyInEpoch(error: unknown): boolean {

@@ -43,3 +43,15 @@ test("a binary answer ends where its head can count no further, and its reader g
   expect(lastOffsetOf(page, 7, "binary")).toBe(7);
   expect(lastOffsetOf(page, 0, "json")).toBe(2 ** 33);
 });
+
+test("a response that has begun is not aborted when other responses exhaust the budget", async () => {
+  const service = new FakeStream("/a");
+  service.push("x".repeat(100_000), "y".repeat(100_000));
+  service.push("z");
+  const page = service.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 200_000 });
+  const budget = new AnswerRoom({ pendingRequests: 100_000 }, 100_000);
+  budget.take(100_000);
+  const sources = { service, committed: service, work: new WorkQueue(systemClock) };
+  const body = streamPages(sources, { page, last: 3 }, picoPartEncoder("raw", 0, 3), budget);
+  expect((await new Response(body).bytes()).length).toBe(200_001);
+});

@@ -1,5 +1,7 @@
 /** A producer's second request may arrive before its first. */
 import { expect, test } from "bun:test";
+import { openExchange } from "../../../src/protocol/http/exchange.ts";
+import { appendInOrder } from "../../../src/protocol/pipeline/ordered-append.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { useServedNodes } from "../../support/served-node.ts";
@@ -37,4 +39,35 @@ test("a new epoch that never sends sequence 0 gets 400", async () => {
   const { durableStreams } = await serve();
   await send(durableStreams, "", 0, 0);
   expect((await send(durableStreams, "", 1, 1)).status).toBe(400);
+});
+
+test("a waiting request is not stored in a new stream of the same name", async () => {
+  const clock = new ManualClock();
+  const { pico } = await serve("text/plain", { clock });
+  const early = send(pico, "pico-", 0, 1);
+  await eventually("the early request waits", async () => clock.timerCount > 0);
+  await fetch(pico, { method: "DELETE" });
+  await fetch(pico, { method: "PUT" });
+  await send(pico, "pico-", 0, 0);
+  await clock.advance(2000);
+  expect([(await early).status, await (await fetch(`${pico}?format=raw`)).text()]).toEqual([400, "0.0 "]);
+});
+
+test("a waiting request is not stored once its client has left", async () => {
+  const served = await serve();
+  const clock = new ManualClock();
+  const client = new AbortController();
+  const exchange = openExchange(new Request(served.pico, { signal: client.signal }), null);
+  const producer = { producerId: "p", producerEpoch: 0n, seq: 1n };
+  const request = { name: "/s", close: false, producer, matchTail: null, streamSeq: null, mimeType: null };
+  const records = [{ key: null, headers: [], body: Buffer.from("abandoned") }];
+  const service = served.node.streams;
+  const early = appendInOrder({ clock, service }, exchange, request, (next) => service.append({ ...next, records })).catch(
+    ({ code }) => code,
+  );
+  await eventually("the early request waits", async () => clock.timerCount > 0);
+  client.abort();
+  await send(served.pico, "pico-", 0, 0);
+  await clock.advance(2000);
+  expect([await early, await (await fetch(`${served.pico}?format=raw`)).text()]).toEqual(["bad_request", "0.0 "]);
 });
