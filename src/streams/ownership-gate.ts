@@ -1,10 +1,10 @@
-/** What an answer passes that tells what this owner knows: another node may have taken over since, and know better (DESIGN 4). */
+/** Holds back responses that rely on this node owning a stream. Another node may have taken the stream over and have newer data. */
 export interface AnswerGate {
-  /** What is known may be told now. Costs a look at two clocks: no promise, no allocation. */
+  /** True if a response may be sent now. Only reads two clocks: no promise and no allocation. */
   readonly isOpen: boolean;
-  /** Resolves when it may be told. Rejects with `unavailable` where that cannot be shown in time. */
+  /** Resolves when a response may be sent. Rejects with `unavailable` if ownership cannot be verified in time. */
   whenOpen(): Promise<void>;
 }
 
-/** Of a WAL that nobody else can take over: whoever holds it knows. */
+/** The gate for a WAL that no other node can take over, so ownership never needs verifying. */
 export const OPEN_GATE: AnswerGate = { isOpen: true, whenOpen: () => Promise.resolve() };

@@ -1,13 +1,13 @@
 /**
- * What a protocol can ask of the streams that this node owns. Names arrive decoded and checked, numbers
- * strict and in range; answers are values and errors, which the protocol turns into its own words.
+ * The stream operations that the protocols call. Names arrive decoded and validated, and numbers are in range. Each protocol
+ * turns the results and errors into its own responses.
  *
- * Promises of every method:
- * - A success is durable before it is returned; so is everything that a refusal depends on.
+ * Every method guarantees:
+ * - A successful change is durable before it is returned, and so is any state that a rejection depends on.
  * - Readers see durable records only.
- * - Errors are `PicoError` with one of the request codes of `lib/errors.ts`; `not_found`, `gone` and
- *   `unavailable` may come from any method that takes a name.
- * - Where a value is at hand without waiting it is returned as such, not as a promise.
+ * - Errors are `PicoError` with one of the request codes of `lib/errors.ts`. Any method that takes a name may throw
+ *   `not_found`, `gone` or `unavailable`.
+ * - A `MaybePromise` is a plain value if it is available without waiting.
  */
 
 import type { PageSlice } from "../engine/read/page-builder.ts";
@@ -38,26 +38,26 @@ export type Precondition = (info: StreamInfo) => void;
 
 export interface CreateRequest {
   readonly name: string;
-  /** Null only for a fork: take the source's. */
+  /** Null only for a fork, which then inherits the source's content type. */
   readonly contentType: string | null;
   readonly ttlSeconds: bigint | null;
   readonly expiresAtMs: number | null;
   readonly isClosed: boolean;
-  /** First records; ignored where the stream exists. */
+  /** The initial records. Ignored if the stream already exists. */
   readonly records: NewRecords;
   readonly fork: {
     readonly sourceName: string;
-    /** Null: the source's tail. */
+    /** Null forks at the source's tail. */
     readonly offset: number | null;
-    /** Past `offset`: records for a JSON stream, bytes of the record at `offset` for others. */
+    /** The distance past `offset`: in records for a JSON stream, otherwise in bytes of the record at `offset`. */
     readonly subOffset: number;
   } | null;
-  /** Where the stream exists it may be a fork, whatever `fork` says. @default false */
+  /** If true, an existing stream matches whatever its fork origin is. @default false */
   readonly mayBeFork?: boolean;
 }
 
 export interface CreateResult {
-  /** False: it exists with equal settings (Pico 3.2, Durable Streams 5.1). Otherwise `conflict`. */
+  /** False if the stream already exists with the same settings. Different settings throw `conflict`. */
   readonly isNew: boolean;
   readonly info: StreamInfo;
 }
@@ -68,24 +68,24 @@ export interface AppendRequest {
   readonly records: NewRecords;
   readonly close: boolean;
   readonly producer: ProducerStamp | null;
-  /** Refused with `match_failed` unless this is the tail, records under way included. */
+  /** Rejects the append with `match_failed` unless this is the tail, counting appends in flight. */
   readonly matchTail: bigint | null;
   /** Checked just before `matchTail`, so not for a producer's duplicate or on a closed stream. */
   readonly precondition?: Precondition | undefined;
-  /** Durable Streams `Stream-Seq`: must rise (`stream_seq_conflict`). */
+  /** The Durable Streams `Stream-Seq`. Rejects the append with `stream_seq_conflict` unless it increases. */
   readonly streamSeq: string | null;
-  /** Durable Streams: refused with `content_type_mismatch` unless the stream's MIME type is this. */
+  /** For Durable Streams. Rejects the append with `content_type_mismatch` unless this is the stream's MIME type. */
   readonly mimeType: string | null;
 }
 
 export interface AppendResult {
-  /** `duplicate`: this producer append was taken before. `closed_before`: a repeated close. Neither wrote anything. */
+  /** `duplicate` is a producer's append that was already accepted, and `closed_before` a repeated close. Neither writes anything. */
   readonly kind: "appended" | "duplicate" | "closed_before";
-  /** Offset of the first record written; null where none was. */
+  /** The offset of the first record written, or null if none was written. */
   readonly startOffset: number | null;
-  /** Tail after this request (`duplicate`: the present tail). */
+  /** The tail after this request. For a duplicate, the current tail. */
   readonly nextOffset: number;
-  /** Of the records written; null where none was. */
+  /** The timestamp of the records written, or null if none was written. */
   readonly timestampMs: number | null;
   readonly isClosed: boolean;
   /** Last accepted sequence of the producer in the request's epoch; null without a producer. */
@@ -94,23 +94,23 @@ export interface AppendResult {
 
 export interface ReadRequest {
   readonly name: string;
-  /** `start`: the trim point; `tail`: the durable tail. A number below the trim point is `offset_gone`, above the tail `bad_request`. */
+  /** `start` is the trim point and `tail` the durable tail. Below the first throws `offset_gone`, above the second `bad_request`. */
   readonly from: number | "start" | "tail";
-  /** At most this many records; 0: no bound. */
+  /** The maximum number of records, or 0 for no limit. */
   readonly recordsMax: number;
   /** At most this many bytes (key + body + headers), but at least one record; 1 to `PAGE_BYTES_MAX`. */
   readonly bytesMax: number;
 }
 
 /**
- * A page of records. Immutable; readers who ask for the same page of a busy stream may get the same
- * object, so that what is encoded from it can be shared (keep it in a WeakMap).
+ * An immutable page of records. Readers that request the same page of a busy stream may get the same object, so its encoded
+ * form can be shared through a WeakMap.
  */
 export interface ReadPage {
   readonly info: StreamInfo;
   /** First offset of the page, resolved. */
   readonly from: number;
-  /** Where the next read goes on. */
+  /** The offset at which the next read starts. */
   readonly next: number;
   readonly slices: readonly PageSlice[];
   /** Key, body and header bytes of its records. */
@@ -124,17 +124,17 @@ export interface ReadPage {
 /** Why a wait ended. `moved`: this node no longer owns the stream. */
 export type WaitOutcome = "data" | "closed" | "deleted" | "moved" | "timeout";
 
-/** A read that waits and is told by a call: what many wait for costs each of them no promise and no timer. */
+/** A waiting read that is woken by a callback, so that many waiters do not each need a promise and a timer. */
 export interface Waiter {
-  /** The durable tail has to pass it. Does not change while the waiter is parked. */
+  /** The waiter is woken when the durable tail passes this offset. Must not change while it is parked. */
   readonly offset: number;
-  /** The wait is over. Called once for each time that it is parked; must neither throw nor do much. */
+  /** Called once each time the waiter is parked and its wait ends. Must be quick and must not throw. */
   wake(outcome: WaitOutcome): void;
 }
 
 export interface ListRequest {
   readonly prefix: string;
-  /** Exclusive; null: from the first. */
+  /** Lists the names after this one, or from the first name if null. */
   readonly after: string | null;
   readonly limit: number;
   /** Continues a list whose first call has just caught up with the command log, so this one need not. @default false */
@@ -145,7 +145,7 @@ export interface ListItem {
   readonly name: string;
   readonly settings: StreamSettings;
   readonly isClosed: boolean;
-  /** Durable; null where the stream is not in use on this node. */
+  /** The trim point and the durable tail. Both are null if the stream is not open on this node. */
   readonly startOffset: number | null;
   readonly nextOffset: number | null;
 }
@@ -156,17 +156,17 @@ export interface ListResult {
   readonly hasMore: boolean;
 }
 
-/** Reads of what is in data objects, whoever owns the stream; they renew no TTL. */
+/** Reads committed records from data objects, on any node. Does not renew a TTL. */
 export interface CommittedService {
   head(name: string): Promise<StreamInfo>;
-  /** `unavailable` for an offset above the committed tail. */
+  /** Throws `unavailable` for an offset above the committed tail. */
   read(request: ReadRequest): Promise<ReadPage>;
 }
 
 export interface StreamService {
   create(request: CreateRequest): Promise<CreateResult>;
   append(request: AppendRequest): Promise<AppendResult>;
-  /** Moves the trim point to `offset`, clamped to [trim point, durable tail]; returns where it is now. */
+  /** Moves the trim point to `offset`, clamped to [trim point, durable tail], and returns the new trim point. */
   trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }>;
   /** A stream whose state cannot be read (`corrupt`) can be deleted only without a precondition. */
   delete(name: string, precondition?: Precondition): Promise<void>;
@@ -181,15 +181,15 @@ export interface StreamService {
    */
   wait(streamId: number, offset: number, timeoutMs: number, signal: AbortSignal | null): Promise<WaitOutcome>;
   /**
-   * The same without a bound in time: `waiter` is woken once. False, and nothing parked, where there is no
-   * reason to wait: the tail is past its offset, the stream is closed or not in use here; a read tells.
+   * Like `wait`, but with a callback and no timeout. Returns false without parking if the tail is past the waiter's offset, or
+   * the stream is closed or not open on this node. The caller then reads to find out which.
    */
   park(streamId: number, waiter: Waiter): boolean;
-  /** Takes a parked waiter back; it is not woken any more. */
+  /** Removes a parked waiter without waking it. */
   unpark(streamId: number, waiter: Waiter): void;
   /**
-   * Any node answers; needs no ownership. Has what was answered anywhere before it was asked, except where the database
-   * does not answer: then what this node knows.
+   * Works on any node, without ownership. Reflects every create and delete that any node acknowledged before the call. If the
+   * database is unreachable, it uses this node's current view.
    */
   list(request: ListRequest): MaybePromise<ListResult>;
 }

@@ -9,24 +9,24 @@ function makeGate() {
   const waiting: { readonly resolve: () => void; readonly reject: (error: Error) => void }[] = [];
   return {
     isOpen: true,
-    asked: 0,
+    waitCount: 0,
     whenOpen(): Promise<void> {
-      this.asked += 1;
+      this.waitCount += 1;
       return new Promise((resolve, reject) => waiting.push({ resolve, reject }));
     },
     open() {
       this.isOpen = true;
       for (const { resolve } of waiting.splice(0)) resolve();
     },
-    refuse() {
-      for (const { reject } of waiting.splice(0)) reject(new PicoError("unavailable", "no proof"));
+    fail() {
+      for (const { reject } of waiting.splice(0)) reject(new PicoError("unavailable", "ownership not verified"));
     },
   };
 }
 
 const PRODUCER = { producer: { producerId: "p", producerEpoch: 0n, seq: 0n } };
 const PAGE = { name: "/a", from: "start", recordsMax: 0, bytesMax: 1000 } as const;
-/** Refused by what this node knows; a node that has taken over may have more. */
+/** Beyond the tail that this node knows. A node that has taken over may have more records. */
 const ABOVE_TAIL = { ...PAGE, from: 7 } as const;
 const FORK_ABOVE_TAIL = { fork: { sourceName: "/a", offset: 7, subOffset: 0 } } as const;
 
@@ -38,17 +38,17 @@ async function setUp() {
   return { gate, node };
 }
 
-test("while the gate is open nothing is asked, and what is at hand comes without a promise", async () => {
+test("an open gate is never waited on, and cached results are returned synchronously", async () => {
   const { gate, node } = await setUp();
   expect(node.streams.read(PAGE)).not.toBeInstanceOf(Promise);
   expect(node.streams.head("/a")).not.toBeInstanceOf(Promise);
   await node.append("/a", "x", PRODUCER);
-  expect(gate.asked).toBe(0);
+  expect(gate.waitCount).toBe(0);
 });
 
-test("while it is closed pages, facts, duplicates and refusals wait, and come once it opens", async () => {
+test("pages, stream info, duplicates and rejections wait until a closed gate opens", async () => {
   const { gate, node } = await setUp();
-  const asks = [
+  const requests = [
     () => node.streams.read(PAGE),
     () => node.streams.read(ABOVE_TAIL),
     () => node.streams.head("/a"),
@@ -59,21 +59,21 @@ test("while it is closed pages, facts, duplicates and refusals wait, and come on
     () => node.create("/fork", FORK_ABOVE_TAIL),
     () => node.streams.trim("/a", 0n),
   ];
-  for (const ask of asks) {
+  for (const request of requests) {
     gate.isOpen = false;
-    let isAnswered = false;
-    const answer = codeOf(ask).finally(() => {
-      isAnswered = true;
+    let isSettled = false;
+    const result = codeOf(request).finally(() => {
+      isSettled = true;
     });
     for (let turns = 0; turns < 20; turns++) await new Promise((resolve) => setImmediate(resolve));
-    expect([ask.toString(), isAnswered]).toEqual([ask.toString(), false]);
+    expect([request.toString(), isSettled]).toEqual([request.toString(), false]);
     gate.open();
-    await settled(answer);
+    await settled(result);
   }
-  expect(gate.asked).toBe(asks.length);
+  expect(gate.waitCount).toBe(requests.length);
 });
 
-test("where it does not open all of them are unavailable", async () => {
+test("waiting requests fail with unavailable if the gate does not open", async () => {
   const { gate, node } = await setUp();
   gate.isOpen = false;
   const codes = [
@@ -87,12 +87,12 @@ test("where it does not open all of them are unavailable", async () => {
     codeOf(() => node.create("/fork", FORK_ABOVE_TAIL)),
     codeOf(() => node.streams.trim("/a", 0n)),
   ];
-  while (gate.asked < codes.length) await new Promise((resolve) => setImmediate(resolve));
-  gate.refuse();
+  while (gate.waitCount < codes.length) await new Promise((resolve) => setImmediate(resolve));
+  gate.fail();
   expect(await Promise.all(codes)).toEqual(codes.map(() => "unavailable"));
 });
 
-test("while it is closed a list has the streams without what only their owner knows", async () => {
+test("a list omits the fields that only the owner knows while the gate is closed", async () => {
   const { gate, node } = await setUp();
   const list = async () => (await node.streams.list({ prefix: "/", after: null, limit: 10 })).items;
   expect(await list()).toMatchObject([{ name: "/a", nextOffset: 1 }]);
@@ -100,9 +100,9 @@ test("while it is closed a list has the streams without what only their owner kn
   expect(await list()).toMatchObject([{ name: "/a", nextOffset: null }]);
 });
 
-test("a node that has given its streams up tells nothing of them, not even that one exists", async () => {
+test("an abandoned node rejects every request without revealing whether the stream exists", async () => {
   const { node } = await setUp();
   node.streams.abandon();
-  const asks = [() => node.streams.read(PAGE), () => node.streams.head("/a"), () => node.create("/a"), () => node.streams.delete("/a")];
-  for (const ask of asks) expect([ask.toString(), await codeOf(ask)]).toEqual([ask.toString(), "unavailable"]);
+  const requests = [() => node.streams.read(PAGE), () => node.streams.head("/a"), () => node.create("/a"), () => node.streams.delete("/a")];
+  for (const request of requests) expect([request.toString(), await codeOf(request)]).toEqual([request.toString(), "unavailable"]);
 });

@@ -1,9 +1,9 @@
 /**
- * Reads of what is in data objects, on any node, whoever owns the stream and whether it lives: history stays available
- * while an owner is replaced. What the owner has in its WAL only is not shown, so a page ends at the committed tail,
- * which never goes back.
+ * Reads committed records from data objects. Works on any node, even if the stream's owner is down, so history stays available
+ * during a takeover. Records that are only in the owner's WAL are not returned: a page ends at the committed tail, which never
+ * moves backwards.
  *
- * Needs no ownership, proposes nothing, and renews no TTL.
+ * These reads need no ownership, propose no commands and do not renew a TTL.
  */
 import type { Engine } from "../../engine/engine.ts";
 import { unavailable } from "../../lib/errors.ts";
@@ -13,7 +13,7 @@ import { resolvePosition } from "../sessions/read-position.ts";
 import { gone, notFound } from "../sessions/session-table.ts";
 import type { CommittedService, ReadPage, ReadRequest, StreamInfo } from "../stream-service.ts";
 
-/** How far a stream is in data objects. */
+/** The end of the part of a stream that is in data objects. */
 interface CommittedTail {
   readonly nextOffset: number;
   readonly isClosed: boolean;
@@ -34,7 +34,7 @@ export class CommittedReads implements CommittedService {
     const entry = await this.#find(name);
     const tail = await this.#tailOf(entry);
     if (typeof position === "number" && position > tail.nextOffset) {
-      throw unavailable(`offset ${position} of stream ${name} is not in the store yet, which ends at ${tail.nextOffset}`);
+      throw unavailable(`offset ${position} of stream ${name} is not in the store yet: the committed tail is ${tail.nextOffset}`);
     }
     const from = resolvePosition(position, entry.startOffset, tail.nextOffset);
     const built = await this.engine.read(entry, { from, end: tail.nextOffset, recordsMax, bytesMax });
@@ -52,34 +52,34 @@ export class CommittedReads implements CommittedService {
 
   async #find(name: string): Promise<StreamEntry> {
     let entry = this.metadata.view.streamByName(name);
-    // Another node may have made it since.
-    if (entry === null || entry.isDeleted || this.#isPast(entry)) {
+    // Another node may have created the stream since this view was updated.
+    if (entry === null || entry.isDeleted || this.#isExpired(entry)) {
       await this.metadata.catchUp();
       entry = this.metadata.view.streamByName(name);
     }
-    if (entry === null || this.#isPast(entry)) throw notFound(name);
+    if (entry === null || this.#isExpired(entry)) throw notFound(name);
     if (entry.isDeleted) throw gone(name);
     return entry;
   }
 
-  /** A sliding life is its owner's to judge. */
-  #isPast({ settings: { expiresAtMs } }: StreamEntry): boolean {
+  /** Checks fixed expiry times only. Only the owner knows the current deadline of a TTL stream. */
+  #isExpired({ settings: { expiresAtMs } }: StreamEntry): boolean {
     return expiresAtMs !== null && this.metadata.isDatabaseClockSteady && this.metadata.databaseNowMs() >= expiresAtMs;
   }
 
-  /** Never below the trim point, which may be above all that is uploaded. */
+  /** Returns the committed tail, or the trim point if that is higher. */
   async #tailOf(entry: StreamEntry): Promise<CommittedTail> {
     const { nextOffset, isClosed } = await this.#uploadedOf(entry);
     return { nextOffset: Math.max(nextOffset, entry.startOffset), isClosed };
   }
 
-  /** Where nothing of a fork is uploaded, what it shares of its source may not be either, whatever the source has trimmed since. */
+  /** If a fork has uploaded nothing, the records it inherits may not be uploaded either. The source's trim point is ignored. */
   async #uploadedOf({ streamId, fork }: StreamEntry): Promise<CommittedTail> {
     const stored = await this.engine.committedTailState(streamId);
     const ownTail = stored?.nextOffset ?? fork?.offset ?? 0;
     const source = stored === null && fork !== null ? this.metadata.view.streamById(fork.sourceId) : null;
     const nextOffset = source === null ? ownTail : Math.min(ownTail, (await this.#uploadedOf(source)).nextOffset);
-    // A stream that was created closed is so in the metadata before its records are uploaded.
+    // A stream created as closed is marked closed in the metadata before its records are uploaded, so use the stored state.
     return { nextOffset, isClosed: stored?.isClosed ?? false };
   }
 }

@@ -1,11 +1,10 @@
 /**
- * Creating streams. One that begins with records, or closed, is written to the WAL under its id first
- * and then proposed, so that it appears with all of it or not at all; entries whose create is refused or
- * was never sent are dropped by the upload, which waits for the outcome. The node carries such a create
- * to its outcome, whatever becomes of the request.
+ * Creates streams. A stream that starts with records, or starts closed, is first written to the WAL under its new id and then
+ * proposed, so it appears atomically. The upload waits for the outcome and drops the entry if the create was rejected or never
+ * sent. The node completes such a create even if the request is aborted.
  *
- * A fork shares its source's records below the fork offset. A byte sub-offset inside a record makes the
- * rest of the way there the fork's own first record.
+ * A fork shares its source's records below the fork offset. If a byte sub-offset points inside a record, the prefix of that
+ * record becomes the fork's own first record.
  */
 import type { Engine } from "../../engine/engine.ts";
 import type { EntryCompletion } from "../../engine/log-cache/log-cache.ts";
@@ -26,14 +25,14 @@ import type { CreateRequest, CreateResult, MaybePromise, StreamInfo } from "../s
 import type { StreamIds } from "./id-allocator.ts";
 import { forkLifetime, matchesSettings } from "./settings-match.ts";
 
-export interface StreamCreatorComponents {
+export interface StreamCreatorDeps {
   readonly clock: Clock;
   readonly metadata: Metadata;
   readonly engine: Engine;
   readonly table: SessionTable;
   readonly ids: StreamIds;
-  /** Lets out what `ask` found or refused once this node may tell what it knows of its streams. */
-  readonly tell: <T>(ask: () => MaybePromise<T>) => MaybePromise<T>;
+  /** Runs `operation` and holds its result or error until the ownership gate is open. */
+  readonly gated: <T>(operation: () => MaybePromise<T>) => MaybePromise<T>;
 }
 
 /** Everything that a create command and its first WAL entry need. */
@@ -44,12 +43,12 @@ interface Plan {
   readonly isClosed: boolean;
   readonly fork: ForkOrigin | null;
   readonly records: NewRecords;
-  /** Before its first entry. */
+  /** The tail state before the first entry. */
   readonly tail: TailState;
 }
 
-interface Begun {
-  /** As it will be, but for the start of a fork. */
+interface PendingCreate {
+  /** The stream as it will be once created, except for a fork's start offset. */
   readonly info: StreamInfo;
   readonly outcome: Promise<Outcome>;
 }
@@ -60,61 +59,64 @@ export class StreamCreator {
   readonly #engine: Engine;
   readonly #table: SessionTable;
   readonly #ids: StreamIds;
-  readonly #tell: StreamCreatorComponents["tell"];
+  readonly #gated: StreamCreatorDeps["gated"];
 
-  constructor(components: StreamCreatorComponents) {
-    this.#clock = components.clock;
-    this.#metadata = components.metadata;
-    this.#engine = components.engine;
-    this.#table = components.table;
-    this.#ids = components.ids;
-    this.#tell = components.tell;
+  constructor(deps: StreamCreatorDeps) {
+    this.#clock = deps.clock;
+    this.#metadata = deps.metadata;
+    this.#engine = deps.engine;
+    this.#table = deps.table;
+    this.#ids = deps.ids;
+    this.#gated = deps.gated;
   }
 
-  /** An async function keeps what it was given: the one that waits for the outcome gets no records, which may be a hundred times their body. */
+  /**
+   * An async function retains its arguments, so the one that waits for the outcome is not given the records. Decoded, they can
+   * take 100 times the memory of the request body.
+   */
   create(request: CreateRequest): Promise<CreateResult> {
     const { records } = request;
-    const bare = { ...request, records: [] };
-    return this.#begin(bare, records).then((begun) => this.#finish(bare, begun));
+    const withoutRecords = { ...request, records: [] };
+    return this.#begin(withoutRecords, records).then((pending) => this.#finish(withoutRecords, pending));
   }
 
-  /** What exists, or a create that is under way. */
-  async #begin(request: CreateRequest, records: NewRecords): Promise<StreamSession | Begun> {
+  /** Returns the session of the existing stream, or starts the create. */
+  async #begin(request: CreateRequest, records: NewRecords): Promise<StreamSession | PendingCreate> {
     const existing = await this.#existing(request.name);
     if (existing !== null) return existing;
     this.#table.assertMayOwn();
     const plan = await this.#plan(request, records);
-    return { info: created(plan), outcome: this.#carryOut(plan) };
+    return { info: infoOf(plan), outcome: this.#execute(plan) };
   }
 
-  async #finish(request: CreateRequest, begun: StreamSession | Begun): Promise<CreateResult> {
-    if (begun instanceof StreamSession) return this.#tell(() => this.#compare(request, begun));
-    const outcome = await begun.outcome;
-    if (outcome.applied) return { isNew: true, info: { ...begun.info, startOffset: outcome.facts.startOffset ?? 0 } };
-    return this.#refused(request, outcome);
+  async #finish(request: CreateRequest, pending: StreamSession | PendingCreate): Promise<CreateResult> {
+    if (pending instanceof StreamSession) return this.#gated(() => this.#compare(request, pending));
+    const outcome = await pending.outcome;
+    if (outcome.applied) return { isNew: true, info: { ...pending.info, startOffset: outcome.facts.startOffset ?? 0 } };
+    return this.#handleRejection(request, outcome);
   }
 
-  /** The session of the name, if the name is taken. */
+  /** Returns the session of the stream with this name, or null if the name is free. */
   async #existing(name: string): Promise<StreamSession | null> {
     if (this.#metadata.view.streamByName(name) === null) return null;
     try {
       return await this.#table.ready(name);
     } catch (error) {
       if (isPicoError(error, "not_found")) return null;
-      throw isPicoError(error, "gone") ? nameKept(name) : error;
+      throw isPicoError(error, "gone") ? nameReserved(name) : error;
     }
   }
 
-  async #refused(request: CreateRequest, outcome: Outcome & { applied: false }): Promise<CreateResult> {
+  async #handleRejection(request: CreateRequest, outcome: Outcome & { applied: false }): Promise<CreateResult> {
     if (outcome.code === "name_taken") {
       const existing = await this.#existing(request.name);
-      if (existing !== null) return this.#tell(() => this.#compare(request, existing));
-      throw unavailable(`stream ${request.name} was removed while it was created`);
+      if (existing !== null) return this.#gated(() => this.#compare(request, existing));
+      throw unavailable(`stream ${request.name} was deleted while it was being created`);
     }
     if (outcome.code === "fork_source" && request.fork !== null) {
-      // The source was deleted or trimmed meanwhile: answered as if asked for now.
-      await this.#divergence(await this.#source(request.fork.sourceName), request.fork);
-      throw unavailable(`stream ${request.fork.sourceName} changed while it was forked`);
+      // The source was deleted or trimmed concurrently. Repeat the checks to get the error that a new request would get.
+      await this.#resolveForkPoint(await this.#source(request.fork.sourceName), request.fork);
+      throw unavailable(`stream ${request.fork.sourceName} changed while it was being forked`);
     }
     throw unavailable(`stream ${request.name} cannot be created now (${outcome.code})`);
   }
@@ -122,12 +124,16 @@ export class StreamCreator {
   #compare(request: CreateRequest, existing: StreamSession): CreateResult {
     const info = existing.info();
     const source = info.fork === null ? null : this.#metadata.view.streamById(info.fork.sourceId);
-    // The source of a fork goes with it at the earliest.
+    // A source stays in the view for at least as long as its forks.
     if (matchesSettings(request, info, (source ?? info).settings)) return { isNew: false, info };
-    throw new PicoError("conflict", `stream ${request.name} exists with other settings (content type ${info.settings.contentType})`, {
-      tail: info.nextOffset,
-      contentType: info.settings.contentType,
-    });
+    throw new PicoError(
+      "conflict",
+      `stream ${request.name} already exists with different settings (content type ${info.settings.contentType})`,
+      {
+        tail: info.nextOffset,
+        contentType: info.settings.contentType,
+      },
+    );
   }
 
   async #plan(request: CreateRequest, first: NewRecords): Promise<Plan> {
@@ -146,8 +152,8 @@ export class StreamCreator {
       };
     }
     const source = await this.#source(request.fork.sourceName);
-    const { fork: asked } = request;
-    const { offset, partial } = await this.#tell(() => this.#divergence(source, asked));
+    const { fork: requested } = request;
+    const { offset, partial } = await this.#gated(() => this.#resolveForkPoint(source, requested));
     const fork: ForkOrigin = {
       sourceId: source.streamId,
       sourceName: source.entry.name,
@@ -170,8 +176,8 @@ export class StreamCreator {
     }
   }
 
-  /** The fork offset, and the part of the record there that becomes the fork's own first record. */
-  async #divergence(
+  /** Returns the fork offset and, for a sub-offset inside a record, the prefix that becomes the fork's own first record. */
+  async #resolveForkPoint(
     source: StreamSession,
     fork: NonNullable<CreateRequest["fork"]>,
   ): Promise<{ readonly offset: number; readonly partial: Uint8Array | null }> {
@@ -179,7 +185,7 @@ export class StreamCreator {
     const anchor = fork.offset ?? tail;
     const { startOffset } = source.entry;
     if (anchor < startOffset || anchor > tail) {
-      throw new PicoError("bad_request", `fork offset ${anchor} is not in the source, which holds ${startOffset} to ${tail}`, {
+      throw new PicoError("bad_request", `fork offset ${anchor} is out of range: the source has offsets ${startOffset} to ${tail}`, {
         what: "fork offset",
         start: startOffset,
         tail,
@@ -187,11 +193,11 @@ export class StreamCreator {
     }
     if (fork.subOffset === 0) return { offset: anchor, partial: null };
     if (isJsonMime(source.mimeType)) {
-      if (fork.subOffset > tail - anchor) throw overshoot(fork.subOffset, tail - anchor, "records");
+      if (fork.subOffset > tail - anchor) throw subOffsetOutOfRange(fork.subOffset, tail - anchor, "records");
       return { offset: anchor + fork.subOffset, partial: null };
     }
     const body = anchor === tail ? new Uint8Array(0) : await this.#bodyAt(source, anchor);
-    if (fork.subOffset > body.length) throw overshoot(fork.subOffset, body.length, "bytes");
+    if (fork.subOffset > body.length) throw subOffsetOutOfRange(fork.subOffset, body.length, "bytes");
     if (fork.subOffset === body.length) return { offset: anchor + 1, partial: null };
     return { offset: anchor, partial: body.slice(0, fork.subOffset) };
   }
@@ -201,12 +207,12 @@ export class StreamCreator {
     return page.slices[0]?.batch.record(offset).body ?? new Uint8Array(0);
   }
 
-  /** Writes the first entry if there is one, then proposes; resolves with the outcome as applied here. */
-  #carryOut(plan: Plan): Promise<Outcome> {
+  /** Writes the first entry, if there is one, and then proposes the create. Resolves once this node has applied the outcome. */
+  #execute(plan: Plan): Promise<Outcome> {
     const { streamId, name, settings, isClosed, fork } = plan;
     const propose = () => this.#metadata.propose({ type: "create_stream", streamId, name, settings, isClosed, fork });
     if (plan.records.length === 0 && !isClosed) return settle(this.#clock, propose(), name);
-    if (this.#metadata.isAnswerOverdue) throw unavailable("the database does not answer");
+    if (this.#metadata.isAnswerOverdue) throw unavailable("the database is not responding");
     // The upload of this entry waits until the create is decided, even if the request is gone.
     const sent = this.#write(plan).then(propose);
     this.#engine.holdUpload(
@@ -227,20 +233,20 @@ export class StreamCreator {
       try {
         this.#engine.append(log, tail, { records, timestampMs, producer: null, streamSeq: null, closes: isClosed }, completion);
       } finally {
-        // Goes now where the append was refused, else with its entry, unless a session takes it over.
+        // Frees the log now if the append was rejected. Otherwise it is freed with its entry, unless a session adopts it.
         this.#engine.releaseLog(log);
       }
     });
   }
 }
 
-/** Not where the records are: it would keep them in memory. */
+/** A separate function, because a closure inside `#write` would keep the records in memory. */
 function completionOf(resolve: () => void, reject: (error: Error) => void): EntryCompletion {
   return (error) => (error === null ? resolve() : reject(error));
 }
 
-/** The stream as it is created, even if its deadline passes meanwhile. */
-function created(plan: Plan): StreamInfo {
+/** Describes the stream as created, even if it expires before the response is sent. */
+function infoOf(plan: Plan): StreamInfo {
   const { streamId, name, settings, isClosed, fork, tail, records } = plan;
   return { streamId, name, settings, startOffset: 0, nextOffset: tail.nextOffset + records.length, isClosed, fork };
 }
@@ -252,7 +258,7 @@ function withPartial(partial: Uint8Array, records: NewRecords): NewRecords {
 
 function forkSettings(request: CreateRequest, source: StreamSettings): StreamSettings {
   if (request.contentType !== null && mimeOf(request.contentType) !== mimeOf(source.contentType)) {
-    throw new PicoError("conflict", `a fork has its source's content type ${source.contentType}, not ${request.contentType}`, {
+    throw new PicoError("conflict", `a fork must have its source's content type ${source.contentType}, not ${request.contentType}`, {
       contentType: source.contentType,
     });
   }
@@ -260,18 +266,18 @@ function forkSettings(request: CreateRequest, source: StreamSettings): StreamSet
   return { contentType: request.contentType ?? source.contentType, ttlSeconds, expiresAtMs };
 }
 
-function nameKept(name: string): PicoError {
-  return new PicoError("gone", `stream ${name} is deleted, and its forks still need its records: the name is taken until they go`, {
+function nameReserved(name: string): PicoError {
+  return new PicoError("gone", `stream ${name} is deleted, but its forks still need its records: delete the forks to reuse the name`, {
     name,
   });
 }
 
 function sourceDeleted(name: string): PicoError {
-  return new PicoError("conflict", `stream ${name} is deleted: it cannot be forked any more`, { name });
+  return new PicoError("conflict", `stream ${name} is deleted and cannot be forked`, { name });
 }
 
-function overshoot(subOffset: number, room: number, unit: string): PicoError {
-  return new PicoError("bad_request", `fork sub-offset ${subOffset} is beyond the ${room} ${unit} behind the fork offset`, {
+function subOffsetOutOfRange(subOffset: number, available: number, unit: string): PicoError {
+  return new PicoError("bad_request", `fork sub-offset ${subOffset} is out of range: only ${available} ${unit} follow the fork offset`, {
     what: "fork sub-offset",
   });
 }

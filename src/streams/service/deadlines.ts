@@ -1,9 +1,10 @@
 /**
- * When the streams of this node expire: of a stream in use its session knows, as touches move that; of one whose session
- * was dropped it is kept here; of all others the metadata tells. `StreamExpiry` watches them, and says which are due.
+ * Tracks when this node's streams expire. An open stream's deadline is in its session, where touches (reads and appends)
+ * extend it. The deadline of a dropped session is saved here. All other deadlines come from the metadata. `StreamExpiry`
+ * watches them.
  *
- * A sliding deadline is at least a TTL after the time since which touches are known (`touchesKnownSinceMs`), and it is paused while the
- * stream is being transferred. Both are worked out when the deadline is looked at, so they cost other streams nothing.
+ * A sliding deadline is at least one TTL after `touchesKnownSinceMs`, and it is paused while the stream is being transferred.
+ * Both rules are applied when the deadline is checked, so they cost other streams nothing.
  */
 import { WorkSlices } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -17,31 +18,31 @@ import { deadlineAfter, StreamExpiry } from "../sessions/expiry.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 
-export interface StreamDeadlinesParts {
+export interface StreamDeadlinesDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly table: SessionTable;
   /** Whether this node owns the stream. */
   readonly isOurs: (entry: StreamEntry) => boolean;
-  /** Removes a stream that is due. Never rejects. */
+  /** Deletes a stream that has expired. Never rejects. */
   readonly expire: (streamId: number) => Promise<void>;
 }
 
 export class StreamDeadlines {
-  readonly #parts: StreamDeadlinesParts;
+  readonly #deps: StreamDeadlinesDeps;
   readonly #expiry: StreamExpiry;
   /** For TTL streams that are being transferred: the database time up to which the pause has been added to the deadline. */
   readonly #pausedUntilMs = new Map<number, number>();
   #isStopped = false;
 
-  constructor(parts: StreamDeadlinesParts) {
-    const { clock, log, metadata, expire } = parts;
-    this.#parts = parts;
+  constructor(deps: StreamDeadlinesDeps) {
+    const { clock, log, metadata, expire } = deps;
+    this.#deps = deps;
     this.#expiry = new StreamExpiry(clock, metadata, {
       deadlineMs: (streamId) => this.current(streamId),
       expire,
-      failed: (error) => log.error("looking for streams that are due failed", { error }),
+      failed: (error) => log.error("failed to check for expired streams", { error }),
     });
   }
 
@@ -49,21 +50,21 @@ export class StreamDeadlines {
     return this.#expiry.record;
   }
 
-  /** Streams that are watched. */
+  /** The number of watched streams. */
   get watchedCount(): number {
     return this.#expiry.size;
   }
 
-  /** Begins to watch; this node's registration stands. */
+  /** Starts watching deadlines. Call it once this node is registered. */
   start(): void {
-    const { metadata, isOurs } = this.#parts;
+    const { metadata, isOurs } = this.#deps;
     const { view } = metadata;
     for (const entry of view.streams()) {
       // Most streams have no deadline, and there may be a million of them.
       const deadlineMs = entry.isDeleted ? null : view.unownedDeadlineMs(entry);
       if (deadlineMs === null || !isOurs(entry)) continue;
       this.#expiry.watch(entry.streamId, deadlineMs);
-      // It was acquired during the start, while writers were refused.
+      // The stream was acquired during startup, while appends were still rejected.
       if (entry.owner !== null && sameRegistration(entry.owner, metadata.registration)) this.#renewIdle(entry);
     }
     this.#expiry.start();
@@ -74,14 +75,14 @@ export class StreamDeadlines {
     this.#expiry.stop();
   }
 
-  /** What becomes this node's is watched from the command on, whether its request still waits or anybody ever uses it. */
+  /** Watches a stream from the moment a command gives it to this node, even if the request is gone or the stream is never used. */
   noteApplied(commands: readonly Command[], outcomes: readonly Outcome[]): void {
-    const { registration } = this.#parts.metadata;
+    const { registration } = this.#deps.metadata;
     for (const [at, command] of commands.entries()) {
       if (outcomes[at]?.applied !== true) continue;
       if (command.type === "end" && command.heir !== null && sameRegistration(command.heir, registration)) void this.#watchInherited();
       else if (command.type === "start_transfer") this.#pause(command.streamId);
-      else if (command.type === "finish_transfer") this.#renewStaying(command.streamId);
+      else if (command.type === "finish_transfer") this.#renewAfterTransfer(command.streamId);
       else if (command.type === "acquire_stream") this.#watch(command.streamId);
       else if (command.type === "create_stream" || command.type === "hand_over_stream") this.#watchArrived(command.streamId);
     }
@@ -92,26 +93,26 @@ export class StreamDeadlines {
     if (deadlineMs !== null) this.#expiry.watch(streamId, deadlineMs);
   }
 
-  /** A stream could not be used between the time of the row that made it this node's and now, when that row is applied here. */
+  /** Extends the deadline by the time between the command's row and now, during which the stream could not be used. */
   #watchArrived(streamId: number): void {
     const entry = this.#ownTtlEntry(streamId);
-    if (entry !== null) this.#delay(entry, this.#parts.metadata.view.appliedAtMs);
+    if (entry !== null) this.#delay(entry, this.#deps.metadata.view.appliedAtMs);
     this.#watch(streamId);
   }
 
   #pause(streamId: number): void {
     if (this.#ownTtlEntry(streamId) === null || this.#pausedUntilMs.has(streamId)) return;
-    this.#pausedUntilMs.set(streamId, this.#parts.metadata.databaseNowMs());
+    this.#pausedUntilMs.set(streamId, this.#deps.metadata.databaseNowMs());
   }
 
   #ownTtlEntry(streamId: number): StreamEntry | null {
-    const entry = this.#parts.metadata.view.streamById(streamId);
-    return entry !== null && entry.settings.ttlSeconds !== null && this.#parts.isOurs(entry) ? entry : null;
+    const entry = this.#deps.metadata.view.streamById(streamId);
+    return entry !== null && entry.settings.ttlSeconds !== null && this.#deps.isOurs(entry) ? entry : null;
   }
 
   /** Adds the time since `sinceMs` to a sliding deadline, up to a whole TTL from now. */
   #delay(entry: StreamEntry, sinceMs: number): void {
-    const { metadata, table } = this.#parts;
+    const { metadata, table } = this.#deps;
     const { ttlSeconds } = entry.settings;
     const session = table.byId(entry.streamId);
     const deadlineMs = session?.deadlineMs ?? this.#idleDeadlineMs(entry);
@@ -123,9 +124,9 @@ export class StreamDeadlines {
     else session.deadlineMs = delayedMs;
   }
 
-  /** Never rejects. Streams in use are watched from their opening on. */
+  /** Watches the streams inherited from an ended registration. Open streams are watched already. Never rejects. */
   async #watchInherited(): Promise<void> {
-    const { clock, metadata } = this.#parts;
+    const { clock, metadata } = this.#deps;
     const slices = new WorkSlices(clock);
     for (const { streamId, isDeleted } of metadata.view.streams()) {
       const pause = slices.step(0);
@@ -135,9 +136,9 @@ export class StreamDeadlines {
     }
   }
 
-  /** A session goes on with the deadline that touches of an earlier one moved. */
+  /** Gives a new session the deadline saved from the previous one, if there is one. */
   opened(session: StreamSession): void {
-    session.deadlineMs = this.#expiry.takeKept(session.streamId) ?? this.#parts.metadata.view.unownedDeadlineMs(session.entry);
+    session.deadlineMs = this.#expiry.takeKept(session.streamId) ?? this.#deps.metadata.view.unownedDeadlineMs(session.entry);
     if (session.deadlineMs !== null) this.#expiry.watch(session.streamId, session.deadlineMs);
   }
 
@@ -145,7 +146,7 @@ export class StreamDeadlines {
     if (entry.settings.ttlSeconds !== null && deadlineMs !== null) this.#expiry.keep(streamId, deadlineMs);
   }
 
-  /** The stream is gone, or no longer this node's. */
+  /** Stops tracking a stream that is deleted or no longer owned by this node. */
   forget(streamId: number): void {
     this.#pausedUntilMs.delete(streamId);
     this.#expiry.forget(streamId);
@@ -153,22 +154,22 @@ export class StreamDeadlines {
 
   /** An append or a read renews a sliding deadline. */
   touch(session: StreamSession): void {
-    session.renew(this.#parts.metadata.databaseNowMs());
+    session.renew(this.#deps.metadata.databaseNowMs());
   }
 
-  /** Keeps a TTL stream alive until the append is answered, and renews it then. */
-  touchUntilAnswered<T>(session: StreamSession, answer: Promise<T>): Promise<T> {
-    if (session.entry.settings.ttlSeconds === null) return answer;
+  /** Keeps a TTL stream alive until the append is acknowledged or rejected, and renews it then. */
+  touchUntilAnswered<T>(session: StreamSession, ack: Promise<T>): Promise<T> {
+    if (session.entry.settings.ttlSeconds === null) return ack;
     session.pendingAppends += 1;
-    return answer.finally(() => {
+    return ack.finally(() => {
       session.pendingAppends -= 1;
       this.touch(session);
     });
   }
 
-  /** After a transfer that failed, the clients that waited at the target need time to come back. */
-  #renewStaying(streamId: number): void {
-    const { metadata, table, isOurs } = this.#parts;
+  /** Renews a stream whose transfer failed. Clients that waited at the target need time to come back. */
+  #renewAfterTransfer(streamId: number): void {
+    const { metadata, table, isOurs } = this.#deps;
     this.#pausedUntilMs.delete(streamId);
     const session = table.byId(streamId);
     const entry = metadata.view.streamById(streamId);
@@ -179,13 +180,13 @@ export class StreamDeadlines {
   #renewIdle(entry: StreamEntry): void {
     const { ttlSeconds } = entry.settings;
     if (ttlSeconds === null) return;
-    const renewedMs = deadlineAfter(this.#parts.metadata.databaseNowMs(), ttlSeconds);
+    const renewedMs = deadlineAfter(this.#deps.metadata.databaseNowMs(), ttlSeconds);
     this.#expiry.keep(entry.streamId, Math.max(this.#idleDeadlineMs(entry) ?? 0, renewedMs));
   }
 
-  /** The deadline that holds for a stream this node owns. */
+  /** Returns the current deadline of a stream that this node owns, or null if it has none. */
   current(streamId: number): number | null {
-    const { metadata, table, isOurs } = this.#parts;
+    const { metadata, table, isOurs } = this.#deps;
     const session = table.byId(streamId);
     const entry = metadata.view.streamById(streamId);
     if (session !== undefined) {
@@ -204,27 +205,27 @@ export class StreamDeadlines {
   /** If the transfer began before this node owned the stream, the pause counts as a whole TTL. */
   #addPause(entry: StreamEntry): void {
     if (entry.transfer === null || entry.settings.ttlSeconds === null) return;
-    const nowMs = this.#parts.metadata.databaseNowMs();
+    const nowMs = this.#deps.metadata.databaseNowMs();
     this.#delay(entry, this.#pausedUntilMs.get(entry.streamId) ?? 0);
     this.#pausedUntilMs.set(entry.streamId, nowMs);
   }
 
-  /** As far as this node knows, of any stream: touches of one that another node owns are not among it. */
+  /** Returns the deadline of any stream as far as this node knows. Touches on other nodes are not included. */
   known(entry: StreamEntry): number | null {
-    return this.#parts.table.byId(entry.streamId) === undefined ? this.#idleDeadlineMs(entry) : this.current(entry.streamId);
+    return this.#deps.table.byId(entry.streamId) === undefined ? this.#idleDeadlineMs(entry) : this.current(entry.streamId);
   }
 
   #idleDeadlineMs(entry: StreamEntry): number | null {
-    const { metadata, table, isOurs } = this.#parts;
+    const { metadata, table, isOurs } = this.#deps;
     const { ttlSeconds } = entry.settings;
     const deadlineMs = this.#expiry.kept(entry.streamId) ?? metadata.view.unownedDeadlineMs(entry);
     if (deadlineMs === null || ttlSeconds === null || !isOurs(entry)) return deadlineMs;
     return Math.max(deadlineMs, deadlineAfter(table.touchesKnownSinceMs(entry), ttlSeconds));
   }
 
-  /** Past its deadline and not yet removed, as far as this node can tell: only its owner knows a deadline that touches move. */
+  /** True if this node knows that the stream is past its deadline. Only the owner can know that for a sliding deadline. */
   isOver(entry: StreamEntry): boolean {
-    const { metadata, table, isOurs } = this.#parts;
+    const { metadata, table, isOurs } = this.#deps;
     const session = table.byId(entry.streamId);
     if (session !== undefined) return table.isDue(session);
     if (!metadata.isDatabaseClockSteady) return false;

@@ -1,7 +1,6 @@
 /**
- * Stream ids without a look-up: the registration holds a reserved block of them, and reserves the next
- * one by command while half of it is left. Ids are unique for ever; what a dead registration did not use
- * is never used.
+ * Allocates stream ids without a database round trip. The registration holds a reserved block of ids and proposes the next
+ * reservation when half of the block is left. Ids are never reused, including those that a dead registration left unused.
  */
 import { unavailable } from "../../lib/errors.ts";
 import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
@@ -18,17 +17,17 @@ export class StreamIds {
 
   constructor(private readonly metadata: Metadata) {}
 
-  /** A reserved block: `STREAM_IDS_PER_RESERVATION` ids from `first`. */
+  /** Adds a reserved block of `STREAM_IDS_PER_RESERVATION` ids starting at `first`. */
   add(first: number): void {
     this.#blocks.push({ next: first, end: first + STREAM_IDS_PER_RESERVATION });
   }
 
-  /** The next id. Throws `unavailable` when the reserve is used up and the database does not answer. */
+  /** Returns the next id. Throws `unavailable` if the reserved ids ran out before the database granted more. */
   take(): number {
     const block = this.#blocks[0];
     if (block === undefined) {
       this.#reserve();
-      throw unavailable("no stream ids are in reserve");
+      throw unavailable("this node has run out of reserved stream ids");
     }
     const streamId = block.next++;
     if (block.next === block.end) this.#blocks.shift();

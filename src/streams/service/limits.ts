@@ -1,6 +1,6 @@
 /** Limits and defaults of `streams/service/`. */
 
-/** The owner waits this long for the upload of a cut before it looks at deadlines again. */
+/** How long the owner waits for the WAL upload before a release. After that it checks the transfer deadlines again. */
 export const TRANSFER_CUT_MS = 10_000;
-/** Streams that are written to all the time take no requests for this long at most, so that a cut can cover them. */
+/** How long requests to a continuously written stream may be paused so that an upload can catch up with it. */
 export const TRANSFER_HOLD_OFF_MS = 3000;

@@ -1,21 +1,22 @@
 /**
- * Streams that this node gives up, so that another one can go on with them (DESIGN 4, "Transfer").
+ * Releases streams so that another node can own them.
  *
  * ```
  *  quiet streams ─────────────────────────────▶ release
  *  others        ──▶ cut, upload ─────────────▶ release
- *  busy ones     ──▶ hold off ──▶ cut, upload ─▶ release ──▶ applied: the stream is nobody's
+ *  busy ones     ──▶ hold off ──▶ cut, upload ─▶ release ──▶ applied: the stream is unowned
  * ```
  *
- * A TTL stream is handed over to the target instead of released, so that it cannot expire while it has no owner.
+ * A cut uploads and commits everything that is in the WAL at that moment. To hold off a stream is to pause its requests. A TTL
+ * stream is handed over to the target instead of released, so that it cannot expire while it has no owner.
  *
  * Invariants:
- * - A release is proposed only when the committed WAL position covers the stream's last entry, in the same turn in which
- *   the stream is frozen: no entry comes between the two.
- * - A fork, or the source of one, leaves only when what the fork shares is committed: the whole of either's WAL up to a cut
- *   behind the fork's creation.
- * - From the release on nothing is answered until its outcome is applied here. Before, a stream is held off for a bounded
- *   time, and served again if it could not be covered.
+ * - A release is proposed only when the committed WAL position covers the stream's last entry. The stream is frozen in the
+ *   same event loop turn, so no entry can come between the two.
+ * - A fork or its source is released only when the shared records are committed, that is, when the WAL is committed up to a
+ *   cut made after the fork was created.
+ * - Once a release is proposed, no request is served until this node has applied the outcome. Before that, a stream is held
+ *   off for a bounded time and is served again if the cut did not complete.
  */
 import type { Engine } from "../../engine/engine.ts";
 import { WorkSlices } from "../../lib/async/time-slicer.ts";
@@ -35,47 +36,48 @@ import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "./limits.ts";
 /** The most time that a graceful stop spends on storing deadlines. The node's other streams are unavailable meanwhile. */
 const STORE_DEADLINES_MS_MAX = 5000;
 
-export interface StreamDeparturesParts {
+export interface StreamReleaserDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly engine: Engine;
   readonly table: SessionTable;
-  /** Whether a node is alive and can write. */
+  /** Whether the node is alive and can write. */
   readonly takesStreams: (registration: RegistrationName) => boolean;
-  /** The deadline that holds for a stream of this node; null: none. */
+  /** Returns the current deadline of a stream that this node owns, or null if it has none. */
   readonly deadlineMs: (streamId: number) => number | null;
-  /** Proposes with the session frozen until the outcome is applied here. */
+  /** Proposes a command and freezes the session until this node has applied the outcome. */
   readonly change: (session: StreamSession, command: Command) => Promise<Outcome>;
 }
 
-/** Streams that take no requests, with what lifts that. */
+/** The streams whose requests are paused, each with the promise that resumes it. */
 type HeldOff = ReadonlyMap<number, { readonly session: StreamSession; readonly until: Promise<void> }>;
 
-const NOBODY: HeldOff = new Map();
+const NONE_HELD_OFF: HeldOff = new Map();
 
-export class StreamDepartures {
-  readonly #parts: StreamDeparturesParts;
+export class StreamReleaser {
+  readonly #deps: StreamReleaserDeps;
 
-  constructor(parts: StreamDeparturesParts) {
-    this.#parts = parts;
+  constructor(deps: StreamReleaserDeps) {
+    this.#deps = deps;
   }
 
-  /** Releases what can be released within a bounded time, all of it with the same two cuts at most. Rejects with the engine's failure. */
+  /** Releases as many of the streams as it can in a bounded time, using at most two cuts. Rejects if the engine fails. */
   async release(streamIds: readonly number[]): Promise<void> {
-    const unready = await this.#releaseReady(streamIds, false, NOBODY);
+    const unready = await this.#releaseReady(streamIds, false, NONE_HELD_OFF);
     if (unready.length === 0) return;
     if (!(await this.#cut(TRANSFER_CUT_MS))) return;
-    const busy = await this.#releaseReady(unready, true, NOBODY);
+    const busy = await this.#releaseReady(unready, true, NONE_HELD_OFF);
     if (busy.length > 0) await this.#releaseBusy(busy);
   }
 
   /**
-   * Releases the TTL streams of a node that has committed its whole WAL and answers nothing any more, which stores their deadlines.
-   * Those that are left when time runs out live one TTL from the end of the registration, as after a crash. Rejects as a proposal does.
+   * Stores the deadlines of TTL streams by releasing them. The node must have committed its whole WAL and stopped serving.
+   * Streams that are left when time runs out expire one TTL after the registration ends, as they would after a crash. Rejects
+   * if a proposal does.
    */
   async storeDeadlines(): Promise<void> {
-    const { clock, metadata, engine, log } = this.#parts;
+    const { clock, metadata, engine, log } = this.#deps;
     const giveUpAtMs = clock.monotonicMs() + STORE_DEADLINES_MS_MAX;
     const slices = new WorkSlices(clock);
     let batch: Promise<Outcome>[] = [];
@@ -85,10 +87,10 @@ export class StreamDepartures {
       const entry = settings.ttlSeconds === null ? null : this.#ownEntry(streamId);
       if (entry === null) continue;
       if (clock.monotonicMs() >= giveUpAtMs) {
-        log.info("there was no time to store every deadline; the remaining TTL streams live one TTL from this stop");
+        log.info("timed out storing deadlines; the remaining TTL streams expire one TTL after this stop");
         break;
       }
-      batch.push(metadata.propose(this.#departure(entry, engine.committedNumber)).outcome);
+      batch.push(metadata.propose(this.#releaseCommand(entry, engine.committedNumber)).outcome);
       if (batch.length < TRANSFERS_PROPOSED_MAX) continue;
       await Promise.all(batch);
       batch = [];
@@ -97,20 +99,20 @@ export class StreamDepartures {
   }
 
   async #releaseBusy(streamIds: readonly number[]): Promise<void> {
-    const { promise: until, resolve: lift } = Promise.withResolvers<void>();
+    const { promise: until, resolve: resume } = Promise.withResolvers<void>();
     const held = this.#holdOff(streamIds, until);
     try {
       if (await this.#cut(TRANSFER_HOLD_OFF_MS)) await this.#releaseReady([...held.keys()], true, held);
     } finally {
       for (const { session } of held.values()) if (session.frozen === until) session.frozen = null;
-      lift();
+      resume();
     }
   }
 
   #holdOff(streamIds: readonly number[], until: Promise<void>): HeldOff {
     const held = new Map<number, { readonly session: StreamSession; readonly until: Promise<void> }>();
     for (const streamId of streamIds) {
-      const session = this.#parts.table.byId(streamId);
+      const session = this.#deps.table.byId(streamId);
       if (session === undefined || session.frozen !== null) continue;
       session.frozen = until;
       held.set(streamId, { session, until });
@@ -118,18 +120,21 @@ export class StreamDepartures {
     return held;
   }
 
-  /** Everything that is in the WAL now is committed; false: not in time. */
+  /** Uploads and commits everything that is in the WAL now. Returns false if that does not complete in time. */
   async #cut(withinMs: number): Promise<boolean> {
-    const { clock, engine } = this.#parts;
+    const { clock, engine } = this.#deps;
     const done = new AbortController();
     const uploaded = engine.uploadNow().then(() => engine.failure === null);
-    const late = sleep(clock, withinMs, done.signal).then(() => false);
-    // It may fail behind the wait, which is then no longer anybody's here.
+    const timedOut = sleep(clock, withinMs, done.signal).then(() => false);
+    // The upload may fail after the timeout, when nothing awaits it.
     uploaded.catch(() => undefined);
-    return Promise.race([uploaded, late]).finally(() => done.abort());
+    return Promise.race([uploaded, timedOut]).finally(() => done.abort());
   }
 
-  /** `isCut`: a cut that began behind the creation of all of them is committed. Resolves with those of this node that are not ready. */
+  /**
+   * Releases the streams that are ready and returns the others that this node owns. `isCut` means that a cut which started
+   * after all of them were created has been committed.
+   */
   async #releaseReady(streamIds: readonly number[], isCut: boolean, held: HeldOff): Promise<number[]> {
     const unready: number[] = [];
     for (let at = 0; at < streamIds.length; at += TRANSFERS_PROPOSED_MAX) {
@@ -146,7 +151,7 @@ export class StreamDepartures {
   }
 
   #ownEntry(streamId: number): StreamEntry | null {
-    const { view, registration } = this.#parts.metadata;
+    const { view, registration } = this.#deps.metadata;
     const entry = view.streamById(streamId);
     if (entry === null || entry.isDeleted || registration === null) return null;
     const ownership = view.ownerOf(entry);
@@ -154,7 +159,7 @@ export class StreamDepartures {
   }
 
   #isReady(entry: StreamEntry, isCut: boolean, held: HeldOff): boolean {
-    const { table, engine } = this.#parts;
+    const { table, engine } = this.#deps;
     const { streamId } = entry;
     if (!isCut && this.#sharesUncommitted(entry)) return false;
     const session = table.byId(streamId);
@@ -166,22 +171,22 @@ export class StreamDepartures {
     return isFree && table.canDrop(session);
   }
 
-  /** Whether a fork's sources have entries here that no data object holds: some may be below its fork offset. */
+  /** Whether a source of the fork has uncommitted entries on this node. Some of them may be below the fork offset. */
   #sharesUncommitted(entry: StreamEntry): boolean {
-    const { metadata, engine } = this.#parts;
+    const { metadata, engine } = this.#deps;
     for (let fork = entry.fork; fork !== null; fork = metadata.view.streamById(fork.sourceId)?.fork ?? null) {
       if (engine.lastNumberOf(fork.sourceId) > engine.committedNumber) return true;
     }
     return false;
   }
 
-  /** Never rejects: a stream that could not be released is looked at again with the next round. */
+  /** Never rejects. A stream that could not be released is retried in the next round. */
   async #releaseOne(entry: StreamEntry): Promise<void> {
-    const { metadata, table, engine, clock, log, change } = this.#parts;
+    const { metadata, table, engine, clock, log, change } = this.#deps;
     const { streamId } = entry;
-    // What a fork shares lies behind the number of its own last entry.
+    // The records that a fork inherits may be in a later WAL segment than its own last entry.
     const walNumber = entry.fork === null ? engine.lastNumberOf(streamId) : engine.committedNumber;
-    const command = this.#departure(entry, walNumber);
+    const command = this.#releaseCommand(entry, walNumber);
     try {
       const session = table.byId(streamId);
       if (session !== undefined) return void (await change(session, command));
@@ -189,19 +194,19 @@ export class StreamDepartures {
       table.withhold(streamId, proposal.outcome);
       await settle(clock, proposal, entry.name);
     } catch (error) {
-      log.debug("a stream could not be released yet", { stream: entry.name, error });
+      log.debug("failed to release a stream; will retry", { stream: entry.name, error });
     }
   }
 
-  /** The command with which the stream leaves this node. */
-  #departure(entry: StreamEntry, walNumber: number): Command {
+  /** Builds the command that releases the stream or hands it over. */
+  #releaseCommand(entry: StreamEntry, walNumber: number): Command {
     const { streamId, settings, transfer } = entry;
     if (settings.ttlSeconds === null) return { type: "release_stream", streamId, deadlineMs: null, walNumber };
-    const deadlineMs = this.#parts.deadlineMs(streamId);
+    const deadlineMs = this.#deps.deadlineMs(streamId);
     if (transfer === null || deadlineMs === null) return { type: "release_stream", streamId, deadlineMs, walNumber };
     const to = this.#handOverTarget(transfer.toNodeId);
     if (to !== null) {
-      const remainingMs = Math.max(0, deadlineMs - this.#parts.metadata.databaseNowMs());
+      const remainingMs = Math.max(0, deadlineMs - this.#deps.metadata.databaseNowMs());
       return { type: "hand_over_stream", streamId, to, remainingMs, walNumber };
     }
     // The target may never acquire the stream, and no other node can before the transfer's deadline.
@@ -211,7 +216,7 @@ export class StreamDepartures {
 
   /** Null if the node cannot take a stream now, or if any node runs a version that cannot read a hand-over. */
   #handOverTarget(nodeId: number): RegistrationName | null {
-    const { metadata, takesStreams } = this.#parts;
+    const { metadata, takesStreams } = this.#deps;
     for (const { commandVersion } of metadata.view.unendedRegistrations()) {
       if (commandVersion < commandVersionOf("hand_over_stream")) return null;
     }

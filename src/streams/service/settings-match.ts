@@ -1,6 +1,7 @@
 /**
- * Whether a `PUT` of an existing name asks for the stream that is there (Pico 3.2, Durable Streams 5.1
- * and 4.2): same MIME type, lifetime, fork origin (Pico knows none), and the same closed flag as now. Pure.
+ * Decides whether a `PUT` of an existing name describes the existing stream (Durable Streams protocol, 5.1 and 4.2). It must
+ * have the same MIME type, lifetime, fork origin and current closed flag. The Pico protocol has no forks, so it ignores the
+ * origin.
  */
 import { mimeOf } from "../../lib/mime.ts";
 import type { ForkOrigin, StreamSettings } from "../../metadata/commands/command.ts";
@@ -8,7 +9,7 @@ import type { CreateRequest, StreamInfo } from "../stream-service.ts";
 
 type Lifetime = Pick<StreamSettings, "ttlSeconds" | "expiresAtMs">;
 
-/** `source`: of the stream that the existing one was forked from; not looked at where that is no fork. */
+/** `source` is the lifetime of the stream that the existing one was forked from. It is ignored if that is not a fork. */
 export function matchesSettings(request: CreateRequest, existing: StreamInfo, source: Lifetime): boolean {
   return (
     request.isClosed === existing.isClosed &&
@@ -18,7 +19,7 @@ export function matchesSettings(request: CreateRequest, existing: StreamInfo, so
   );
 }
 
-/** The table of Durable Streams 4.2: what the request names, else what the source has. */
+/** Returns the lifetime in the request, or the source's if the request has none (Durable Streams protocol, 4.2). */
 export function forkLifetime(request: CreateRequest, source: Lifetime): Lifetime {
   return request.ttlSeconds === null && request.expiresAtMs === null ? source : request;
 }
@@ -34,7 +35,7 @@ function matchesLifetime(requested: Lifetime, existing: Lifetime): boolean {
 
 function matchesFork(requested: CreateRequest["fork"], existing: ForkOrigin | null): boolean {
   if (requested === null || existing === null) return requested === existing;
-  // A fork that was made at the tail may be repeated with the offset that the tail had.
+  // A request that forked at the tail may be repeated with that tail as an explicit offset.
   const isSameOffset =
     requested.offset === existing.requestedOffset || (existing.requestedOffset === null && requested.offset === existing.offset);
   return requested.sourceName === existing.sourceName && isSameOffset && requested.subOffset === existing.requestedSubOffset;

@@ -1,9 +1,9 @@
 /**
- * The streams of one node: `StreamService` over the sessions, the engine and the metadata log.
+ * Implements `StreamService` for one node, on top of the sessions, the engine and the command log.
  *
- * A delete, a trim, an expiry and a release change ownership or contents by a command. From the moment
- * it is proposed the session is frozen: requests wait, bounded, until this node has applied the outcome,
- * so that nothing is answered that the command may already have made untrue (DESIGN 4).
+ * A delete, trim, expiry or release changes a stream's owner or contents through a command. The session is frozen from the
+ * moment the command is proposed. Requests wait, for a bounded time, until this node has applied the outcome, so no response
+ * is based on state that the command may already have changed.
  */
 import type { Engine } from "../../engine/engine.ts";
 import type { ProducerState } from "../../engine/records/tail-state.ts";
@@ -41,35 +41,35 @@ import type {
 import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
 import type { StreamIds } from "./id-allocator.ts";
-import { StreamDepartures } from "./release.ts";
+import { StreamReleaser } from "./release.ts";
 
-/** Between two looks for idle sessions. */
+/** The interval between sweeps for idle sessions. */
 const SWEEP_MS = 10_000;
 
-export interface StreamsComponents {
+export interface StreamsDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly engine: Engine;
   readonly ids: StreamIds;
-  /** Whether streams of this registration are served here: this node's own, or one that it recovers under a lock. */
+  /** Whether this node serves the registration's streams: it is this node's own, or one that it recovers under a lock. */
   readonly isOwn: (registration: RegistrationName, streamId: number) => boolean;
-  /** What answers pass that tell what this node knows as an owner. @default OPEN_GATE */
+  /** Holds back responses until ownership is verified. @default OPEN_GATE */
   readonly gate?: AnswerGate;
-  /** Whether a live node, this one or another, can do something with a stream that is nobody's. @default each can */
+  /** Whether a live node, this one or a peer, can take on an unowned stream. @default always true */
   readonly takesStreams?: (registration: RegistrationName) => boolean;
 }
 
-/** A stream in use on this node. */
+/** The state of a stream that is open on this node. */
 export interface SessionFigures {
   /** Durable tail. */
   readonly nextOffset: number;
   readonly isClosed: boolean;
-  /** By the database's clock; null: never expires. */
+  /** Database time, or null if the stream never expires. */
   readonly deadlineMs: number | null;
-  /** Live reads that wait for records. */
+  /** The number of live reads waiting for records. */
   readonly waiterCount: number;
-  /** By producer id, appends that are not yet durable included. */
+  /** Keyed by producer id. Includes appends that are not yet durable. */
   readonly producers: ReadonlyMap<string, ProducerState>;
 }
 
@@ -81,18 +81,18 @@ export class Streams implements StreamService {
   readonly #table: SessionTable;
   readonly #deadlines: StreamDeadlines;
   readonly #creator: StreamCreator;
-  readonly #departures: StreamDepartures;
+  readonly #releaser: StreamReleaser;
   readonly #sweeps: LoopRecord;
   readonly #isOwn: (registration: RegistrationName, streamId: number) => boolean;
   readonly #gate: AnswerGate;
   #waiterCount = 0;
   #sweepTimer: Timer | null = null;
-  #endApplied: () => void;
+  #unsubscribe: () => void;
   #isStopped = false;
   #isAbandoned = false;
 
-  constructor(components: StreamsComponents) {
-    const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true } = components;
+  constructor(deps: StreamsDeps) {
+    const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true } = deps;
     this.#clock = clock;
     this.#log = log;
     this.#metadata = metadata;
@@ -114,8 +114,8 @@ export class Streams implements StreamService {
       expire: (streamId) => this.#expireById(streamId),
     });
     this.#sweeps = new LoopRecord("session_sweep", SWEEP_MS, clock);
-    this.#creator = new StreamCreator({ clock, metadata, engine, table: this.#table, ids, tell: (ask) => this.#tell(ask) });
-    this.#departures = new StreamDepartures({
+    this.#creator = new StreamCreator({ clock, metadata, engine, table: this.#table, ids, gated: (operation) => this.#gated(operation) });
+    this.#releaser = new StreamReleaser({
       clock,
       log,
       metadata,
@@ -125,25 +125,25 @@ export class Streams implements StreamService {
       deadlineMs: (streamId) => this.#deadlines.current(streamId),
       change: (session, command) => this.#change(session, command),
     });
-    this.#endApplied = metadata.onApplied((commands) => this.#noteLateCommands(commands));
+    this.#unsubscribe = metadata.onApplied((commands) => this.#noteLateCommands(commands));
   }
 
-  /** Whether the stream is in use here, so that no other node owns it. */
+  /** Whether the stream is open on this node, which implies that no other node owns it. */
   isInUse(name: string): boolean {
     return this.#table.byName(name) !== undefined;
   }
 
-  /** The stream is in use here, or will be in a moment. */
+  /** Whether the stream is open on this node or being opened. */
   isNeeded(streamId: number): boolean {
     return this.#table.isNeeded(streamId);
   }
 
-  /** Keeps a stream that is not in use here from coming into use until `applied` settles. */
+  /** Prevents a stream that is not open on this node from being opened until `applied` settles. */
   withhold(streamId: number, applied: Promise<unknown>): void {
     this.#table.withhold(streamId, applied);
   }
 
-  /** Sessions in use. */
+  /** The number of open sessions. */
   get sessionCount(): number {
     return this.#table.size;
   }
@@ -152,12 +152,12 @@ export class Streams implements StreamService {
     return this.#waiterCount;
   }
 
-  /** Streams whose deadlines are kept in mind here. */
+  /** The number of streams whose deadlines this node watches. */
   get watchedCount(): number {
     return this.#deadlines.watchedCount;
   }
 
-  /** What this node serves of a stream now, for operators: opens nothing, is no use of it, and never waits. Null where it is not in use here. */
+  /** Returns a stream's state for operators, or null if it is not open here. Never opens the stream, counts as a use or waits. */
   inspect(streamId: number): SessionFigures | null {
     const session = this.#table.byId(streamId);
     if (session === undefined) return null;
@@ -165,7 +165,7 @@ export class Streams implements StreamService {
     return { nextOffset: log.durableOffset, isClosed: isDurablyClosed, deadlineMs, waiterCount, producers: tail.producers };
   }
 
-  /** When a stream expires, as far as this node knows: touches of a stream that another node owns are not among it. */
+  /** Returns when a stream expires, as far as this node knows. Touches on other nodes are not included. */
   deadlineOf(entry: StreamEntry): number | null {
     return this.#deadlines.known(entry);
   }
@@ -174,58 +174,58 @@ export class Streams implements StreamService {
     return [this.#deadlines.record, this.#sweeps];
   }
 
-  /** Begins to expire and to drop idle sessions; this node's registration stands. */
+  /** Starts expiring streams and dropping idle sessions. Call it once this node is registered. */
   start(): void {
     this.#table.dropProvisional();
     this.#deadlines.start();
-    this.#endApplied();
-    this.#endApplied = this.#metadata.onApplied((commands, outcomes, proposer) => {
+    this.#unsubscribe();
+    this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {
       this.#deadlines.noteApplied(commands, outcomes);
-      if (sameRegistration(proposer, this.#metadata.registration)) this.#noteDepartures(commands, outcomes);
+      if (sameRegistration(proposer, this.#metadata.registration)) this.#noteReleases(commands, outcomes);
     });
     this.#scheduleSweep();
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#endApplied();
+    this.#unsubscribe();
     this.#deadlines.stop();
     this.#sweepTimer?.cancel();
   }
 
-  /** Answers nothing from here on, waiting reads included: what this node knows may be untrue already (FAULTS A4). */
+  /** Stops serving, and ends waiting reads, because this node's state may already be stale. */
   abandon(): void {
     this.stop();
     this.#isAbandoned = true;
     this.endWaits();
   }
 
-  /** Ends the reads that wait: whether what they wait for comes here cannot be told. They ask again. */
+  /** Ends all waiting reads, because new records may be going to another node. The readers retry. */
   endWaits(): void {
     for (const session of this.#table.sessions()) session.endWaits("moved");
   }
 
-  /** Gives up streams of this node, as far as they can be within a bounded time; those that cannot stay. Rejects with the engine's failure. */
+  /** Releases as many of the streams as it can in a bounded time. The others stay on this node. Rejects if the engine fails. */
   release(streamIds: readonly number[]): Promise<void> {
-    return this.#departures.release(streamIds);
+    return this.#releaser.release(streamIds);
   }
 
-  /** For a graceful stop, after `abandon`: stores the deadlines of TTL streams, within a bounded time. Rejects as a proposal does. */
+  /** Stores the deadlines of TTL streams in a bounded time. Call it after `abandon` in a graceful stop. Rejects if a proposal does. */
   storeDeadlines(): Promise<void> {
-    return this.#departures.storeDeadlines();
+    return this.#releaser.storeDeadlines();
   }
 
   create(request: CreateRequest): Promise<CreateResult> {
-    this.#assertServes();
+    this.#assertServing();
     return this.#creator.create(request);
   }
 
   append(request: AppendRequest): Promise<AppendResult> {
     return this.#use(request.name, (session) => {
-      // A writer who is refused keeps the stream alive, too.
+      // A rejected append renews the TTL too.
       this.#deadlines.touch(session);
-      // Duplicates are refused as well: while this node cannot write, what it knows may not be durable yet.
-      if (!this.#engine.isStarted) throw unavailable("this node cannot take appends yet");
+      // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
+      if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
       return this.#deadlines.touchUntilAnswered(session, session.append(request));
     });
   }
@@ -240,7 +240,7 @@ export class Streams implements StreamService {
       if (startOffset <= session.entry.startOffset) return { session, change: null };
       return { session, change: this.#change(session, { type: "trim_stream", streamId: session.streamId, startOffset }) };
     });
-    if (change === null) return this.#tell(() => ({ startOffset: session.entry.startOffset }));
+    if (change === null) return this.#gated(() => ({ startOffset: session.entry.startOffset }));
     const outcome = await change;
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be trimmed now`);
     return { startOffset: outcome.facts.startOffset ?? session.entry.startOffset };
@@ -256,16 +256,16 @@ export class Streams implements StreamService {
       });
     } catch (error) {
       if (!isPicoError(error, "corrupt") || precondition !== undefined) throw error;
-      outcome = await this.#deleteDamaged(name, error);
+      outcome = await this.#deleteCorrupt(name, error);
     }
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be deleted now`);
   }
 
-  /** What cannot be read any more, and so has no session, can still be given up. Throws `damage` where it is not this node's. */
-  #deleteDamaged(name: string, damage: PicoError): Promise<Outcome> {
+  /** Deletes a stream that is too corrupt to have a session. Rethrows `corruption` if this node does not own the stream. */
+  #deleteCorrupt(name: string, corruption: PicoError): Promise<Outcome> {
     const entry = this.#metadata.view.streamByName(name);
-    if (entry === null || entry.isDeleted || !this.#isOurs(entry)) throw damage;
-    // Another request tries to open it meanwhile.
+    if (entry === null || entry.isDeleted || !this.#isOurs(entry)) throw corruption;
+    // Another request is trying to open it.
     if (this.#table.isNeeded(entry.streamId)) throw unavailable(`stream ${name} cannot be deleted now`);
     const proposal = this.#metadata.propose({ type: "delete_stream", streamId: entry.streamId });
     this.#table.withhold(entry.streamId, proposal.outcome);
@@ -273,11 +273,11 @@ export class Streams implements StreamService {
   }
 
   head(name: string): MaybePromise<StreamInfo> {
-    return this.#tell(() => this.#use(name, (session) => session.info()));
+    return this.#gated(() => this.#use(name, (session) => session.info()));
   }
 
   read(request: ReadRequest): MaybePromise<ReadPage> {
-    return this.#tell(() =>
+    return this.#gated(() =>
       this.#use(request.name, (session) => {
         this.#deadlines.touch(session);
         return session.read(request);
@@ -285,36 +285,36 @@ export class Streams implements StreamService {
     );
   }
 
-  /** What this node knows, a refusal as well as an answer, once it may be told. */
-  #tell<T>(ask: () => MaybePromise<T>): MaybePromise<T> {
+  /** Runs `operation` and holds its result or error until the ownership gate is open. */
+  #gated<T>(operation: () => MaybePromise<T>): MaybePromise<T> {
     try {
-      const answer = ask();
-      if (answer instanceof Promise)
-        return answer.then(
-          (ready) => this.#tell(() => ready),
-          (error) => this.#refuse(error),
+      const result = operation();
+      if (result instanceof Promise)
+        return result.then(
+          (ready) => this.#gated(() => ready),
+          (error) => this.#gatedError(error),
         );
-      return this.#gate.isOpen ? answer : this.#gate.whenOpen().then(() => answer);
+      return this.#gate.isOpen ? result : this.#gate.whenOpen().then(() => result);
     } catch (error) {
-      return this.#refuse(error);
+      return this.#gatedError(error);
     }
   }
 
-  #refuse(error: unknown): Promise<never> {
+  #gatedError(error: unknown): Promise<never> {
     if (this.#gate.isOpen || isPicoError(error, "unavailable")) throw error;
     return this.#gate.whenOpen().then(() => {
       throw error;
     });
   }
 
-  #assertServes(): void {
+  #assertServing(): void {
     if (this.#isAbandoned) throw unavailable("this node is stopping");
   }
 
-  /** Runs `run` with the session that serves `name`, at a moment when it is not frozen; at once where it is in use. */
+  /** Calls `run` with the stream's session once it is not frozen. The call is synchronous if the session is ready. */
   #use<T>(name: string, run: (session: StreamSession) => T): T | Promise<Awaited<T>>;
   #use<T>(name: string, run: (session: StreamSession) => T): unknown {
-    this.#assertServes();
+    this.#assertServing();
     const ready = this.#table.ready(name);
     if (!(ready instanceof Promise)) return run(ready);
     return ready.then((session) => {
@@ -327,7 +327,7 @@ export class Streams implements StreamService {
     if (this.#isAbandoned) return "moved";
     const session = this.#table.byId(streamId) ?? (await this.#reopened(streamId));
     if (session === null) return this.#metadata.view.streamById(streamId)?.isDeleted === false ? "moved" : "deleted";
-    // It may have come while the session was opened, and would wake nobody who is parked now.
+    // The node may have been abandoned while the session was opening, and nothing would wake a waiter that is added now.
     if (this.#isAbandoned) return "moved";
     const outcome = session.outcomeAt(offset);
     if (outcome !== null) return outcome;
@@ -348,7 +348,7 @@ export class Streams implements StreamService {
   }
 
   #countWaiter(): void {
-    if (this.#waiterCount >= WAITERS_MAX) throw unavailable(`${WAITERS_MAX} live reads wait on this node, which is its limit`);
+    if (this.#waiterCount >= WAITERS_MAX) throw unavailable(`this node has reached its limit of ${WAITERS_MAX} waiting live reads`);
     this.#waiterCount += 1;
   }
 
@@ -359,19 +359,19 @@ export class Streams implements StreamService {
   }
 
   list(request: ListRequest): MaybePromise<ListResult> {
-    if (request.isContinuation === true || !this.#hasOthers()) return this.#list(request);
+    if (request.isContinuation === true || !this.#hasPeers()) return this.#list(request);
     const list = () => this.#list(request);
     return this.#metadata.catchUp().then(list, list);
   }
 
-  /** Whether another node may know of streams that this one has not heard of. */
-  #hasOthers(): boolean {
+  /** Whether a peer exists that may have created streams which are not in this node's view yet. */
+  #hasPeers(): boolean {
     const { registration, view } = this.#metadata;
     for (const { name, state } of view.registrations()) if (state !== "ended" && !sameRegistration(name, registration)) return true;
     return false;
   }
 
-  /** Goes on behind `items`. Any number of streams may be due and not yet removed: passing over them gives way to everything else. */
+  /** Adds the next streams to `items`. Yields to the event loop while it skips expired streams, as there can be any number of them. */
   #list(request: ListRequest, items: ListItem[] = []): MaybePromise<ListResult> {
     const slices = new WorkSlices(this.#clock);
     for (let after = request.after; ; ) {
@@ -391,7 +391,7 @@ export class Streams implements StreamService {
     }
   }
 
-  /** What only an owner knows is left out where another node may know better. */
+  /** Omits the fields that only the owner knows unless the ownership gate is open. */
   #item(entry: StreamEntry): ListItem {
     const session = this.#gate.isOpen ? this.#table.byId(entry.streamId) : undefined;
     return {
@@ -403,7 +403,7 @@ export class Streams implements StreamService {
     };
   }
 
-  /** The session of a stream that a reader was just told of and that was dropped since. */
+  /** Reopens a stream whose session was dropped after the reader got its last page. */
   async #reopened(streamId: number): Promise<StreamSession | null> {
     const entry = this.#metadata.view.streamById(streamId);
     if (entry === null || entry.isDeleted) return null;
@@ -417,15 +417,15 @@ export class Streams implements StreamService {
   }
 
   /**
-   * Proposes a command that may take the stream away or change what is read of it, with the session
-   * frozen until the outcome is applied here, however long that takes; the caller waits a bounded time.
+   * Proposes a command that may take the stream away or change what reads return. The session stays frozen until this node has
+   * applied the outcome, however long that takes. The caller waits for a bounded time only.
    */
   #change(session: StreamSession, command: Command): Promise<Outcome> {
     const proposal = this.#metadata.propose(command);
     const frozen = proposal.outcome.then(
       () => this.#refresh(session),
       (error: unknown) => {
-        // Certainly not in the log: nothing changed. Else the outcome is open, and the session stays frozen for good.
+        // `unavailable` means that the command is certainly not in the log. Otherwise the outcome is unknown and the session stays frozen.
         if (isPicoError(error, "unavailable")) this.#refresh(session);
         else return new Promise<void>(() => {});
       },
@@ -437,7 +437,7 @@ export class Streams implements StreamService {
     return settle(this.#clock, proposal, session.entry.name);
   }
 
-  /** Takes over what the view says of the stream now. */
+  /** Updates the session from the view, or removes it if the stream is deleted or has moved. */
   #refresh(session: StreamSession): void {
     const entry = this.#metadata.view.streamById(session.streamId);
     if (entry !== null && !entry.isDeleted && this.#isOurs(entry)) {
@@ -449,8 +449,8 @@ export class Streams implements StreamService {
   }
 
   /**
-   * Before the start, reads may be served from a former life that is not fenced yet. A delete, trim, release or end that it had
-   * sent before it died still takes effect, and no request here waits for that outcome.
+   * Before `start`, reads may be served from a previous incarnation that is not fenced yet. A delete, trim, release or end
+   * that it proposed before it died can still take effect, and no request on this node waits for that outcome.
    */
   #noteLateCommands(commands: readonly Command[]): void {
     for (const command of commands) {
@@ -464,8 +464,8 @@ export class Streams implements StreamService {
     }
   }
 
-  /** Releases and hand-overs by this node: what it knows of a stream is untrue as soon as another node goes on with it. */
-  #noteDepartures(commands: readonly Command[], outcomes: readonly Outcome[]): void {
+  /** Drops the state of streams that this node released or handed over. It is stale as soon as another node writes to them. */
+  #noteReleases(commands: readonly Command[], outcomes: readonly Outcome[]): void {
     for (const [at, command] of commands.entries()) {
       if ((command.type !== "release_stream" && command.type !== "hand_over_stream") || outcomes[at]?.applied !== true) continue;
       const { streamId } = command;
@@ -483,14 +483,14 @@ export class Streams implements StreamService {
       return;
     }
     const deadlineMs = this.#deadlines.current(streamId);
-    // One that is being opened is asked once it is, and one that may leave this node meanwhile once that is known.
+    // A stream that is being opened is checked once it is open, and one that may be leaving this node once the outcome is known.
     if (deadlineMs === null || this.#table.isNeeded(streamId) || this.#table.isWithheld(streamId)) return;
     const { outcome } = this.#metadata.propose({ type: "expire_stream", streamId, deadlineMs });
     this.#table.withhold(streamId, outcome);
-    await outcome.catch((error) => this.#log.debug("a stream that is due could not be removed", { streamId, error }));
+    await outcome.catch((error) => this.#log.debug("failed to delete an expired stream", { streamId, error }));
   }
 
-  /** True: by the database's time it is not due. */
+  /** Proposes to expire the stream. Returns true if it has not expired according to the database's clock. */
   async #expire(session: StreamSession): Promise<boolean> {
     if (session.frozen !== null) {
       await session.frozen;
@@ -501,12 +501,12 @@ export class Streams implements StreamService {
     try {
       const outcome = await this.#change(session, { type: "expire_stream", streamId: session.streamId, deadlineMs });
       if (outcome.applied || outcome.code !== "not_due") return false;
-      // What apply goes by may be later than what this session began with: its owner before may have ended since.
+      // `apply` may use a later deadline than the session started with, if the previous owner's registration has ended since.
       session.deadlineMs = Math.max(deadlineMs, this.#metadata.view.unownedDeadlineMs(session.entry) ?? 0);
       return true;
     } catch (error) {
       if (!(error instanceof PicoError)) throw error;
-      this.#log.debug("a stream that is due could not be removed", { stream: session.entry.name, error });
+      this.#log.debug("failed to delete an expired stream", { stream: session.entry.name, error });
       return false;
     }
   }

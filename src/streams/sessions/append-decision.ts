@@ -1,14 +1,15 @@
 /**
- * Whether an append is written, was written before, or is refused: a pure function of the stream's
- * newest assigned state and the request (Pico 4.3, 5, 6; Durable Streams 5.2, 5.2.1). The order of the
- * checks is part of the contract: producer, closed, precondition, match, content type, `Stream-Seq`. So a duplicate
- * is acknowledged even on a closed stream or with a failing match.
+ * Decides whether an append is written, is a duplicate or is rejected. A pure function of the stream's newest assigned state
+ * and the request (see the Durable Streams protocol, 5.2 and 5.2.1).
+ *
+ * Clients can observe the order of the checks: producer, closed, precondition, match, content type, `Stream-Seq`. For example,
+ * a duplicate is acknowledged even if the stream is closed or the match fails.
  */
 import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
 import { closedAt, type Facts, PicoError } from "../../lib/errors.ts";
 import type { AppendRequest, Precondition, StreamInfo } from "../stream-service.ts";
 
-/** The part of a stream's assigned state that decides. */
+/** The part of a stream's assigned state that the decision depends on. */
 export interface AppendState {
   readonly nextOffset: number;
   readonly isClosed: boolean;
@@ -21,11 +22,11 @@ export interface AppendState {
 
 export type AppendDecision =
   | { readonly kind: "write" }
-  /** The producer's append was taken before; `lastSeq` is its last accepted one. */
+  /** The append was already accepted. `lastSeq` is the producer's last accepted sequence number. */
   | { readonly kind: "duplicate"; readonly lastSeq: bigint }
   /** A repeated close: nothing is left to do. */
   | { readonly kind: "closed_before" }
-  | { readonly kind: "refuse"; readonly error: PicoError };
+  | { readonly kind: "reject"; readonly error: PicoError };
 
 const WRITE: AppendDecision = { kind: "write" };
 
@@ -36,27 +37,27 @@ export function decideAppend(state: AppendState, request: AppendRequest): Append
   }
   if (state.isClosed) return decideOnClosed(state, request);
   const rejection = checkPrecondition(state, request.precondition);
-  if (rejection !== null) return refuse(rejection);
+  if (rejection !== null) return reject(rejection);
   if (request.matchTail !== null && request.matchTail !== BigInt(state.nextOffset)) {
-    return refuse(
-      new PicoError("match_failed", `the tail is ${state.nextOffset}, not ${request.matchTail}: read on and decide again`, {
+    return reject(
+      new PicoError("match_failed", `the tail is ${state.nextOffset}, not ${request.matchTail}: read the new records before retrying`, {
         tail: state.nextOffset,
       }),
     );
   }
   if (request.mimeType !== null && request.records.length > 0 && request.mimeType !== state.mimeType) {
-    return refuse(
-      new PicoError("content_type_mismatch", `the stream holds ${state.mimeType}, not ${request.mimeType}`, {
+    return reject(
+      new PicoError("content_type_mismatch", `the stream's content type is ${state.mimeType}, not ${request.mimeType}`, {
         expected: state.mimeType,
         received: request.mimeType,
       }),
     );
   }
   if (request.streamSeq !== null && state.streamSeq !== null && !isAbove(request.streamSeq, state.streamSeq)) {
-    return refuse(
+    return reject(
       new PicoError(
         "stream_seq_conflict",
-        `Stream-Seq must rise: ${JSON.stringify(request.streamSeq)} is not above ${JSON.stringify(state.streamSeq)}`,
+        `Stream-Seq must increase: ${JSON.stringify(request.streamSeq)} is not greater than ${JSON.stringify(state.streamSeq)}`,
         {
           tail: state.nextOffset,
         },
@@ -77,57 +78,57 @@ export function checkPrecondition(state: AppendState, precondition: Precondition
   }
 }
 
-/** The table of Pico 5: one sequence a request, starting at 0 in each producer epoch. */
+/** Checks the producer's sequence number. Each request has one, starting at 0 in each producer epoch. */
 function decideProducer(state: AppendState, { producerId, producerEpoch, seq }: ProducerStamp): AppendDecision {
   const known = state.producer(producerId);
   if (known === undefined || producerEpoch > known.producerEpoch) {
     if (seq === 0n) return WRITE;
-    const situation = known === undefined ? "an unknown producer" : `producer epoch ${producerEpoch}, which is new`;
-    return refuse(
-      new PicoError("bad_request", `${situation} starts at sequence 0, not ${seq}`, {
+    const situation = known === undefined ? "an unknown producer" : `new producer epoch ${producerEpoch}`;
+    return reject(
+      new PicoError("bad_request", `${situation} must start at sequence 0, not ${seq}`, {
         what: "producer sequence",
         expected: "0",
         received: seq.toString(),
         isUnknownProducer: known === undefined,
-        ...closeFacts(state),
+        ...closeDetails(state),
       }),
     );
   }
   if (producerEpoch < known.producerEpoch) {
-    return refuse(
-      new PicoError("fenced", `producer epoch ${producerEpoch} is over: ${known.producerEpoch} is current`, {
+    return reject(
+      new PicoError("fenced", `producer epoch ${producerEpoch} is stale: the current epoch is ${known.producerEpoch}`, {
         producerEpoch: known.producerEpoch.toString(),
       }),
     );
   }
   if (seq <= known.lastSeq) return { kind: "duplicate", lastSeq: known.lastSeq };
   if (seq === known.lastSeq + 1n) return WRITE;
-  return refuse(
-    new PicoError("sequence_gap", `producer sequence ${seq} is ahead: ${known.lastSeq + 1n} is next`, {
+  return reject(
+    new PicoError("sequence_gap", `producer sequence ${seq} is out of order: expected ${known.lastSeq + 1n}`, {
       expected: (known.lastSeq + 1n).toString(),
       received: seq.toString(),
-      ...closeFacts(state),
+      ...closeDetails(state),
     }),
   );
 }
 
-/** For Durable Streams, which tells of the close first (5.2.1). */
-function closeFacts({ isClosed, nextOffset }: AppendState): Facts {
+/** The Durable Streams protocol reports a closed stream before a sequence error (5.2.1), so the error carries that detail. */
+function closeDetails({ isClosed, nextOffset }: AppendState): Facts {
   return isClosed ? { closedAt: nextOffset } : {};
 }
 
-/** The table of Pico 6 for a closed stream; the request is no duplicate of a producer's append. */
+/** Decides on a request to a closed stream, once it is known not to be a producer's duplicate. */
 function decideOnClosed(state: AppendState, request: AppendRequest): AppendDecision {
   const isCloseOnly = request.close && request.records.length === 0;
   if (isCloseOnly && (request.producer === null || state.closedBy === null)) return { kind: "closed_before" };
-  return refuse(closedAt(state.nextOffset));
+  return reject(closedAt(state.nextOffset));
 }
 
-/** Byte-wise order of the UTF-8 forms (Durable Streams 5.2), which is code point order. */
+/** Compares the UTF-8 bytes (Durable Streams protocol, 5.2), which is code point order. */
 function isAbove(left: string, right: string): boolean {
   return Buffer.compare(Buffer.from(left), Buffer.from(right)) > 0;
 }
 
-function refuse(error: PicoError): AppendDecision {
-  return { kind: "refuse", error };
+function reject(error: PicoError): AppendDecision {
+  return { kind: "reject", error };
 }

@@ -1,8 +1,7 @@
 /**
- * When streams are due to expire: a binary min-heap of (deadline, stream id). Entries are hints: a touch
- * moves a stream's deadline without touching the heap, and whoever takes an entry out compares it with
- * the deadline that holds now and puts it back if that is later. So a touch costs nothing, and each
- * stream has at most one entry for as long as its owner keeps it so.
+ * A binary min-heap of (deadline, stream id). Entries are only hints: a touch extends a stream's deadline without updating the
+ * heap. The caller compares a popped entry with the current deadline and pushes it again if that is later. So a touch costs
+ * nothing, and one entry per stream is enough.
  */
 export interface Deadline {
   readonly atMs: number;
@@ -16,7 +15,7 @@ export class DeadlineHeap {
     return this.#items.length;
   }
 
-  /** The earliest entry, left in; null where there is none. */
+  /** Returns the earliest entry without removing it, or null if the heap is empty. */
   peek(): Deadline | null {
     return this.#items[0] ?? null;
   }
@@ -35,24 +34,24 @@ export class DeadlineHeap {
     items[at] = deadline;
   }
 
-  /** Takes the earliest entry out if it is due at `nowMs`. */
+  /** Removes and returns the earliest entry if it is due at `nowMs`. */
   popDue(nowMs: number): Deadline | null {
     const first = this.#items[0];
     if (first === undefined || first.atMs > nowMs) return null;
     const last = this.#items.pop();
-    if (last !== undefined && this.#items.length > 0) this.#sink(last);
+    if (last !== undefined && this.#items.length > 0) this.#siftDown(last);
     return first;
   }
 
-  /** Drops the entries that `isKept` refuses. */
+  /** Removes the entries for which `isKept` returns false. */
   retain(isKept: (deadline: Deadline) => boolean): void {
     const kept = this.#items.filter(isKept);
     this.#items.length = 0;
     for (const deadline of kept) this.push(deadline);
   }
 
-  /** Puts `item` at the root and lets it sink to its place. */
-  #sink(item: Deadline): void {
+  /** Puts `item` at the root and sifts it down. */
+  #siftDown(item: Deadline): void {
     const items = this.#items;
     let at = 0;
     for (;;) {

@@ -1,7 +1,6 @@
 /**
- * Expiry of the streams that this node owns. Touches cost nothing: a session's deadline moves in memory,
- * and the heap only says when to look again. A stream that is due is removed by a command, which apply
- * checks against the database's time; nothing else decides that a stream is over (FAULTS C1, E2).
+ * Expires the streams that this node owns. A touch only extends a session's deadline in memory, and the heap says when to
+ * check it again. A stream expires only through a command, which `apply` checks against the database's time.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { COMMANDS_PER_BATCH_MAX, OFFSET_MAX, WORK_SLICE_STEPS } from "../../lib/limits.ts";
@@ -9,23 +8,23 @@ import { LoopRecord } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { DeadlineHeap } from "./deadline-heap.ts";
 
-/** Between two looks at the heap, unless the first has left streams that are due. */
+/** The interval between checks of the heap. There is no pause while more streams are due. */
 const TICK_MS = 250;
-/** Entries of forgotten streams that the heap may hold beyond as many as it watches. */
-const HEAP_LEFTOVERS_MAX = 1024;
+/** How many entries of forgotten streams the heap may hold, in addition to one per watched stream. */
+const HEAP_STALE_ENTRIES_MAX = 1024;
 
-/** now + TTL, cut to what a double holds. */
+/** Returns now + TTL, capped at the largest integer that a double holds exactly. */
 export function deadlineAfter(nowMs: number, ttlSeconds: bigint): number {
   const ttlMs = ttlSeconds * 1000n;
   return ttlMs > BigInt(OFFSET_MAX - nowMs) ? OFFSET_MAX : nowMs + Number(ttlMs);
 }
 
 export interface ExpiryTarget {
-  /** The deadline that holds now; null: it does not expire, or is not this node's any more. */
+  /** Returns the current deadline, or null if the stream does not expire or this node no longer owns it. */
   deadlineMs(streamId: number): number | null;
-  /** Removes a stream that is due. Never rejects. */
+  /** Deletes a stream that has expired. Never rejects. */
   expire(streamId: number): Promise<void>;
-  /** Told what made a look at the heap fail. */
+  /** Called with the error if a check of the heap fails. */
   failed(error: unknown): void;
 }
 
@@ -33,11 +32,11 @@ export class StreamExpiry {
   readonly #heap = new DeadlineHeap();
   /** Streams with an entry in the heap: at most one each. */
   readonly #watched = new Set<number>();
-  /** Deadlines that touches moved, of streams whose session was dropped since. */
-  readonly #kept = new Map<number, number>();
+  /** The extended deadlines of streams whose session has been dropped. */
+  readonly #saved = new Map<number, number>();
   #timer: Timer | null = null;
   #isStopped = false;
-  /** Of the looks at the heap; none succeeds while the database's clock jumps. */
+  /** Records the checks of the heap. No check succeeds while the database's clock is unsteady. */
   readonly record: LoopRecord;
 
   constructor(
@@ -57,37 +56,37 @@ export class StreamExpiry {
     this.#timer?.cancel();
   }
 
-  /** Begins to watch a stream; one already watched stays as it is. */
+  /** Starts watching a stream. Does nothing if it is already watched. */
   watch(streamId: number, deadlineMs: number): void {
     if (this.#watched.has(streamId)) return;
     this.#watched.add(streamId);
     this.#heap.push({ atMs: deadlineMs, streamId });
   }
 
-  /** Remembers the deadline of a stream that is in use no longer. */
+  /** Saves the deadline of a stream that has no session. */
   keep(streamId: number, deadlineMs: number): void {
-    this.#kept.set(streamId, deadlineMs);
+    this.#saved.set(streamId, deadlineMs);
   }
 
   kept(streamId: number): number | null {
-    return this.#kept.get(streamId) ?? null;
+    return this.#saved.get(streamId) ?? null;
   }
 
   takeKept(streamId: number): number | null {
     const deadlineMs = this.kept(streamId);
-    this.#kept.delete(streamId);
+    this.#saved.delete(streamId);
     return deadlineMs;
   }
 
-  /** Lets go of a stream that is no longer this node's. */
+  /** Stops watching a stream that this node no longer owns. */
   forget(streamId: number): void {
-    this.#kept.delete(streamId);
+    this.#saved.delete(streamId);
     if (!this.#watched.delete(streamId)) return;
-    // Its entry in the heap stays until it is due, which may be in years; so now and then they are all swept out.
-    if (this.#heap.size > 2 * this.#watched.size + HEAP_LEFTOVERS_MAX) this.#heap.retain((entry) => this.#watched.has(entry.streamId));
+    // The heap entry would stay until it is due, which may be years away, so stale entries are occasionally removed in bulk.
+    if (this.#heap.size > 2 * this.#watched.size + HEAP_STALE_ENTRIES_MAX) this.#heap.retain((entry) => this.#watched.has(entry.streamId));
   }
 
-  /** Entries in the heap. */
+  /** The number of entries in the heap. */
   get size(): number {
     return this.#heap.size;
   }
@@ -95,7 +94,7 @@ export class StreamExpiry {
   #schedule(): void {
     if (this.#isStopped) return;
     this.#timer = this.clock.schedule(TICK_MS, () => {
-      void this.#removeDue()
+      void this.#expireDue()
         .catch((error) => {
           this.record.failed(error);
           this.target.failed(error);
@@ -104,18 +103,18 @@ export class StreamExpiry {
     });
   }
 
-  /** Look by look without a pause, so that streams go as fast as they can be created; everything else has its turn between. */
-  async #removeDue(): Promise<void> {
-    while ((await this.#look()) && !this.#isStopped) await new Promise<void>((resolve) => this.clock.soon(resolve));
+  /** Runs batches back to back, so that streams expire as fast as they can be created. Yields to the event loop between batches. */
+  async #expireDue(): Promise<void> {
+    while ((await this.#expireBatch()) && !this.#isStopped) await new Promise<void>((resolve) => this.clock.soon(resolve));
   }
 
-  /** Removes as many as one batch of commands takes. Returns whether more are due. */
-  async #look(): Promise<boolean> {
-    // While the database's clock jumps, nothing can be said to be due.
+  /** Expires as many streams as fit in one batch of commands. Returns whether more are due. */
+  async #expireBatch(): Promise<boolean> {
+    // No deadline can be trusted while the database's clock is jumping.
     if (!this.metadata.isDatabaseClockSteady) return false;
     const nowMs = this.metadata.databaseNowMs();
     const due: number[] = [];
-    for (let looked = 0; looked < WORK_SLICE_STEPS && due.length < COMMANDS_PER_BATCH_MAX; looked++) {
+    for (let checked = 0; checked < WORK_SLICE_STEPS && due.length < COMMANDS_PER_BATCH_MAX; checked++) {
       const entry = this.#heap.popDue(nowMs);
       if (entry === null) break;
       if (!this.#watched.delete(entry.streamId)) continue;
@@ -125,7 +124,7 @@ export class StreamExpiry {
       else due.push(entry.streamId);
     }
     await Promise.all(due.map((streamId) => this.target.expire(streamId)));
-    // One that could not be removed (database away, not due by its clock) is looked at again.
+    // Retry the streams that are still there, because the database was unreachable or they were not due by its clock.
     for (const streamId of due) {
       const deadlineMs = this.target.deadlineMs(streamId);
       if (deadlineMs !== null) this.watch(streamId, Math.max(deadlineMs, nowMs + TICK_MS));

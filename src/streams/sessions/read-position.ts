@@ -1,4 +1,4 @@
-/** Which offset a read begins at. */
+/** Resolves the offset at which a read starts. */
 import { PicoError } from "../../lib/errors.ts";
 import type { ReadRequest } from "../stream-service.ts";
 
@@ -14,7 +14,7 @@ export function resolvePosition(position: ReadRequest["from"], startOffset: numb
     });
   }
   if (position < startOffset) {
-    throw new PicoError("offset_gone", `offset ${position} is trimmed: offsets ${startOffset} to ${tail} can be read`, {
+    throw new PicoError("offset_gone", `offset ${position} has been trimmed: read from ${startOffset} to ${tail}`, {
       start: startOffset,
       tail,
     });

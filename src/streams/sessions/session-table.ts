@@ -1,13 +1,13 @@
 /**
- * The streams in use on this node, by name and by id: opens a session on first use (acquiring the
- * stream where nobody owns it), and drops those that are idle.
+ * The streams that are open on this node, by name and by id. Opens a session on first use, acquiring the stream if it is
+ * unowned, and drops idle sessions.
  *
  * Invariants:
- * - A stream has at most one session, and only while this node owns it: by its registration, or by one
- *   that it recovers and whose WAL only it can write.
- * - A session is dropped only when the committed WAL position covers its last entry, so that the tail
- *   state is in a data object before it leaves memory.
- * - No session that takes appends has a tail from before the engine started (`dropProvisional`).
+ * - A stream has at most one session, and only while this node owns it: through its own registration, or through one that it
+ *   recovers and whose WAL no other node can write.
+ * - A session is dropped only when the committed WAL position covers its last entry, so the tail state is in a data object
+ *   before it leaves memory.
+ * - No session that accepts appends has a tail that was loaded before the engine started (`dropProvisional`).
  */
 import type { Engine } from "../../engine/engine.ts";
 import { TailFold } from "../../engine/records/tail-fold.ts";
@@ -25,27 +25,27 @@ import type { AnswerGate } from "../ownership-gate.ts";
 import type { MaybePromise } from "../stream-service.ts";
 import { StreamSession } from "./session.ts";
 
-/** A session without requests this long is dropped once its last entry is uploaded. */
+/** A session is dropped after this long without requests, once its last entry is uploaded. */
 export const SESSION_IDLE_MS = 60_000;
 /**
- * What the producers of all sessions that remember many take, in places of `PRODUCERS_MAX`, each some 350 bytes of memory. Beyond,
- * such a session is dropped when it is idle for a moment.
+ * The budget of producer slots for all sessions that have many producers. Slots are counted as for `PRODUCERS_MAX` and take
+ * about 350 bytes each. Over budget, such a session is dropped as soon as it is briefly idle.
  */
 export const SESSION_PRODUCERS_MAX = 1_000_000;
 const SESSION_PRODUCERS_MANY = 100;
 export const SESSION_IDLE_MS_MIN = 1000;
 
-/** What the table tells its owner. */
+/** Callbacks to the table's owner. */
 export interface SessionTableEvents {
   /** A session was opened; it has no deadline yet. */
   opened(session: StreamSession): void;
-  /** A read that was parked in a session is parked no more. */
+  /** A live read stopped waiting in the session. */
   waitEnded(session: StreamSession): void;
   /** An idle session was dropped; the stream is still owned. */
   dropped(session: StreamSession): void;
   /**
-   * Proposes the removal of a stream that is past its deadline. Resolves with its outcome applied, or open
-   * for too long; true: by the database's time the stream is not due, so it is to be served.
+   * Proposes to expire a stream that is past its deadline. Resolves when the outcome is applied or the wait times out. Returns
+   * true if the stream has not expired by the database's clock and must still be served.
    */
   expire(session: StreamSession): Promise<boolean>;
 }
@@ -53,11 +53,11 @@ export interface SessionTableEvents {
 export class SessionTable {
   readonly #byName = new Map<string, StreamSession>();
   readonly #byId = new Map<number, StreamSession>();
-  /** Those that remember many producers, as of the last sweep. */
+  /** The sessions that had many producers at the last sweep. */
   readonly #large = new Set<StreamSession>();
-  /** Streams being acquired or loaded: once, however many requests wait for it. */
+  /** Streams that are being acquired or loaded. Concurrent requests share one promise. */
   readonly #opening = new Map<number, Promise<void>>();
-  /** Streams without a session whose removal from this node is proposed, until its outcome is applied here. */
+  /** Streams without a session that a pending command may remove from this node. */
   readonly #removals = new Map<number, Promise<void>>();
 
   constructor(
@@ -86,24 +86,24 @@ export class SessionTable {
     return this.#byId.values();
   }
 
-  /** The session that serves `name` now; waits out a freeze, opens and acquires as needed. */
+  /** Returns the stream's session. Waits for a freeze to end, and acquires and opens the stream if needed. */
   ready(name: string): MaybePromise<StreamSession> {
     const session = this.#byName.get(name);
     if (session !== undefined && session.frozen === null && !this.isDue(session)) {
       session.lastUsedMs = this.clock.monotonicMs();
       return session;
     }
-    return this.#readySlowly(name);
+    return this.#waitUntilReady(name);
   }
 
-  /** Whether the stream is in use, or will be in a moment. */
+  /** Whether the stream is open or being opened. */
   isNeeded(streamId: number): boolean {
     return this.#byId.has(streamId) || this.#opening.has(streamId);
   }
 
   /**
-   * Until `applied` settles no session is opened for the stream, which has none. Several may be open at once: each may be applied
-   * in the end, whatever becomes of the others.
+   * Prevents a session from being opened for the stream until `applied` settles. If several commands are pending, it waits for
+   * all of them, because any of them may be applied.
    */
   withhold(streamId: number, applied: Promise<unknown>): void {
     const removal = Promise.allSettled([this.#removals.get(streamId), applied]).then(() => {
@@ -112,21 +112,21 @@ export class SessionTable {
     this.#removals.set(streamId, removal);
   }
 
-  /** A removal of the stream is proposed, and its outcome open. */
+  /** Whether a pending command may remove the stream from this node. */
   isWithheld(streamId: number): boolean {
     return this.#removals.has(streamId);
   }
 
-  /** Past its deadline, by the database's clock. */
+  /** Whether the stream is past its deadline by the database's clock. */
   isDue(session: StreamSession): boolean {
     if (session.deadlineMs === null || this.metadata.registration === null) return false;
     const nowMs = this.metadata.databaseNowMs();
     if (!this.metadata.isDatabaseClockSteady || nowMs < session.deadlineMs) return false;
-    // Only now, as every request comes by here.
+    // Done after the cheap checks, because every request passes through here.
     session.renew(this.touchesKnownSinceMs(session.entry));
     if (nowMs < session.deadlineMs) return false;
     if (session.entry.settings.ttlSeconds === null) return true;
-    // A TTL is paused during a transfer: requests wait at the target, unseen.
+    // A TTL is paused during a transfer, because this node cannot see the requests that wait at the target.
     return !this.isRenewed(session) && (this.metadata.view.streamById(session.streamId)?.transfer ?? null) === null;
   }
 
@@ -136,9 +136,9 @@ export class SessionTable {
   }
 
   /**
-   * Since when this node knows of each touch of one of its streams, by the database's clock. A step of that clock hides the age of
-   * earlier touches. Touches of an inherited stream are known only since this node accepts appends; a stream that it created, acquired
-   * or was handed came with its deadline.
+   * Returns the database time since which this node has seen every touch of the stream. A step of the database's clock makes
+   * the age of earlier touches unknown. For an inherited stream, touches are known only since this node began accepting
+   * appends. A stream that it created, acquired or was handed came with its deadline.
    */
   touchesKnownSinceMs({ owner }: StreamEntry): number {
     const { metadata, engine } = this;
@@ -146,26 +146,26 @@ export class SessionTable {
     return Math.max(metadata.databaseSteppedAtMs, Math.floor(metadata.databaseNowMs() - engine.uptimeMs));
   }
 
-  async #readySlowly(name: string): Promise<StreamSession> {
+  async #waitUntilReady(name: string): Promise<StreamSession> {
     const giveUpAtMs = this.clock.monotonicMs() + PROPOSAL_WAIT_MS;
     let isCaughtUp = false;
-    // Less than a timer can wait is nothing.
+    // A timer cannot wait for less than a millisecond.
     while (giveUpAtMs - this.clock.monotonicMs() >= 1) {
       const session = this.#byName.get(name);
       if (session !== undefined) {
         if (session.frozen !== null) await settlesWithin(this.clock, session.frozen, giveUpAtMs - this.clock.monotonicMs());
-        else if (!this.isDue(session)) return this.#used(session);
+        else if (!this.isDue(session)) return this.#markUsed(session);
         else if (await this.events.expire(session)) {
-          if (this.#byName.get(name) === session && session.frozen === null) return this.#used(session);
+          if (this.#byName.get(name) === session && session.frozen === null) return this.#markUsed(session);
         } else if (this.#byName.get(name) === session && this.isDue(session)) {
-          // Also where it is frozen, by others who try the same: of several that wait each would ask again, without end.
-          throw unavailable(`stream ${name} is past its deadline and cannot be removed now`);
+          // Fail even if other requests have frozen the session to expire it. Otherwise they would take turns retrying indefinitely.
+          throw unavailable(`stream ${name} has expired and cannot be deleted now`);
         }
         continue;
       }
       const entry = this.metadata.view.streamByName(name);
       if (entry === null || entry.isDeleted) {
-        // Another node may have made it since; also where a deleted one had the name.
+        // Another node may have created the stream, or reused a deleted stream's name, since this view was updated.
         if (isCaughtUp) throw entry === null ? notFound(name) : gone(name);
         await this.metadata.catchUp();
         isCaughtUp = true;
@@ -175,15 +175,15 @@ export class SessionTable {
       if (removal === undefined) await this.#open(entry);
       else await settlesWithin(this.clock, removal, giveUpAtMs - this.clock.monotonicMs());
     }
-    throw unavailable(`stream ${name} waits for the database`);
+    throw unavailable(`stream ${name} is waiting for the database`);
   }
 
-  #used(session: StreamSession): StreamSession {
+  #markUsed(session: StreamSession): StreamSession {
     session.lastUsedMs = this.clock.monotonicMs();
     return session;
   }
 
-  /** Brings the stream a step nearer to a session; the caller looks again. */
+  /** Takes the next step towards a session: acquires or loads the stream. The caller then checks again. */
   #open(entry: StreamEntry): Promise<void> {
     const { streamId } = entry;
     let opening = this.#opening.get(streamId);
@@ -199,12 +199,12 @@ export class SessionTable {
     if (ownership === null) return this.#acquire(entry);
     if (this.isOwn(ownership.owner.name, entry.streamId)) return this.#load(entry);
     if (ownership.recovering) throw unavailable(`stream ${entry.name} is in recovery`);
-    throw elsewhere(entry.name, `stream ${entry.name} is owned by node ${ownership.owner.name.nodeId}`);
+    throw ownedElsewhere(entry.name, `stream ${entry.name} is owned by node ${ownership.owner.name.nodeId}`);
   }
 
   /**
-   * Throws `unavailable` while this node starts and others live, and while it cannot write and others can: all clients of a stream
-   * that it took would be sent here, where nothing can be appended.
+   * Throws `unavailable` if this node is starting and a peer is live, or if it cannot write and a peer can. Otherwise all
+   * clients of a stream that it took would be sent to a node that cannot append.
    */
   assertMayOwn(): void {
     const { view, registration } = this.metadata;
@@ -213,7 +213,7 @@ export class SessionTable {
     for (const { name, state } of view.unendedRegistrations()) {
       if (state !== "live" || sameRegistration(name, registration)) continue;
       if (!isStarted) throw unavailable("this node is starting");
-      if (this.takesStreams(name)) throw unavailable("this node takes no streams now, and others do");
+      if (this.takesStreams(name)) throw unavailable("this node is not accepting streams now; other nodes are");
     }
   }
 
@@ -221,31 +221,32 @@ export class SessionTable {
     this.assertMayOwn();
     const proposal = this.metadata.propose({ type: "acquire_stream", streamId: entry.streamId });
     const outcome = await settle(this.clock, proposal, entry.name).catch((error: unknown) => {
-      // Whoever waits for the stream has done nothing to it yet.
-      throw isPicoError(error, "unknown_outcome") ? unavailable(`stream ${entry.name} waits for the database`) : error;
+      // The request that waits for the stream has not changed it, so it is safe to retry.
+      throw isPicoError(error, "unknown_outcome") ? unavailable(`stream ${entry.name} is waiting for the database`) : error;
     });
     if (outcome.applied) return;
-    // Else it was acquired, removed or expired meanwhile; the view tells which.
+    // Any other code means that the stream was acquired, deleted or expired concurrently. The caller finds out which from the view.
     if (outcome.code === "owner_in_recovery") throw unavailable(`stream ${entry.name} is in recovery`);
-    if (outcome.code === "transfer_pending") throw elsewhere(entry.name, `stream ${entry.name} is on its way to another node`);
+    if (outcome.code === "transfer_pending") throw ownedElsewhere(entry.name, `stream ${entry.name} is being transferred to another node`);
   }
 
   async #load(entry: StreamEntry): Promise<void> {
     const wasStarted = this.engine.isStarted;
     const stored = (await this.engine.tailState(entry.streamId)) ?? (await initialTailState(this.engine, entry));
-    // A provisional tail, and too late to be dropped with the others.
+    // The tail is provisional, and `dropProvisional` has already run.
     if (this.engine.isStarted !== wasStarted) return;
-    // Behind the last await: a stream that went meanwhile gets no session, for nobody would end it.
+    // Check after the last await. If the stream was deleted or moved in the meantime, nothing would ever close its session.
     const { view } = this.metadata;
     const current = view.streamById(entry.streamId);
     if (current === null || current.isDeleted) return;
     const ownership = view.ownerOf(current);
-    if (ownership !== null && this.isOwn(ownership.owner.name, entry.streamId)) this.#adopt(current, aboveLost(view, current, stored));
+    if (ownership !== null && this.isOwn(ownership.owner.name, entry.streamId))
+      this.#adopt(current, skipLostOffsets(view, current, stored));
   }
 
   #adopt(entry: StreamEntry, tailState: TailState): void {
     const log = this.engine.openLog(entry.streamId, tailState);
-    // A log that is still there may have gone on above a fork which is gone since.
+    // A log that is still cached may have skipped ahead to the offset of a fork that has since been deleted.
     const tail = { ...tailState, nextOffset: Math.max(tailState.nextOffset, log.durableOffset) };
     const session = new StreamSession(entry, log, new TailFold(tail), this.engine, this.gate, (ended) => this.events.waitEnded(ended));
     session.lastUsedMs = this.clock.monotonicMs();
@@ -254,10 +255,10 @@ export class SessionTable {
     this.events.opened(session);
     if (session.tail.producerPlaces < SESSION_PRODUCERS_MANY) return;
     this.#large.add(session);
-    this.#makeRoom();
+    this.#evictLargeSessions();
   }
 
-  /** Forgets a stream that is deleted, expired or no longer this node's. What has frozen the session keeps the next one from being opened. */
+  /** Removes the session of a stream that is deleted, expired or moved. If it is frozen, no new session opens until the freeze ends. */
   remove(session: StreamSession, outcome: "deleted" | "moved"): void {
     if (this.#byId.get(session.streamId) !== session) return;
     if (session.frozen !== null) this.withhold(session.streamId, session.frozen);
@@ -266,8 +267,9 @@ export class SessionTable {
   }
 
   /**
-   * Drops all sessions; for the moment at which the engine has started. Their tails are good for reads only: they were loaded while
-   * a commit of a former life could still enter the log, with records that its WAL lacks (a full disk, a power cut). Reads that wait ask again.
+   * Drops all sessions. Call it when the engine has started. Their tails are valid for reads only: when they were loaded, a
+   * commit from a previous incarnation could still enter the command log, with records that are missing from its WAL (after a
+   * full disk or a power cut). Waiting reads retry.
    */
   dropProvisional(): void {
     for (const session of this.#byId.values()) this.remove(session, "moved");
@@ -284,16 +286,16 @@ export class SessionTable {
       session.releasePage();
       if (!this.#dropIfIdle(session, SESSION_IDLE_MS) && session.tail.producerPlaces >= SESSION_PRODUCERS_MANY) this.#large.add(session);
     }
-    this.#makeRoom();
+    this.#evictLargeSessions();
   }
 
-  /** Beyond `SESSION_PRODUCERS_MAX` those of many producers leave that nobody uses at the moment. */
-  #makeRoom(): void {
-    let places = 0;
-    for (const { tail } of this.#large) places += tail.producerPlaces;
+  /** Drops idle sessions that have many producers until the total is within `SESSION_PRODUCERS_MAX`. */
+  #evictLargeSessions(): void {
+    let slots = 0;
+    for (const { tail } of this.#large) slots += tail.producerPlaces;
     for (const session of this.#large) {
-      if (places <= SESSION_PRODUCERS_MAX) return;
-      if (this.#dropIfIdle(session, SESSION_IDLE_MS_MIN)) places -= session.tail.producerPlaces;
+      if (slots <= SESSION_PRODUCERS_MAX) return;
+      if (this.#dropIfIdle(session, SESSION_IDLE_MS_MIN)) slots -= session.tail.producerPlaces;
     }
   }
 
@@ -316,26 +318,29 @@ export class SessionTable {
 }
 
 /**
- * The stored state, with the tail above all offsets that the metadata knows to have been given out. They lie above what is
- * stored only where a write-ahead log was lost and given up. An append below the trim point would be hidden from all who
- * read, and dropped by the next upload; one below the offset of a fork would become that fork's history.
+ * Returns the stored state with its tail raised above every offset that the metadata shows was assigned. Such offsets exceed
+ * the stored tail only if a WAL was lost and abandoned. An append below the trim point would be invisible to readers and
+ * dropped by the next upload. An append below a fork's offset would become part of that fork's history.
  */
-function aboveLost(view: View, { streamId, startOffset }: StreamEntry, stored: TailState): TailState {
+function skipLostOffsets(view: View, { streamId, startOffset }: StreamEntry, stored: TailState): TailState {
   let nextOffset = Math.max(stored.nextOffset, startOffset);
   for (const { fork } of view.forksOf(streamId)) nextOffset = Math.max(nextOffset, fork?.offset ?? 0);
   return nextOffset === stored.nextOffset ? stored : { ...stored, nextOffset };
 }
 
 /**
- * Of a stream of which nothing was ever written. A fork's own records begin at its fork offset, and not
- * before the time of the record that it inherits last.
+ * Returns the tail state of a stream that has never been written to. A fork's own records start at its fork offset, with
+ * timestamps no earlier than that of its last inherited record.
  */
 export async function initialTailState(engine: Engine, entry: StreamEntry): Promise<TailState> {
   if (entry.fork === null) return emptyTailState();
   return forkTailState(engine, entry, entry.fork.offset);
 }
 
-/** Of a fork that begins at `offset`. `entry`: its own, or that of its source. One whose last inherited record is damaged can be written all the same. */
+/**
+ * Returns the tail state of a fork that starts at `offset`. `entry` is the fork or its source. A fork can be written to even
+ * if its last inherited record is corrupt.
+ */
 export async function forkTailState(engine: Engine, entry: StreamEntry, offset: number): Promise<TailState> {
   const tail = emptyTailState(offset);
   if (offset <= entry.startOffset) return tail;
@@ -348,19 +353,19 @@ export async function forkTailState(engine: Engine, entry: StreamEntry, offset: 
 }
 
 /**
- * The outcome of a proposal, after a bounded wait. One that is not sent by then is taken back: `unavailable`, and nothing
- * was changed. One that is sent may take effect yet: `unknown_outcome`.
+ * Waits a bounded time for the outcome of a proposal. On timeout, an unsent proposal is withdrawn and this throws
+ * `unavailable`: nothing was changed. A sent one may still take effect, so this throws `unknown_outcome`.
  */
 export async function settle(clock: Clock, proposal: Proposal, name: string): Promise<Outcome> {
   const done = new AbortController();
-  const late = sleep(clock, PROPOSAL_WAIT_MS, done.signal).then(() => null);
-  const outcome = await Promise.race([proposal.outcome, late]).finally(() => done.abort());
+  const timedOut = sleep(clock, PROPOSAL_WAIT_MS, done.signal).then(() => null);
+  const outcome = await Promise.race([proposal.outcome, timedOut]).finally(() => done.abort());
   if (outcome !== null) return outcome;
   if (proposal.withdraw()) {
     proposal.outcome.catch(() => {});
-    throw unavailable(`stream ${name} waits for the database; nothing was changed`);
+    throw unavailable(`stream ${name} is waiting for the database; nothing was changed`);
   }
-  throw new PicoError("unknown_outcome", `stream ${name} waits for the database; whether the change takes effect is not known yet`, {
+  throw new PicoError("unknown_outcome", `stream ${name} is waiting for the database; the change may or may not take effect`, {
     name,
   });
 }
@@ -373,7 +378,7 @@ export function gone(name: string): PicoError {
   return new PicoError("gone", `stream ${name} is deleted; forks still need its records`, { name });
 }
 
-/** Another node is to be asked, and nothing was done here: fact `ownedElsewhere` names the stream. */
-function elsewhere(name: string, reason: string): PicoError {
+/** The error for a request that had no effect and belongs on another node. The `ownedElsewhere` detail names the stream. */
+function ownedElsewhere(name: string, reason: string): PicoError {
   return unavailable(reason, { facts: { ownedElsewhere: name } });
 }

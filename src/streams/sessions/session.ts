@@ -1,11 +1,11 @@
 /**
- * A stream in use on its owner: the newest assigned tail state, the durable tail that readers see, and
- * who waits. Offsets are assigned in the order of arrival, without an await between reading and
- * advancing the tail; answers wait until the WAL is durable.
+ * A stream that is open on its owner. Holds the newest assigned tail state, the durable tail that readers see, and the waiting
+ * requests. Offsets are assigned in arrival order, with no await between reading and advancing the tail. Appends are
+ * acknowledged once the WAL is durable.
  *
  * Invariants:
- * - The durable tail never passes the assigned one, and readers never pass the durable one.
- * - An answer that depends on something assigned but not yet durable waits until it is.
+ * - The durable tail never passes the assigned tail, and readers never pass the durable tail.
+ * - A response that depends on assigned state waits until that state is durable.
  */
 import { type Engine, notDurable } from "../../engine/engine.ts";
 import type { EntryCompletion, StreamLog } from "../../engine/log-cache/log-cache.ts";
@@ -23,47 +23,47 @@ import { deadlineAfter } from "./expiry.ts";
 import { resolvePosition } from "./read-position.ts";
 import { WaiterList } from "./waiter-list.ts";
 
-/** Until what is assigned so far is durable. */
+/** A request that waits until the change with this number is durable. */
 interface DurabilityWait {
   readonly changeNumber: number;
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
 }
 
-/** What JSON puts around a record is some 60 bytes, less around a header; each has two bytes of framing at least. */
+/** Estimates the JSON overhead of a page: about 60 bytes per record, less per header. Each has at least two bytes of framing. */
 const JSON_BYTES_PER_FRAMING_BYTE = 32;
 
-/** Shared by the sessions in which nobody waits. */
+/** Shared by all sessions that have no waiting requests. */
 const NO_WAITS: DurabilityWait[] = [];
 
 export class StreamSession implements AppendState {
   readonly mimeType: string;
-  /** When it expires, by the database's clock; null: never. Moved by touches. */
+  /** When the stream expires, in database time, or null if it never does. Touches extend it. */
   deadlineMs: number | null = null;
   /** Settles when a command that may end this node's ownership has its outcome; requests wait for it. */
   frozen: Promise<void> | null = null;
-  /** Appends to a TTL stream that have not been answered yet. */
+  /** Appends to a TTL stream that have not been acknowledged yet. */
   pendingAppends = 0;
   /** Monotonic time of the last request. */
   lastUsedMs = 0;
   /** The close is durable. */
   #isDurablyClosed: boolean;
-  /** Made by the first live read. */
+  /** Created by the first live read. */
   #waiters: WaiterList | null = null;
   #durabilityWaits: DurabilityWait[] = NO_WAITS;
-  /** Readers who ask for the same page share it, so that what is encoded from it is shared too. */
+  /** Readers that request the same page share one object, so its encoded form can be shared too. */
   #lastPage: { readonly page: ReadPage; readonly recordsMax: number; readonly bytesMax: number; readonly tail: number } | null = null;
 
   constructor(
-    /** The stream as the view has it now; replaced when that changes. */
+    /** The stream's entry in the view. Replaced when it changes. */
     public entry: StreamEntry,
     readonly log: StreamLog,
     /** Assigned state. */
     readonly tail: TailFold,
     private readonly engine: Engine,
-    /** What answers pass that tell what this owner knows. */
+    /** Holds back responses until ownership is verified. */
     private readonly gate: AnswerGate,
-    /** Called for each wait that is over. */
+    /** Called each time a live read stops waiting. */
     private readonly onWaitEnded: (session: StreamSession) => void,
   ) {
     this.mimeType = mimeOf(entry.settings.contentType);
@@ -75,7 +75,7 @@ export class StreamSession implements AppendState {
     return this.entry.streamId;
   }
 
-  /** A sliding deadline is at least a TTL behind `atMs`, by the database's clock. None is shortened, also not where that went back. */
+  /** Extends a sliding deadline to one TTL after `atMs` (database time). Never shortens it, even if the clock went backwards. */
   renew(atMs: number): void {
     const { ttlSeconds } = this.entry.settings;
     if (ttlSeconds !== null) this.deadlineMs = Math.max(this.deadlineMs ?? 0, deadlineAfter(atMs, ttlSeconds));
@@ -117,7 +117,7 @@ export class StreamSession implements AppendState {
     return this.#waiters?.size ?? 0;
   }
 
-  /** How a wait at `offset` would end at once; null: it is to be parked, in this same turn. */
+  /** Returns the immediate outcome of a wait at `offset`. If that is null, the caller must park in the same event loop turn. */
   outcomeAt(offset: number): "data" | "closed" | null {
     if (offset < this.log.durableOffset) return "data";
     return this.#isDurablyClosed ? "closed" : null;
@@ -129,7 +129,7 @@ export class StreamSession implements AppendState {
     return this.#waiters;
   }
 
-  /** Ends every wait: the stream is gone from here. */
+  /** Wakes all waiting reads because this node no longer serves the stream. */
   endWaits(outcome: WaitOutcome): void {
     this.#waiters?.wakeAll(outcome);
   }
@@ -164,25 +164,25 @@ export class StreamSession implements AppendState {
     switch (decision.kind) {
       case "write": {
         const timestampMs = this.engine.nextTimestampMs(this.tail);
-        if (this.#hasProducerRoom(request.producer, timestampMs)) return this.#write(request, timestampMs);
+        if (this.#hasProducerCapacity(request.producer, timestampMs)) return this.#write(request, timestampMs);
         return this.reject(tooManyProducers());
       }
       case "duplicate":
-        return this.#whenTellable().then(() => this.#unwritten("duplicate", decision.lastSeq));
+        return this.#whenSafeToRespond().then(() => this.#resultWithoutWrite("duplicate", decision.lastSeq));
       case "closed_before":
-        return this.#whenTellable().then(() => this.#unwritten("closed_before", request.producer?.seq ?? null));
-      case "refuse":
+        return this.#whenSafeToRespond().then(() => this.#resultWithoutWrite("closed_before", request.producer?.seq ?? null));
+      case "reject":
         return this.reject(decision.error);
     }
   }
 
   /** Rejects with an error that depends on the assigned state, once that state is durable. */
   async reject(error: PicoError): Promise<never> {
-    await this.#whenTellable();
+    await this.#whenSafeToRespond();
     throw error;
   }
 
-  #unwritten(kind: "duplicate" | "closed_before", producerSeq: bigint | null): AppendResult {
+  #resultWithoutWrite(kind: "duplicate" | "closed_before", producerSeq: bigint | null): AppendResult {
     return {
       kind,
       startOffset: null,
@@ -211,7 +211,7 @@ export class StreamSession implements AppendState {
     });
   }
 
-  /** Apart from `#write`: a function in there would keep the records in memory until the entry is durable. */
+  /** Separate from `#write`, where a closure would keep the records in memory until the entry is durable. */
   #completionOf(result: AppendResult, resolve: (result: AppendResult) => void, reject: (error: Error) => void): EntryCompletion {
     return (error) => {
       if (error !== null) {
@@ -225,8 +225,8 @@ export class StreamSession implements AppendState {
     };
   }
 
-  /** A producer beyond the limit takes the place of others that were idle for long, else it is refused. */
-  #hasProducerRoom(producer: ProducerStamp | null, nowMs: number): boolean {
+  /** At the producer limit, a new producer is accepted only if it can evict producers that have long been idle. */
+  #hasProducerCapacity(producer: ProducerStamp | null, nowMs: number): boolean {
     return producer === null || this.tail.hasProducerRoom(producer.producerId, nowMs);
   }
 
@@ -245,8 +245,8 @@ export class StreamSession implements AppendState {
     for (const wait of waits) wait.reject(error);
   }
 
-  /** Resolves when what is assigned so far may be told: it is durable, and this node is its owner still. */
-  async #whenTellable(): Promise<void> {
+  /** Resolves when everything assigned so far is durable and this node is verified to still be the owner. */
+  async #whenSafeToRespond(): Promise<void> {
     await this.whenSettled();
     if (!this.gate.isOpen) await this.gate.whenOpen();
   }
@@ -262,7 +262,7 @@ export class StreamSession implements AppendState {
     });
   }
 
-  /** Lets go of the shared page, which keeps the bytes under it in memory. */
+  /** Releases the shared page, which keeps its underlying buffers in memory. */
   releasePage(): void {
     if (this.#lastPage === null) return;
     this.#lastPage = null;
@@ -271,9 +271,9 @@ export class StreamSession implements AppendState {
 
   read(request: ReadRequest): MaybePromise<ReadPage> {
     const durableTail = this.log.durableOffset;
-    // Another node may have shown it already: what a full write-ahead log does not take is committed first.
+    // Another node may already have served this offset: entries that do not fit in a full WAL are committed to data objects first.
     if (typeof request.from === "number" && request.from > durableTail && request.from <= this.tail.nextOffset)
-      throw unavailable(`what lies below offset ${request.from} is being written`);
+      throw unavailable(`records below offset ${request.from} are still being written`);
     const from = resolvePosition(request.from, this.entry.startOffset, durableTail);
     const { recordsMax, bytesMax } = request;
     const last = this.#lastPage;
@@ -291,7 +291,7 @@ export class StreamSession implements AppendState {
     const built = this.engine.read(this.entry, { from, end: durableTail, recordsMax, bytesMax });
     const finish = (ready: PageBuilder) => {
       const page = this.#page(from, durableTail, ready, bytesMax - ready.bytesLeft);
-      // Nobody would let go of it behind the end of the session.
+      // The session has ended, so nothing would release a cached page.
       if (!this.log.isHeld) return page;
       this.#lastPage = { page, recordsMax, bytesMax, tail: durableTail };
       this.engine.keptPages.add(this, page.slices, page.sizeBytes + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
@@ -300,7 +300,7 @@ export class StreamSession implements AppendState {
     return built instanceof Promise ? built.then(finish) : finish(built);
   }
 
-  /** `durableTail`: as it was when the page was asked for; a close since then is not claimed. */
+  /** `durableTail` is the tail when the read began. The page is not marked as the end if the stream has grown since. */
   #page(from: number, durableTail: number, built: PageBuilder, sizeBytes: number): ReadPage {
     const info = this.info();
     const isUpToDate = built.next >= info.nextOffset && built.next >= durableTail;
@@ -311,7 +311,7 @@ export class StreamSession implements AppendState {
 function tooManyProducers(): PicoError {
   return new PicoError(
     "capacity_exceeded",
-    `the stream remembers ${PRODUCERS_MAX} producers (a long id counts as one for each ${PRODUCER_PLACE_BYTES} bytes), and too few were idle for 7 days: use fewer or shorter producer ids on it`,
+    `the stream has reached its limit of ${PRODUCERS_MAX} producers (a long id counts once per ${PRODUCER_PLACE_BYTES} bytes), and too few have been idle for 7 days: use fewer or shorter producer ids`,
     { limit: PRODUCERS_MAX },
   );
 }

@@ -1,7 +1,6 @@
 /**
- * Reads parked on one stream until its durable tail passes their offset. Who parks one looks at the tail
- * in the same turn, so that nothing can slip between (FAULTS R1); nothing is queued for it, it reads by
- * itself once woken.
+ * The reads that are parked on one stream until its durable tail passes their offset. The caller checks the tail and parks in
+ * the same event loop turn, so no append can be missed. No records are queued for a waiter: it reads them itself once woken.
  */
 import type { Clock } from "../../lib/clock.ts";
 import type { Waiter, WaitOutcome } from "../stream-service.ts";
@@ -10,7 +9,7 @@ export class WaiterList {
   readonly #waiters = new Set<Waiter>();
 
   constructor(
-    /** Called for each wait that is over, before who waited is told. */
+    /** Called each time a waiter leaves the list, before it is woken. */
     private readonly onLeft: () => void,
   ) {}
 
@@ -22,14 +21,14 @@ export class WaiterList {
     this.#waiters.add(waiter);
   }
 
-  /** Takes a waiter out without waking it; false where it is not in. */
+  /** Removes a waiter without waking it. Returns false if it is not in the list. */
   remove(waiter: Waiter): boolean {
     if (!this.#waiters.delete(waiter)) return false;
     this.onLeft();
     return true;
   }
 
-  /** Wakes those whose offset the durable tail has passed. */
+  /** Wakes the waiters whose offset is below the durable tail. */
   wakeBelow(durableOffset: number): void {
     for (const waiter of this.#waiters) {
       if (waiter.offset < durableOffset && this.remove(waiter)) waiter.wake("data");
@@ -42,7 +41,7 @@ export class WaiterList {
     }
   }
 
-  /** Resolves at the first of: woken, `timeoutMs` over, `signal` aborted. */
+  /** Resolves when the waiter is woken, `timeoutMs` has passed or `signal` aborts. */
   wait(offset: number, timeoutMs: number, signal: AbortSignal | null, clock: Clock): Promise<WaitOutcome> {
     return new Promise((resolve) => {
       const giveUp = () => {

@@ -6,11 +6,11 @@ import { record, TestNode } from "../../support/test-node.ts";
 
 interface Verb {
   readonly verb: string;
-  /** What has to be durable before the answer. */
+  /** What must be durable before the acknowledgement. */
   readonly waitsFor: "the WAL" | "the command log" | "the WAL and the command log";
   readonly run: (node: TestNode) => Promise<unknown>;
-  /** Of the next life. */
-  readonly holds: (node: TestNode) => Promise<void>;
+  /** Checks the state after a restart. */
+  readonly verify: (node: TestNode) => Promise<void>;
 }
 
 const CLOSED = { records: [], close: true };
@@ -21,49 +21,49 @@ const VERBS: readonly Verb[] = [
     verb: "create",
     waitsFor: "the command log",
     run: (node) => node.create("/b"),
-    holds: async (node) => expect(await node.streams.head("/b")).toMatchObject({ nextOffset: 0 }),
+    verify: async (node) => expect(await node.streams.head("/b")).toMatchObject({ nextOffset: 0 }),
   },
   {
     verb: "create with records",
     waitsFor: "the WAL and the command log",
     run: (node) => node.create("/b", { records: [record("first")] }),
-    holds: async (node) => expect(await node.bodies("/b")).toEqual(["first"]),
+    verify: async (node) => expect(await node.bodies("/b")).toEqual(["first"]),
   },
   {
     verb: "fork",
     waitsFor: "the command log",
     run: (node) => node.create("/b", { contentType: null, fork }),
-    holds: async (node) => expect(await node.bodies("/b")).toEqual(["0"]),
+    verify: async (node) => expect(await node.bodies("/b")).toEqual(["0"]),
   },
   {
     verb: "append",
     waitsFor: "the WAL",
     run: (node) => node.append("/a", "2"),
-    holds: async (node) => expect(await node.bodies("/a")).toEqual(["0", "1", "2"]),
+    verify: async (node) => expect(await node.bodies("/a")).toEqual(["0", "1", "2"]),
   },
   {
     verb: "close",
     waitsFor: "the WAL",
     run: (node) => node.append("/a", "", CLOSED),
-    holds: async (node) => expect(await node.streams.head("/a")).toMatchObject({ isClosed: true }),
+    verify: async (node) => expect(await node.streams.head("/a")).toMatchObject({ isClosed: true }),
   },
   {
     verb: "trim",
     waitsFor: "the command log",
     run: (node) => node.streams.trim("/a", 1n),
-    holds: async (node) => expect(await node.bodies("/a")).toEqual(["1"]),
+    verify: async (node) => expect(await node.bodies("/a")).toEqual(["1"]),
   },
   {
     verb: "delete",
     waitsFor: "the command log",
     run: (node) => node.streams.delete("/a"),
-    holds: async (node) => expect(await codeOf(async () => node.streams.head("/a"))).toBe("not_found"),
+    verify: async (node) => expect(await codeOf(async () => node.streams.head("/a"))).toBe("not_found"),
   },
 ];
 
-/** FAULTS A1. */
-describe.each(VERBS)("$verb", ({ waitsFor, run, holds }) => {
-  test(`is answered only behind ${waitsFor}, and a crash right behind the answer takes nothing back`, async () => {
+/** Nothing is acknowledged before it is durable. */
+describe.each(VERBS)("$verb", ({ waitsFor, run, verify }) => {
+  test(`is acknowledged only once it is durable in ${waitsFor}, and survives a crash right after that`, async () => {
     const { wal, gated } = gate();
     const node = await new TestNode({ wal }).start(1);
     await node.create("/a");
@@ -73,17 +73,17 @@ describe.each(VERBS)("$verb", ({ waitsFor, run, holds }) => {
       "the command log": { hold: () => node.metadata.hold(), release: () => node.metadata.release() },
     };
     for (const part of Object.values(parts)) part.hold();
-    let isAnswered = false;
-    const answer = run(node).then(() => {
-      isAnswered = true;
+    let isAcked = false;
+    const ack = run(node).then(() => {
+      isAcked = true;
     });
     for (const [name, part] of Object.entries(parts)) {
       for (let turns = 0; turns < 50; turns++) await quiet();
-      expect(isAnswered).toBe(name === "the command log" && waitsFor === "the WAL");
+      expect(isAcked).toBe(name === "the command log" && waitsFor === "the WAL");
       part.release();
-      if (waitsFor === name) await answer;
+      if (waitsFor === name) await ack;
     }
-    await answer;
-    await holds(await node.restart());
+    await ack;
+    await verify(await node.restart());
   });
 });

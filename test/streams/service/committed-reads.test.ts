@@ -5,7 +5,7 @@ import { ManualClock } from "../../support/manual-clock.ts";
 import { bodiesOf, record, TestNode } from "../../support/test-node.ts";
 
 let node: TestNode;
-/** On a node that owns nothing. */
+/** Reads on a node that owns no streams. */
 let committed: CommittedReads;
 
 beforeEach(async () => {
@@ -22,7 +22,7 @@ async function bodies(name: string): Promise<string[]> {
   return bodiesOf(await read(name));
 }
 
-test("what is uploaded can be read, what its owner has in the WAL only cannot", async () => {
+test("returns uploaded records, but not those that are only in the owner's WAL", async () => {
   await node.create("/a");
   for (const body of ["a", "b", "c"]) await node.append("/a", body);
   expect(await committed.head("/a")).toMatchObject({ name: "/a", startOffset: 0, nextOffset: 0, isClosed: false });
@@ -37,7 +37,7 @@ test("what is uploaded can be read, what its owner has in the WAL only cannot", 
   expect(await bodies("/a")).toEqual(["a", "b", "c", "d"]);
 });
 
-test("a close counts once it is uploaded", async () => {
+test("a close is visible once it is uploaded", async () => {
   await node.create("/a");
   await node.append("/a", "last", { close: true });
   expect(await read("/a")).toMatchObject({ isUpToDate: true, isEnd: false, info: { isClosed: false } });
@@ -46,7 +46,7 @@ test("a close counts once it is uploaded", async () => {
   expect(await read("/a", 0, 1)).toMatchObject({ next: 1, isEnd: true });
 });
 
-test("a stream that was created closed is closed once that is uploaded", async () => {
+test("a stream created as closed appears closed once that is uploaded", async () => {
   await node.create("/source");
   await node.append("/source", "abc");
   await node.engine.uploadNow();
@@ -63,7 +63,7 @@ test("a stream that was created closed is closed once that is uploaded", async (
   expect(await Promise.all(names.map(bodies))).toEqual([["a"], [], ["ab"], ["abc"]]);
 });
 
-test("a fork shows of its source what is uploaded, and no more, also where the source is trimmed above that", async () => {
+test("a fork returns only the uploaded records of its source, even if the source is trimmed past them", async () => {
   await node.create("/source");
   await node.append("/source", "a");
   await node.engine.uploadNow();
@@ -86,7 +86,7 @@ test("a fork shows of its source what is uploaded, and no more, also where the s
   expect(await read("/twig")).toMatchObject({ next: 2, isUpToDate: true, isEnd: false });
 });
 
-test("below the trim point there is nothing, also where that is above all that is uploaded", async () => {
+test("returns nothing below the trim point, even if that is above the committed tail", async () => {
   await node.create("/a");
   for (const body of ["a", "b", "c"]) await node.append("/a", body);
   await node.engine.uploadNow();
@@ -98,7 +98,7 @@ test("below the trim point there is nothing, also where that is above all that i
   expect(await read("/a")).toMatchObject({ from: 4, next: 4, isUpToDate: true });
 });
 
-test("what is deleted, expired or was never there is not found", async () => {
+test("a deleted or unknown stream is not_found, or gone while a fork needs it", async () => {
   expect(await codeOf(() => read("/nowhere"))).toBe("not_found");
   await node.create("/a");
   await node.create("/fork", { contentType: null, fork: { sourceName: "/a", offset: 0, subOffset: 0 } });
@@ -108,7 +108,7 @@ test("what is deleted, expired or was never there is not found", async () => {
   expect(await codeOf(() => committed.head("/fork"))).toBe("not_found");
 });
 
-test("a name whose stream another node has deleted and made anew is the new one's", async () => {
+test("a name that another node deleted and recreated resolves to the new stream", async () => {
   await node.create("/a");
   await node.create("/fork", { contentType: null, fork: { sourceName: "/a", offset: 0, subOffset: 0 } });
   await node.streams.delete("/a");
@@ -120,7 +120,7 @@ test("a name whose stream another node has deleted and made anew is the new one'
   expect((await new CommittedReads(metadata, node.engine).head("/a")).settings.contentType).toBe("text/html");
 });
 
-test("an absolute life ends by the time of the database, while that can be trusted", async () => {
+test("a fixed expiry time follows the database's clock, and only while that is steady", async () => {
   const clock = new ManualClock();
   node = await new TestNode({ clock }).start(1);
   committed = new CommittedReads(node.metadata, node.engine);

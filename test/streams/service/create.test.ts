@@ -11,7 +11,7 @@ import { gate } from "../../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 import { record, TestNode, type TestNodeOptions } from "../../support/test-node.ts";
 
-interface Office {
+interface Fixture {
   readonly node: TestNode;
   readonly clock: ManualClock;
   readonly wal: GatedWal;
@@ -19,7 +19,7 @@ interface Office {
   readonly proposed: Command[];
 }
 
-async function open(options: TestNodeOptions = {}): Promise<Office> {
+async function open(options: TestNodeOptions = {}): Promise<Fixture> {
   const clock = new ManualClock();
   const gated = gate();
   const node = await settled(new TestNode({ clock, wal: gated.wal, ...options }).start(1));
@@ -32,14 +32,14 @@ async function open(options: TestNodeOptions = {}): Promise<Office> {
   return { node, clock, wal: gated.gated(), proposed };
 }
 
-const creates = ({ proposed }: Office) => proposed.filter(({ type }) => type === "create_stream").length;
+const creates = ({ proposed }: Fixture) => proposed.filter(({ type }) => type === "create_stream").length;
 
 function fork(sourceName: string, offset: number | null, subOffset = 0): Partial<CreateRequest> {
   return { contentType: null, fork: { sourceName, offset, subOffset } };
 }
 
-/** Records in live objects. */
-function storedCount({ node }: Office): number {
+/** Counts the records in live objects. */
+function storedCount({ node }: Fixture): number {
   const live = [...node.metadata.view.objects()].filter(({ state }) => state === "live");
   return live.reduce((sum, { summary }) => sum + (summary?.recordCount ?? 0), 0);
 }
@@ -48,220 +48,220 @@ async function turns(count = 10): Promise<void> {
   for (let turn = 0; turn < count; turn++) await quiet();
 }
 
-describe("a create", () => {
-  test("without records is one command and no WAL write; what it answers is what is there", async () => {
-    const office = await open();
-    const { isNew, info } = await settled(office.node.create("/a", { ttlSeconds: 60n }));
+describe("creating a stream", () => {
+  test("without records takes one command and no WAL write, and returns the stream's actual state", async () => {
+    const fixture = await open();
+    const { isNew, info } = await settled(fixture.node.create("/a", { ttlSeconds: 60n }));
     expect(isNew).toBe(true);
-    expect(info).toEqual(await settled(office.node.streams.head("/a")));
-    expect(office.proposed.map(({ type }) => type)).toEqual(["create_stream"]);
-    expect(office.wal.creates).toBe(0);
+    expect(info).toEqual(await settled(fixture.node.streams.head("/a")));
+    expect(fixture.proposed.map(({ type }) => type)).toEqual(["create_stream"]);
+    expect(fixture.wal.creates).toBe(0);
   });
 
-  test("with records, or closed, writes first and proposes once that is durable; the stream appears with all of it", async () => {
+  test("with records or closed writes to the WAL before proposing, so the stream appears atomically", async () => {
     for (const changes of [{ records: [record("x"), record("y")] }, { isClosed: true }, { records: [record("z")], isClosed: true }]) {
-      const office = await open();
-      office.wal.hold();
-      const result = office.node.create("/a", changes);
+      const fixture = await open();
+      fixture.wal.hold();
+      const result = fixture.node.create("/a", changes);
       await turns();
-      expect(office.wal.creates).toBe(1);
-      expect(office.proposed).toEqual([]);
-      expect(office.node.metadata.view.streamByName("/a")).toBeNull();
-      office.wal.release();
+      expect(fixture.wal.creates).toBe(1);
+      expect(fixture.proposed).toEqual([]);
+      expect(fixture.node.metadata.view.streamByName("/a")).toBeNull();
+      fixture.wal.release();
       const { info } = await settled(result);
       const bodies = ((changes.records ?? []) as readonly NewRecord[]).map(({ body }) => new TextDecoder().decode(body ?? undefined));
       expect(info).toMatchObject({ nextOffset: bodies.length, isClosed: changes.isClosed ?? false });
-      expect(await settled(office.node.streams.head("/a"))).toEqual(info);
-      expect(await settled(office.node.bodies("/a"))).toEqual(bodies);
+      expect(await settled(fixture.node.streams.head("/a"))).toEqual(info);
+      expect(await settled(fixture.node.bodies("/a"))).toEqual(bodies);
     }
   });
 
-  test("needs a content type unless it is a fork, and an id in reserve", async () => {
-    const office = await open();
-    expect(await codeOf(() => office.node.create("/a", { contentType: null }))).toBe("bad_request");
-    office.node.metadata.hold();
-    for (let taken = 1; taken < STREAM_IDS_PER_RESERVATION; taken++) office.node.ids.take();
-    office.node.ids.take();
-    expect(await codeOf(() => office.node.create("/a"))).toBe("unavailable");
-    expect(creates(office)).toBe(0);
+  test("requires a reserved id and, unless it is a fork, a content type", async () => {
+    const fixture = await open();
+    expect(await codeOf(() => fixture.node.create("/a", { contentType: null }))).toBe("bad_request");
+    fixture.node.metadata.hold();
+    for (let taken = 1; taken < STREAM_IDS_PER_RESERVATION; taken++) fixture.node.ids.take();
+    fixture.node.ids.take();
+    expect(await codeOf(() => fixture.node.create("/a"))).toBe("unavailable");
+    expect(creates(fixture)).toBe(0);
   });
 
-  test("that the WAL refuses or loses is proposed to nobody and leaves the name free", async () => {
+  test("proposes nothing and leaves the name free if the WAL write is rejected or fails", async () => {
     const full = await open({ settings: { backlogBytesMax: 0 } });
     expect(await codeOf(() => settled(full.node.create("/a", { records: [record("x")] })))).toBe("unavailable");
     const broken = await open();
     broken.wal.failure = new PicoError("durability", "the disk is gone");
     expect(await codeOf(() => settled(broken.node.create("/a", { records: [record("x")] })))).toBe("durability");
-    for (const office of [full, broken]) {
-      expect(office.proposed).toEqual([]);
-      expect(office.node.metadata.view.streamByName("/a")).toBeNull();
+    for (const fixture of [full, broken]) {
+      expect(fixture.proposed).toEqual([]);
+      expect(fixture.node.metadata.view.streamByName("/a")).toBeNull();
     }
     expect((await settled(full.node.create("/a"))).isNew).toBe(true);
   });
 
-  test("whose WAL write does not end is answered in bounded time, and never appears", async () => {
-    const office = await open();
-    office.wal.failure = new PicoError("storage_failed", "try again");
-    const code = codeOf(() => office.node.create("/a", { records: [record("x")] }));
-    await office.clock.advance(STALL_ANSWER_MS + 3000);
+  test("fails in bounded time if the WAL write stalls, and the stream never appears", async () => {
+    const fixture = await open();
+    fixture.wal.failure = new PicoError("storage_failed", "try again");
+    const code = codeOf(() => fixture.node.create("/a", { records: [record("x")] }));
+    await fixture.clock.advance(STALL_ANSWER_MS + 3000);
     expect(await settled(code)).toBe("durability");
-    office.wal.failure = null;
-    await office.clock.advance(5000);
-    expect(office.proposed).toEqual([]);
-    await settled(office.node.engine.uploadNow());
-    expect(storedCount(office)).toBe(0);
-    expect((await settled(office.node.create("/a"))).info.nextOffset).toBe(0);
+    fixture.wal.failure = null;
+    await fixture.clock.advance(5000);
+    expect(fixture.proposed).toEqual([]);
+    await settled(fixture.node.engine.uploadNow());
+    expect(storedCount(fixture)).toBe(0);
+    expect((await settled(fixture.node.create("/a"))).info.nextOffset).toBe(0);
   });
 });
 
-describe("a database that does not answer", () => {
-  test("has creates with records refused before their WAL write; others wait their turn", async () => {
-    const office = await open();
-    office.node.metadata.isAnswerOverdue = true;
-    expect(await codeOf(() => settled(office.node.create("/a", { records: [record("x")] })))).toBe("unavailable");
-    expect(await codeOf(() => settled(office.node.create("/a", { isClosed: true })))).toBe("unavailable");
-    expect(office.wal.creates).toBe(0);
-    expect(office.proposed).toEqual([]);
-    expect((await settled(office.node.create("/a"))).isNew).toBe(true);
+describe("while the database is not responding", () => {
+  test("creates that need a WAL write are rejected before it, and others are still proposed", async () => {
+    const fixture = await open();
+    fixture.node.metadata.isAnswerOverdue = true;
+    expect(await codeOf(() => settled(fixture.node.create("/a", { records: [record("x")] })))).toBe("unavailable");
+    expect(await codeOf(() => settled(fixture.node.create("/a", { isClosed: true })))).toBe("unavailable");
+    expect(fixture.wal.creates).toBe(0);
+    expect(fixture.proposed).toEqual([]);
+    expect((await settled(fixture.node.create("/a"))).isNew).toBe(true);
   });
 
-  test("has what was not sent taken back: nothing appears, and the upload drops the records", async () => {
-    const office = await open();
-    await settled(office.node.create("/b"));
-    office.node.metadata.hold();
-    const codes = [{ records: [record("x")] }, {}].map((changes, at) => codeOf(() => office.node.create(`/${at}`, changes)));
+  test("an unsent create is withdrawn: no stream appears and the upload drops its records", async () => {
+    const fixture = await open();
+    await settled(fixture.node.create("/b"));
+    fixture.node.metadata.hold();
+    const codes = [{ records: [record("x")] }, {}].map((changes, at) => codeOf(() => fixture.node.create(`/${at}`, changes)));
     await turns();
-    await office.clock.advance(PROPOSAL_WAIT_MS - 1);
-    expect(office.node.metadata.heldCount).toBe(2);
-    await office.clock.advance(1);
+    await fixture.clock.advance(PROPOSAL_WAIT_MS - 1);
+    expect(fixture.node.metadata.heldCount).toBe(2);
+    await fixture.clock.advance(1);
     expect(await settled(Promise.all(codes))).toEqual(["unavailable", "unavailable"]);
-    office.node.metadata.release();
-    await settled(office.node.append("/b", "y"));
-    await settled(office.node.engine.uploadNow());
-    for (const name of ["/0", "/1"]) expect(office.node.metadata.view.streamByName(name)).toBeNull();
-    expect(storedCount(office)).toBe(1);
+    fixture.node.metadata.release();
+    await settled(fixture.node.append("/b", "y"));
+    await settled(fixture.node.engine.uploadNow());
+    for (const name of ["/0", "/1"]) expect(fixture.node.metadata.view.streamByName(name)).toBeNull();
+    expect(storedCount(fixture)).toBe(1);
   });
 
-  test("but has the create leaves it open: the upload waits, and the stream appears with its records when the answer comes", async () => {
-    const office = await open();
-    office.node.metadata.hold("sent");
-    const code = codeOf(() => office.node.create("/a", { records: [record("x"), record("y")] }));
+  test("a sent create has an unknown outcome: the upload waits, and the stream later appears with its records", async () => {
+    const fixture = await open();
+    fixture.node.metadata.hold("sent");
+    const code = codeOf(() => fixture.node.create("/a", { records: [record("x"), record("y")] }));
     await turns();
-    await office.clock.advance(PROPOSAL_WAIT_MS);
+    await fixture.clock.advance(PROPOSAL_WAIT_MS);
     expect(await settled(code)).toBe("unknown_outcome");
-    const uploaded = office.node.engine.uploadNow();
-    await office.clock.advance(60_000);
-    expect(office.node.engine.committedNumber).toBe(0);
-    office.node.metadata.release();
+    const uploaded = fixture.node.engine.uploadNow();
+    await fixture.clock.advance(60_000);
+    expect(fixture.node.engine.committedNumber).toBe(0);
+    fixture.node.metadata.release();
     await settled(uploaded);
-    expect(storedCount(office)).toBe(2);
-    expect(await settled(office.node.bodies("/a"))).toEqual(["x", "y"]);
-    expect(await settled(office.node.append("/a", "z"))).toMatchObject({ startOffset: 2 });
+    expect(storedCount(fixture)).toBe(2);
+    expect(await settled(fixture.node.bodies("/a"))).toEqual(["x", "y"]);
+    expect(await settled(fixture.node.append("/a", "z"))).toMatchObject({ startOffset: 2 });
   });
 
-  test("before the node dies: no stream, no record, and the name is free", async () => {
-    const office = await open();
-    const { metadata } = office.node;
+  test("a crash before the create is applied leaves no stream and no records, and the name stays free", async () => {
+    const fixture = await open();
+    const { metadata } = fixture.node;
     const { propose } = metadata;
     metadata.propose = (command) => {
       if (command.type !== "create_stream") return propose.call(metadata, command);
       return { outcome: new Promise(() => {}), isSent: true, withdraw: () => false };
     };
-    void office.node.create("/a", { records: [record("x")] }).catch(() => {});
+    void fixture.node.create("/a", { records: [record("x")] }).catch(() => {});
     await turns();
-    expect(office.wal.creates).toBe(1);
-    const next = await settled(office.node.restart());
+    expect(fixture.wal.creates).toBe(1);
+    const next = await settled(fixture.node.restart());
     metadata.propose = propose;
     expect(next.metadata.view.streamByName("/a")).toBeNull();
-    expect(storedCount(office)).toBe(0);
+    expect(storedCount(fixture)).toBe(0);
     expect((await settled(next.create("/a"))).info.nextOffset).toBe(0);
   });
 });
 
-describe("a name that is taken", () => {
+describe("creating a name that is taken", () => {
   const existing: Partial<CreateRequest> = { ttlSeconds: 60n, records: [record("x")] };
 
-  test("is answered as it is where all settings agree, and is a conflict with tail and type where one does not", async () => {
-    const office = await open();
-    await settled(office.node.create("/a", existing));
-    const count = creates(office);
-    const again = await settled(office.node.create("/a", { ...existing, contentType: "TEXT/plain; charset=utf-8", records: [] }));
-    expect(again).toEqual({ isNew: false, info: await settled(office.node.streams.head("/a")) });
+  test("returns the existing stream if all settings match, and otherwise a conflict with its tail and content type", async () => {
+    const fixture = await open();
+    await settled(fixture.node.create("/a", existing));
+    const count = creates(fixture);
+    const again = await settled(fixture.node.create("/a", { ...existing, contentType: "TEXT/plain; charset=utf-8", records: [] }));
+    expect(again).toEqual({ isNew: false, info: await settled(fixture.node.streams.head("/a")) });
     expect(again.info.nextOffset).toBe(1);
     const others = [{ contentType: "text/html" }, { ttlSeconds: 61n }, { isClosed: true }, fork("/a", 0)];
     for (const change of others) {
-      const error: unknown = await settled(office.node.create("/a", { ...existing, ...change }).catch((thrown: unknown) => thrown));
+      const error: unknown = await settled(fixture.node.create("/a", { ...existing, ...change }).catch((thrown: unknown) => thrown));
       expect(error).toMatchObject({ code: "conflict", facts: { tail: 1, contentType: "text/plain" } });
     }
-    expect(creates(office)).toBe(count);
-    await settled(office.node.append("/a", "", { records: [], close: true }));
-    expect(await codeOf(() => settled(office.node.create("/a", existing)))).toBe("conflict");
-    expect((await settled(office.node.create("/a", { ...existing, isClosed: true }))).isNew).toBe(false);
+    expect(creates(fixture)).toBe(count);
+    await settled(fixture.node.append("/a", "", { records: [], close: true }));
+    expect(await codeOf(() => settled(fixture.node.create("/a", existing)))).toBe("conflict");
+    expect((await settled(fixture.node.create("/a", { ...existing, isClosed: true }))).isNew).toBe(false);
   });
 
-  test("by another create at the same time goes to one; what the others wrote is dropped", async () => {
-    const office = await open();
+  test("by a concurrent create lets exactly one win and drops the records of the others", async () => {
+    const fixture = await open();
     const results = await settled(
-      Promise.all([0, 1, 2, 3].map((at) => office.node.create("/a", { records: [record(`${at}a`), record(`${at}b`)] }))),
+      Promise.all([0, 1, 2, 3].map((at) => fixture.node.create("/a", { records: [record(`${at}a`), record(`${at}b`)] }))),
     );
     expect(results.filter(({ isNew }) => isNew).length).toBe(1);
     expect(new Set(results.map(({ info }) => info.streamId)).size).toBe(1);
-    const bodies = await settled(office.node.bodies("/a"));
+    const bodies = await settled(fixture.node.bodies("/a"));
     expect(bodies.length).toBe(2);
-    await settled(office.node.engine.uploadNow());
-    expect(storedCount(office)).toBe(2);
-    expect(await settled(office.node.bodies("/a"))).toEqual(bodies);
+    await settled(fixture.node.engine.uploadNow());
+    expect(storedCount(fixture)).toBe(2);
+    expect(await settled(fixture.node.bodies("/a"))).toEqual(bodies);
     const other = await settled(
-      Promise.all([codeOf(() => office.node.create("/b")), codeOf(() => office.node.create("/b", { ttlSeconds: 5n }))]),
+      Promise.all([codeOf(() => fixture.node.create("/b")), codeOf(() => fixture.node.create("/b", { ttlSeconds: 5n }))]),
     );
     expect(new Set(other)).toEqual(new Set(["conflict", null]));
   });
 
-  test("by a stream past its deadline is free: the new stream has none of its records", async () => {
-    const office = await open();
-    const first = await settled(office.node.create("/a", { expiresAtMs: office.clock.nowMs() + 50, records: [record("old")] }));
-    await office.clock.advance(50);
-    const second = await settled(office.node.create("/a"));
+  test("by an expired stream succeeds, and the new stream has none of the old records", async () => {
+    const fixture = await open();
+    const first = await settled(fixture.node.create("/a", { expiresAtMs: fixture.clock.nowMs() + 50, records: [record("old")] }));
+    await fixture.clock.advance(50);
+    const second = await settled(fixture.node.create("/a"));
     expect(second.isNew).toBe(true);
     expect(second.info.streamId).not.toBe(first.info.streamId);
-    expect(await settled(office.node.bodies("/a"))).toEqual([]);
+    expect(await settled(fixture.node.bodies("/a"))).toEqual([]);
   });
 
-  test("by a stream that went between the refusal and the look at it is unavailable, for one more try", async () => {
-    const office = await open();
-    const { metadata } = office.node;
-    const { info } = await settled(office.node.create("/a"));
-    await settled(office.node.streams.delete("/a"));
+  test("by a stream that is deleted right after the rejection fails with a retryable unavailable", async () => {
+    const fixture = await open();
+    const { metadata } = fixture.node;
+    const { info } = await settled(fixture.node.create("/a"));
+    await settled(fixture.node.streams.delete("/a"));
     const { propose } = metadata;
     metadata.propose = (command) => {
       if (command.type !== "create_stream") return propose.call(metadata, command);
       const facts = { streamId: info.streamId, isDeleted: 0 };
       return { outcome: Promise.resolve({ applied: false, code: "name_taken", facts }), isSent: true, withdraw: () => false };
     };
-    expect(await codeOf(() => settled(office.node.create("/a")))).toBe("unavailable");
+    expect(await codeOf(() => settled(fixture.node.create("/a")))).toBe("unavailable");
   });
 
-  test("by a deleted stream that forks need is gone, and a conflict for a fork of it, also where the delete is only on its way", async () => {
-    for (const isUnderWay of [false, true]) {
-      const office = await open();
-      await settled(office.node.create("/a"));
-      await settled(office.node.create("/f", fork("/a", 0)));
-      if (isUnderWay) office.node.metadata.hold();
-      const deleted = office.node.streams.delete("/a");
-      if (!isUnderWay) await settled(deleted);
-      const codes = [codeOf(() => office.node.create("/a")), codeOf(() => office.node.create("/g", fork("/a", 0)))];
+  test("by a deleted stream that forks need is gone, and forking it is a conflict, even while the delete is in flight", async () => {
+    for (const isInFlight of [false, true]) {
+      const fixture = await open();
+      await settled(fixture.node.create("/a"));
+      await settled(fixture.node.create("/f", fork("/a", 0)));
+      if (isInFlight) fixture.node.metadata.hold();
+      const deleted = fixture.node.streams.delete("/a");
+      if (!isInFlight) await settled(deleted);
+      const codes = [codeOf(() => fixture.node.create("/a")), codeOf(() => fixture.node.create("/g", fork("/a", 0)))];
       await turns();
-      office.node.metadata.release();
+      fixture.node.metadata.release();
       await settled(deleted);
-      expect([isUnderWay, ...(await settled(Promise.all(codes)))]).toEqual([isUnderWay, "gone", "conflict"]);
-      expect(office.node.metadata.view.streamByName("/g")).toBeNull();
+      expect([isInFlight, ...(await settled(Promise.all(codes)))]).toEqual([isInFlight, "gone", "conflict"]);
+      expect(fixture.node.metadata.view.streamByName("/g")).toBeNull();
     }
   });
 
-  test("by a deleted stream is free as soon as another node has deleted the last fork, and what is there anew can be forked", async () => {
+  test("by a deleted stream succeeds once another node deletes the last fork, and the new stream can be forked", async () => {
     for (const isForked of [false, true]) {
-      const office = await open();
-      const { node } = office;
+      const fixture = await open();
+      const { node } = fixture;
       await settled(node.create("/a"));
       await settled(node.create("/f", fork("/a", 0)));
       await settled(node.streams.delete("/a"));
@@ -277,42 +277,42 @@ describe("a name that is taken", () => {
 });
 
 describe("a fork", () => {
-  /** "/a" holds "aaaa", "bb", "" and "cccc", and the first is trimmed. */
-  async function source(contentType = "text/plain", options: TestNodeOptions = {}): Promise<Office> {
-    const office = await open(options);
-    await settled(office.node.create("/a", { contentType }));
-    for (const body of ["aaaa", "bb", "", "cccc"]) await settled(office.node.append("/a", body));
-    await settled(office.node.streams.trim("/a", 1n));
-    return office;
+  /** Creates "/a" with "aaaa", "bb", "" and "cccc", and trims the first record. */
+  async function source(contentType = "text/plain", options: TestNodeOptions = {}): Promise<Fixture> {
+    const fixture = await open(options);
+    await settled(fixture.node.create("/a", { contentType }));
+    for (const body of ["aaaa", "bb", "", "cccc"]) await settled(fixture.node.append("/a", body));
+    await settled(fixture.node.streams.trim("/a", 1n));
+    return fixture;
   }
 
-  const forkOf = async (office: Office, name: string, changes: Partial<CreateRequest>): Promise<CreateResult> =>
-    settled(office.node.create(name, changes));
+  const forkOf = async (fixture: Fixture, name: string, changes: Partial<CreateRequest>): Promise<CreateResult> =>
+    settled(fixture.node.create(name, changes));
 
-  test("takes every offset from the source's start to its tail, and none beyond", async () => {
-    const office = await source();
+  test("accepts every offset from the source's trim point to its tail, and no other", async () => {
+    const fixture = await source();
     const bodies = ["bb", "", "cccc"];
     for (const offset of [1, 2, 3, 4]) {
-      const { info } = await forkOf(office, `/f${offset}`, fork("/a", offset));
+      const { info } = await forkOf(fixture, `/f${offset}`, fork("/a", offset));
       expect(info).toMatchObject({ startOffset: 1, nextOffset: offset, isClosed: false });
-      expect(info).toEqual(await settled(office.node.streams.head(`/f${offset}`)));
-      expect(await settled(office.node.bodies(`/f${offset}`))).toEqual(bodies.slice(0, offset - 1));
-      expect(await settled(office.node.append(`/f${offset}`, "own"))).toMatchObject({ startOffset: offset });
+      expect(info).toEqual(await settled(fixture.node.streams.head(`/f${offset}`)));
+      expect(await settled(fixture.node.bodies(`/f${offset}`))).toEqual(bodies.slice(0, offset - 1));
+      expect(await settled(fixture.node.append(`/f${offset}`, "own"))).toMatchObject({ startOffset: offset });
     }
     for (const offset of [0, 5]) {
-      const error: unknown = await forkOf(office, "/bad", fork("/a", offset)).catch((thrown: unknown) => thrown);
+      const error: unknown = await forkOf(fixture, "/bad", fork("/a", offset)).catch((thrown: unknown) => thrown);
       expect(error).toMatchObject({ code: "bad_request", facts: { start: 1, tail: 4 } });
     }
-    expect((await forkOf(office, "/tail", fork("/a", null))).info).toMatchObject({
+    expect((await forkOf(fixture, "/tail", fork("/a", null))).info).toMatchObject({
       nextOffset: 4,
       fork: { offset: 4, requestedOffset: null },
     });
-    expect(office.wal.creates).toBe(4 + 4);
+    expect(fixture.wal.creates).toBe(4 + 4);
   });
 
-  test("with bytes of a record begins with them as its own; a whole record is the source's, more is refused", async () => {
-    const office = await source();
-    // Sub-offset, then what the fork holds; null: refused.
+  test("with a byte sub-offset copies a partial record, shares a whole one, and rejects a longer sub-offset", async () => {
+    const fixture = await source();
+    // `bodies` is what the fork contains, or null if it is rejected. `own` is the number of its own records.
     const cases: [offset: number, subOffset: number, bodies: string[] | null, own: number][] = [
       [1, 0, [], 0],
       [1, 1, ["b"], 1],
@@ -325,28 +325,28 @@ describe("a fork", () => {
       [4, 1, null, 0],
     ];
     for (const isUploaded of [false, true]) {
-      if (isUploaded) await settled(office.node.engine.uploadNow());
+      if (isUploaded) await settled(fixture.node.engine.uploadNow());
       for (const [offset, subOffset, bodies, own] of cases) {
         const name = `/${isUploaded}/${offset}-${subOffset}`;
-        const before = office.wal.creates;
+        const before = fixture.wal.creates;
         if (bodies === null) {
-          expect([name, await codeOf(() => forkOf(office, name, fork("/a", offset, subOffset)))]).toEqual([name, "bad_request"]);
+          expect([name, await codeOf(() => forkOf(fixture, name, fork("/a", offset, subOffset)))]).toEqual([name, "bad_request"]);
         } else {
-          const { info } = await forkOf(office, name, fork("/a", offset, subOffset));
+          const { info } = await forkOf(fixture, name, fork("/a", offset, subOffset));
           expect(info.nextOffset).toBe(1 + bodies.length);
           expect(info.fork).toMatchObject({ offset: 1 + bodies.length - own, requestedOffset: offset, requestedSubOffset: subOffset });
-          expect(await settled(office.node.bodies(name))).toEqual(bodies);
-          expect((await forkOf(office, name, fork("/a", offset, subOffset))).isNew).toBe(false);
-          expect(await codeOf(() => forkOf(office, name, fork("/a", offset, subOffset + 1)))).toBe("conflict");
+          expect(await settled(fixture.node.bodies(name))).toEqual(bodies);
+          expect((await forkOf(fixture, name, fork("/a", offset, subOffset))).isNew).toBe(false);
+          expect(await codeOf(() => forkOf(fixture, name, fork("/a", offset, subOffset + 1)))).toBe("conflict");
         }
-        expect(office.wal.creates - before).toBe(own);
+        expect(fixture.wal.creates - before).toBe(own);
       }
     }
   });
 
   test("of a JSON stream counts its sub-offset in records, up to the tail", async () => {
     for (const contentType of ["application/json", "application/problem+json; v=1"]) {
-      const office = await source(contentType);
+      const fixture = await source(contentType);
       for (const [offset, subOffset] of [
         [1, 0],
         [1, 1],
@@ -354,7 +354,7 @@ describe("a fork", () => {
         [4, 0],
       ] as const) {
         const name = `/${offset}-${subOffset}`;
-        const { info } = await forkOf(office, name, fork("/a", offset, subOffset));
+        const { info } = await forkOf(fixture, name, fork("/a", offset, subOffset));
         expect(info.fork).toMatchObject({ offset: offset + subOffset, requestedOffset: offset, requestedSubOffset: subOffset });
         expect(info.nextOffset).toBe(offset + subOffset);
       }
@@ -362,58 +362,58 @@ describe("a fork", () => {
         [1, 4],
         [4, 1],
       ] as const)
-        expect(await codeOf(() => forkOf(office, "/bad", fork("/a", offset, subOffset)))).toBe("bad_request");
+        expect(await codeOf(() => forkOf(fixture, "/bad", fork("/a", offset, subOffset)))).toBe("bad_request");
     }
   });
 
-  test("puts records of the request behind a partial first one, and can be born closed", async () => {
-    const office = await source();
-    const { info } = await forkOf(office, "/f", { ...fork("/a", 3, 2), records: [record("x"), record("y")], isClosed: true });
+  test("puts the request's records after a partial first record, and can be created closed", async () => {
+    const fixture = await source();
+    const { info } = await forkOf(fixture, "/f", { ...fork("/a", 3, 2), records: [record("x"), record("y")], isClosed: true });
     expect(info).toMatchObject({ nextOffset: 6, isClosed: true });
-    expect(await settled(office.node.bodies("/f"))).toEqual(["bb", "", "cc", "x", "y"]);
-    expect(await settled(office.node.bodies("/a"))).toEqual(["bb", "", "cccc"]);
+    expect(await settled(fixture.node.bodies("/f"))).toEqual(["bb", "", "cc", "x", "y"]);
+    expect(await settled(fixture.node.bodies("/a"))).toEqual(["bb", "", "cccc"]);
   });
 
-  test("inside a record larger than any page has the bytes asked for, and a record without a body has none", async () => {
-    const office = await open();
-    await settled(office.node.create("/a"));
-    await settled(office.node.append("/a", "x".repeat(PAGE_BYTES_MAX + 10)));
-    await settled(office.node.append("/a", "", { records: [{ key: null, headers: [{ name: "h", value: null }], body: null }] }));
-    await forkOf(office, "/f", fork("/a", 0, PAGE_BYTES_MAX + 9));
-    expect((await settled(office.node.bodies("/f"))).map(({ length }) => length)).toEqual([PAGE_BYTES_MAX + 9]);
-    expect(await codeOf(() => forkOf(office, "/g", fork("/a", 1, 1)))).toBe("bad_request");
+  test("can split a record larger than any page, but not a record without a body", async () => {
+    const fixture = await open();
+    await settled(fixture.node.create("/a"));
+    await settled(fixture.node.append("/a", "x".repeat(PAGE_BYTES_MAX + 10)));
+    await settled(fixture.node.append("/a", "", { records: [{ key: null, headers: [{ name: "h", value: null }], body: null }] }));
+    await forkOf(fixture, "/f", fork("/a", 0, PAGE_BYTES_MAX + 9));
+    expect((await settled(fixture.node.bodies("/f"))).map(({ length }) => length)).toEqual([PAGE_BYTES_MAX + 9]);
+    expect(await codeOf(() => forkOf(fixture, "/g", fork("/a", 1, 1)))).toBe("bad_request");
   });
 
-  test("has what is durable of its source, and not what is on its way", async () => {
-    const office = await source();
-    office.wal.hold();
-    const late = office.node.append("/a", "late");
+  test("includes the source's durable records but not those in flight", async () => {
+    const fixture = await source();
+    fixture.wal.hold();
+    const late = fixture.node.append("/a", "late");
     await turns();
-    expect((await forkOf(office, "/f", fork("/a", null))).info.nextOffset).toBe(4);
-    expect(await codeOf(() => forkOf(office, "/g", fork("/a", 5)))).toBe("bad_request");
-    office.wal.release();
+    expect((await forkOf(fixture, "/f", fork("/a", null))).info.nextOffset).toBe(4);
+    expect(await codeOf(() => forkOf(fixture, "/g", fork("/a", 5)))).toBe("bad_request");
+    fixture.wal.release();
     await settled(late);
-    expect((await forkOf(office, "/h", fork("/a", null))).info.nextOffset).toBe(5);
-    expect(await settled(office.node.bodies("/f"))).toEqual(["bb", "", "cccc"]);
+    expect((await forkOf(fixture, "/h", fork("/a", null))).info.nextOffset).toBe(5);
+    expect(await settled(fixture.node.bodies("/f"))).toEqual(["bb", "", "cccc"]);
   });
 
-  test("inherits neither close nor producers nor Stream-Seq", async () => {
-    const office = await source();
+  test("does not inherit the closed flag, producers or Stream-Seq", async () => {
+    const fixture = await source();
     const producer = { producerId: "p", producerEpoch: 1n, seq: 0n };
-    await settled(office.node.append("/a", "last", { producer, streamSeq: "9", close: true }));
-    expect((await forkOf(office, "/f", fork("/a", null))).info.isClosed).toBe(false);
-    expect(await settled(office.node.append("/f", "own", { producer, streamSeq: "1" }))).toMatchObject({
+    await settled(fixture.node.append("/a", "last", { producer, streamSeq: "9", close: true }));
+    expect((await forkOf(fixture, "/f", fork("/a", null))).info.isClosed).toBe(false);
+    expect(await settled(fixture.node.append("/f", "own", { producer, streamSeq: "1" }))).toMatchObject({
       kind: "appended",
       startOffset: 5,
     });
   });
 
-  test("has its source's content type, and the lifetime that it names, else its source's, also when it is asked for again", async () => {
-    const office = await open();
-    const at = office.clock.nowMs() + 100_000;
-    await settled(office.node.create("/none", { contentType: "text/plain; charset=utf-8" }));
-    await settled(office.node.create("/ttl", { ttlSeconds: 60n }));
-    await settled(office.node.create("/at", { expiresAtMs: at }));
+  test("has its source's content type and inherits its lifetime by default, including when the create is repeated", async () => {
+    const fixture = await open();
+    const at = fixture.clock.nowMs() + 100_000;
+    await settled(fixture.node.create("/none", { contentType: "text/plain; charset=utf-8" }));
+    await settled(fixture.node.create("/ttl", { ttlSeconds: 60n }));
+    await settled(fixture.node.create("/at", { expiresAtMs: at }));
     const cases: [source: string, named: Partial<CreateRequest>, ttlSeconds: bigint | null, expiresAtMs: number | null][] = [
       ["/none", {}, null, null],
       ["/none", { ttlSeconds: 5n }, 5n, null],
@@ -426,46 +426,49 @@ describe("a fork", () => {
       ["/at", { expiresAtMs: at + 1 }, null, at + 1],
     ];
     for (const [number, [source, named, ttlSeconds, expiresAtMs]] of cases.entries()) {
-      const { info } = await forkOf(office, `/f${number}`, { ...fork(source, null), ...named });
+      const { info } = await forkOf(fixture, `/f${number}`, { ...fork(source, null), ...named });
       expect(info.settings).toMatchObject({ ttlSeconds, expiresAtMs });
     }
-    // Its settings count also where it is gone.
-    await settled(office.node.streams.delete("/ttl"));
+    // The source's settings still apply after it is deleted.
+    await settled(fixture.node.streams.delete("/ttl"));
     for (const [number, [source, named]] of cases.entries()) {
-      const again = (changes: Partial<CreateRequest>) => codeOf(() => forkOf(office, `/f${number}`, { ...fork(source, null), ...changes }));
+      const again = (changes: Partial<CreateRequest>) =>
+        codeOf(() => forkOf(fixture, `/f${number}`, { ...fork(source, null), ...changes }));
       expect([number, await again(named), await again({})]).toEqual([number, null, Object.keys(named).length === 0 ? null : "conflict"]);
     }
-    expect((await forkOf(office, "/same", fork("/none", 0))).info.settings.contentType).toBe("text/plain; charset=utf-8");
-    expect((await forkOf(office, "/own", { ...fork("/none", 0), contentType: "Text/Plain" })).info.settings.contentType).toBe("Text/Plain");
-    expect(await codeOf(() => forkOf(office, "/other", { ...fork("/none", 0), contentType: "text/html" }))).toBe("conflict");
+    expect((await forkOf(fixture, "/same", fork("/none", 0))).info.settings.contentType).toBe("text/plain; charset=utf-8");
+    expect((await forkOf(fixture, "/own", { ...fork("/none", 0), contentType: "Text/Plain" })).info.settings.contentType).toBe(
+      "Text/Plain",
+    );
+    expect(await codeOf(() => forkOf(fixture, "/other", { ...fork("/none", 0), contentType: "text/html" }))).toBe("conflict");
   });
 
-  test("of nothing, or of itself, is not found", async () => {
-    const office = await open();
-    expect(await codeOf(() => forkOf(office, "/f", fork("/missing", null)))).toBe("not_found");
-    expect(await codeOf(() => forkOf(office, "/f", fork("/f", null)))).toBe("not_found");
-    expect(creates(office)).toBe(0);
+  test("of a missing stream or of itself fails with not_found", async () => {
+    const fixture = await open();
+    expect(await codeOf(() => forkOf(fixture, "/f", fork("/missing", null)))).toBe("not_found");
+    expect(await codeOf(() => forkOf(fixture, "/f", fork("/f", null)))).toBe("not_found");
+    expect(creates(fixture)).toBe(0);
   });
 
-  test("whose source is deleted or trimmed while it is made is answered as if it had been asked for after that", async () => {
+  test("whose source is deleted or trimmed during the create fails as a later request would", async () => {
     const ends: [end: "deleted" | "kept" | "trimmed", code: string][] = [
       ["deleted", "not_found"],
       ["kept", "conflict"],
       ["trimmed", "bad_request"],
     ];
     for (const [end, code] of ends) {
-      const office = await source();
-      if (end === "kept") await forkOf(office, "/first", fork("/a", 4));
-      office.wal.hold();
-      const made = codeOf(() => office.node.create("/f", fork("/a", 3, 2)));
+      const fixture = await source();
+      if (end === "kept") await forkOf(fixture, "/first", fork("/a", 4));
+      fixture.wal.hold();
+      const creating = codeOf(() => fixture.node.create("/f", fork("/a", 3, 2)));
       await turns();
-      if (end === "trimmed") await settled(office.node.streams.trim("/a", 4n));
-      else await settled(office.node.streams.delete("/a"));
-      office.wal.release();
-      expect([end, await settled(made)]).toEqual([end, code]);
-      expect(office.node.metadata.view.streamByName("/f")).toBeNull();
-      await settled(office.node.engine.uploadNow());
-      expect(storedCount(office)).toBe(end === "kept" ? 3 : 0);
+      if (end === "trimmed") await settled(fixture.node.streams.trim("/a", 4n));
+      else await settled(fixture.node.streams.delete("/a"));
+      fixture.wal.release();
+      expect([end, await settled(creating)]).toEqual([end, code]);
+      expect(fixture.node.metadata.view.streamByName("/f")).toBeNull();
+      await settled(fixture.node.engine.uploadNow());
+      expect(storedCount(fixture)).toBe(end === "kept" ? 3 : 0);
     }
   });
 });

@@ -13,7 +13,7 @@ function setUp() {
   return { metadata, ids, first };
 }
 
-test("ids rise by one, and the next block is reserved once, while half of this one is left", async () => {
+test("ids are consecutive, and the next block is reserved once when half of the current one is left", async () => {
   const { metadata, ids, first } = setUp();
   const before = metadata.view.appliedIndex;
   expect([ids.take(), ids.take(), ids.take()]).toEqual([first, first + 1, first + 2]);
@@ -25,7 +25,7 @@ test("ids rise by one, and the next block is reserved once, while half of this o
   expect(metadata.view.appliedIndex).toBe(before + 1);
 });
 
-test("while the database is away the reserve is used up, then ids are refused, and come again with it", async () => {
+test("ids run out while the database is down and are available again when it recovers", async () => {
   const { metadata, ids, first } = setUp();
   metadata.hold();
   const seen = new Set<number>();

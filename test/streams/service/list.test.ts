@@ -6,19 +6,19 @@ import { TestNode } from "../../support/test-node.ts";
 
 const ALL = { prefix: "/", after: null, limit: 10 };
 
-test("a node that is alone lists at once, and asks no database", async () => {
+test("a single node lists synchronously without querying the database", async () => {
   const node = await new TestNode().start(1);
   await node.create("/a");
-  let looks = 0;
+  let catchUps = 0;
   node.metadata.catchUp = async () => {
-    looks += 1;
+    catchUps += 1;
   };
   expect(node.streams.list(ALL)).toMatchObject({ items: [{ name: "/a" }], hasMore: false });
-  expect(looks).toBe(0);
+  expect(catchUps).toBe(0);
   node.kill();
 });
 
-test("beside others a list has what they made before it was asked; without a database what is known here", async () => {
+test("a list includes streams that peers created earlier, and uses the local view if the database is down", async () => {
   const node = await new TestNode().start(1);
   await node.create("/a");
   const self = node.metadata.registration;
@@ -33,12 +33,12 @@ test("beside others a list has what they made before it was asked; without a dat
     node.metadata.registration = self;
   };
   expect(await node.streams.list(ALL)).toMatchObject({ items: [{ name: "/a" }, { name: "/b" }] });
-  node.metadata.catchUp = () => Promise.reject(new PicoError("unavailable", "the database does not answer"));
+  node.metadata.catchUp = () => Promise.reject(new PicoError("unavailable", "the database is not responding"));
   expect(await node.streams.list(ALL)).toMatchObject({ items: [{ name: "/a" }, { name: "/b" }] });
   node.kill();
 });
 
-test("a list passes over any number of streams that are due and not yet removed, and others have their turn meanwhile", async () => {
+test("a list skips any number of expired streams and yields to the event loop while doing so", async () => {
   const clock = new ManualClock();
   const node = await settled(new TestNode({ clock }).start(1));
   await settled(Promise.all(Array.from({ length: 2 * WORK_SLICE_STEPS }, (_, i) => node.create(`/a${i}`, { ttlSeconds: 10n }))));

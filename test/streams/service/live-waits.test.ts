@@ -6,7 +6,7 @@ import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 import { listenTo } from "../../support/test-listener.ts";
 import { TestNode } from "../../support/test-node.ts";
 
-/** A node whose stream "/a" is empty and uploaded, so that an idle session of it could go. */
+/** Starts a node with two uploaded streams, so that their sessions can be dropped when idle. */
 async function startNode() {
   const clock = new ManualClock();
   const node = await settled(new TestNode({ clock }).start(1));
@@ -18,13 +18,13 @@ async function startNode() {
   return { node, clock };
 }
 
-/** Turns until it holds; network input has to come in meanwhile. */
+/** Yields to the event loop, so that network input is handled, until the condition holds. */
 async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await quiet();
 }
 
-describe("reads that wait on a silent stream", () => {
-  test("its session stays for three idle limits, while an unused one goes, and the next append is delivered", async () => {
+describe("live reads on an idle stream", () => {
+  test("keep its session open for three idle timeouts and get the next append, while an unused session is dropped", async () => {
     const { node, clock } = await startNode();
     const { streamId } = await settled(node.streams.head("/a"));
     const waits = [1, 2].map(() => node.streams.wait(streamId, 1, SESSION_IDLE_MS * 10, null));
@@ -34,7 +34,7 @@ describe("reads that wait on a silent stream", () => {
     expect(await settled(Promise.all(waits))).toEqual(["data", "data"]);
   });
 
-  test("that waits for its session when the node gives up is answered at once, and so is a read", async () => {
+  test("end immediately if the node is abandoned while their session is opening, as do plain reads", async () => {
     const { node, clock } = await startNode();
     const { streamId } = await settled(node.streams.head("/a"));
     await clock.advance(SESSION_IDLE_MS * 1.5);
@@ -47,15 +47,15 @@ describe("reads that wait on a silent stream", () => {
     expect(await settled(waiting)).toBe("moved");
   });
 
-  test("long poll and event stream of both protocols get an append behind three idle limits", async () => {
+  test("get an append after three idle timeouts, over long poll and SSE in both protocols", async () => {
     const { node, clock } = await startNode();
     const listeners = listenTo(node.streams, { clock, settings: { longPollSeconds: 3600, sseSeconds: 3600 } });
     const urls = [`${listeners.pico}/a?seq=now`, `${listeners.durableStreams}/a?offset=now`];
     const polls = urls.map((url) => fetch(`${url}&live=long-poll`));
     const events = await Promise.all(urls.map((url) => fetch(`${url}&live=sse`)));
     const texts = ["", ""];
-    const readers = events.map(async (answer, at) => {
-      for await (const chunk of answer.body ?? []) texts[at] += Buffer.from(chunk).toString();
+    const readers = events.map(async (response, at) => {
+      for await (const chunk of response.body ?? []) texts[at] += Buffer.from(chunk).toString();
     });
     await until(() => node.streams.waiterCount === 4);
     for (let waitedMs = 0; waitedMs < SESSION_IDLE_MS * 3.3; waitedMs += SSE_HEARTBEAT_MS) {

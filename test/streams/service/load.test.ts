@@ -6,13 +6,13 @@ import { CountingStore } from "../../support/counting-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { bodiesOf, TestNode } from "../../support/test-node.ts";
 
-describe("a store that takes 1 MB a second under full load", () => {
+describe("a store that accepts 1 MB per second under full load", () => {
   const backlogBytesMax = 2 * MIB;
   const settings = { backlogBytesMax, uploadBytes: MIB, segmentBytes: 256 * KIB };
   const RECORDS = 400;
   const body = (writer: number, at: number) => `${writer}:${at}:`.padEnd(32 * KIB, "x");
 
-  test("appends are refused with a time to come back, memory stays bounded, nothing is lost, and all is well by itself afterwards", async () => {
+  test("appends are rejected with a retry delay, memory stays bounded, nothing is lost, and the node recovers on its own", async () => {
     const clock = new ManualClock();
     const store = new CountingStore(clock);
     store.bytesPerSecond = 1_000_000;
@@ -20,20 +20,20 @@ describe("a store that takes 1 MB a second under full load", () => {
     const writers = [0, 1, 2, 3];
     for (const writer of writers) await settled(node.create(`/${writer}`));
     const sent = writers.map(() => 0);
-    let refusals = 0;
+    let rejections = 0;
     let backlogSeen = 0;
     let cacheSeen = 0;
     while (sent.some((count) => count < RECORDS / writers.length)) {
       for (const writer of writers) {
-        for (let isTaken = true; isTaken && (sent[writer] ?? 0) < RECORDS / writers.length; ) {
+        for (let isAccepted = true; isAccepted && (sent[writer] ?? 0) < RECORDS / writers.length; ) {
           try {
             await settled(node.append(`/${writer}`, body(writer, sent[writer] ?? 0)));
             sent[writer] = (sent[writer] ?? 0) + 1;
           } catch (error) {
             if (!isPicoError(error, "unavailable")) throw error;
             expect(error.facts.retryAfterSeconds).toBe(1);
-            refusals += 1;
-            isTaken = false;
+            rejections += 1;
+            isAccepted = false;
           }
           backlogSeen = Math.max(backlogSeen, node.engine.backlogBytes);
           cacheSeen = Math.max(cacheSeen, node.engine.cache.sizeBytes);
@@ -41,7 +41,7 @@ describe("a store that takes 1 MB a second under full load", () => {
       }
       await clock.advance(1000);
     }
-    expect(refusals).toBeGreaterThan(10);
+    expect(rejections).toBeGreaterThan(10);
     expect(backlogSeen).toBeGreaterThan(backlogBytesMax / 2);
     expect(backlogSeen).toBeLessThan(backlogBytesMax + 64 * KIB);
     expect(cacheSeen).toBeLessThan(backlogBytesMax + 128 * KIB);
@@ -61,7 +61,7 @@ describe("a store that takes 1 MB a second under full load", () => {
     }
   }, 60_000);
 
-  test("tiny records count with the memory that they take, and are taken again once there is room", async () => {
+  test("tiny records count by their memory use, and are accepted again once the backlog drains", async () => {
     const clock = new ManualClock();
     const store = new CountingStore(clock);
     store.bytesPerSecond = 100;
@@ -81,7 +81,7 @@ describe("a store that takes 1 MB a second under full load", () => {
     expect(await codeOf(() => settled(node.append("/0", "y")))).toBe(null);
   }, 60_000);
 
-  test("a node that ends meanwhile leaves nobody waiting", async () => {
+  test("no request is left waiting if the node stops", async () => {
     const clock = new ManualClock();
     const store = new CountingStore(clock);
     store.bytesPerSecond = 50_000;
@@ -96,9 +96,9 @@ describe("a store that takes 1 MB a second under full load", () => {
   });
 });
 
-describe("what an append costs", () => {
-  /** Calls that 50 appends to one stream, their uploads and three minutes of background work make, beside `streams` idle ones. */
-  async function costBeside(streams: number) {
+describe("the cost of an append", () => {
+  /** Counts the calls made by 50 appends to one stream, their uploads and three minutes of background work, with `streams` idle streams. */
+  async function costWithIdleStreams(streams: number) {
     const clock = new ManualClock();
     const store = new CountingStore(clock);
     const settings = { uploadIntervalMs: 60_000 };
@@ -133,9 +133,9 @@ describe("what an append costs", () => {
     return { cost, bytes: store.bytesCreated - before.bytes };
   }
 
-  test("store calls, commands, look-ups, sessions and timers are the same beside 3,000 idle streams as beside 3", async () => {
-    const few = await costBeside(3);
-    const many = await costBeside(3000);
+  test("store calls, commands, lookups, sessions and timers are the same with 3,000 idle streams as with 3", async () => {
+    const few = await costWithIdleStreams(3);
+    const many = await costWithIdleStreams(3000);
     expect(many.cost).toEqual(few.cost);
     expect(many.cost.proposals).toBeGreaterThan(0);
     expect(many.cost.scans).toBe(0);
@@ -143,8 +143,8 @@ describe("what an append costs", () => {
   }, 60_000);
 });
 
-describe("readers that come back at once after a restart", () => {
-  test("2,000 readers of one old offset cost one fetch a block and no more memory than the cache may have", async () => {
+describe("readers that all reconnect after a restart", () => {
+  test("2,000 readers of one old offset cause one fetch per block and stay within the cache size", async () => {
     const store = new CountingStore(new ManualClock());
     const first = await new TestNode({ store }).start(1);
     await first.create("/a");
@@ -157,13 +157,13 @@ describe("readers that come back at once after a restart", () => {
     const node = await first.restart();
     store.reads.clear();
     const readers = Array.from({ length: 2000 }, () => ({ at: 0, count: 0 }));
-    const appended = node.append("/a", "behind the storm");
+    const appended = node.append("/a", "after the storm");
     await Promise.all(
       readers.map(async (reader) => {
         for (let isUpToDate = false; !isUpToDate; ) {
           const page = await node.streams.read({ name: "/a", from: reader.at, recordsMax: 0, bytesMax: 64 * KIB });
           const bodies = bodiesOf(page);
-          if (bodies[0] !== (expected[reader.at] ?? "behind the storm")) throw new Error("another record");
+          if (bodies[0] !== (expected[reader.at] ?? "after the storm")) throw new Error("unexpected record");
           reader.count += bodies.length;
           reader.at = page.next;
           isUpToDate = page.isUpToDate;

@@ -1,4 +1,4 @@
-/** What was acknowledged and never uploaded is gone with a write-ahead log that is lost and given up. What comes then must not be. */
+/** If a WAL is lost and abandoned, acknowledged records that were never uploaded are lost with it. Later appends must not be. */
 import { describe, expect, test } from "bun:test";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { MIB } from "../../../src/lib/limits.ts";
@@ -11,7 +11,7 @@ import { bodiesOf, TestNode, type TestNodeOptions } from "../../support/test-nod
 
 const SELF: RegistrationName = { nodeId: 1, nodeEpoch: 1 };
 
-/** The next life, which finds of the log only the first `kept` segments above what was uploaded. */
+/** Restarts the node after deleting all but the first `kept` WAL segments that are not uploaded. */
 async function restartWithout(node: TestNode, kept: number): Promise<TestNode> {
   node.kill();
   const position = node.metadata.view.registration(SELF)?.committedNumber ?? 0;
@@ -31,8 +31,8 @@ async function startNode(options: TestNodeOptions = {}): Promise<TestNode> {
   return node;
 }
 
-describe.each([0, 1])("of a lost log in which %i segments are left", (kept) => {
-  test("a stream that was trimmed above them goes on behind its trim point, and what is appended then stays", async () => {
+describe.each([0, 1])("after a WAL is lost except for %i segments", (kept) => {
+  test("a stream trimmed past the remaining records continues at its trim point and keeps later appends", async () => {
     const node = await startNode();
     await node.streams.trim("/a", 5n);
     const next = await restartWithout(node, kept);
@@ -44,7 +44,7 @@ describe.each([0, 1])("of a lost log in which %i segments are left", (kept) => {
     expect(await last.append("/a", "b6")).toMatchObject({ startOffset: 6 });
   });
 
-  test("a fork is shown nothing that its source takes later", async () => {
+  test("a fork never sees records that are later appended to its source", async () => {
     const node = await startNode();
     await node.create("/fork", { contentType: null, fork: { sourceName: "/a", offset: 4, subOffset: 0 } });
     const next = await restartWithout(node, kept);
@@ -57,14 +57,14 @@ describe.each([0, 1])("of a lost log in which %i segments are left", (kept) => {
     const last = await next.restart();
     expect(await last.bodies("/a", 4)).toEqual(["b4"]);
     expect(await codeOf(() => last.bodies("/fork", 3))).toBe("corrupt");
-    // What is left of both is read up to where the loss begins.
+    // Both streams can still be read up to the first lost record.
     const left = ["a0", "a1", "a2"].slice(0, 2 + kept);
     const before = { from: "start", recordsMax: left.length, bytesMax: 1000 } as const;
     expect(bodiesOf(await last.streams.read({ name: "/a", ...before }))).toEqual(left);
     expect(bodiesOf(await new CommittedReads(last.metadata, last.engine).read({ name: "/fork", ...before }))).toEqual(left);
   });
 
-  test("a stream that was shown above a fork takes appends once that is gone", async () => {
+  test("a stream whose tail was raised to a fork's offset accepts appends after the fork is deleted", async () => {
     const clock = new ManualClock();
     const node = await settled(startNode({ clock }));
     await settled(node.create("/fork", { contentType: null, fork: { sourceName: "/a", offset: 4, subOffset: 0 } }));

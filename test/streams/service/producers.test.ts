@@ -8,7 +8,7 @@ import { TestNode } from "../../support/test-node.ts";
 
 const stamp = (producerId: string, seq: bigint) => ({ producer: { producerId, producerEpoch: 0n, seq } });
 
-/** A stream that remembers as many producers as it may, `p0` to the last. */
+/** Creates a stream that is at its producer limit, with ids from `p0` up. */
 async function fullStream(node: TestNode): Promise<void> {
   await settled(node.create("/a"));
   const appends = Array.from({ length: PRODUCERS_MAX }, (_, i) => node.append("/a", String(i), stamp(`p${i}`, 0n)));
@@ -16,21 +16,21 @@ async function fullStream(node: TestNode): Promise<void> {
 }
 
 describe("producers of a stream", () => {
-  test("one more than the limit is refused as capacity_exceeded, also after an upload and a restart; those known go on", async () => {
+  test("a producer over the limit gets capacity_exceeded, even after an upload and a restart, while known ones continue", async () => {
     const clock = new ManualClock();
     let node = await settled(new TestNode({ clock }).start(1));
     await fullStream(node);
-    for (let life = 0; life < 3; life++) {
+    for (let restarts = 0; restarts < 3; restarts++) {
       expect(await codeOf(() => settled(node.append("/a", "one too many", stamp("late", 0n))))).toBe("capacity_exceeded");
       expect(await settled(node.append("/a", "again", stamp("p0", 0n)))).toMatchObject({ kind: "duplicate" });
-      expect(await settled(node.append("/a", "next", stamp("p1", BigInt(life + 1))))).toMatchObject({ kind: "appended" });
-      expect(await settled(node.streams.head("/a"))).toMatchObject({ nextOffset: PRODUCERS_MAX + life + 1 });
-      if (life === 0) await settled(node.engine.uploadNow());
+      expect(await settled(node.append("/a", "next", stamp("p1", BigInt(restarts + 1))))).toMatchObject({ kind: "appended" });
+      expect(await settled(node.streams.head("/a"))).toMatchObject({ nextOffset: PRODUCERS_MAX + restarts + 1 });
+      if (restarts === 0) await settled(node.engine.uploadNow());
       node = await settled(node.restart());
     }
   });
 
-  test("beyond the limit those that were idle for 7 days make room, and no others", async () => {
+  test("at the limit, only producers that have been idle for 7 days are evicted", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock }).start(1));
     await fullStream(node);
@@ -42,7 +42,7 @@ describe("producers of a stream", () => {
     expect(await settled(node.append("/a", "kept busy", stamp("p0", 1n)))).toMatchObject({ kind: "duplicate" });
   });
 
-  test("long ids fill a stream sooner: the first append behind an upload, which carries them all, stays below 1 MiB", async () => {
+  test("long ids reach the limit sooner, so the first append after an upload, which carries all of them, stays below 1 MiB", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock }).start(1));
     await settled(node.create("/a"));
@@ -57,7 +57,7 @@ describe("producers of a stream", () => {
     expect(node.engine.backlogBytes).toBeLessThan(MIB);
   });
 
-  test("the database's clock says how long they were idle, and when a record was written; the owner's may be years off", async () => {
+  test("idle times and record timestamps follow the database's clock, even if the owner's is a year off", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock }).start(1));
     await fullStream(node);
@@ -66,32 +66,29 @@ describe("producers of a stream", () => {
     expect(await settled(node.append("/a", "next", stamp("p0", 1n)))).toMatchObject({ timestampMs: clock.nowMs() });
   });
 
-  test.each(["trim", "idle session", "upload", "restart", "all of it"])(
-    "a quiet producer is known as before after its records went by: %s",
-    async (what) => {
-      const clock = new ManualClock();
-      let node = await settled(new TestNode({ clock }).start(1));
-      await settled(node.create("/a"));
-      await settled(node.append("/a", "0", stamp("quiet", 0n)));
-      await settled(node.append("/a", "1", stamp("quiet", 1n)));
-      const isAll = what === "all of it";
-      if (isAll || what === "trim") expect(await settled(node.streams.trim("/a", 2n))).toEqual({ startOffset: 2 });
-      if (isAll || what === "upload" || what === "idle session") await settled(node.engine.uploadNow());
-      if (isAll || what === "idle session") {
-        await clock.advance(SESSION_IDLE_MS * 2);
-        expect(node.streams.sessionCount).toBe(0);
-      }
-      if (isAll || what === "restart") node = await settled(node.restart());
-      clock.stepWall(PRODUCER_IDLE_MS * 10);
-      expect(await settled(node.append("/a", "1", stamp("quiet", 1n)))).toMatchObject({
-        kind: "duplicate",
-        nextOffset: 2,
-        producerSeq: 1n,
-      });
-      expect(await codeOf(() => settled(node.append("/a", "3", stamp("quiet", 3n))))).toBe("sequence_gap");
-      expect(await settled(node.append("/a", "2", stamp("quiet", 2n)))).toMatchObject({ kind: "appended", startOffset: 2 });
-    },
-  );
+  test.each(["trim", "idle session", "upload", "restart", "all of it"])("an idle producer keeps its state after: %s", async (what) => {
+    const clock = new ManualClock();
+    let node = await settled(new TestNode({ clock }).start(1));
+    await settled(node.create("/a"));
+    await settled(node.append("/a", "0", stamp("quiet", 0n)));
+    await settled(node.append("/a", "1", stamp("quiet", 1n)));
+    const isAll = what === "all of it";
+    if (isAll || what === "trim") expect(await settled(node.streams.trim("/a", 2n))).toEqual({ startOffset: 2 });
+    if (isAll || what === "upload" || what === "idle session") await settled(node.engine.uploadNow());
+    if (isAll || what === "idle session") {
+      await clock.advance(SESSION_IDLE_MS * 2);
+      expect(node.streams.sessionCount).toBe(0);
+    }
+    if (isAll || what === "restart") node = await settled(node.restart());
+    clock.stepWall(PRODUCER_IDLE_MS * 10);
+    expect(await settled(node.append("/a", "1", stamp("quiet", 1n)))).toMatchObject({
+      kind: "duplicate",
+      nextOffset: 2,
+      producerSeq: 1n,
+    });
+    expect(await codeOf(() => settled(node.append("/a", "3", stamp("quiet", 3n))))).toBe("sequence_gap");
+    expect(await settled(node.append("/a", "2", stamp("quiet", 2n)))).toMatchObject({ kind: "appended", startOffset: 2 });
+  });
 });
 
 describe("a duplicate of an append that is not durable yet", () => {
@@ -102,33 +99,33 @@ describe("a duplicate of an append that is not durable yet", () => {
     await node.create("/a");
     await node.append("/a", "0", stamp("p", 0n));
     gated().hold();
-    const answered: string[] = [];
+    const results: string[] = [];
     const send = (what: string, seq: bigint) =>
       node.append("/a", what, stamp("p", seq)).then(
-        ({ kind, nextOffset }) => answered.push(`${what}: ${kind}, ${nextOffset}`),
-        (error: { code: string }) => answered.push(`${what}: ${error.code}`),
+        ({ kind, nextOffset }) => results.push(`${what}: ${kind}, ${nextOffset}`),
+        (error: { code: string }) => results.push(`${what}: ${error.code}`),
       );
     const sent = [send("original", 1n), send("copy", 1n), send("next", 2n), send("old copy", 0n)];
     for (let turns = 0; turns < 50; turns++) await quiet();
-    return { node, gated, answered, all: Promise.all(sent) };
+    return { node, gated, results, all: Promise.all(sent) };
   }
 
-  test("neither it nor what follows is answered, or seen, before the original is durable", async () => {
-    const { node, gated, answered, all } = await startHeld();
-    expect(answered).toEqual([]);
+  test("is not acknowledged before the original is durable, and later appends are neither acknowledged nor visible", async () => {
+    const { node, gated, results, all } = await startHeld();
+    expect(results).toEqual([]);
     expect(await node.bodies("/a")).toEqual(["0"]);
     gated().release();
     await all;
-    expect(answered.toSorted()).toEqual(["copy: duplicate, 3", "next: appended, 3", "old copy: duplicate, 3", "original: appended, 2"]);
+    expect(results.toSorted()).toEqual(["copy: duplicate, 3", "next: appended, 3", "old copy: duplicate, 3", "original: appended, 2"]);
     expect(await node.bodies("/a")).toEqual(["0", "original", "next"]);
   });
 
-  test("if the original fails all of them fail, and a retry in the next life is new", async () => {
-    const { node, gated, answered, all } = await startHeld();
+  test("fails if the original fails, and a retry after a restart is a new append", async () => {
+    const { node, gated, results, all } = await startHeld();
     gated().failure = new RangeError("the disk is gone");
     gated().release();
     await all;
-    expect(answered.toSorted()).toEqual(["copy: durability", "next: durability", "old copy: durability", "original: durability"]);
+    expect(results.toSorted()).toEqual(["copy: durability", "next: durability", "old copy: durability", "original: durability"]);
     const next = await node.restart();
     expect(await next.append("/a", "retry", stamp("p", 1n))).toMatchObject({ kind: "appended", startOffset: 1 });
     expect(await next.bodies("/a")).toEqual(["0", "retry"]);

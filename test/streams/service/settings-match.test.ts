@@ -26,28 +26,33 @@ const withTtl = (ttlSeconds: bigint | null) => existing({ settings: { contentTyp
 const SOURCE = { ttlSeconds: 70n, expiresAtMs: null };
 const forkWithTtl = (ttlSeconds: bigint) => ({ ...withTtl(ttlSeconds), fork: ORIGIN });
 
-describe("a PUT of an existing name asks for what is there", () => {
+describe("matching a PUT against an existing stream", () => {
   test.each([
-    ["the same MIME type, whatever parameters and case", request({ contentType: "TEXT/Plain; a=b" }), existing(), true],
+    ["the same MIME type with different parameters and case", request({ contentType: "TEXT/Plain; a=b" }), existing(), true],
     ["another MIME type", request({ contentType: "application/json" }), existing(), false],
-    ["closed, and it is open", request({ isClosed: true }), existing(), false],
-    ["open, and it was closed since", request(), existing({ isClosed: true }), false],
-    ["closed, and it is", request({ isClosed: true }), existing({ isClosed: true }), true],
+    ["closed, but the stream is open", request({ isClosed: true }), existing(), false],
+    ["open, but the stream has been closed", request(), existing({ isClosed: true }), false],
+    ["closed, and the stream is closed", request({ isClosed: true }), existing({ isClosed: true }), true],
     ["the same TTL", request({ ttlSeconds: 60n }), withTtl(60n), true],
     ["another TTL", request({ ttlSeconds: 61n }), withTtl(60n), false],
-    ["no TTL, and it has one", request(), withTtl(60n), false],
-    ["a TTL of 0, and it has none", request({ ttlSeconds: 0n }), withTtl(null), false],
-    ["a fork with its source's lifetime, and it has another", request({ fork: FORK }), forkWithTtl(71n), false],
-    ["a fork with a lifetime, and it has its source's", request({ fork: FORK, ttlSeconds: 5n }), forkWithTtl(SOURCE.ttlSeconds), false],
+    ["no TTL, but the stream has one", request(), withTtl(60n), false],
+    ["a TTL of 0, but the stream has none", request({ ttlSeconds: 0n }), withTtl(null), false],
+    ["a fork that inherits its lifetime, but the stream has a different one", request({ fork: FORK }), forkWithTtl(71n), false],
+    [
+      "a fork with its own lifetime, but the stream has its source's",
+      request({ fork: FORK, ttlSeconds: 5n }),
+      forkWithTtl(SOURCE.ttlSeconds),
+      false,
+    ],
     ["another expiry", request({ expiresAtMs: 5 }), existing(), false],
     ["the same fork", request({ fork: FORK }), forkWithTtl(SOURCE.ttlSeconds), true],
-    ["the same fork without naming a type", request({ fork: FORK, contentType: null }), forkWithTtl(SOURCE.ttlSeconds), true],
-    ["a fork of another offset", request({ fork: { ...FORK, offset: 2 } }), existing({ fork: ORIGIN }), false],
-    ["a fork of another sub-offset", request({ fork: { ...FORK, subOffset: 1 } }), existing({ fork: ORIGIN }), false],
-    ["a fork, and it is none", request({ fork: FORK }), existing(), false],
-    ["no fork, and it is one", request(), existing({ fork: ORIGIN }), false],
-    ["whatever its origin, and it is a fork", request({ mayBeFork: true }), existing({ fork: ORIGIN }), true],
-  ])("%s", (_, asked, there, expected) => {
-    expect(matchesSettings(asked, there, SOURCE)).toBe(expected);
+    ["the same fork without a content type", request({ fork: FORK, contentType: null }), forkWithTtl(SOURCE.ttlSeconds), true],
+    ["a fork at a different offset", request({ fork: { ...FORK, offset: 2 } }), existing({ fork: ORIGIN }), false],
+    ["a fork at a different sub-offset", request({ fork: { ...FORK, subOffset: 1 } }), existing({ fork: ORIGIN }), false],
+    ["a fork, but the stream is not one", request({ fork: FORK }), existing(), false],
+    ["not a fork, but the stream is one", request(), existing({ fork: ORIGIN }), false],
+    ["any origin allowed, and the stream is a fork", request({ mayBeFork: true }), existing({ fork: ORIGIN }), true],
+  ])("%s", (_, requested, stream, expected) => {
+    expect(matchesSettings(requested, stream, SOURCE)).toBe(expected);
   });
 });

@@ -9,7 +9,7 @@ import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 import { record, TestNode } from "../../support/test-node.ts";
 
 describe("streams over the engine", () => {
-  test("what was appended is read back before the upload, after it, and after a restart", async () => {
+  test("appended records can be read before the upload, after it, and after a restart", async () => {
     let node = await new TestNode().start(1);
     await node.create("/a");
     await node.create("/b");
@@ -32,21 +32,21 @@ describe("streams over the engine", () => {
     expect(node.fatal).toEqual([]);
   });
 
-  test("200 parallel appends get the offsets 0 to 199, each once, and are there", async () => {
+  test("200 concurrent appends get the offsets 0 to 199, each once, and can be read back", async () => {
     const node = await new TestNode().start(1);
     await node.create("/a");
-    const answers = await Promise.all(
+    const acks = await Promise.all(
       Array.from({ length: 200 }, (_, i) => node.append("/a", String(i)).then((result) => ({ i, at: result.startOffset }))),
     );
     const bodies = await node.bodies("/a");
-    expect(answers.map(({ at }) => at).sort((left, right) => (left ?? 0) - (right ?? 0))).toEqual(Array.from({ length: 200 }, (_, i) => i));
-    for (const { i, at } of answers) expect(bodies[at ?? -1]).toBe(String(i));
+    expect(acks.map(({ at }) => at).sort((left, right) => (left ?? 0) - (right ?? 0))).toEqual(Array.from({ length: 200 }, (_, i) => i));
+    for (const { i, at } of acks) expect(bodies[at ?? -1]).toBe(String(i));
   });
 
-  test("a name that the view does not know yet is answered behind a catch-up, by every verb, and never as missing", async () => {
+  test("every operation catches up with the command log before it reports a name as missing", async () => {
     class LateMetadata extends DirectMetadata {
       catchUps = 0;
-      /** The create of another node, which is in the log and not yet applied here. */
+      /** Applies another node's create, which is in the log but not yet in this view. */
       override async catchUp(): Promise<void> {
         this.catchUps += 1;
         this.release();
@@ -75,7 +75,7 @@ describe("streams over the engine", () => {
     }
   });
 
-  test("of racing creates each loser gets the stream or a conflict with its settings, and all find it at once", async () => {
+  test("each loser of racing creates gets the stream or a conflict, and can use the stream immediately", async () => {
     const node = await new TestNode().start(1);
     const race = Array.from({ length: 64 }, async (_, i) => {
       const contentType = i % 8 === 7 ? "text/html" : "text/plain";
@@ -88,16 +88,16 @@ describe("streams over the engine", () => {
     expect(await node.bodies("/a")).toHaveLength(64);
   });
 
-  test("a name that is created anew while its former life is loaded begins at 0", async () => {
+  test("a name that is recreated while its previous incarnation is loading starts at offset 0", async () => {
     const gates: PromiseWithResolvers<void>[] = [];
     class SlowStore extends MemoryObjectStore {
       isSlow = false;
-      override async read(...words: Parameters<MemoryObjectStore["read"]>) {
+      override async read(...args: Parameters<MemoryObjectStore["read"]>) {
         if (this.isSlow) {
           gates.push(Promise.withResolvers());
           await gates.at(-1)?.promise;
         }
-        return super.read(...words);
+        return super.read(...args);
       }
     }
     const store = new SlowStore(systemClock);
@@ -110,7 +110,7 @@ describe("streams over the engine", () => {
     store.isSlow = true;
     const head = node.streams.head("/a");
     while (gates.length === 0) await quiet();
-    // As another node's commands, which wait for no session here.
+    // Simulates commands from another node, which do not wait for sessions on this one.
     const { metadata } = node;
     await metadata.propose({ type: "delete_stream", streamId }).outcome;
     const settings = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null };
@@ -137,7 +137,7 @@ describe("streams over the engine", () => {
     expect(await node.bodies("/a")).toEqual(["0", "1"]);
   });
 
-  test("a stream created closed with records has all of it after a restart, and takes no more", async () => {
+  test("a stream created closed with records keeps them after a restart and rejects appends", async () => {
     let node = await new TestNode().start(1);
     await node.create("/a", { isClosed: true, records: [record("x"), record("y")] });
     node = await node.restart();
@@ -146,7 +146,7 @@ describe("streams over the engine", () => {
     expect(node.append("/a", "z")).rejects.toMatchObject({ code: "closed" });
   });
 
-  test("trim moves the start at once, keeps numbering, and survives restarts", async () => {
+  test("a trim moves the start immediately, preserves offsets and survives restarts", async () => {
     let node = await new TestNode().start(1);
     await node.create("/a");
     for (const body of ["0", "1", "2"]) await node.append("/a", body);
@@ -160,7 +160,7 @@ describe("streams over the engine", () => {
     });
   });
 
-  test("a create, a trim and a delete that the database has and does not answer are open, and a repeat tells what became of them", async () => {
+  test("a create, trim or delete that the database does not confirm has an unknown outcome, which a retry resolves", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock }).start(1));
     for (const name of ["/a", "/b"]) await settled(node.create(name, { records: [record("x"), record("y")] }));
@@ -176,7 +176,7 @@ describe("streams over the engine", () => {
     expect(await settled(codeOf(() => node.streams.delete("/b")))).toBe("not_found");
   });
 
-  test("a fork reads its source's records below its offset and its own above, after restarts and the source's delete too", async () => {
+  test("a fork reads its source's records below its offset and its own above, even after a restart and the source's delete", async () => {
     let node = await new TestNode().start(1);
     await node.create("/source");
     for (const body of ["aa", "bb", "cc"]) await node.append("/source", body);
@@ -194,7 +194,7 @@ describe("streams over the engine", () => {
     expect((async () => node.streams.head("/source"))()).rejects.toMatchObject({ code: "not_found" });
   });
 
-  test("a fork's records are not older than those it inherits, though the clock went back", async () => {
+  test("a fork's records are never older than those it inherits, even if the clock went back", async () => {
     const node = await new TestNode().start(1);
     await node.create("/source");
     node.clockOffsetMs = 3_600_000;
@@ -211,7 +211,7 @@ describe("streams over the engine", () => {
     }
   });
 
-  test("a wait ends with data, with the close, and with the delete", async () => {
+  test("a wait ends on new data, on close and on delete", async () => {
     const node = await new TestNode().start(1);
     const { info } = await node.create("/a");
     const waitAt = (offset: number) => node.streams.wait(info.streamId, offset, 60_000, null);
@@ -229,7 +229,7 @@ describe("streams over the engine", () => {
     });
   });
 
-  test("a parked waiter is told once of data, of the close, and of the delete; without a reason to wait none is parked", async () => {
+  test("a parked waiter is woken once by data, close or delete, and is not parked if there is nothing to wait for", async () => {
     const node = await new TestNode().start(1);
     const { info } = await node.create("/a");
     const outcomes: string[] = [];
@@ -243,10 +243,10 @@ describe("streams over the engine", () => {
     await node.append("/a", "x");
     await node.append("/a", "y");
     expect(parkAt(1).isParked).toBe(false);
-    const takenBack = parkAt(2);
+    const unparked = parkAt(2);
     expect(parkAt(2).isParked).toBe(true);
     expect(node.streams.waiterCount).toBe(2);
-    takenBack.unpark();
+    unparked.unpark();
     expect(node.streams.waiterCount).toBe(1);
     await node.append("/a", "", { records: [], close: true });
     expect(outcomes).toEqual(["data", "closed"]);
@@ -261,7 +261,7 @@ describe("streams over the engine", () => {
     expect(node.streams.waiterCount).toBe(0);
   });
 
-  test("a reader whose stream was deleted between its read and its wait is told so, also while forks keep the stream", async () => {
+  test("a wait reports a delete that happened after the reader's last page, even if forks retain the stream", async () => {
     const node = await new TestNode().start(1);
     for (const name of ["/kept", "/gone"]) {
       const { info } = await node.create(name);
@@ -271,7 +271,7 @@ describe("streams over the engine", () => {
     }
   });
 
-  test("a touch after the database's clock went back does not shorten a sliding life", async () => {
+  test("a touch after the database's clock went back does not shorten a TTL", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock }).start(1));
     await settled(node.create("/a", { ttlSeconds: 10n }));
@@ -284,14 +284,14 @@ describe("streams over the engine", () => {
     expect(await settled(codeOf(() => node.bodies("/a")))).toBe("not_found");
   });
 
-  test("a deleted name starts at 0 again with none of its former records", async () => {
+  test("a recreated name starts at offset 0 with none of its previous records", async () => {
     let node = await new TestNode().start(1);
-    for (let life = 0; life < 5; life++) {
+    for (let incarnation = 0; incarnation < 5; incarnation++) {
       await node.create("/a");
-      expect(await node.append("/a", `life ${life}`)).toMatchObject({ startOffset: 0 });
-      if (life % 2 === 0) await node.engine.uploadNow();
+      expect(await node.append("/a", `incarnation ${incarnation}`)).toMatchObject({ startOffset: 0 });
+      if (incarnation % 2 === 0) await node.engine.uploadNow();
       else node = await node.restart();
-      expect(await node.bodies("/a")).toEqual([`life ${life}`]);
+      expect(await node.bodies("/a")).toEqual([`incarnation ${incarnation}`]);
       await node.streams.delete("/a");
     }
   });

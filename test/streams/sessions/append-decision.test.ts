@@ -25,49 +25,49 @@ function known(producerEpoch: bigint, lastSeq: bigint): ProducerState {
   return { producerEpoch, lastSeq, lastUsedMs: 0 };
 }
 
-/** `write`, `duplicate`, `closed_before`, or the code of the refusal. */
-function decide(of: AppendState, asked: AppendRequest): string {
-  const decision = decideAppend(of, asked);
-  return decision.kind === "refuse" ? decision.error.code : decision.kind;
+/** Returns `write`, `duplicate`, `closed_before`, or the code of the rejection. */
+function decide(current: AppendState, input: AppendRequest): string {
+  const decision = decideAppend(current, input);
+  return decision.kind === "reject" ? decision.error.code : decision.kind;
 }
 
-describe("producers (Pico 5)", () => {
+describe("producers", () => {
   test.each([
     ["an unknown producer starts at 0 in any epoch", undefined, stamp(7n, 0n), "write"],
-    ["an unknown producer that starts elsewhere is a bad request", undefined, stamp(0n, 1n), "bad_request"],
+    ["an unknown producer that does not start at 0 is a bad request", undefined, stamp(0n, 1n), "bad_request"],
     ["an older epoch is fenced", known(3n, 9n), stamp(2n, 10n), "fenced"],
     ["a newer epoch starts at 0", known(3n, 9n), stamp(4n, 0n), "write"],
-    ["a newer epoch that starts elsewhere is a bad request", known(3n, 9n), stamp(4n, 10n), "bad_request"],
-    ["the last sequence again is a duplicate", known(3n, 9n), stamp(3n, 9n), "duplicate"],
+    ["a newer epoch that does not start at 0 is a bad request", known(3n, 9n), stamp(4n, 10n), "bad_request"],
+    ["repeating the last sequence is a duplicate", known(3n, 9n), stamp(3n, 9n), "duplicate"],
     ["an earlier sequence is a duplicate", known(3n, 9n), stamp(3n, 0n), "duplicate"],
     ["the next sequence is written", known(3n, 9n), stamp(3n, 10n), "write"],
-    ["a sequence ahead is a gap", known(3n, 9n), stamp(3n, 11n), "sequence_gap"],
+    ["skipping a sequence is a gap", known(3n, 9n), stamp(3n, 11n), "sequence_gap"],
     ["sequences are exact beyond 2^53", known(3n, 2n ** 63n), stamp(3n, 2n ** 63n + 1n), "write"],
-  ] as const)("%s", (_, producer, asked, expected) => {
-    expect(decide(producer === undefined ? state() : state({ known: producer }), request({ producer: asked }))).toBe(expected);
+  ] as const)("%s", (_, producer, input, expected) => {
+    expect(decide(producer === undefined ? state() : state({ known: producer }), request({ producer: input }))).toBe(expected);
   });
 
-  test("a gap names what is expected and what came", () => {
+  test("a gap error includes the expected and the received sequence", () => {
     const decision = decideAppend(state({ known: known(3n, 0n) }), request({ producer: stamp(3n, 4n) }));
-    expect(decision).toMatchObject({ kind: "refuse", error: { facts: { expected: "1", received: "4" } } });
+    expect(decision).toMatchObject({ kind: "reject", error: { facts: { expected: "1", received: "4" } } });
   });
 
   test.each([
-    ["a sequence ahead", known(3n, 0n), stamp(3n, 4n), "sequence_gap"],
-    ["an unknown producer that starts elsewhere", undefined, stamp(0n, 1n), "bad_request"],
-  ] as const)("%s is refused as such on a closed stream too, and says where that ended", (_, producer, asked, code) => {
+    ["a skipped sequence", known(3n, 0n), stamp(3n, 4n), "sequence_gap"],
+    ["an unknown producer that does not start at 0", undefined, stamp(0n, 1n), "bad_request"],
+  ] as const)("%s gets the same error on a closed stream, with the offset at which it closed", (_, producer, input, code) => {
     const closed = state({ isClosed: true, ...(producer && { known: producer }) });
-    const decision = decideAppend(closed, request({ producer: asked }));
-    expect(decision).toMatchObject({ kind: "refuse", error: { code, facts: { closedAt: 5, received: String(asked.seq) } } });
+    const decision = decideAppend(closed, request({ producer: input }));
+    expect(decision).toMatchObject({ kind: "reject", error: { code, facts: { closedAt: 5, received: String(input.seq) } } });
   });
 
-  test("a duplicate is one on a closed stream and with a failing match too", () => {
+  test("a duplicate is detected even on a closed stream and with a failing match", () => {
     const closed = state({ known: known(3n, 9n), isClosed: true, closedBy: stamp(9n, 9n) });
     expect(decide(closed, request({ producer: stamp(3n, 9n), matchTail: 99n }))).toBe("duplicate");
   });
 });
 
-describe("closed streams (Pico 6)", () => {
+describe("closed streams", () => {
   const byProducer = state({ isClosed: true, closedBy: stamp(1n, 4n), known: known(1n, 4n) });
   const byNone = state({ isClosed: true, known: known(1n, 4n) });
   const closeOnly = { records: [], close: true };
@@ -76,12 +76,17 @@ describe("closed streams (Pico 6)", () => {
     ["close-only without a producer", byProducer, request(closeOnly), "closed_before"],
     ["close-only with an accepted sequence", byProducer, request({ ...closeOnly, producer: stamp(1n, 4n) }), "duplicate"],
     ["close-only with the next sequence, closed by a producer", byProducer, request({ ...closeOnly, producer: stamp(1n, 5n) }), "closed"],
-    ["close-only with the next sequence, closed by none", byNone, request({ ...closeOnly, producer: stamp(1n, 5n) }), "closed_before"],
+    [
+      "close-only with the next sequence, closed without a producer",
+      byNone,
+      request({ ...closeOnly, producer: stamp(1n, 5n) }),
+      "closed_before",
+    ],
     ["records", byNone, request(), "closed"],
     ["records and close", byNone, request({ close: true }), "closed"],
     ["records that fail the match too", byNone, request({ matchTail: 1n }), "closed"],
-  ] as const)("%s", (_, of, asked, expected) => {
-    expect(decide(of, asked)).toBe(expected);
+  ] as const)("%s", (_, current, input, expected) => {
+    expect(decide(current, input)).toBe(expected);
   });
 });
 
@@ -94,8 +99,8 @@ describe("conditions", () => {
     ["another MIME type", request({ mimeType: "application/json" }), "content_type_mismatch"],
     ["another MIME type on a close without records", request({ mimeType: "application/json", records: [], close: true }), "write"],
     ["a Stream-Seq on a stream without one", request({ streamSeq: "" }), "write"],
-  ] as const)("%s", (_, asked, expected) => {
-    expect(decide(state(), asked)).toBe(expected);
+  ] as const)("%s", (_, input, expected) => {
+    expect(decide(state(), input)).toBe(expected);
   });
 
   test.each([

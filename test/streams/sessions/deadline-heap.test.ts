@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { DeadlineHeap } from "../../../src/streams/sessions/deadline-heap.ts";
 
-test("entries come out in the order of their deadlines, whatever the order they went in", () => {
+test("entries are popped in deadline order, whatever order they were pushed in", () => {
   const heap = new DeadlineHeap();
   const deadlines = Array.from({ length: 500 }, (_, i) => (i * 7919) % 503);
   for (const [streamId, atMs] of deadlines.entries()) heap.push({ atMs, streamId });
@@ -11,7 +11,7 @@ test("entries come out in the order of their deadlines, whatever the order they 
   expect(heap.size).toBe(0);
 });
 
-test("an entry that is not due stays", () => {
+test("an entry that is not due stays in the heap", () => {
   const heap = new DeadlineHeap();
   heap.push({ atMs: 10, streamId: 1 });
   expect(heap.popDue(9)).toBeNull();

@@ -11,7 +11,7 @@ async function startNode(): Promise<{ node: TestNode; clock: ManualClock }> {
   return { node, clock };
 }
 
-test("the loops of a node's streams tell of their rounds, and a round that throws fails and is tried again", async () => {
+test("the background loops report their rounds, and a round that throws is counted and retried", async () => {
   const { node, clock } = await startNode();
   const loop = (name: string) => node.streams.loops.find((one) => one.name === name);
   await settled(node.create("/a", TTL));
@@ -30,7 +30,7 @@ test("the loops of a node's streams tell of their rounds, and a round that throw
 });
 
 describe("expiry of owned streams", () => {
-  test("a stream that nobody touches is removed at its deadline, one that is read a deadline later", async () => {
+  test("an untouched stream is deleted at its deadline, and a read extends the deadline", async () => {
     const { node, clock } = await startNode();
     await settled(node.create("/quiet", TTL));
     await settled(node.create("/read", TTL));
@@ -43,11 +43,11 @@ describe("expiry of owned streams", () => {
     expect(node.metadata.view.streamByName("/read")).toBeNull();
   });
 
-  test("a live reader keeps its stream alive, also between the deadline and the next look at the heap", async () => {
+  test("a live reader keeps its stream alive, even between the deadline and the next check of the heap", async () => {
     const { node, clock } = await startNode();
     const { info } = await settled(node.create("/a", TTL));
     const waiting = node.streams.wait(info.streamId, 0, 60_000, null);
-    // Touched last just behind a look of the heap, so that the deadline falls between two looks.
+    // The last touch comes just after a check of the heap, so the deadline falls between two checks.
     await clock.advance(10_000);
     node.metadata.databaseOffsetMs = 10_100;
     expect(await settled(Promise.resolve(node.streams.head("/a")))).toMatchObject({ name: "/a" });
@@ -55,47 +55,47 @@ describe("expiry of owned streams", () => {
     expect(await settled(waiting)).toBe("data");
   });
 
-  test("while the removal of an unused stream is under way nothing is answered for it, even if the clock turns doubtful", async () => {
+  test("requests wait while an unused stream's expiry is in flight, even if the database's clock becomes unsteady", async () => {
     const { node, clock } = await startNode();
     await settled(node.create("/a", TTL));
     await settled(node.engine.uploadNow());
-    const lived = await settled(node.restart());
+    const restarted = await settled(node.restart());
     await clock.advance(9_000);
-    lived.metadata.hold();
-    // The end of the first life lengthened its deadline to 10 s behind it.
+    restarted.metadata.hold();
+    // The end of the first incarnation extended the deadline to 10 s after that end.
     await clock.advance(2_000);
-    expect(lived.metadata.heldCount).toBe(1);
-    lived.metadata.isDatabaseClockSteady = false;
-    const append = lived.append("/a", "acknowledged");
-    let isAnswered = false;
+    expect(restarted.metadata.heldCount).toBe(1);
+    restarted.metadata.isDatabaseClockSteady = false;
+    const append = restarted.append("/a", "acknowledged");
+    let isAcked = false;
     append.then(
       () => {
-        isAnswered = true;
+        isAcked = true;
       },
       () => {},
     );
     for (let i = 0; i < 50; i++) await quiet();
-    expect(isAnswered).toBe(false);
-    lived.metadata.release();
+    expect(isAcked).toBe(false);
+    restarted.metadata.release();
     expect(await codeOf(() => settled(append))).toBe("not_found");
-    expect(lived.metadata.view.streamByName("/a")).toBeNull();
+    expect(restarted.metadata.view.streamByName("/a")).toBeNull();
   });
 
-  test("after two crashes a stream lives a TTL from the end of the last life, and is served all that time", async () => {
+  test("after two crashes a stream is served until one TTL after the last incarnation ended", async () => {
     const { node, clock } = await startNode();
     await settled(node.create("/a", TTL));
     await clock.advance(5_000);
     const second = await settled(node.restart());
     await clock.advance(8_000);
     const third = await settled(second.restart());
-    // A TTL behind the end of the first life, not yet one behind the end of the second.
+    // More than a TTL after the first incarnation ended, but less than one after the second did.
     await clock.advance(4_000);
     expect(await settled(Promise.resolve(third.streams.head("/a")))).toMatchObject({ name: "/a" });
     await clock.advance(7_000);
     expect(third.metadata.view.streamByName("/a")).toBeNull();
   });
 
-  test("a stream that is due by this node's estimate only is served: the database's time decides", async () => {
+  test("a stream that is due only by this node's estimate is still served, because the database's time decides", async () => {
     const { node, clock } = await startNode();
     await clock.advance(10_000);
     await settled(node.create("/a", TTL));
@@ -105,7 +105,7 @@ describe("expiry of owned streams", () => {
     expect(node.metadata.view.appliedIndex - before).toBe(1);
   });
 
-  test("behind a step of the database's clock a stream in use is served and listed at once, and a release carries the new deadline", async () => {
+  test("after the database's clock steps, an open stream is still served and listed, and a release stores the new deadline", async () => {
     const { node, clock } = await startNode();
     const ids = new Map<string, number>();
     for (const name of ["/asked", "/listed", "/released"]) {
@@ -130,17 +130,17 @@ describe("expiry of owned streams", () => {
     expect(node.metadata.view.streamByName("/listed")).toBeNull();
   });
 
-  test("streams that are due all at once are gone soon behind their deadline, however many they are", async () => {
+  test("any number of streams that expire together are deleted soon after their deadline", async () => {
     const { node, clock } = await startNode();
     await settled(Promise.all(Array.from({ length: 10_000 }, (_, i) => node.create(`/${i}`, TTL))));
     await clock.advance(10_000);
-    // The rest needs no time, only turns of the event loop.
+    // The rest needs only event loop turns, not time.
     await clock.advance(250);
     for (let turns = 0; turns < 200; turns++) await quiet();
     expect([...node.metadata.view.streams()].filter(({ isDeleted }) => !isDeleted)).toHaveLength(0);
   });
 
-  test("the watch over a stream ends with it: short lives with long deadlines leave nothing behind", async () => {
+  test("deleted streams with long TTLs do not accumulate in the heap", async () => {
     const { node } = await startNode();
     for (let i = 0; i < 3000; i++) {
       await settled(node.create("/a", { ttlSeconds: 1_000_000n }));

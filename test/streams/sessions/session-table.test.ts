@@ -28,16 +28,16 @@ class SlowStore extends MemoryObjectStore {
   failure: Error | null = null;
   reads = 0;
 
-  override async read(...words: Parameters<MemoryObjectStore["read"]>): Promise<Uint8Array | null> {
+  override async read(...args: Parameters<MemoryObjectStore["read"]>): Promise<Uint8Array | null> {
     this.reads += 1;
     await this.gate;
     if (this.failure !== null) throw this.failure;
-    return super.read(...words);
+    return super.read(...args);
   }
 }
 
-/** A table of its own on a node's engine; the node's own streams are not used. */
-class Desk {
+/** A separate session table on a node's engine. The node's own `Streams` is not used. */
+class TableFixture {
   readonly opened: StreamSession[] = [];
   readonly dropped: StreamSession[] = [];
   readonly waitsEnded: StreamSession[] = [];
@@ -45,7 +45,7 @@ class Desk {
   readonly proposed: Command[] = [];
   catchUps = 0;
   onCatchUp: () => Promise<void> | void = () => {};
-  /** What becomes of a stream that is due. */
+  /** Decides what happens to a stream that is due. */
   onExpire: (session: StreamSession) => Promise<boolean> | boolean = () => true;
   readonly table: SessionTable;
 
@@ -76,15 +76,15 @@ class Desk {
     };
   }
 
-  static async open(options: TestNodeOptions = {}): Promise<Desk> {
+  static async open(options: TestNodeOptions = {}): Promise<TableFixture> {
     const clock = new ManualClock();
     const store = new SlowStore(clock);
-    return new Desk(await settled(new TestNode({ clock, store, ...options }).start(1)), clock, store);
+    return new TableFixture(await settled(new TestNode({ clock, store, ...options }).start(1)), clock, store);
   }
 
   async run(command: Command): Promise<void> {
     const outcome = await settled(this.node.metadata.propose(command).outcome);
-    if (!outcome.applied) throw new Error(`${command.type} was refused: ${outcome.code}`);
+    if (!outcome.applied) throw new Error(`${command.type} was rejected: ${outcome.code}`);
   }
 
   async create(name: string, changes: { readonly ttlSeconds?: bigint; readonly expiresAtMs?: number; readonly fork?: ForkOrigin } = {}) {
@@ -94,7 +94,7 @@ class Desk {
     return streamId;
   }
 
-  /** Nobody owns the stream afterwards. */
+  /** Leaves the stream unowned. */
   release(streamId: number, deadlineMs: number | null = null): Promise<void> {
     return this.run({ type: "release_stream", streamId, deadlineMs, walNumber: 0 });
   }
@@ -129,248 +129,250 @@ class Desk {
   }
 }
 
-describe("a name", () => {
-  test("that this view does not know is not found, behind one look at the head of the log", async () => {
-    const desk = await Desk.open();
-    expect(await desk.codeOfReady("/a")).toBe("not_found");
-    expect(desk.catchUps).toBe(1);
-    desk.onCatchUp = async () => {
-      await desk.create("/a");
+describe("resolving a name", () => {
+  test("that is not in the view gives not_found after one catch-up", async () => {
+    const fixture = await TableFixture.open();
+    expect(await fixture.codeOfReady("/a")).toBe("not_found");
+    expect(fixture.catchUps).toBe(1);
+    fixture.onCatchUp = async () => {
+      await fixture.create("/a");
     };
-    expect((await desk.ready("/a")).entry.name).toBe("/a");
-    expect(desk.catchUps).toBe(2);
+    expect((await fixture.ready("/a")).entry.name).toBe("/a");
+    expect(fixture.catchUps).toBe(2);
   });
 
-  test("is not denied while the log cannot be read", async () => {
-    const desk = await Desk.open();
-    desk.onCatchUp = () => Promise.reject(new PicoError("unavailable", "the database is away"));
-    expect(await desk.codeOfReady("/a")).toBe("unavailable");
+  test("gives unavailable, not not_found, while the command log cannot be read", async () => {
+    const fixture = await TableFixture.open();
+    fixture.onCatchUp = () => Promise.reject(new PicoError("unavailable", "the database is down"));
+    expect(await fixture.codeOfReady("/a")).toBe("unavailable");
   });
 
-  test("of a deleted stream that forks need is gone, behind one look at the head of the log", async () => {
-    const desk = await Desk.open();
-    const sourceId = await desk.create("/a");
-    await desk.create("/f", { fork: { sourceId, sourceName: "/a", offset: 0, requestedOffset: 0, requestedSubOffset: 0 } });
-    await desk.run({ type: "delete_stream", streamId: sourceId });
-    expect(await desk.codeOfReady("/a")).toBe("gone");
-    expect(desk.catchUps).toBe(1);
-    expect(desk.table.size).toBe(0);
+  test("of a deleted stream that forks need gives gone after one catch-up", async () => {
+    const fixture = await TableFixture.open();
+    const sourceId = await fixture.create("/a");
+    await fixture.create("/f", { fork: { sourceId, sourceName: "/a", offset: 0, requestedOffset: 0, requestedSubOffset: 0 } });
+    await fixture.run({ type: "delete_stream", streamId: sourceId });
+    expect(await fixture.codeOfReady("/a")).toBe("gone");
+    expect(fixture.catchUps).toBe(1);
+    expect(fixture.table.size).toBe(0);
   });
 
-  test("of a deleted stream that another node has made anew since is the new one's", async () => {
-    const desk = await Desk.open();
-    const sourceId = await desk.create("/a");
-    const forkId = await desk.create("/f", {
+  test("that another node has recreated gives the new stream", async () => {
+    const fixture = await TableFixture.open();
+    const sourceId = await fixture.create("/a");
+    const forkId = await fixture.create("/f", {
       fork: { sourceId, sourceName: "/a", offset: 0, requestedOffset: 0, requestedSubOffset: 0 },
     });
-    await desk.run({ type: "delete_stream", streamId: sourceId });
+    await fixture.run({ type: "delete_stream", streamId: sourceId });
     let streamId = 0;
-    desk.onCatchUp = async () => {
-      await desk.run({ type: "delete_stream", streamId: forkId });
-      streamId = await desk.create("/a");
+    fixture.onCatchUp = async () => {
+      await fixture.run({ type: "delete_stream", streamId: forkId });
+      streamId = await fixture.create("/a");
     };
-    expect(await desk.ready("/a")).toMatchObject({ streamId });
+    expect(await fixture.ready("/a")).toMatchObject({ streamId });
   });
 
-  test("in use is served at once and counts as used; one that is taken anew leads to the newer stream", async () => {
-    const desk = await Desk.open();
-    await desk.create("/a");
-    const first = await desk.ready("/a");
-    await desk.clock.advance(5000);
-    expect(desk.table.ready("/a")).toBe(first);
-    expect(first.lastUsedMs).toBe(desk.clock.monotonicMs());
-    await desk.run({ type: "delete_stream", streamId: first.streamId });
-    const waiting = first.waiters.wait(0, 60_000, null, desk.clock);
-    desk.table.remove(first, "deleted");
+  test("of an open stream is synchronous and counts as a use, and a recreated name gives the new stream", async () => {
+    const fixture = await TableFixture.open();
+    await fixture.create("/a");
+    const first = await fixture.ready("/a");
+    await fixture.clock.advance(5000);
+    expect(fixture.table.ready("/a")).toBe(first);
+    expect(first.lastUsedMs).toBe(fixture.clock.monotonicMs());
+    await fixture.run({ type: "delete_stream", streamId: first.streamId });
+    const waiting = first.waiters.wait(0, 60_000, null, fixture.clock);
+    fixture.table.remove(first, "deleted");
     expect(await settled(waiting)).toBe("deleted");
-    expect(desk.waitsEnded).toEqual([first]);
-    await desk.create("/a");
-    const second = await desk.ready("/a");
+    expect(fixture.waitsEnded).toEqual([first]);
+    await fixture.create("/a");
+    const second = await fixture.ready("/a");
     expect(second.streamId).not.toBe(first.streamId);
-    desk.table.remove(first, "deleted");
-    expect(desk.table.byName("/a")).toBe(second);
-    expect([...desk.table.sessions()]).toEqual([second]);
+    fixture.table.remove(first, "deleted");
+    expect(fixture.table.byName("/a")).toBe(second);
+    expect([...fixture.table.sessions()]).toEqual([second]);
   });
 });
 
-describe("opening", () => {
-  test("acquires and loads a stream once, however many ask", async () => {
-    const desk = await Desk.open();
-    const streamId = await desk.create("/a");
-    await settled(desk.append(await desk.ready("/a"), "x"));
-    await settled(desk.node.engine.uploadNow());
-    await desk.clock.advance(SESSION_IDLE_MS);
-    desk.table.sweep();
-    await desk.run({ type: "release_stream", streamId, deadlineMs: null, walNumber: desk.node.engine.committedNumber });
-    desk.opened.length = 0;
-    const sessions = Array.from({ length: 50 }, () => desk.table.ready("/a"));
-    expect(desk.table.isNeeded(streamId)).toBe(true);
+describe("opening a stream", () => {
+  test("acquires and loads it once for any number of concurrent requests", async () => {
+    const fixture = await TableFixture.open();
+    const streamId = await fixture.create("/a");
+    await settled(fixture.append(await fixture.ready("/a"), "x"));
+    await settled(fixture.node.engine.uploadNow());
+    await fixture.clock.advance(SESSION_IDLE_MS);
+    fixture.table.sweep();
+    await fixture.run({ type: "release_stream", streamId, deadlineMs: null, walNumber: fixture.node.engine.committedNumber });
+    fixture.opened.length = 0;
+    const sessions = Array.from({ length: 50 }, () => fixture.table.ready("/a"));
+    expect(fixture.table.isNeeded(streamId)).toBe(true);
     const [first, ...others] = await settled(Promise.all(sessions));
     for (const other of others) expect(other).toBe(first as StreamSession);
-    expect(desk.acquires()).toBe(1);
-    expect(desk.opened).toEqual([first as StreamSession]);
-    expect(desk.store.reads).toBeLessThanOrEqual(3);
+    expect(fixture.acquires()).toBe(1);
+    expect(fixture.opened).toEqual([first as StreamSession]);
+    expect(fixture.store.reads).toBeLessThanOrEqual(3);
     expect(first?.info().nextOffset).toBe(1);
-    expect(desk.node.metadata.view.streamById(streamId)?.owner).toEqual({ nodeId: 1, nodeEpoch: 1 });
+    expect(fixture.node.metadata.view.streamById(streamId)?.owner).toEqual({ nodeId: 1, nodeEpoch: 1 });
   });
 
-  test("is refused for a stream of another node, alive or in recovery, and for one on its way to it", async () => {
-    const desk = await Desk.open();
-    const streamId = await desk.create("/a");
-    const moving = await desk.create("/moving");
-    await desk.release(streamId);
-    await desk.asOther({ type: "acquire_stream", streamId });
-    expect(await desk.codeOfReady("/a")).toBe("unavailable");
-    await desk.run({ type: "start_transfer", streamId: moving, toNodeId: 2, deadlineMs: desk.clock.nowMs() + 60_000 });
-    await desk.release(moving);
-    expect(await desk.codeOfReady("/moving")).toBe("unavailable");
-    await desk.run({ type: "fence", victim: OTHER });
-    expect(await desk.codeOfReady("/a")).toBe("unavailable");
-    expect(desk.table.size).toBe(0);
-    await desk.run({ type: "end", victim: OTHER, lastNumber: 0, heir: null });
-    expect((await desk.ready("/a")).streamId).toBe(streamId);
-    expect((await desk.ready("/moving")).streamId).toBe(moving);
+  test("is rejected if another node owns it, it is in recovery, or it is being transferred to another node", async () => {
+    const fixture = await TableFixture.open();
+    const streamId = await fixture.create("/a");
+    const moving = await fixture.create("/moving");
+    await fixture.release(streamId);
+    await fixture.asOther({ type: "acquire_stream", streamId });
+    expect(await fixture.codeOfReady("/a")).toBe("unavailable");
+    await fixture.run({ type: "start_transfer", streamId: moving, toNodeId: 2, deadlineMs: fixture.clock.nowMs() + 60_000 });
+    await fixture.release(moving);
+    expect(await fixture.codeOfReady("/moving")).toBe("unavailable");
+    await fixture.run({ type: "fence", victim: OTHER });
+    expect(await fixture.codeOfReady("/a")).toBe("unavailable");
+    expect(fixture.table.size).toBe(0);
+    await fixture.run({ type: "end", victim: OTHER, lastNumber: 0, heir: null });
+    expect((await fixture.ready("/a")).streamId).toBe(streamId);
+    expect((await fixture.ready("/moving")).streamId).toBe(moving);
   });
 
-  test("removes a stream that is past its deadline in place of acquiring it", async () => {
-    const desk = await Desk.open();
-    const streamId = await desk.create("/a", { ttlSeconds: 10n });
-    await desk.release(streamId, desk.clock.nowMs() + 10_000);
-    await desk.clock.advance(10_000);
-    expect(await desk.codeOfReady("/a")).toBe("not_found");
-    expect(desk.node.metadata.view.streamById(streamId)).toBeNull();
+  test("that is past its deadline deletes it instead of acquiring it", async () => {
+    const fixture = await TableFixture.open();
+    const streamId = await fixture.create("/a", { ttlSeconds: 10n });
+    await fixture.release(streamId, fixture.clock.nowMs() + 10_000);
+    await fixture.clock.advance(10_000);
+    expect(await fixture.codeOfReady("/a")).toBe("not_found");
+    expect(fixture.node.metadata.view.streamById(streamId)).toBeNull();
   });
 
-  test("waits a bounded time for the database, and takes back what was not sent", async () => {
-    const desk = await Desk.open();
-    const streamId = await desk.create("/a");
-    await desk.release(streamId);
-    desk.node.metadata.hold();
-    const codes = [0, 1].map(() => codeOf(() => desk.table.ready("/a")));
-    let isOver = false;
+  test("waits a bounded time for the database, then withdraws an unsent acquire", async () => {
+    const fixture = await TableFixture.open();
+    const streamId = await fixture.create("/a");
+    await fixture.release(streamId);
+    fixture.node.metadata.hold();
+    const codes = [0, 1].map(() => codeOf(() => fixture.table.ready("/a")));
+    let isDone = false;
     void Promise.all(codes).then(() => {
-      isOver = true;
+      isDone = true;
     });
-    await desk.clock.advance(PROPOSAL_WAIT_MS - 1);
-    expect(isOver).toBe(false);
-    await desk.clock.advance(1);
+    await fixture.clock.advance(PROPOSAL_WAIT_MS - 1);
+    expect(isDone).toBe(false);
+    await fixture.clock.advance(1);
     expect(await settled(Promise.all(codes))).toEqual(["unavailable", "unavailable"]);
-    desk.node.metadata.release();
+    fixture.node.metadata.release();
     await quiet();
-    expect(desk.node.metadata.view.streamById(streamId)?.owner).toBeNull();
-    expect((await desk.ready("/a")).streamId).toBe(streamId);
+    expect(fixture.node.metadata.view.streamById(streamId)?.owner).toBeNull();
+    expect((await fixture.ready("/a")).streamId).toBe(streamId);
   });
 
-  test("is unavailable while it is open whether it was acquired: nothing was done for those who wait", async () => {
-    const desk = await Desk.open();
-    await desk.release(await desk.create("/a"));
-    desk.node.metadata.hold("sent");
-    const code = codeOf(() => desk.table.ready("/a"));
-    await desk.clock.advance(PROPOSAL_WAIT_MS);
+  test("gives unavailable while the outcome of the acquire is unknown, because the request had no effect", async () => {
+    const fixture = await TableFixture.open();
+    await fixture.release(await fixture.create("/a"));
+    fixture.node.metadata.hold("sent");
+    const code = codeOf(() => fixture.table.ready("/a"));
+    await fixture.clock.advance(PROPOSAL_WAIT_MS);
     expect(await settled(code)).toBe("unavailable");
-    desk.node.metadata.release();
-    expect((await desk.ready("/a")).entry.name).toBe("/a");
-    expect(desk.acquires()).toBe(1);
+    fixture.node.metadata.release();
+    expect((await fixture.ready("/a")).entry.name).toBe("/a");
+    expect(fixture.acquires()).toBe(1);
   });
 
-  test("that the store fails fails for all who wait, keeps nothing, and works the next time", async () => {
-    const desk = await Desk.open();
-    const streamId = await desk.create("/a");
-    await settled(desk.append(await desk.ready("/a"), "x"));
-    await settled(desk.node.engine.uploadNow());
-    await desk.clock.advance(SESSION_IDLE_MS);
-    desk.table.sweep();
-    desk.store.failure = new PicoError("storage_failed", "the store is down");
-    const codes = Array.from({ length: 3 }, () => desk.codeOfReady("/a"));
+  test("fails for all waiting requests if the store fails, and succeeds on the next attempt", async () => {
+    const fixture = await TableFixture.open();
+    const streamId = await fixture.create("/a");
+    await settled(fixture.append(await fixture.ready("/a"), "x"));
+    await settled(fixture.node.engine.uploadNow());
+    await fixture.clock.advance(SESSION_IDLE_MS);
+    fixture.table.sweep();
+    fixture.store.failure = new PicoError("storage_failed", "the store is down");
+    const codes = Array.from({ length: 3 }, () => fixture.codeOfReady("/a"));
     expect(await Promise.all(codes)).toEqual(["storage_failed", "storage_failed", "storage_failed"]);
-    expect(desk.table.size).toBe(0);
-    expect(desk.table.isNeeded(streamId)).toBe(false);
-    desk.store.failure = null;
-    expect((await desk.ready("/a")).info().nextOffset).toBe(1);
+    expect(fixture.table.size).toBe(0);
+    expect(fixture.table.isNeeded(streamId)).toBe(false);
+    fixture.store.failure = null;
+    expect((await fixture.ready("/a")).info().nextOffset).toBe(1);
   });
 
-  test("leaves no session of a stream that went, wholly or elsewhere, while its tail state was read", async () => {
+  test("leaves no session if it is deleted or moved while its tail state is being read", async () => {
     for (const end of ["deleted", "kept", "moved"] as const) {
-      const desk = await Desk.open();
-      const streamId = await desk.create("/a");
+      const fixture = await TableFixture.open();
+      const streamId = await fixture.create("/a");
       if (end === "kept")
-        await desk.create("/f", { fork: { sourceId: streamId, sourceName: "/a", offset: 0, requestedOffset: 0, requestedSubOffset: 0 } });
-      await settled(desk.append(await desk.ready("/a"), "x"));
-      await settled(desk.node.engine.uploadNow());
-      await desk.clock.advance(SESSION_IDLE_MS);
-      desk.table.sweep();
+        await fixture.create("/f", {
+          fork: { sourceId: streamId, sourceName: "/a", offset: 0, requestedOffset: 0, requestedSubOffset: 0 },
+        });
+      await settled(fixture.append(await fixture.ready("/a"), "x"));
+      await settled(fixture.node.engine.uploadNow());
+      await fixture.clock.advance(SESSION_IDLE_MS);
+      fixture.table.sweep();
       const reading = Promise.withResolvers<void>();
-      desk.store.gate = reading.promise;
-      const code = codeOf(() => desk.table.ready("/a"));
+      fixture.store.gate = reading.promise;
+      const code = codeOf(() => fixture.table.ready("/a"));
       await quiet();
-      expect(desk.table.isNeeded(streamId)).toBe(true);
+      expect(fixture.table.isNeeded(streamId)).toBe(true);
       if (end === "moved") {
-        await desk.run({ type: "release_stream", streamId, deadlineMs: null, walNumber: 0 });
-        await desk.asOther({ type: "acquire_stream", streamId });
-      } else await desk.run({ type: "delete_stream", streamId });
+        await fixture.run({ type: "release_stream", streamId, deadlineMs: null, walNumber: 0 });
+        await fixture.asOther({ type: "acquire_stream", streamId });
+      } else await fixture.run({ type: "delete_stream", streamId });
       reading.resolve();
       expect(await settled(code)).toBe({ deleted: "not_found", kept: "gone", moved: "unavailable" }[end]);
-      expect(desk.table.size).toBe(0);
-      expect(desk.opened.length).toBe(1);
+      expect(fixture.table.size).toBe(0);
+      expect(fixture.opened.length).toBe(1);
     }
   });
 
-  test("knows the tail state again, producers and the close included, before the upload and after it", async () => {
+  test("restores its tail state, including producers and the closed flag, before and after the upload", async () => {
     for (const isUploaded of [false, true]) {
-      const desk = await Desk.open();
-      await desk.create("/a");
-      const first = await desk.ready("/a");
-      await settled(desk.append(first, "x", true));
-      if (isUploaded) await settled(desk.node.engine.uploadNow());
-      desk.table.remove(first, "moved");
-      const again = await desk.ready("/a");
+      const fixture = await TableFixture.open();
+      await fixture.create("/a");
+      const first = await fixture.ready("/a");
+      await settled(fixture.append(first, "x", true));
+      if (isUploaded) await settled(fixture.node.engine.uploadNow());
+      fixture.table.remove(first, "moved");
+      const again = await fixture.ready("/a");
       expect(again).not.toBe(first);
       expect(again.info()).toEqual(first.info());
       expect(again.isDurablyClosed).toBe(true);
       expect(again.producer("p")).toMatchObject({ lastSeq: 0n });
-      expect(await settled(desk.append(again, "x", true))).toMatchObject({ kind: "duplicate", nextOffset: 1 });
+      expect(await settled(fixture.append(again, "x", true))).toMatchObject({ kind: "duplicate", nextOffset: 1 });
     }
   });
 });
 
 describe("a frozen session", () => {
-  test("is waited for, and served once it thaws", async () => {
-    const desk = await Desk.open();
-    await desk.create("/a");
-    const session = await desk.ready("/a");
-    const timers = desk.clock.timerCount;
+  test("is served once it is unfrozen", async () => {
+    const fixture = await TableFixture.open();
+    await fixture.create("/a");
+    const session = await fixture.ready("/a");
+    const timers = fixture.clock.timerCount;
     const thaw = Promise.withResolvers<void>();
     session.frozen = thaw.promise;
-    const ready = desk.table.ready("/a");
-    await desk.clock.advance(PROPOSAL_WAIT_MS - 10);
+    const ready = fixture.table.ready("/a");
+    await fixture.clock.advance(PROPOSAL_WAIT_MS - 10);
     session.frozen = null;
     thaw.resolve();
     expect(await settled(ready)).toBe(session);
-    expect(desk.clock.timerCount).toBe(timers);
+    expect(fixture.clock.timerCount).toBe(timers);
   });
 
-  test("is waited for no longer than a proposal, and leaves no timer", async () => {
-    const desk = await Desk.open();
-    await desk.create("/a");
-    const session = await desk.ready("/a");
-    const timers = desk.clock.timerCount;
+  test("fails requests after the proposal timeout and leaves no timer", async () => {
+    const fixture = await TableFixture.open();
+    await fixture.create("/a");
+    const session = await fixture.ready("/a");
+    const timers = fixture.clock.timerCount;
     session.frozen = new Promise(() => {});
-    const code = codeOf(() => desk.table.ready("/a"));
-    await desk.clock.advance(PROPOSAL_WAIT_MS);
+    const code = codeOf(() => fixture.table.ready("/a"));
+    await fixture.clock.advance(PROPOSAL_WAIT_MS);
     expect(await settled(code)).toBe("unavailable");
-    expect(desk.clock.timerCount).toBe(timers);
+    expect(fixture.clock.timerCount).toBe(timers);
   });
 
-  test("keeps nothing of the requests that waited for it in vain", async () => {
-    const desk = await Desk.open();
-    await desk.create("/a");
-    const session = await desk.ready("/a");
+  test("retains nothing from requests that timed out", async () => {
+    const fixture = await TableFixture.open();
+    await fixture.create("/a");
+    const session = await fixture.ready("/a");
     const pending = new Promise<void>(() => {});
     const reactions = spyOn(pending, "then");
     session.frozen = pending;
     for (let round = 0; round < 5; round++) {
-      const code = codeOf(() => desk.table.ready("/a"));
-      await desk.clock.advance(PROPOSAL_WAIT_MS);
+      const code = codeOf(() => fixture.table.ready("/a"));
+      await fixture.clock.advance(PROPOSAL_WAIT_MS);
       expect(await settled(code)).toBe("unavailable");
     }
     expect(reactions).toHaveBeenCalledTimes(1);
@@ -378,279 +380,279 @@ describe("a frozen session", () => {
 });
 
 describe("a deadline", () => {
-  test("counts from its very millisecond on, by the database's clock, while that is steady", async () => {
-    const desk = await Desk.open();
-    await desk.create("/a");
-    const session = await desk.ready("/a");
-    expect(desk.table.isDue(session)).toBe(false);
-    session.deadlineMs = desk.clock.nowMs() + 5000;
-    await desk.clock.advance(4999);
-    expect(desk.table.isDue(session)).toBe(false);
-    expect(desk.table.ready("/a")).toBe(session);
-    await desk.clock.advance(1);
-    expect(desk.table.isDue(session)).toBe(true);
-    desk.node.metadata.isDatabaseClockSteady = false;
-    expect(desk.table.isDue(session)).toBe(false);
-    desk.node.metadata.isDatabaseClockSteady = true;
-    desk.node.metadata.databaseOffsetMs = -1;
-    expect(desk.table.isDue(session)).toBe(false);
+  test("is due from its exact millisecond by the database's clock, while that is steady", async () => {
+    const fixture = await TableFixture.open();
+    await fixture.create("/a");
+    const session = await fixture.ready("/a");
+    expect(fixture.table.isDue(session)).toBe(false);
+    session.deadlineMs = fixture.clock.nowMs() + 5000;
+    await fixture.clock.advance(4999);
+    expect(fixture.table.isDue(session)).toBe(false);
+    expect(fixture.table.ready("/a")).toBe(session);
+    await fixture.clock.advance(1);
+    expect(fixture.table.isDue(session)).toBe(true);
+    fixture.node.metadata.isDatabaseClockSteady = false;
+    expect(fixture.table.isDue(session)).toBe(false);
+    fixture.node.metadata.isDatabaseClockSteady = true;
+    fixture.node.metadata.databaseOffsetMs = -1;
+    expect(fixture.table.isDue(session)).toBe(false);
   });
 
-  test("that slides does not come while somebody waits; an absolute one does", async () => {
-    const desk = await Desk.open();
-    // None slides to before a TTL behind the start.
-    await desk.clock.advance(10_000);
-    await desk.create("/sliding", { ttlSeconds: 10n });
-    await desk.create("/absolute", { expiresAtMs: desk.clock.nowMs() + 10_000 });
+  test("does not expire while a read waits if it is sliding, but does if it is fixed", async () => {
+    const fixture = await TableFixture.open();
+    // A sliding deadline is never earlier than one TTL after the node started.
+    await fixture.clock.advance(10_000);
+    await fixture.create("/sliding", { ttlSeconds: 10n });
+    await fixture.create("/absolute", { expiresAtMs: fixture.clock.nowMs() + 10_000 });
     const due: boolean[] = [];
     for (const name of ["/sliding", "/absolute"]) {
-      const session = await desk.ready(name);
-      session.deadlineMs = desk.clock.nowMs();
+      const session = await fixture.ready(name);
+      session.deadlineMs = fixture.clock.nowMs();
       const stop = new AbortController();
-      const waiting = session.waiters.wait(0, 1_000_000, stop.signal, desk.clock);
-      due.push(desk.table.isDue(session));
+      const waiting = session.waiters.wait(0, 1_000_000, stop.signal, fixture.clock);
+      due.push(fixture.table.isDue(session));
       stop.abort();
       await waiting;
-      expect(desk.table.isDue(session)).toBe(true);
+      expect(fixture.table.isDue(session)).toBe(true);
     }
     expect(due).toEqual([false, true]);
   });
 
-  test("reached has the stream removed; it is served only if the removal says that it is not due", async () => {
-    const desk = await Desk.open();
-    const streamId = await desk.create("/a");
-    const session = await desk.ready("/a");
-    session.deadlineMs = desk.clock.nowMs();
-    expect(await desk.ready("/a")).toBe(session);
-    desk.onExpire = () => false;
-    expect(await desk.codeOfReady("/a")).toBe("unavailable");
-    desk.onExpire = async () => {
-      await desk.run({ type: "delete_stream", streamId });
-      desk.table.remove(session, "deleted");
+  test("that has passed triggers an expiry, and the stream is served only if that finds it not due", async () => {
+    const fixture = await TableFixture.open();
+    const streamId = await fixture.create("/a");
+    const session = await fixture.ready("/a");
+    session.deadlineMs = fixture.clock.nowMs();
+    expect(await fixture.ready("/a")).toBe(session);
+    fixture.onExpire = () => false;
+    expect(await fixture.codeOfReady("/a")).toBe("unavailable");
+    fixture.onExpire = async () => {
+      await fixture.run({ type: "delete_stream", streamId });
+      fixture.table.remove(session, "deleted");
       return false;
     };
-    expect(await desk.codeOfReady("/a")).toBe("not_found");
-    expect(desk.expired).toEqual([session, session, session]);
+    expect(await fixture.codeOfReady("/a")).toBe("not_found");
+    expect(fixture.expired).toEqual([session, session, session]);
   });
 });
 
-describe("a removal that fails at once", () => {
-  test("is asked for once by each who waits, though each finds the stream frozen by another", async () => {
-    const desk = await Desk.open();
-    await desk.create("/a");
-    const session = await desk.ready("/a");
-    session.deadlineMs = desk.clock.nowMs();
-    desk.onExpire = () => {
-      if (desk.expired.length > 3) throw new Error("asked again");
+describe("an expiry that fails immediately", () => {
+  test("is attempted once per waiting request, even if another request has frozen the stream", async () => {
+    const fixture = await TableFixture.open();
+    await fixture.create("/a");
+    const session = await fixture.ready("/a");
+    session.deadlineMs = fixture.clock.nowMs();
+    fixture.onExpire = () => {
+      if (fixture.expired.length > 3) throw new Error("expiry was attempted again");
       const frozen = quiet().then(() => {
         if (session.frozen === frozen) session.frozen = null;
       });
       session.frozen = frozen;
       return false;
     };
-    expect(await Promise.all([1, 2, 3].map(() => desk.codeOfReady("/a")))).toEqual(Array(3).fill("unavailable"));
-    expect(desk.expired).toHaveLength(3);
+    expect(await Promise.all([1, 2, 3].map(() => fixture.codeOfReady("/a")))).toEqual(Array(3).fill("unavailable"));
+    expect(fixture.expired).toHaveLength(3);
   });
 });
 
-describe("a removal under way of a stream without a session", () => {
-  test("lets nobody open it until its outcome is applied, or it failed", async () => {
-    for (const end of ["applied", "refused", "failed"]) {
-      const desk = await Desk.open();
-      const streamId = await desk.create("/a");
+describe("a pending removal of a stream without a session", () => {
+  test("prevents it from being opened until the command is applied, rejected or fails", async () => {
+    for (const end of ["applied", "rejected", "failed"]) {
+      const fixture = await TableFixture.open();
+      const streamId = await fixture.create("/a");
       const removal = Promise.withResolvers<void>();
-      desk.table.withhold(streamId, removal.promise);
-      const code = codeOf(() => desk.table.ready("/a"));
+      fixture.table.withhold(streamId, removal.promise);
+      const code = codeOf(() => fixture.table.ready("/a"));
       for (let turn = 0; turn < 5; turn++) await quiet();
-      expect(desk.table.isNeeded(streamId)).toBe(false);
-      if (end === "applied") await desk.run({ type: "delete_stream", streamId });
+      expect(fixture.table.isNeeded(streamId)).toBe(false);
+      if (end === "applied") await fixture.run({ type: "delete_stream", streamId });
       if (end === "failed") removal.reject(new PicoError("unavailable", "withdrawn"));
       else removal.resolve();
       expect(await settled(code)).toBe(end === "applied" ? "not_found" : null);
-      expect(desk.table.size).toBe(end === "applied" ? 0 : 1);
+      expect(fixture.table.size).toBe(end === "applied" ? 0 : 1);
     }
   });
 
-  test("is waited for no longer than a proposal; of two that are open neither lifts the other", async () => {
+  test("fails requests after the proposal timeout, and two pending removals must both settle", async () => {
     for (const first of [0, 1]) {
-      const desk = await Desk.open();
-      const streamId = await desk.create("/a");
+      const fixture = await TableFixture.open();
+      const streamId = await fixture.create("/a");
       const removals = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-      for (const { promise } of removals) desk.table.withhold(streamId, promise);
+      for (const { promise } of removals) fixture.table.withhold(streamId, promise);
       removals[first]?.reject(new PicoError("unavailable", "withdrawn"));
       await quiet();
-      expect([first, desk.table.isWithheld(streamId)]).toEqual([first, true]);
-      const code = codeOf(() => desk.table.ready("/a"));
-      await desk.clock.advance(PROPOSAL_WAIT_MS - 1);
-      expect([first, desk.table.size]).toEqual([first, 0]);
-      await desk.clock.advance(1);
+      expect([first, fixture.table.isWithheld(streamId)]).toEqual([first, true]);
+      const code = codeOf(() => fixture.table.ready("/a"));
+      await fixture.clock.advance(PROPOSAL_WAIT_MS - 1);
+      expect([first, fixture.table.size]).toEqual([first, 0]);
+      await fixture.clock.advance(1);
       expect(await settled(code)).toBe("unavailable");
       removals[1 - first]?.resolve();
-      await settled(desk.ready("/a"));
-      expect(desk.table.isWithheld(streamId)).toBe(false);
+      await settled(fixture.ready("/a"));
+      expect(fixture.table.isWithheld(streamId)).toBe(false);
     }
   });
 });
 
 describe("a sweep", () => {
-  /** A session of one uploaded record that was used just now. */
+  /** Opens a just-used session with one uploaded record. */
   async function used(options: TestNodeOptions = {}) {
-    const desk = await Desk.open(options);
-    await desk.create("/a");
-    const session = await desk.ready("/a");
-    await settled(desk.append(session, "x"));
-    await settled(desk.node.engine.uploadNow());
-    session.lastUsedMs = desk.clock.monotonicMs();
-    return { desk, session };
+    const fixture = await TableFixture.open(options);
+    await fixture.create("/a");
+    const session = await fixture.ready("/a");
+    await settled(fixture.append(session, "x"));
+    await settled(fixture.node.engine.uploadNow());
+    session.lastUsedMs = fixture.clock.monotonicMs();
+    return { fixture, session };
   }
 
-  test("drops a session at its idle limit, not a millisecond before, and its log with it", async () => {
-    const { desk, session } = await used();
-    await desk.clock.advance(SESSION_IDLE_MS - 1);
-    desk.table.sweep();
-    expect(desk.table.size).toBe(1);
-    await desk.clock.advance(1);
-    desk.table.sweep();
-    expect(desk.table.size).toBe(0);
-    expect(desk.table.byName("/a")).toBeUndefined();
-    expect(desk.dropped).toEqual([session]);
-    expect(desk.node.engine.cache.streamCount).toBe(0);
-    expect(desk.node.metadata.view.streamByName("/a")?.owner).toEqual({ nodeId: 1, nodeEpoch: 1 });
+  test("drops a session and its log exactly at the idle timeout", async () => {
+    const { fixture, session } = await used();
+    await fixture.clock.advance(SESSION_IDLE_MS - 1);
+    fixture.table.sweep();
+    expect(fixture.table.size).toBe(1);
+    await fixture.clock.advance(1);
+    fixture.table.sweep();
+    expect(fixture.table.size).toBe(0);
+    expect(fixture.table.byName("/a")).toBeUndefined();
+    expect(fixture.dropped).toEqual([session]);
+    expect(fixture.node.engine.cache.streamCount).toBe(0);
+    expect(fixture.node.metadata.view.streamByName("/a")?.owner).toEqual({ nodeId: 1, nodeEpoch: 1 });
   });
 
-  test("spares a session that is waited on, frozen, or asked for since", async () => {
-    const { desk, session } = await used();
-    await desk.clock.advance(SESSION_IDLE_MS);
+  test("keeps a session that has a waiter, is frozen or was used recently", async () => {
+    const { fixture, session } = await used();
+    await fixture.clock.advance(SESSION_IDLE_MS);
     const stop = new AbortController();
-    const waiting = session.waiters.wait(1, 1_000_000, stop.signal, desk.clock);
-    desk.table.sweep();
-    expect(desk.table.size).toBe(1);
+    const waiting = session.waiters.wait(1, 1_000_000, stop.signal, fixture.clock);
+    fixture.table.sweep();
+    expect(fixture.table.size).toBe(1);
     stop.abort();
     await waiting;
     session.frozen = Promise.resolve();
-    desk.table.sweep();
-    expect(desk.table.size).toBe(1);
+    fixture.table.sweep();
+    expect(fixture.table.size).toBe(1);
     session.frozen = null;
-    void desk.table.ready("/a");
-    desk.table.sweep();
-    expect(desk.table.size).toBe(1);
-    await desk.clock.advance(SESSION_IDLE_MS);
-    desk.table.sweep();
-    expect(desk.table.size).toBe(0);
+    void fixture.table.ready("/a");
+    fixture.table.sweep();
+    expect(fixture.table.size).toBe(1);
+    await fixture.clock.advance(SESSION_IDLE_MS);
+    fixture.table.sweep();
+    expect(fixture.table.size).toBe(0);
   });
 
-  test("spares a session whose last entry is not uploaded, or not even durable", async () => {
+  test("keeps a session whose last entry is not yet durable or not yet uploaded", async () => {
     const gated = gate();
-    const { desk, session } = await used({ wal: gated.wal });
-    await desk.clock.advance(SESSION_IDLE_MS);
+    const { fixture, session } = await used({ wal: gated.wal });
+    await fixture.clock.advance(SESSION_IDLE_MS);
     gated.gated().hold();
     const request = { name: "/a", close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
     const appended = session.append({ ...request, records: [record("y")] });
     await quiet();
-    expect(desk.table.canDrop(session)).toBe(false);
-    desk.table.sweep();
+    expect(fixture.table.canDrop(session)).toBe(false);
+    fixture.table.sweep();
     gated.gated().release();
     await settled(appended);
-    expect(desk.table.canDrop(session)).toBe(false);
-    desk.table.sweep();
-    expect(desk.table.size).toBe(1);
-    await settled(desk.node.engine.uploadNow());
-    expect(desk.table.canDrop(session)).toBe(true);
-    desk.table.sweep();
-    expect(desk.table.size).toBe(0);
-    expect((await desk.ready("/a")).info().nextOffset).toBe(2);
+    expect(fixture.table.canDrop(session)).toBe(false);
+    fixture.table.sweep();
+    expect(fixture.table.size).toBe(1);
+    await settled(fixture.node.engine.uploadNow());
+    expect(fixture.table.canDrop(session)).toBe(true);
+    fixture.table.sweep();
+    expect(fixture.table.size).toBe(0);
+    expect((await fixture.ready("/a")).info().nextOffset).toBe(2);
   });
 
-  test("drops any number of idle sessions beside those that stay", async () => {
-    const desk = await Desk.open();
+  test("drops all idle sessions and keeps the others", async () => {
+    const fixture = await TableFixture.open();
     for (let at = 0; at < 40; at++) {
-      await desk.create(`/${at}`);
-      await desk.ready(`/${at}`);
+      await fixture.create(`/${at}`);
+      await fixture.ready(`/${at}`);
     }
-    await desk.clock.advance(SESSION_IDLE_MS);
-    for (let at = 0; at < 40; at += 3) void desk.table.ready(`/${at}`);
-    desk.table.sweep();
-    expect(Array.from(desk.table.sessions(), ({ entry }) => Number(entry.name.slice(1)) % 3)).toEqual(Array(14).fill(0));
-    expect(desk.dropped.length).toBe(26);
+    await fixture.clock.advance(SESSION_IDLE_MS);
+    for (let at = 0; at < 40; at += 3) void fixture.table.ready(`/${at}`);
+    fixture.table.sweep();
+    expect(Array.from(fixture.table.sessions(), ({ entry }) => Number(entry.name.slice(1)) % 3)).toEqual(Array(14).fill(0));
+    expect(fixture.dropped.length).toBe(26);
   });
 });
 
-describe("the state that a stream begins with", () => {
-  test("is empty, and for a fork its offset and the time of the last record that it inherits", async () => {
-    const desk = await Desk.open();
-    const sourceId = await desk.create("/a");
-    const source = await desk.ready("/a");
+describe("a stream's initial tail state", () => {
+  test("is empty, except that a fork has its offset and the timestamp of its last inherited record", async () => {
+    const fixture = await TableFixture.open();
+    const sourceId = await fixture.create("/a");
+    const source = await fixture.ready("/a");
     for (const at of [0, 1, 2]) {
       const request = { name: "/a", close: false, producer: null, matchTail: null, streamSeq: "s", mimeType: null };
       await settled(source.append({ ...request, streamSeq: `s${at}`, records: [record("x")] }));
-      await desk.clock.advance(1000);
+      await fixture.clock.advance(1000);
     }
-    const firstMs = desk.clock.nowMs() - 3000;
-    const { engine, metadata } = desk.node;
+    const firstMs = fixture.clock.nowMs() - 3000;
+    const { engine, metadata } = fixture.node;
     expect(await initialTailState(engine, source.entry)).toMatchObject({ nextOffset: 0, lastTimestampMs: 0, changeNumber: 0 });
     for (const offset of [0, 1, 3]) {
       const fork = { sourceId, sourceName: "/a", offset, requestedOffset: offset, requestedSubOffset: 0 };
-      const streamId = await desk.create(`/fork-${offset}`, { fork });
+      const streamId = await fixture.create(`/fork-${offset}`, { fork });
       const entry = metadata.view.streamById(streamId);
       if (entry === null) throw new Error("no fork");
       const lastTimestampMs = offset === 0 ? 0 : firstMs + (offset - 1) * 1000;
       expect(await settled(initialTailState(engine, entry))).toMatchObject({ nextOffset: offset, lastTimestampMs, streamSeq: null });
-      expect((await desk.ready(`/fork-${offset}`)).nextOffset).toBe(offset);
+      expect((await fixture.ready(`/fork-${offset}`)).nextOffset).toBe(offset);
     }
   });
 });
 
-describe("streams that remember many producers", () => {
+describe("sessions with many producers", () => {
   const fitting = SESSION_PRODUCERS_MAX / PRODUCERS_MAX;
 
-  /** A stream for each number below `count`, `/0` on, each with as many producers as it may remember; and `/small` with none, in use. */
+  /** Creates `count` streams named `/0` and up, each at the producer limit, and opens `/small`, which has no producers. */
   async function filled(count: number) {
-    const desk = await Desk.open();
-    await desk.create("/small");
-    const small = await desk.ready("/small");
+    const fixture = await TableFixture.open();
+    await fixture.create("/small");
+    const small = await fixture.ready("/small");
     const producers = new Map(
       Array.from({ length: PRODUCERS_MAX }, (_, i) => [`p${i}`, { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 0 }]),
     );
-    for (let at = 0; at < count; at++) await desk.create(`/${at}`);
-    const tailState = spyOn(desk.node.engine, "tailState").mockResolvedValue({ ...emptyTailState(), producers });
-    return { desk, small, tailState };
+    for (let at = 0; at < count; at++) await fixture.create(`/${at}`);
+    const tailState = spyOn(fixture.node.engine, "tailState").mockResolvedValue({ ...emptyTailState(), producers });
+    return { fixture, small, tailState };
   }
 
-  test("are kept only as far as their producers fit, those opened first go first, and other streams stay", async () => {
-    const { desk, small } = await filled(fitting * 2);
+  test("are dropped oldest first when over the producer budget, while other sessions stay", async () => {
+    const { fixture, small } = await filled(fitting * 2);
     for (let at = 0; at < fitting * 2; at++) {
-      await desk.ready(`/${at}`);
-      await desk.clock.advance(SESSION_IDLE_MS_MIN / 10);
+      await fixture.ready(`/${at}`);
+      await fixture.clock.advance(SESSION_IDLE_MS_MIN / 10);
     }
-    expect(desk.table.size).toBe(fitting + 1);
-    expect(desk.dropped.map(({ entry }) => entry.name)).toEqual(Array.from({ length: fitting }, (_, at) => `/${at}`));
-    expect(desk.table.byName("/small")).toBe(small);
+    expect(fixture.table.size).toBe(fitting + 1);
+    expect(fixture.dropped.map(({ entry }) => entry.name)).toEqual(Array.from({ length: fitting }, (_, at) => `/${at}`));
+    expect(fixture.table.byName("/small")).toBe(small);
   });
 
-  test("are opened and stay where all are in use, however many", async () => {
-    const { desk } = await filled(fitting + 1);
+  test("stay open over the budget while all are in use", async () => {
+    const { fixture } = await filled(fitting + 1);
     const stop = new AbortController();
     const waiting = [];
-    for (let at = 0; at <= fitting; at++) waiting.push((await desk.ready(`/${at}`)).waiters.wait(1, 1e9, stop.signal, desk.clock));
-    await desk.clock.advance(SESSION_IDLE_MS_MIN);
-    desk.table.sweep();
-    expect(desk.dropped).toEqual([]);
+    for (let at = 0; at <= fitting; at++) waiting.push((await fixture.ready(`/${at}`)).waiters.wait(1, 1e9, stop.signal, fixture.clock));
+    await fixture.clock.advance(SESSION_IDLE_MS_MIN);
+    fixture.table.sweep();
+    expect(fixture.dropped).toEqual([]);
     stop.abort();
     await Promise.all(waiting);
-    desk.table.sweep();
-    expect(desk.dropped.map(({ entry }) => entry.name)).toEqual(["/0"]);
+    fixture.table.sweep();
+    expect(fixture.dropped.map(({ entry }) => entry.name)).toEqual(["/0"]);
   });
 
-  test("count also where they came to remember them while in use", async () => {
-    const { desk, tailState } = await filled(fitting + 1);
+  test("count towards the budget even if they gained their producers after opening", async () => {
+    const { fixture, tailState } = await filled(fitting + 1);
     const { producers } = (await tailState(0)) ?? emptyTailState();
     for (let at = 0; at <= fitting; at++) {
       tailState.mockResolvedValueOnce(emptyTailState());
-      const session = await desk.ready(`/${at}`);
+      const session = await fixture.ready(`/${at}`);
       Object.defineProperty(session, "tail", { value: new TailFold({ ...emptyTailState(), producers }) });
     }
-    await desk.clock.advance(SESSION_IDLE_MS_MIN);
-    desk.table.sweep();
-    expect(desk.dropped.map(({ entry }) => entry.name)).toEqual(["/0"]);
+    await fixture.clock.advance(SESSION_IDLE_MS_MIN);
+    fixture.table.sweep();
+    expect(fixture.dropped.map(({ entry }) => entry.name)).toEqual(["/0"]);
   });
 });

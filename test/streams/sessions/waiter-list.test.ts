@@ -2,14 +2,14 @@ import { expect, test } from "bun:test";
 import { WaiterList } from "../../../src/streams/sessions/waiter-list.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
-/** A list, and how many waits of it are over. */
+/** Creates a list and a counter of the waits that have ended. */
 function makeList() {
   let ended = 0;
   const list = new WaiterList(() => (ended += 1));
   return { list, ended: () => ended };
 }
 
-test("only those whose offset the tail has passed are woken", async () => {
+test("only waiters whose offset is below the tail are woken", async () => {
   const clock = new ManualClock();
   const { list, ended } = makeList();
   const [at3, at4] = [list.wait(3, 1000, null, clock), list.wait(4, 1000, null, clock)];
@@ -23,7 +23,7 @@ test("only those whose offset the tail has passed are woken", async () => {
   expect(ended()).toBe(2);
 });
 
-test("however a wait ends, its timer and its place are free again", async () => {
+test("a wait frees its timer and leaves the list however it ends", async () => {
   const clock = new ManualClock();
   const { list, ended } = makeList();
   const abort = new AbortController();
@@ -41,7 +41,7 @@ test("however a wait ends, its timer and its place are free again", async () => 
   expect(ended()).toBe(3);
 });
 
-test("a wait whose client is gone already ends at once", async () => {
+test("a wait with an already aborted signal ends immediately", async () => {
   const clock = new ManualClock();
   const { list, ended } = makeList();
   expect(await list.wait(0, 1000, AbortSignal.abort(), clock)).toBe("timeout");
@@ -50,7 +50,7 @@ test("a wait whose client is gone already ends at once", async () => {
   expect(clock.timerCount).toBe(0);
 });
 
-test("a waiter that is taken out is told nothing, and counts as over once", () => {
+test("a removed waiter is not woken and counts as ended once", () => {
   const { list, ended } = makeList();
   const outcomes: string[] = [];
   const waiter = { offset: 1, wake: (outcome: string) => void outcomes.push(outcome) };
