@@ -1,15 +1,13 @@
 /**
- * Checked runs of bytes from data objects, by key: blocks, index leaves, and the heads of objects. The
- * least recently used go first once the bytes are more than the cache may hold.
+ * An LRU cache of verified byte ranges from data objects (blocks, index leaves and object heads), bounded by size.
  *
  * Invariants:
- * - A key is fetched once at a time: whoever asks meanwhile waits for that fetch.
- * - A fetch that fails leaves nothing behind; all who waited for it get its error, or, where it was one ahead,
- *   bring the bytes themselves.
- * - What is kept owns its memory, alone or with the other blocks of its fetch, which then leave with it: a small block
- *   never keeps a large buffer alive that is not counted.
- * - Bytes that were brought ahead and that nobody has found yet, those under way included, are at most
- *   `aheadBytesMax`: so they are few against what the cache holds, and are seldom evicted before they are used.
+ * - A key has at most one fetch in flight. Concurrent readers wait for that fetch.
+ * - A failed fetch caches nothing. Its waiters get the error or, if it was a prefetch, fetch the bytes themselves.
+ * - A cached block owns its buffer, alone or with the other blocks of its fetch, which are then evicted together. So a small
+ *   block never retains a large buffer that is not counted.
+ * - Unread prefetched bytes, including those in flight, never exceed `prefetchBytesMax`. They are a small part of the cache,
+ *   so they are rarely evicted before they are used.
  */
 import { assert } from "../../lib/assert.ts";
 import { RecentMap } from "../../lib/collections/lru-map.ts";
@@ -18,15 +16,15 @@ import { READ_AHEAD_BYTES_MAX } from "./limits.ts";
 /** The share of the block cache that read-ahead may take. */
 export const READ_AHEAD_CACHE_SHARE = 1 / 4;
 
-/** What an entry costs beside its bytes: key, array, place in the map. */
+/** The memory that an entry takes in addition to its bytes: the key, the array and the map slot. */
 const ENTRY_OVERHEAD_BYTES = 256;
-/** Blocks of one fetch that are more of the cache than this are copied apart, so that they leave one by one. */
+/** If one fetch exceeds this share of the cache, its blocks are copied so that they can be evicted individually. */
 const GROUP_SHARE_MAX = 1 / 8;
 
-/** Blocks that share a buffer, or one alone. They leave together. */
+/** One or more blocks that share a buffer and are evicted together. */
 interface Group {
   readonly keys: readonly string[];
-  /** With what their keeping costs. */
+  /** Includes the overhead per entry. */
   readonly bytes: number;
 }
 
@@ -37,13 +35,13 @@ interface Entry {
 
 interface Fetch {
   readonly blocks: Promise<readonly Uint8Array[]>;
-  /** Place of the key among the fetch's keys. */
+  /** The index of the key among the fetch's keys. */
   readonly index: number;
-  readonly isAhead: boolean;
+  readonly isPrefetch: boolean;
 }
 
-/** Bytes to bring before anybody asks for them. */
-export interface AheadKey {
+/** A block to fetch before any reader requests it. */
+export interface PrefetchKey {
   readonly key: string;
   readonly length: number;
 }
@@ -54,27 +52,27 @@ export class BlockCache {
   /** Least recently used first. */
   readonly #groups = new RecentMap<Group, null>(Number.POSITIVE_INFINITY);
   readonly #fetches = new Map<string, Fetch>();
-  /** Brought ahead, or on the way, and not found since: what each costs. */
-  readonly #ahead = new Map<string, number>();
-  #aheadBytes = 0;
-  /** Since the start, for metrics. A wait for a fetch under way counts as a hit. */
+  /** The size of each prefetched block that has not been read yet, including those in flight. */
+  readonly #prefetched = new Map<string, number>();
+  #prefetchBytes = 0;
+  /** Counters for metrics. Waiting for a fetch in flight counts as a hit. */
   hitCount = 0;
   missCount = 0;
   evictionCount = 0;
 
   constructor(readonly bytesMax: number) {}
 
-  /** Of bytes brought ahead and not found yet; 0 where the cache is too small for any. */
+  /** The limit on unread prefetched bytes. 0 if the cache is too small for prefetching. */
   get aheadBytesMax(): number {
     return Math.min(READ_AHEAD_BYTES_MAX, Math.floor(this.bytesMax * READ_AHEAD_CACHE_SHARE));
   }
 
-  /** Bytes brought ahead and not found yet, those under way included. */
+  /** Prefetched bytes that have not been read yet, including those in flight. */
   get aheadBytes(): number {
-    return this.#aheadBytes;
+    return this.#prefetchBytes;
   }
 
-  /** Bytes held, with what their keeping costs. */
+  /** Cached bytes, including the overhead per entry. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -83,17 +81,17 @@ export class BlockCache {
     return this.#entries.size;
   }
 
-  /** Keys being fetched. */
+  /** The number of keys being fetched. */
   get fetchCount(): number {
     return this.#fetches.size;
   }
 
   /**
-   * The bytes; or, where they are being fetched, a promise of them; or null where `fetch` has to bring them. The
-   * promise is one of null where they were fetched ahead and that failed: `find` tells anew what to do.
+   * Returns the cached bytes, a promise if they are being fetched, or null if the caller must `fetch` them. The promise
+   * resolves to null if a prefetch fails, and the caller should then call `find` again.
    */
   find(key: string): Uint8Array | Promise<Uint8Array | null> | null {
-    this.#forgetAhead(key);
+    this.#forgetPrefetched(key);
     const entry = this.#entries.get(key);
     if (entry !== undefined) {
       this.#groups.set(entry.group, null);
@@ -104,51 +102,51 @@ export class BlockCache {
     if (fetch === undefined) return null;
     this.hitCount += 1;
     const found = fetch.blocks.then((blocks) => blockAt(blocks, fetch.index));
-    return fetch.isAhead ? found.catch(() => null) : found;
+    return fetch.isPrefetch ? found.catch(() => null) : found;
   }
 
-  /** Whether `find` would not be null; leaves the order of use as it is. */
+  /** Whether the key is cached or being fetched. Does not change the LRU order. */
   has(key: string): boolean {
     return this.#entries.has(key) || this.#fetches.has(key);
   }
 
   /**
-   * Brings the bytes of keys that `find` does not know, in their order, by one call of `load`, which also
-   * checks them. Rejects with its error.
+   * Fetches keys that are neither cached nor in flight with one call of `load`, which must verify the bytes and return them in
+   * key order. Rejects if `load` does.
    */
   fetch(keys: readonly string[], load: () => Promise<readonly Uint8Array[]>): Promise<readonly Uint8Array[]> {
-    return this.#begin(keys, load, false);
+    return this.#startFetch(keys, load, false);
   }
 
   /**
-   * Begins to bring bytes that nobody waits for: of the keys as many, from the first on, as are not known and there
-   * is room for, which `load` is told; returns how many. What becomes of them shows in `find`.
+   * Starts a background fetch of the longest prefix of `wanted` that is not cached or in flight and fits in the prefetch
+   * budget. Passes the length of that prefix to `load`, and returns it. Readers get the bytes through `find`.
    */
-  fetchAhead(wanted: readonly AheadKey[], load: (count: number) => Promise<readonly Uint8Array[]>): number {
+  fetchAhead(wanted: readonly PrefetchKey[], load: (count: number) => Promise<readonly Uint8Array[]>): number {
     const keys: string[] = [];
     for (const { key, length } of wanted) {
       const bytes = length + ENTRY_OVERHEAD_BYTES;
-      if (this.has(key) || this.#aheadBytes + bytes > this.aheadBytesMax) break;
+      if (this.has(key) || this.#prefetchBytes + bytes > this.aheadBytesMax) break;
       keys.push(key);
-      this.#ahead.set(key, bytes);
-      this.#aheadBytes += bytes;
+      this.#prefetched.set(key, bytes);
+      this.#prefetchBytes += bytes;
     }
-    // Whoever needs the bytes brings them then, and is told what is the matter.
-    if (keys.length > 0) this.#begin(keys, () => load(keys.length), true).catch(() => {});
+    // Ignore a failure. A reader that needs the bytes fetches them again and gets the error then.
+    if (keys.length > 0) this.#startFetch(keys, () => load(keys.length), true).catch(() => {});
     return keys.length;
   }
 
-  /** Keeps bytes, checked by the caller, that came along with others; a key that is known or under way stays as it is. */
+  /** Caches verified bytes that arrived as part of another read. Does nothing if the key is cached or in flight. */
   offer(key: string, bytes: Uint8Array): void {
-    if (!this.has(key)) this.#keep([key], [ownBytes(bytes)]);
+    if (!this.has(key)) this.#insert([key], [ownBytes(bytes)]);
   }
 
-  #begin(keys: readonly string[], load: () => Promise<readonly Uint8Array[]>, isAhead: boolean): Promise<readonly Uint8Array[]> {
+  #startFetch(keys: readonly string[], load: () => Promise<readonly Uint8Array[]>, isPrefetch: boolean): Promise<readonly Uint8Array[]> {
     const blocks = Promise.resolve().then(() => this.#load(keys, load));
     this.missCount += keys.length;
     for (const [index, key] of keys.entries()) {
-      assert(!this.has(key), "a key is fetched once at a time");
-      this.#fetches.set(key, { blocks, index, isAhead });
+      assert(!this.has(key), "a key has at most one fetch in flight");
+      this.#fetches.set(key, { blocks, index, isPrefetch });
     }
     return blocks;
   }
@@ -156,24 +154,24 @@ export class BlockCache {
   async #load(keys: readonly string[], load: () => Promise<readonly Uint8Array[]>): Promise<readonly Uint8Array[]> {
     try {
       const blocks = await load();
-      assert(blocks.length === keys.length, "a fetch brings bytes for each of its keys");
+      assert(blocks.length === keys.length, "a fetch returns one block per key");
       if (fillOneBuffer(blocks) && costOf(blocks) <= this.bytesMax * GROUP_SHARE_MAX) {
-        this.#keep(keys, blocks);
+        this.#insert(keys, blocks);
         return blocks;
       }
       const owned = blocks.map(ownBytes);
-      for (const [index, key] of keys.entries()) this.#keep([key], [blockAt(owned, index)]);
+      for (const [index, key] of keys.entries()) this.#insert([key], [blockAt(owned, index)]);
       return owned;
     } catch (error) {
-      for (const key of keys) this.#forgetAhead(key);
+      for (const key of keys) this.#forgetPrefetched(key);
       throw error;
     } finally {
       for (const key of keys) this.#fetches.delete(key);
     }
   }
 
-  /** Keeps a group, unless it would push out most of the others. */
-  #keep(keys: readonly string[], blocks: readonly Uint8Array[]): void {
+  /** Caches a group, unless it would take more than half of the cache. */
+  #insert(keys: readonly string[], blocks: readonly Uint8Array[]): void {
     const group = { keys, bytes: costOf(blocks) };
     if (group.bytes > this.bytesMax / 2) return;
     for (const [index, key] of keys.entries()) this.#entries.set(key, { block: blockAt(blocks, index), group });
@@ -184,22 +182,22 @@ export class BlockCache {
 
   #evictOldest(): void {
     const group = this.#groups.oldestKey;
-    assert(group !== undefined, "bytes that count are those of a group");
+    assert(group !== undefined, "a cache with a nonzero size has a group");
     this.#groups.delete(group);
     this.#bytes -= group.bytes;
     this.evictionCount += group.keys.length;
     for (const key of group.keys) {
       this.#entries.delete(key);
-      this.#forgetAhead(key);
+      this.#forgetPrefetched(key);
     }
   }
 
-  /** The bytes are used, evicted, or never came. */
-  #forgetAhead(key: string): void {
-    const bytes = this.#ahead.get(key);
+  /** Returns a block's share of the prefetch budget once it is read or evicted, or its fetch fails. */
+  #forgetPrefetched(key: string): void {
+    const bytes = this.#prefetched.get(key);
     if (bytes === undefined) return;
-    this.#ahead.delete(key);
-    this.#aheadBytes -= bytes;
+    this.#prefetched.delete(key);
+    this.#prefetchBytes -= bytes;
   }
 }
 
@@ -207,7 +205,7 @@ function costOf(blocks: readonly Uint8Array[]): number {
   return blocks.reduce((sum, { length }) => sum + length + ENTRY_OVERHEAD_BYTES, 0);
 }
 
-/** Whether the blocks are all that a buffer holds: then it lives for nothing else. */
+/** Whether the blocks exactly fill one buffer, so that caching them retains no other memory. */
 function fillOneBuffer(blocks: readonly Uint8Array[]): boolean {
   const [first] = blocks;
   if (first === undefined || blocks.some(({ buffer }) => buffer !== first.buffer)) return false;
@@ -220,6 +218,6 @@ function ownBytes(bytes: Uint8Array): Uint8Array {
 
 function blockAt(blocks: readonly Uint8Array[], index: number): Uint8Array {
   const block = blocks[index];
-  assert(block !== undefined, "a fetch brings bytes for each of its keys");
+  assert(block !== undefined, "a fetch returns one block per key");
   return block;
 }

@@ -1,19 +1,19 @@
 /**
- * What reads have learned about data objects, so that a reader of a long stream does not ask all of them
- * again for each page. An object never changes, so what was learned of it stays true.
+ * Caches which offset ranges of a stream a data object does not contain, so that reading a long stream does not query every
+ * object again for each page. Objects are immutable, so entries never go stale.
  *
- * Bounded in number: what was learned longest ago is dropped, and learned again by whoever needs it.
+ * The number of entries is bounded. The least recently updated entry is evicted first.
  */
 import { RecentMap } from "../../lib/collections/lru-map.ts";
 
-/** What is known of one stream in one object. */
+/** What is known about one stream in one object. */
 export interface StreamGap {
-  /** The object holds nothing of the stream in `[from, to)`, */
+  /** The object has no records of the stream in `[from, to)`. */
   readonly from: number;
   readonly to: number;
-  /** nor from here on. Infinite where that is not known. */
+  /** The object has no records of the stream at or above this offset. Infinity if unknown. */
   readonly end: number;
-  /** Records of the stream have come from it. */
+  /** Whether records of the stream have been read from the object. */
   readonly isHolder: boolean;
 }
 
@@ -30,32 +30,35 @@ export class StreamGaps {
     return this.#gaps.size;
   }
 
-  /** Null where nothing is known. */
+  /** Returns null if nothing is known. */
   find(objectId: number, streamId: number): StreamGap | null {
     return this.#gaps.get(keyOf(objectId, streamId)) ?? null;
   }
 
-  /** The object may hold the stream; nothing more is known. */
+  /** Notes that the object may contain the stream. */
   noteCandidate(objectId: number, streamId: number): void {
-    this.#keep(objectId, streamId, {});
+    this.#update(objectId, streamId, {});
   }
 
-  /** The object holds nothing of the stream in `[from, to)`; an infinite `to`: nor behind. Of two gaps that do not touch the newer one is kept. */
+  /**
+   * Notes that the object has no records of the stream in `[from, to)`. `to` may be Infinity. A gap that does not touch the
+   * known gap replaces it.
+   */
   noteGap(objectId: number, streamId: number, from: number, to: number): void {
     const known = this.find(objectId, streamId) ?? UNKNOWN;
-    if (to === Number.POSITIVE_INFINITY) this.#keep(objectId, streamId, { end: Math.min(known.end, from) });
+    if (to === Number.POSITIVE_INFINITY) this.#update(objectId, streamId, { end: Math.min(known.end, from) });
     else if (known.from <= to && from <= known.to) {
-      this.#keep(objectId, streamId, { from: Math.min(known.from, from), to: Math.max(known.to, to) });
-    } else this.#keep(objectId, streamId, { from, to });
+      this.#update(objectId, streamId, { from: Math.min(known.from, from), to: Math.max(known.to, to) });
+    } else this.#update(objectId, streamId, { from, to });
   }
 
   noteHolder(objectId: number, streamId: number): void {
-    this.#keep(objectId, streamId, { isHolder: true });
+    this.#update(objectId, streamId, { isHolder: true });
   }
 
-  #keep(objectId: number, streamId: number, facts: Partial<StreamGap>): void {
+  #update(objectId: number, streamId: number, update: Partial<StreamGap>): void {
     const key = keyOf(objectId, streamId);
-    this.#gaps.set(key, { ...(this.#gaps.get(key) ?? UNKNOWN), ...facts });
+    this.#gaps.set(key, { ...(this.#gaps.get(key) ?? UNKNOWN), ...update });
   }
 }
 

@@ -1,13 +1,12 @@
 /**
- * Reads streams from data objects: head, then leaf, then block, each through the block cache and each
- * checked against what named it, so that no damage passes for data.
+ * Reads streams from data objects: first the head, then an index leaf, then a block. Each goes through the block cache and is
+ * verified against the checksum that refers to it, so corrupt bytes are never returned as data.
  *
- * Answers of every method: `object_missing` where the store does not have the object (the caller's view
- * may be old, DESIGN 6). Errors: `corrupt` with the object's key and the byte range (facts `objectKey`,
- * `start`, `end`), `incompatible`, and those of the store.
+ * Every read returns `object_missing` if the store does not have the object, since the caller's view may be stale. It throws
+ * `corrupt` (with the details `objectKey`, `start` and `end`), `incompatible`, or the store's error.
  *
- * Invariant: what comes back belongs to the stream asked for, in order of offsets, and nothing that the
- * object holds of it between the first and the last record returned is left out.
+ * Invariant: the records returned belong to the requested stream and are in offset order. None that the object has between the
+ * first and the last is omitted.
  */
 import { assert } from "../../lib/assert.ts";
 import { CallGate } from "../../lib/async/semaphore.ts";
@@ -27,45 +26,45 @@ import { decodeTailState } from "../records/tail-state-format.ts";
 import type { BlockCache } from "./block-cache.ts";
 import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX } from "./limits.ts";
 
-/** Who has waited so long for such a read to begin is answered: a store that hangs keeps their room for half a minute and more. */
+/** A large read fails after waiting this long to start. If the store hangs, the reads in flight hold the budget for 30 s or more. */
 export const LARGE_READ_WAIT_MS = 20_000;
 
 /** What a reader needs of an object's metadata entry. */
 export type ReadableObject = Pick<ObjectEntry, "objectId" | "random" | "summary">;
 
-export interface AheadOutcome {
-  /** Cached or on the way now, from the offset on and with nothing missing in between. */
+export interface ReadAheadResult {
+  /** The contiguous bytes from the offset onwards that are now cached or in flight. */
   readonly bytes: number;
-  /** That is all that the object has of the stream there. */
+  /** Whether those bytes reach the end of the stream's records in this object. */
   readonly isEnd: boolean;
 }
 
 /** Record blocks of one stream, in order. */
 interface BlockRun {
   readonly entries: IndexEntry[];
-  /** Bytes of the stream in them, from the offset asked for on, about. */
+  /** An estimate of the stream's bytes in these blocks, from the requested offset onwards. */
   bytes: number;
-  /** The one behind them; null where the stream has no more in this object. */
+  /** The block that follows, or null if the object has no more records of the stream. */
   readonly next: IndexEntry | null;
 }
 
-/** An object, as the methods pass it around. */
+/** The object being read, with its precomputed keys. */
 interface Target {
   readonly objectId: number;
   readonly key: string;
   readonly sizeBytes: number;
-  /** Of its head in the cache. */
+  /** The cache key of the object's head. */
   readonly headKey: string;
 }
 
-/** The store does not have the object. Never leaves this file. */
+/** Thrown if the store does not have the object. Always caught within this file. */
 class MissingObject extends Error {}
 
 export class DataObjectReaders {
-  /** Of heads that are in the cache: each read of a stream asks for that of each object several times. */
+  /** The parsed form of cached heads. Each read of a stream uses an object's head several times. */
   readonly #heads = new WeakMap<Uint8Array, DataObjectHead>();
   readonly #targets = new WeakMap<ReadableObject, Target>();
-  /** Hundreds of readers who ask for large records at one moment would else have all of them read into memory at once. */
+  /** Limits memory use when hundreds of readers request large records at the same time. */
   readonly #largeReads: CallGate;
 
   constructor(
@@ -78,7 +77,7 @@ export class DataObjectReaders {
     this.#largeReads = new CallGate(largeReadsBytesMax);
   }
 
-  /** For messages: which object it is, as its operator finds it in the store. */
+  /** Names the object for error messages, by its key in the store. */
   describe(object: ReadableObject): string {
     return `data object ${objectKey(this.clusterId, object)}`;
   }
@@ -88,7 +87,7 @@ export class DataObjectReaders {
     return orMissing(async () => (await this.#head(this.#target(object))).mayContain(streamId));
   }
 
-  /** The stream's tail state in this object; null where it has none. */
+  /** Returns the stream's tail state in this object, or null if it has none. */
   readTailState(object: ReadableObject, streamId: number): Promise<TailState | null | "object_missing"> {
     return orMissing(async () => {
       const target = this.#target(object);
@@ -106,10 +105,10 @@ export class DataObjectReaders {
   }
 
   /**
-   * Batches of the stream from the one that holds `fromOffset` on (where the object does not hold that
-   * offset: from the first one behind it): at least one if there is any, then about `bytesMax` bytes,
-   * at most `PAGE_BYTES_MAX` and a batch. Few do not mean that there are no more: ask again from the
-   * end of the last. None: the object has nothing of the stream at or above `fromOffset`.
+   * Returns the stream's batches, starting with the one that contains `fromOffset` or, failing that, the first one after it.
+   * Returns at least one batch if there is any, and about `bytesMax` bytes, but no more than `PAGE_BYTES_MAX` plus one batch.
+   * A short result does not mean that there are no more: call again from its end. An empty result means that the object has no
+   * records of the stream at or above `fromOffset`.
    */
   readBatches(
     object: ReadableObject,
@@ -129,7 +128,7 @@ export class DataObjectReaders {
         const blocks = only === undefined ? await this.#blocks(target, entries) : [await this.#block(target, only)];
         for (const [i, entry] of entries.entries()) collectBatches(batches, target, entry, present(blocks[i]), streamId, fromOffset);
         if (batches.length > 0 || next === null) return batches;
-        // What these blocks hold of the stream ends below the offset: it goes on in the next one.
+        // The stream's records in these blocks end below the offset, so continue with the next block.
         entries = [next];
         next = null;
       }
@@ -137,9 +136,9 @@ export class DataObjectReaders {
   }
 
   /**
-   * Begins to fetch about `bytes` of the stream from `fromOffset` on, below `endOffset`, that a sequential reader will
-   * want: by one request, as far as the cache has room for it. Waits for the index, not for what is fetched, whose
-   * failing shows to nobody. Where more than half of it is there already nothing is begun: so requests stay large.
+   * Prefetches about `bytes` of the stream in `[fromOffset, endOffset)` with one request, as far as the prefetch budget
+   * allows. Waits for the index but not for the blocks, and a failure to fetch them is ignored. To keep requests large, it
+   * fetches nothing if more than half of the bytes are already cached.
    */
   readAhead(
     object: ReadableObject,
@@ -147,7 +146,7 @@ export class DataObjectReaders {
     fromOffset: number,
     endOffset: number,
     bytes: number,
-  ): Promise<AheadOutcome | "object_missing"> {
+  ): Promise<ReadAheadResult | "object_missing"> {
     return orMissing(async () => {
       const target = this.#target(object);
       const head = await this.#head(target);
@@ -158,23 +157,23 @@ export class DataObjectReaders {
         0,
         countWhile(wanted, ({ position }) => this.cache.has(blockKey(target, position))),
       );
-      const begun = lengthOf(known) * 2 > bytes ? [] : this.#fetchAhead(target, wanted.slice(known.length));
-      return { bytes: lengthOf(known) + lengthOf(begun), isEnd: next === null && known.length + begun.length === entries.length };
+      const started = lengthOf(known) * 2 > bytes ? [] : this.#prefetch(target, wanted.slice(known.length));
+      return { bytes: lengthOf(known) + lengthOf(started), isEnd: next === null && known.length + started.length === entries.length };
     });
   }
 
-  /** Begins to fetch the first of these, as many as are neighbours and as the cache takes; returns them. */
-  #fetchAhead(target: Target, wanted: readonly IndexEntry[]): readonly IndexEntry[] {
+  /** Prefetches the leading run of adjacent blocks, as far as the budget allows, and returns the blocks that it started. */
+  #prefetch(target: Target, wanted: readonly IndexEntry[]): readonly IndexEntry[] {
     const neighbors = wanted.slice(
       0,
       countWhile(wanted, (entry, at) => at === 0 || isNextTo(wanted[at - 1], entry)),
     );
     const keys = neighbors.map(({ position, length }) => ({ key: blockKey(target, position), length }));
-    const begun = this.cache.fetchAhead(keys, (count) => this.#loadBlocks(target, neighbors.slice(0, count)));
-    return neighbors.slice(0, begun);
+    const started = this.cache.fetchAhead(keys, (count) => this.#loadBlocks(target, neighbors.slice(0, count)));
+    return neighbors.slice(0, started);
   }
 
-  /** The blocks of a stream from the one that may hold `fromOffset` on: as many as give about `bytes`. */
+  /** Finds about `bytes` of the stream's blocks, starting with the one that may contain `fromOffset`. */
   async #findRun(target: Target, head: DataObjectHead, streamId: number, fromOffset: number, bytes: number): Promise<BlockRun> {
     const run: BlockRun = { entries: [], bytes: 0, next: null };
     const firstLeafAt = Math.max(0, head.recordLeaves.lastAtOrBelow(streamId, fromOffset));
@@ -215,8 +214,8 @@ export class DataObjectReaders {
   }
 
   /**
-   * One ranged read, where filter and top index are small; else one more for what lies before. Leaves that the
-   * first read brought along are kept too: of most objects all of them.
+   * Loads the head with one ranged read, or with two if the filter and top index are large. Also caches the leaves that the
+   * first read includes, which for most objects is all of them.
    */
   async #loadHead(target: Target): Promise<readonly Uint8Array[]> {
     const readFrom = Math.max(0, target.sizeBytes - OBJECT_HEAD_READ_BYTES);
@@ -231,7 +230,7 @@ export class DataObjectReaders {
         const { position, length, checksum } = leaves.at(at);
         if (position < readFrom) break;
         const leaf = end.subarray(position - readFrom, position - readFrom + length);
-        // A damaged one is named to whoever needs it.
+        // Skip a corrupt leaf. The reader that needs it fetches it again and gets the error.
         if (leaf.length === length && checksum64(leaf) === checksum) this.cache.offer(blockKey(target, position), leaf);
       }
     }
@@ -240,7 +239,7 @@ export class DataObjectReaders {
 
   #block(target: Target, entry: IndexEntry): Uint8Array | Promise<Uint8Array> {
     const found = this.cache.find(blockKey(target, entry.position));
-    // As a rule it is there: then nothing else is made for it.
+    // The common case is a cache hit, which needs no promise.
     if (found instanceof Uint8Array) return found;
     return Promise.resolve(found).then(async (block) => block ?? present((await this.#blocks(target, [entry]))[0]));
   }
@@ -248,13 +247,13 @@ export class DataObjectReaders {
   /** The blocks, from the cache or the store. */
   async #blocks(target: Target, needed: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
     const blocks: (Uint8Array | null)[] = needed.map(() => null);
-    // More than once only where what somebody began to fetch ahead has failed.
-    while (blocks.includes(null)) await this.#bringBlocks(target, needed, blocks);
+    // Loops only if a prefetch of one of the blocks failed.
+    while (blocks.includes(null)) await this.#fillBlocks(target, needed, blocks);
     return blocks.map(present);
   }
 
-  /** Fills in the blocks that are null: one request for each run of neighbours that are not cached. */
-  async #bringBlocks(target: Target, needed: readonly IndexEntry[], blocks: (Uint8Array | null)[]): Promise<void> {
+  /** Fills in the blocks that are null, with one request per run of adjacent uncached blocks. */
+  async #fillBlocks(target: Target, needed: readonly IndexEntry[], blocks: (Uint8Array | null)[]): Promise<void> {
     const keyOf = (entry: IndexEntry) => blockKey(target, entry.position);
     const found = needed.map((entry, at) => blocks[at] ?? this.cache.find(keyOf(entry)));
     const runs: { readonly firstAt: number; readonly entries: IndexEntry[] }[] = [];
@@ -272,7 +271,7 @@ export class DataObjectReaders {
     }
   }
 
-  /** Reads neighbouring blocks at once and checks each. */
+  /** Reads adjacent blocks with one request and verifies each. */
   async #loadBlocks(target: Target, entries: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
     const start = entries[0]?.position ?? 0;
     const length = lengthOf(entries);
@@ -288,13 +287,13 @@ export class DataObjectReaders {
   }
 
   async #readLarge(target: Target, start: number, end: number): Promise<Uint8Array> {
-    const late = new AbortController();
-    const timer = this.clock.schedule(LARGE_READ_WAIT_MS, () => late.abort());
-    const isIn = await this.#largeReads.enter(late.signal, end - start);
+    const timeout = new AbortController();
+    const timer = this.clock.schedule(LARGE_READ_WAIT_MS, () => timeout.abort());
+    const isAcquired = await this.#largeReads.enter(timeout.signal, end - start);
     timer.cancel();
-    if (!isIn) {
-      const waited = `other large reads were waited for ${LARGE_READ_WAIT_MS / 1000} s`;
-      throw new PicoError("storage_failed", `data object ${target.key}, bytes ${start} to ${end}, not read: ${waited}`);
+    if (!isAcquired) {
+      const waited = `timed out after ${LARGE_READ_WAIT_MS / 1000} s waiting for other large reads`;
+      throw new PicoError("storage_failed", `cannot read data object ${target.key}, bytes ${start} to ${end}: ${waited}`);
     }
     try {
       return await this.#read(target, start, end);
@@ -325,7 +324,7 @@ export class DataObjectReaders {
 }
 
 function present(block: Uint8Array | null | undefined): Uint8Array {
-  assert(block !== null && block !== undefined, "every block asked for is there, or the fetch has failed");
+  assert(block !== null && block !== undefined, "a successful fetch returns every requested block");
   return block;
 }
 
@@ -338,7 +337,7 @@ async function orMissing<Result>(read: () => Promise<Result>): Promise<Result | 
   }
 }
 
-/** Runs a check of bytes of an object; its error then names the object and the bytes, also as facts. */
+/** Runs a check on bytes of an object, and adds the object's key and the byte range to any error that it throws. */
 function checked<Result>(target: Target, start: number, end: number, check: (what: string) => Result): Result {
   try {
     return check(`data object ${target.key}, bytes ${start} to ${end}`);
@@ -348,7 +347,7 @@ function checked<Result>(target: Target, start: number, end: number, check: (wha
   }
 }
 
-/** How many bytes a stream has from an offset on in a block, guessed from the next block, which begins with the same stream. */
+/** Estimates the stream's bytes in a block from an offset onwards, using the next block, which starts with the same stream. */
 function usefulBytes(block: IndexEntry, next: IndexEntry, streamId: number, fromOffset: number): number {
   if (block.streamId !== streamId) return 0;
   if (fromOffset <= block.offset) return block.length;
@@ -368,7 +367,7 @@ function collectBatches(
     const part = findPart(block, streamId, what);
     for (let at = part?.start ?? 0; part !== null && at < part.end; ) {
       const batch = new RecordBatchView(block, at);
-      if (batch.end > part.end) throw new PicoError("corrupt", `${what}: a batch reaches into another part`, { where: what });
+      if (batch.end > part.end) throw new PicoError("corrupt", `${what}: a batch extends past the end of its part`, { where: what });
       if (batch.endOffset > fromOffset) batches.push(batch);
       at = batch.end;
     }
@@ -379,7 +378,7 @@ function lengthOf(entries: readonly IndexEntry[]): number {
   return entries.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** How many items, from the first on. */
+/** Counts the leading items that satisfy the predicate. */
 function countWhile<T>(items: readonly T[], holds: (item: T, at: number) => boolean): number {
   const at = items.findIndex((item, index) => !holds(item, index));
   return at < 0 ? items.length : at;

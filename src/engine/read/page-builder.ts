@@ -1,6 +1,6 @@
 /**
- * Collects the slices of one page: consecutive records up to a number of records and of bytes. Records and headers that are
- * empty count for no byte, and cost time and memory all the same: their framing has a bound of its own.
+ * Collects the slices of one page: consecutive records, up to a record limit and a byte limit. Empty records and headers count
+ * as zero bytes but still cost time and memory, so framing has its own limit.
  */
 import { assert } from "../../lib/assert.ts";
 import { PAGE_FRAMING_BYTES_MAX } from "../../lib/limits.ts";
@@ -25,9 +25,9 @@ export class PageBuilder {
 
   constructor(
     from: number,
-    /** The page ends here at the latest. */
+    /** The offset at which the page ends at the latest. */
     readonly end: number,
-    /** 0: no bound. */
+    /** 0 means no limit. */
     recordsMax: number,
     /** The first record is taken even if it is larger. */
     bytesMax: number,
@@ -43,12 +43,12 @@ export class PageBuilder {
     return this.#bytesLeft;
   }
 
-  /** What is stored beside names, values and bodies: two bytes at least for each record and each header. */
+  /** The stored bytes other than names, values and bodies: at least two per record and per header. */
   get framingBytes(): number {
     return PAGE_FRAMING_BYTES_MAX - this.#framingLeft;
   }
 
-  /** Takes what fits of a batch that holds the offset `next`, up to `limit`: what lies beyond belongs to another stream. */
+  /** Adds as many records as fit from a batch that contains the offset `next`. Offsets from `limit` on belong to another stream. */
   take(batch: RecordBatchView, limit = this.end): void {
     assert(batch.baseOffset <= this.next && this.next < batch.endOffset, "the batch holds the next record of the page");
     const from = this.next;
@@ -62,7 +62,7 @@ export class PageBuilder {
       this.#bytesLeft -= fit.sizeBytes;
       this.#framingLeft -= fit.framingBytes;
     }
-    const isRoomLeft = this.#recordsLeft > 0 && this.#bytesLeft > 0 && this.#framingLeft > 0;
-    this.isFull = this.next < last || this.next >= this.end || !isRoomLeft;
+    const hasCapacity = this.#recordsLeft > 0 && this.#bytesLeft > 0 && this.#framingLeft > 0;
+    this.isFull = this.next < last || this.next >= this.end || !hasCapacity;
   }
 }

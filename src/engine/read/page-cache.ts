@@ -1,47 +1,47 @@
 /**
- * Pages that are kept for readers who ask for the same one: many at a tail, many that catch up from the
- * start. Each holder keeps its last page by itself; this bounds them all together. The oldest go first.
+ * Bounds the total memory of pages that are cached for readers who request the same page, such as many readers at a tail or
+ * catching up from the start. Each holder stores its own last page. The oldest pages are evicted first.
  *
- * A page shares memory with WAL segments and fetched blocks. These live as long as it does, whatever cache has evicted
- * them: so it counts with all of them, however little it takes of each.
+ * A page shares memory with WAL segments and fetched blocks, and retains them even after other caches have evicted them. So it
+ * is charged for those buffers in full, however little of each it uses.
  */
 import { assert } from "../../lib/assert.ts";
 import { RecentMap } from "../../lib/collections/lru-map.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { PageSlice } from "./page-builder.ts";
 
-/** Pages of all streams together that are kept for readers who ask for the same one. */
-const KEPT_PAGES_BYTES_MAX = 32 * MIB;
+/** The size limit for the cached pages of all streams together. */
+const PAGE_CACHE_BYTES_MAX = 32 * MIB;
 
-/** What a kept page costs beside its bytes. */
+/** The memory that a cached page takes in addition to its bytes. */
 const PAGE_OVERHEAD_BYTES = 512;
 
-/** Keeps one page at a time, and lets go of it when told to. */
+/** Holds one page at a time and releases it on request. */
 export interface PageHolder {
   releasePage(): void;
 }
 
 export class KeptPages {
-  /** What the page of each holder counts with, oldest first. */
+  /** The size charged for each holder's page, oldest first. */
   readonly #pages = new RecentMap<PageHolder, number>(Number.POSITIVE_INFINITY);
   #sizeBytes = 0;
 
-  constructor(readonly sizeBytesMax = KEPT_PAGES_BYTES_MAX) {}
+  constructor(readonly sizeBytesMax = PAGE_CACHE_BYTES_MAX) {}
 
-  /** Bytes that the pages keep in memory, about. */
+  /** An estimate of the memory that the pages retain. */
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
 
   /**
-   * Notes that `holder` keeps a page of these slices in place of its last one, with `encodedBytes` for what is encoded of
-   * it, and makes the oldest holders let go of theirs where that is too much.
+   * Notes that `holder` has replaced its page with one made of `slices`, whose encoded form takes `encodedBytes`. Evicts the
+   * oldest pages if the cache is then over its limit.
    */
   add(holder: PageHolder, slices: readonly PageSlice[], encodedBytes: number): void {
     this.remove(holder);
     const sizeBytes = bufferBytesOf(slices) + encodedBytes + PAGE_OVERHEAD_BYTES;
     if (sizeBytes > this.sizeBytesMax) {
-      // Not at the cost of all others.
+      // Do not evict every other page for one that cannot fit.
       holder.releasePage();
       return;
     }
@@ -49,20 +49,20 @@ export class KeptPages {
     this.#sizeBytes += sizeBytes;
     while (this.#sizeBytes > this.sizeBytesMax) {
       const oldest = this.#pages.oldestKey;
-      assert(oldest !== undefined, "bytes that count are those of a page");
+      assert(oldest !== undefined, "a cache with a nonzero size has a page");
       this.remove(oldest);
       oldest.releasePage();
     }
   }
 
-  /** `holder` keeps no page any more. */
+  /** Notes that `holder` no longer has a page. */
   remove(holder: PageHolder): void {
     this.#sizeBytes -= this.#pages.get(holder) ?? 0;
     this.#pages.delete(holder);
   }
 }
 
-/** Of all buffers that the slices lie in; those in the same one are neighbours. */
+/** Sums the sizes of the buffers under the slices. Slices that share a buffer are adjacent. */
 function bufferBytesOf(slices: readonly PageSlice[]): number {
   let sum = 0;
   let last: ArrayBufferLike | null = null;

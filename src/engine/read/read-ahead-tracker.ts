@@ -1,31 +1,31 @@
 /**
- * Who reads streams from front to back, in pages: a reader is known by where its last page ended, since the
- * next one begins there. What asks for the first page of a stream, or for pages here and there, is none.
+ * Detects sequential readers. A reader is identified by the offset at which its last page ended, because its next page starts
+ * there. A first page or a random access does not count as sequential.
  *
- * Only a guess at what will be wanted next: a reader that is forgotten, or taken for another one at the same
- * offset, costs a request or a few bytes. Bounded in number; the one that has not read for longest goes first.
+ * This is only a heuristic. Forgetting a reader, or confusing two at the same offset, costs one request or a few bytes. The
+ * number of readers is bounded, and the least recently active one is evicted first.
  */
 
 import { RecentMap } from "../../lib/collections/lru-map.ts";
 import { READ_AHEAD_WINDOW_BYTES } from "./limits.ts";
 
-/** One reader, from page to page. Bytes are counted from the beginning of its first one. */
+/** The state of one sequential reader. Byte positions count from the start of its first page. */
 export class SequentialRead {
-  /** Of all pages so far. */
+  /** The total size of its pages so far. */
   readBytes = 0;
-  /** Up to here it is fetched, as far as is known. */
-  aheadUntil = 0;
-  /** Somebody looks what to fetch. */
-  isLooking = false;
+  /** The position up to which data is believed to be prefetched. */
+  prefetchedUntil = 0;
+  /** True while the index is being read to decide what to prefetch. */
+  isPlanning = false;
 
-  /** What to have ahead of it: as much as it has read, so that who stops early has cost little. */
+  /** How much to prefetch: as much as the reader has read, so that one that stops early wastes little. */
   get windowBytes(): number {
     return Math.min(this.readBytes, READ_AHEAD_WINDOW_BYTES);
   }
 
-  /** Whether at most half of that is ahead of it, as far as is known. */
+  /** True if at most half of the window is prefetched and no prefetch is being planned. */
   get isDue(): boolean {
-    return !this.isLooking && (this.aheadUntil - this.readBytes) * 2 <= this.windowBytes;
+    return !this.isPlanning && (this.prefetchedUntil - this.readBytes) * 2 <= this.windowBytes;
   }
 }
 
@@ -40,7 +40,7 @@ export class SequentialReads {
     return this.#reads.size;
   }
 
-  /** The reader whose last page ended at `offset`; null where there is none. */
+  /** Removes and returns the reader whose last page ended at `offset`, or null if there is none. */
   take(streamId: number, offset: number): SequentialRead | null {
     const key = keyOf(streamId, offset);
     const read = this.#reads.get(key);
@@ -48,7 +48,7 @@ export class SequentialReads {
     return read ?? null;
   }
 
-  /** Its page ends at `offset`. Of several readers that stand there the one that has read most is remembered. */
+  /** Notes that the reader's page ended at `offset`. If several readers are there, keeps the one that has read the most. */
   note(streamId: number, offset: number, read: SequentialRead): void {
     const key = keyOf(streamId, offset);
     const other = this.#reads.get(key);

@@ -1,6 +1,6 @@
 /**
- * Which live data objects hold a stream, for operators: a search that no request of a stream waits for. It
- * asks the newest objects first, some at a time, and ends when it has told enough.
+ * Finds the live data objects that contain a stream, for the admin API. No stream request waits for this search. It reads the
+ * newest objects first, a few at a time, and stops when it has enough results.
  */
 
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
@@ -12,25 +12,25 @@ import type { TailState } from "../records/tail-state.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
 import type { DataObjectReaders } from "./object-reader.ts";
 
-/** Data objects that are asked for a stream on behalf of an operator. */
+/** The most data objects that one search reads. */
 export const HOLDING_LOOKS_MAX = 256;
 
 export interface StreamHolding {
   readonly object: ObjectEntry;
-  /** First offset that it holds; null where it holds the tail state alone. */
+  /** The stream's first offset in the object, or null if the object has only its tail state. */
   readonly startOffset: number | null;
-  /** The stream's tail as of this object; null where the stream goes on in another object of its run. */
+  /** The stream's tail as of this object, or null if the stream continues in another object of the same run. */
   readonly endOffset: number | null;
 }
 
 export interface StreamHoldings {
-  /** The newest tail state in the objects asked; null where they have none. */
+  /** The newest tail state in the objects that were read, or null if they have none. */
   readonly tail: TailState | null;
   /** Newest first. */
   readonly holdings: readonly StreamHolding[];
-  /** Live objects whose range covers the stream: at least as many as hold it. */
+  /** The number of live objects whose range covers the stream. An upper bound on the number that contain it. */
   readonly coveringCount: number;
-  /** Every one of them was asked. */
+  /** Whether all of the covering objects were read. */
   readonly isComplete: boolean;
 }
 
@@ -39,19 +39,19 @@ interface Found {
   readonly holding: StreamHolding;
 }
 
-/** Searches of the view's objects, where they are replaced meanwhile. */
+/** How many times to search if objects are replaced during the search. */
 const SEARCHES_MAX = 3;
 
-/** The store does not have an object that the view named. */
-class Missing extends Error {
+/** Thrown if the store does not have an object that is in the view. */
+class MissingObject extends Error {
   constructor(readonly object: ObjectEntry) {
     super();
   }
 }
 
 /**
- * Throws `corrupt` for damage, and for an object that is missing though the newest view holds it to be live;
- * `unavailable` where objects are replaced faster than they can be asked; and what store and database throw.
+ * Throws `corrupt` if an object is corrupt, or is missing although it is live in the newest view. Throws `unavailable` if
+ * objects are replaced faster than they can be read. Errors from the store and the database are passed on.
  */
 export async function findStreamHoldings(
   metadata: Pick<Metadata, "view" | "catchUp">,
@@ -63,15 +63,15 @@ export async function findStreamHoldings(
     try {
       return await searchOnce(metadata.view, readers, streamId, holdingsMax);
     } catch (error) {
-      if (!(error instanceof Missing)) throw error;
-      // It may have been replaced since the view was asked: then what replaced it has to be asked too.
+      if (!(error instanceof MissingObject)) throw error;
+      // The object may have been compacted since the view was read. If so, search again to include its replacement.
       await metadata.catchUp();
       if (metadata.view.object(error.object.objectId)?.state !== "live") continue;
       const what = readers.describe(error.object);
       throw new PicoError("corrupt", `stream ${streamId}: ${what} is missing from the store`, { where: what });
     }
   }
-  const message = `stream ${streamId}: its data objects are replaced faster than they can be asked; try again`;
+  const message = `stream ${streamId}: its data objects are being replaced faster than they can be read; try again`;
   throw new PicoError("unavailable", message, { retryAfterSeconds: 1 });
 }
 
@@ -79,26 +79,26 @@ async function searchOnce(view: View, readers: DataObjectReaders, streamId: numb
   const covering = view.liveObjectsOf(streamId);
   const holdings: StreamHolding[] = [];
   let tail: TailState | null = null;
-  let looks = 0;
-  const isEnough = () => looks >= HOLDING_LOOKS_MAX || (tail !== null && holdings.length >= holdingsMax);
-  while (looks < covering.length && !isEnough()) {
-    const group = covering.slice(looks, looks + OBJECT_READS_MAX);
-    looks += group.length;
-    const found = await mapConcurrently(group, OBJECT_READS_MAX, (object) => look(readers, object, streamId));
+  let inspectedCount = 0;
+  const isEnough = () => inspectedCount >= HOLDING_LOOKS_MAX || (tail !== null && holdings.length >= holdingsMax);
+  while (inspectedCount < covering.length && !isEnough()) {
+    const group = covering.slice(inspectedCount, inspectedCount + OBJECT_READS_MAX);
+    inspectedCount += group.length;
+    const found = await mapConcurrently(group, OBJECT_READS_MAX, (object) => inspectObject(readers, object, streamId));
     for (const held of found) {
       if (held === null) continue;
       if (held.tail !== null && held.tail.changeNumber > (tail?.changeNumber ?? -1)) tail = held.tail;
       if (holdings.length < holdingsMax) holdings.push(held.holding);
     }
   }
-  return { tail, holdings, coveringCount: covering.length, isComplete: looks >= covering.length };
+  return { tail, holdings, coveringCount: covering.length, isComplete: inspectedCount >= covering.length };
 }
 
-/** What one object holds of the stream; null for nothing. */
-async function look(readers: DataObjectReaders, object: ObjectEntry, streamId: number): Promise<Found | null> {
+/** Returns what one object contains of the stream, or null if it contains nothing. */
+async function inspectObject(readers: DataObjectReaders, object: ObjectEntry, streamId: number): Promise<Found | null> {
   const tail = await readers.readTailState(object, streamId);
   const batches = tail === "object_missing" ? tail : await readers.readBatches(object, streamId, 0, 1);
-  if (tail === "object_missing" || batches === "object_missing") throw new Missing(object);
+  if (tail === "object_missing" || batches === "object_missing") throw new MissingObject(object);
   const [first] = batches;
   if (tail === null && first === undefined) return null;
   return { tail, holding: { object, startOffset: first?.baseOffset ?? null, endOffset: tail?.nextOffset ?? null } };

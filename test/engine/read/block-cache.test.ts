@@ -7,13 +7,13 @@ function block(fill: number): Uint8Array {
   return new Uint8Array(44).fill(fill);
 }
 
-/** A load that a test ends when it wants to. */
+/** Creates a load that the test settles by hand. */
 function pendingLoad() {
   const { promise, resolve, reject } = Promise.withResolvers<readonly Uint8Array[]>();
   return { load: () => promise, resolve, reject };
 }
 
-test("what was fetched is found, and is a copy that owns its memory", async () => {
+test("a fetched block is cached as a copy that owns its memory", async () => {
   const cache = new BlockCache(10_000);
   const large = new Uint8Array(5000).fill(1);
   const [first] = await cache.fetch(["a", "b"], async () => [large.subarray(0, 10), large.subarray(10, 30)]);
@@ -27,7 +27,7 @@ test("what was fetched is found, and is a copy that owns its memory", async () =
 describe("blocks that fill one buffer", () => {
   const views = (buffer: Uint8Array) => [buffer.subarray(0, 44), buffer.subarray(44, 88)];
 
-  test("are kept as they came, and leave together, when neither was found for longest", async () => {
+  test("are cached without copying and are evicted together once the group is least recently used", async () => {
     const cache = new BlockCache(16 * ENTRY_BYTES);
     const blocks = views(new Uint8Array(88).fill(1));
     expect(await cache.fetch(["a", "b"], async () => blocks)).toBe(blocks);
@@ -35,7 +35,7 @@ describe("blocks that fill one buffer", () => {
     expect(cache.find("a")).toBe(blocks[0] ?? null);
     expect(cache.bytes).toBe(2 * ENTRY_BYTES);
     for (let at = 0; at < 14; at++) await cache.fetch([`x${at}`], async () => [block(1)]);
-    // Found: the other one of the buffer stays with it.
+    // Using one block keeps the whole group.
     await cache.find("b");
     await cache.fetch(["y"], async () => [block(1)]);
     expect(["a", "b", "x0"].map((key) => cache.has(key))).toEqual([true, true, false]);
@@ -47,7 +47,7 @@ describe("blocks that fill one buffer", () => {
     expect([cache.bytes, cache.count, cache.evictionCount]).toEqual([16 * ENTRY_BYTES, 16, 3]);
   });
 
-  test("are copied apart where they are much of the cache, or not all of the buffer", async () => {
+  test("are copied if they take a large share of the cache or do not fill the buffer", async () => {
     for (const [bytesMax, length] of [
       [16 * ENTRY_BYTES - 1, 88],
       [16 * ENTRY_BYTES, 89],
@@ -59,7 +59,7 @@ describe("blocks that fill one buffer", () => {
   });
 });
 
-test("who asks while a key is fetched gets the same fetch", async () => {
+test("concurrent readers of a key share one fetch", async () => {
   const cache = new BlockCache(10_000);
   const pending = pendingLoad();
   const leader = cache.fetch(["a", "b"], pending.load);
@@ -72,7 +72,7 @@ test("who asks while a key is fetched gets the same fetch", async () => {
   expect(cache.fetchCount).toBe(0);
 });
 
-test("a failed fetch fails all who waited and leaves nothing behind", async () => {
+test("a failed fetch fails all its waiters and caches nothing", async () => {
   const cache = new BlockCache(10_000);
   const pending = pendingLoad();
   const outcomes = Promise.allSettled([cache.fetch(["a", "b"], pending.load), cache.find("a"), cache.find("b")]);
@@ -80,14 +80,14 @@ test("a failed fetch fails all who waited and leaves nothing behind", async () =
   expect((await outcomes).map((outcome) => outcome.status)).toEqual(["rejected", "rejected", "rejected"]);
   expect([cache.fetchCount, cache.count, cache.bytes, cache.has("a")]).toEqual([0, 0, 0, false]);
   const throwing = () => {
-    throw new Error("at once");
+    throw new Error("synchronous failure");
   };
-  await expect(cache.fetch(["a"], throwing)).rejects.toThrow("at once");
+  await expect(cache.fetch(["a"], throwing)).rejects.toThrow("synchronous failure");
   await cache.fetch(["b"], async () => [block(1)]);
   expect([cache.fetchCount, cache.count]).toEqual([0, 1]);
 });
 
-test("the least recently used go first, and the bytes stay within the limit", async () => {
+test("the least recently used blocks are evicted first, and the size stays within the limit", async () => {
   const cache = new BlockCache(3 * ENTRY_BYTES);
   for (const key of ["a", "b", "c"]) await cache.fetch([key], async () => [block(1)]);
   expect(cache.count).toBe(3);
@@ -98,7 +98,7 @@ test("the least recently used go first, and the bytes stay within the limit", as
   expect([cache.hitCount, cache.missCount, cache.evictionCount]).toEqual([1, 4, 1]);
 });
 
-test("a block of more than half the cache is given and not kept", async () => {
+test("a block larger than half the cache is returned but not cached", async () => {
   const cache = new BlockCache(1000);
   await cache.fetch(["fits"], async () => [new Uint8Array(244)]);
   const [large] = await cache.fetch(["large"], async () => [new Uint8Array(245)]);
@@ -106,21 +106,21 @@ test("a block of more than half the cache is given and not kept", async () => {
   expect([cache.has("fits"), cache.has("large")]).toEqual([true, false]);
 });
 
-describe("bytes that are brought ahead", () => {
-  /** Room for two ahead. */
+describe("prefetches", () => {
+  /** Gives a prefetch budget of two blocks. */
   const CACHE_BYTES = (2 * ENTRY_BYTES) / READ_AHEAD_CACHE_SHARE;
   const wanted = (...keys: string[]) => keys.map((key) => ({ key, length: 44 }));
   const loadAll = async (count: number) => Array.from({ length: count }, () => block(7));
 
-  test("are bounded while they are under way and until somebody finds them", async () => {
+  test("count against the budget while in flight and until they are read", async () => {
     const cache = new BlockCache(CACHE_BYTES);
     const pending = pendingLoad();
     const counts: number[] = [];
-    const begun = cache.fetchAhead(wanted("a", "b", "c"), (count) => {
+    const started = cache.fetchAhead(wanted("a", "b", "c"), (count) => {
       counts.push(count);
       return pending.load();
     });
-    expect([begun, cache.aheadBytes, cache.fetchCount]).toEqual([2, 2 * ENTRY_BYTES, 2]);
+    expect([started, cache.aheadBytes, cache.fetchCount]).toEqual([2, 2 * ENTRY_BYTES, 2]);
     expect(cache.fetchAhead(wanted("c"), loadAll)).toBe(0);
     const waiting = cache.find("a");
     pending.resolve([block(1), block(2)]);
@@ -134,7 +134,7 @@ describe("bytes that are brought ahead", () => {
     expect([cache.aheadBytes, cache.count, cache.missCount]).toEqual([0, 3, 3]);
   });
 
-  test("end where a key is known, and make room once they are evicted", async () => {
+  test("stop at a cached key and free their budget when evicted", async () => {
     const cache = new BlockCache(CACHE_BYTES);
     await cache.fetch(["b"], async () => [block(1)]);
     expect(cache.fetchAhead(wanted("a", "b", "c"), loadAll)).toBe(1);
@@ -145,7 +145,7 @@ describe("bytes that are brought ahead", () => {
     expect([cache.has("a"), cache.aheadBytes]).toEqual([false, 0]);
   });
 
-  test("that fail leave nothing behind, and whoever waited is told to bring them", async () => {
+  test("that fail cache nothing, and their waiters must fetch the blocks themselves", async () => {
     const cache = new BlockCache(CACHE_BYTES);
     const pending = pendingLoad();
     expect(cache.fetchAhead(wanted("a", "b"), pending.load)).toBe(2);
@@ -157,7 +157,7 @@ describe("bytes that are brought ahead", () => {
     expect(cache.find("a")).toEqual(block(1));
   });
 
-  test("are none where the cache is too small for any", () => {
+  test("are skipped if the cache is too small", () => {
     for (const bytesMax of [0, 1, ENTRY_BYTES]) {
       const cache = new BlockCache(bytesMax);
       expect(cache.fetchAhead(wanted("a"), loadAll)).toBe(0);

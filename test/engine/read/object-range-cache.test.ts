@@ -3,7 +3,7 @@ import { StreamGaps } from "../../../src/engine/read/object-range-cache.ts";
 
 const INFINITE = Number.POSITIVE_INFINITY;
 
-test("gaps that touch become one, of others the newer is kept, and what is known of the end stays beside them", () => {
+test("touching gaps are merged, a separate gap replaces the old one, and the known end is kept", () => {
   const gaps = new StreamGaps(10);
   expect(gaps.find(1, 1)).toBeNull();
   gaps.noteGap(1, 1, 5, 10);
@@ -24,7 +24,7 @@ test("gaps that touch become one, of others the newer is kept, and what is known
   expect(gaps.find(2, 1)).toBeNull();
 });
 
-test("what was learned longest ago goes first", () => {
+test("the least recently updated entry is evicted first", () => {
   const gaps = new StreamGaps(2);
   gaps.noteGap(1, 1, 0, 1);
   gaps.noteGap(2, 1, 0, 1);

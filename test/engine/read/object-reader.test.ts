@@ -10,14 +10,14 @@ import { buildObjects, CLUSTER_ID, namedStream, ReadOnlyStore, readersOf, type S
 import { Chance, readable } from "../records/record-fixtures.ts";
 
 const NO_END = Number.MAX_SAFE_INTEGER;
-/** Of the records of `putLarge`. */
-const READ_AT_ONCE = 4;
-const READS_BYTES_MAX = (READ_AT_ONCE + 0.5) * LARGE_READ_BYTES_MIN;
+/** How many records of `putLarge` fit in the large-read budget. */
+const CONCURRENT_READS = 4;
+const READS_BYTES_MAX = (CONCURRENT_READS + 0.5) * LARGE_READ_BYTES_MIN;
 const SMALL = { blockBytesTarget: 300, leafBytes: 128 };
 
 function oneObject(streams: readonly StreamInput[], options: Parameters<typeof buildObjects>[1] = SMALL): SealedDataObject {
   const [object, ...others] = buildObjects(streams, options);
-  if (object === undefined || others.length > 0) throw new Error("not one object");
+  if (object === undefined || others.length > 0) throw new Error("expected exactly one object");
   return object;
 }
 
@@ -26,9 +26,9 @@ function storeOf(object: SealedDataObject): { readonly store: ReadOnlyStore; rea
   return { store, object: store.put(object) };
 }
 
-/** Everything that a reader can be asked about the streams, as plain data; an error as its code. */
-async function answers(readers: DataObjectReaders, object: ReadableObject, streamIds: readonly number[]): Promise<unknown[]> {
-  const answer = async (read: Promise<unknown>) => {
+/** Runs every kind of read on the streams and returns the results as plain data, with errors as their codes. */
+async function readResults(readers: DataObjectReaders, object: ReadableObject, streamIds: readonly number[]): Promise<unknown[]> {
+  const result = async (read: Promise<unknown>) => {
     try {
       return await read;
     } catch (error) {
@@ -40,10 +40,10 @@ async function answers(readers: DataObjectReaders, object: ReadableObject, strea
   };
   const all: unknown[] = [];
   for (const streamId of streamIds) {
-    all.push(await answer(readers.mayContain(object, streamId)));
-    all.push(await answer(readers.readTailState(object, streamId)));
+    all.push(await result(readers.mayContain(object, streamId)));
+    all.push(await result(readers.readTailState(object, streamId)));
     all.push(
-      await answer(
+      await result(
         readers
           .readBatches(object, streamId, 0, 1e9)
           .then((batches) => (batches === "object_missing" ? batches : readable(batches.flatMap((batch) => [...batch.records()])))),
@@ -53,7 +53,7 @@ async function answers(readers: DataObjectReaders, object: ReadableObject, strea
   return all;
 }
 
-describe("a damaged data object", () => {
+describe("a corrupt data object", () => {
   const streams = [
     namedStream(3, 0, 2),
     namedStream(4, 7, 30),
@@ -62,34 +62,34 @@ describe("a damaged data object", () => {
   ];
   const streamIds = [3, 4, 5, 6, 9];
 
-  test("with a flipped bit, in any byte, is corrupt for some reads and right for all others", async () => {
+  test("with a flipped bit in any byte fails some reads as corrupt and returns correct data for the others", async () => {
     for (const level of [0, 1]) {
       const whole = oneObject(streams, { ...SMALL, level });
       const { store, object } = storeOf(whole);
-      const expected = await answers(readersOf(store).readers, object, streamIds);
+      const expected = await readResults(readersOf(store).readers, object, streamIds);
       for (let at = 0; at < whole.bytes.length; at++) {
         const bytes = whole.bytes.slice();
         bytes[at] = (bytes[at] ?? 0) ^ (1 << ((at * 5) % 8));
         store.put({ ...whole, bytes });
-        const found = await answers(readersOf(store).readers, object, streamIds);
-        const wrong = found.filter((answer, i) => !Bun.deepEquals(answer, expected[i]));
-        expect(wrong.every((answer) => answer === "corrupt")).toBe(true);
+        const found = await readResults(readersOf(store).readers, object, streamIds);
+        const wrong = found.filter((result, i) => !Bun.deepEquals(result, expected[i]));
+        expect(wrong.every((result) => result === "corrupt")).toBe(true);
         expect(wrong.length > 0).toBe(at >= 8);
       }
     }
   }, 60_000);
 
-  test("that was cut, at any byte, is corrupt for every read", async () => {
+  test("that is truncated at any byte fails every read as corrupt", async () => {
     const whole = oneObject(streams);
     const { store, object } = storeOf(whole);
     for (let length = 0; length < whole.bytes.length; length += 7) {
       store.put({ ...whole, bytes: whole.bytes.slice(0, length) });
-      const found = await answers(readersOf(store).readers, object, streamIds);
-      expect(found.every((answer) => answer === "corrupt")).toBe(true);
+      const found = await readResults(readersOf(store).readers, object, streamIds);
+      expect(found.every((result) => result === "corrupt")).toBe(true);
     }
   });
 
-  test("that is another object, whole, is corrupt for every read", async () => {
+  test("that was replaced by another intact object fails every read as corrupt", async () => {
     const { store, object } = storeOf(oneObject(streams));
     const others = [
       oneObject(streams, { ...SMALL, clusterId: "cluster1" }),
@@ -97,26 +97,26 @@ describe("a damaged data object", () => {
     ];
     for (const other of others) {
       store.put(other);
-      expect((await answers(readersOf(store).readers, object, streamIds)).every((answer) => answer === "corrupt")).toBe(true);
+      expect((await readResults(readersOf(store).readers, object, streamIds)).every((result) => result === "corrupt")).toBe(true);
     }
     const renamed = { ...object, objectId: 2 };
     store.put({ ...oneObject(streams), summary: { ...oneObject(streams).summary, objectId: 2 } });
     await expect(readersOf(store).readers.readTailState(renamed, 3)).rejects.toThrow(expect.objectContaining({ code: "corrupt" }));
   });
 
-  test("whose block is that of another object is corrupt", async () => {
+  test("with a block from another object fails as corrupt", async () => {
     const whole = oneObject([namedStream(3, 0, 40)]);
     const other = oneObject([namedStream(4, 0, 40)]);
     const { store, object } = storeOf(whole);
     const bytes = whole.bytes.slice();
     bytes.set(other.bytes.subarray(0, 200));
     store.put({ ...whole, bytes });
-    expect((await answers(readersOf(store).readers, object, [3]))[2]).toBe("corrupt");
+    expect((await readResults(readersOf(store).readers, object, [3]))[2]).toBe("corrupt");
   });
 });
 
 describe("a data object that is missing", () => {
-  test("is its own answer, before anything is known of it and after its head is", async () => {
+  test("gives object_missing, whether or not its head is cached", async () => {
     const { store, object } = storeOf(oneObject([namedStream(3, 0, 2)]));
     const { readers, cache } = readersOf(store);
     expect(await readers.mayContain(object, 3)).toBe(true);
@@ -130,7 +130,7 @@ describe("a data object that is missing", () => {
 });
 
 describe("requests to the store", () => {
-  test("are one for the head and its leaves, one for a block, however many readers come at once", async () => {
+  test("are one for the head and its leaves and one for a block, for any number of concurrent readers", async () => {
     const { store, object } = storeOf(oneObject([namedStream(3, 0, 2)]));
     const { readers, cache } = readersOf(store);
     const results = await Promise.all(Array.from({ length: 50 }, () => readers.readBatches(object, 3, 0, 100)));
@@ -141,14 +141,14 @@ describe("requests to the store", () => {
     expect(cache.fetchCount).toBe(0);
   });
 
-  test("of a sequential reader with read-ahead are few, and no byte of a block is read twice", async () => {
+  test("are few for a sequential reader with read-ahead, and no byte of a block is read twice", async () => {
     const sealed = oneObject([namedStream(3, 0, 1000)], { ...SMALL, leafBytes: 1 << 20, objectBytesTarget: 1 << 20 });
     const readSequentially = async (bytes: number) => {
       const { store, object } = storeOf(sealed);
       const { readers } = readersOf(store);
       for (let offset = 0; offset < 1000; ) {
         const batches = await readers.readBatches(object, 3, offset, 100);
-        if (batches === "object_missing" || batches.length === 0) throw new Error("not all is there");
+        if (batches === "object_missing" || batches.length === 0) throw new Error("records are missing");
         offset = batches.at(-1)?.endOffset ?? offset;
         if (bytes > 0) await readers.readAhead(object, 3, offset, NO_END, bytes);
       }
@@ -163,7 +163,7 @@ describe("requests to the store", () => {
     }
   });
 
-  test("for what comes next end where the object, the reader's part of the stream or the room in the cache does", async () => {
+  test("for read-ahead stop at the end of the object, the requested range or the prefetch budget", async () => {
     const sealed = oneObject([namedStream(3, 0, 100), namedStream(4, 0, 100)], { ...SMALL, leafBytes: 1 << 20 });
     const blocksOf = async (cacheBytes: number, fromOffset: number, endOffset: number) => {
       const { store, object } = storeOf(sealed);
@@ -186,7 +186,7 @@ describe("requests to the store", () => {
     expect(little.bytes).toBeWithin(1, 2001);
   });
 
-  test("for a page over several blocks are one, and none that has nothing of the stream", async () => {
+  test("are one for a page that spans several blocks, and none for a stream that is not in the object", async () => {
     const sealed = oneObject([namedStream(2, 0, 3), namedStream(3, 0, 100), namedStream(4, 0, 3)], { ...SMALL, leafBytes: 1 << 20 });
     const { store, object } = storeOf(sealed);
     const { readers } = readersOf(store);
@@ -198,7 +198,7 @@ describe("requests to the store", () => {
     expect(store.reads.length).toBe(2);
   });
 
-  test("for a head longer than the first read are two", async () => {
+  test("are two for a head that is larger than the first read", async () => {
     const streams = Array.from({ length: 40_000 }, (_, i) => ({ streamId: 2 * i, tail: emptyTailState(i), batches: [] }));
     const { store, object } = storeOf(oneObject(streams, {}));
     const { readers } = readersOf(store, 1 << 24);
@@ -209,20 +209,20 @@ describe("requests to the store", () => {
   });
 });
 
-test("readers of all offsets, through evictions and failing reads, each end with the right records or the store's error", async () => {
+test("random reads get the right records or the store's error, despite evictions and failures", async () => {
   const streams = [namedStream(2, 0, 40), namedStream(3, 0, 150), namedStream(7, 0, 90)];
   const { store, object } = storeOf(oneObject(streams));
   const { readers, cache } = readersOf(store, 3000);
-  const chance = new Chance(9);
+  const random = new Chance(9);
   let failures = 0;
   for (let round = 0; round < 60; round++) {
-    store.failure = chance.happens(0.3) ? new PicoError("storage_failed", "the store is down") : null;
+    store.failure = random.happens(0.3) ? new PicoError("storage_failed", "the store is down") : null;
     const reads = Array.from({ length: 20 }, async () => {
-      const { streamId, batches } = streams[chance.below(3)] ?? namedStream(2, 0, 40);
-      const from = chance.below(batches.length + 1);
-      const bytesMax = chance.below(2000);
+      const { streamId, batches } = streams[random.below(3)] ?? namedStream(2, 0, 40);
+      const from = random.below(batches.length + 1);
+      const bytesMax = random.below(2000);
       const reading = readers.readBatches(object, streamId, from, bytesMax);
-      const ahead = readers.readAhead(object, streamId, from, NO_END, chance.below(1000));
+      const ahead = readers.readAhead(object, streamId, from, NO_END, random.below(1000));
       const [found] = await Promise.all([reading, ahead.catch(() => null)]);
       if (found === "object_missing") throw new Error("object missing");
       const records = found.flatMap((batch) => [...batch.records(from)]);
@@ -241,27 +241,27 @@ test("readers of all offsets, through evictions and failing reads, each end with
   expect(failures).toBeGreaterThan(0);
 });
 
-test("of many records that are larger than what a default page takes so many bytes are read at once", async () => {
+test("concurrent large reads stay within the byte budget", async () => {
   const store = new ReadOnlyStore();
-  const known = putLarge(store, 2 * READ_AT_ONCE);
-  const underWay = { now: 0, most: 0 };
+  const known = putLarge(store, 2 * CONCURRENT_READS);
+  const inFlight = { now: 0, most: 0 };
   const read = store.read.bind(store);
   store.read = async (key, range) => {
     const isLarge = isLargeRange(range);
-    if (isLarge) underWay.most = Math.max(underWay.most, ++underWay.now);
+    if (isLarge) inFlight.most = Math.max(inFlight.most, ++inFlight.now);
     await quiet();
-    if (isLarge) underWay.now -= 1;
+    if (isLarge) inFlight.now -= 1;
     return read(key, range);
   };
   const { readers } = readersOf(store, 0, undefined, READS_BYTES_MAX);
   const pages = await Promise.all(known.map((object, at) => readers.readBatches(object, at + 1, 0, 1)));
   expect(pages.map((batches) => batches.length)).toEqual(known.map(() => 1));
-  expect(underWay).toEqual({ now: 0, most: READ_AT_ONCE });
+  expect(inFlight).toEqual({ now: 0, most: CONCURRENT_READS });
 });
 
-test("who waits for a large record behind others that the store does not answer is told in time", async () => {
+test("a large read times out if it is queued behind reads that hang", async () => {
   const store = new ReadOnlyStore();
-  const known = putLarge(store, 2 * READ_AT_ONCE);
+  const known = putLarge(store, 2 * CONCURRENT_READS);
   const { promise: isBack, resolve: comeBack } = Promise.withResolvers<void>();
   const read = store.read.bind(store);
   store.read = async (key, range) => {
@@ -273,15 +273,15 @@ test("who waits for a large record behind others that the store does not answer 
   const readAll = () => known.map((object, at) => readers.readBatches(object, at + 1, 0, 1).then((batches) => batches.length, codeOf));
   const pages = readAll();
   await clock.advance(LARGE_READ_WAIT_MS);
-  const late = known.slice(READ_AT_ONCE).map(() => "storage_failed");
-  expect(await settled(Promise.all(pages.slice(READ_AT_ONCE)))).toEqual(late);
+  const timedOut = known.slice(CONCURRENT_READS).map(() => "storage_failed");
+  expect(await settled(Promise.all(pages.slice(CONCURRENT_READS)))).toEqual(timedOut);
   comeBack();
-  expect(await settled(Promise.all(pages))).toEqual([...late.map(() => 1), ...late]);
+  expect(await settled(Promise.all(pages))).toEqual([...timedOut.map(() => 1), ...timedOut]);
   expect(await settled(Promise.all(readAll()))).toEqual(known.map(() => 1));
   expect(clock.timerCount).toBe(0);
 });
 
-/** Objects with one stream of one record each, which is read alone. */
+/** Stores objects that each have one stream with a single large record. */
 function putLarge(store: ReadOnlyStore, count: number): ReadableObject[] {
   const object = (at: number) => buildObjects([namedStream(at + 1, 0, 1, LARGE_READ_BYTES_MIN)], {}, at + 1)[0];
   return Array.from({ length: count }, (_, at) => store.put(object(at) as SealedDataObject));

@@ -6,7 +6,7 @@ import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { PAGE_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { record } from "../../support/test-node.ts";
 
-/** Records of ten bytes each from `baseOffset` on. */
+/** Builds a batch of ten-byte records starting at `baseOffset`. */
 function batchOf(baseOffset: number, count: number): RecordBatchView {
   const out = new ByteWriter(1024);
   const records = Array.from({ length: count }, () => record("0123456789"));
@@ -14,7 +14,7 @@ function batchOf(baseOffset: number, count: number): RecordBatchView {
   return new RecordBatchView(out.copy(), 0);
 }
 
-test("a page goes on from batch to batch up to its end, and not beyond", () => {
+test("a page spans batches up to its end offset and no further", () => {
   const page = new PageBuilder(2, 7, 0, 1000);
   page.take(batchOf(0, 5));
   expect(page.isFull).toBe(false);
@@ -26,7 +26,7 @@ test("a page goes on from batch to batch up to its end, and not beyond", () => {
   expect(page.isFull).toBe(true);
 });
 
-test("a page ends at its number of records, and at its bytes", () => {
+test("a page ends at its record limit or its byte limit", () => {
   const byCount = new PageBuilder(0, 100, 3, 1000);
   byCount.take(batchOf(0, 5));
   expect([byCount.next, byCount.isFull]).toEqual([3, true]);
@@ -35,13 +35,13 @@ test("a page ends at its number of records, and at its bytes", () => {
   expect([byBytes.next, byBytes.isFull]).toEqual([2, true]);
 });
 
-test("the first record is taken though it is larger than the page, later ones are not", () => {
+test("the first record is included even if it exceeds the byte limit, but later ones are not", () => {
   const page = new PageBuilder(0, 100, 0, 1);
   page.take(batchOf(0, 5));
   expect([page.next, page.isFull]).toEqual([1, true]);
 });
 
-test("what a batch holds beyond the limit is left, and the page goes on with another stream's", () => {
+test("a batch's records past the limit are skipped, and the page continues with another stream's batch", () => {
   const page = new PageBuilder(0, 10, 0, 1000);
   page.take(batchOf(0, 5), 3);
   expect([page.next, page.isFull]).toEqual([3, false]);
@@ -49,15 +49,15 @@ test("what a batch holds beyond the limit is left, and the page goes on with ano
   expect([page.next, page.isFull]).toEqual([10, true]);
 });
 
-test("a page that begins at its end is full and empty", () => {
+test("a page that starts at its end offset is full and empty", () => {
   expect(new PageBuilder(4, 4, 0, 1000)).toMatchObject({ isFull: true, next: 4, slices: [] });
 });
 
 const header = { name: "", value: null };
 test.each([
-  { what: "records without a byte", record: { key: null, headers: [], body: null }, recordsMax: 65_536 },
+  { what: "empty records", record: { key: null, headers: [], body: null }, recordsMax: 65_536 },
   {
-    what: "headers without a byte",
+    what: "empty headers",
     record: { key: null, headers: Array.from({ length: 256 }, () => header), body: null },
     recordsMax: 256,
   },

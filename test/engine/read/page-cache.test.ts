@@ -23,7 +23,7 @@ function holders(count: number): Holder[] {
 
 const releasedOf = (list: readonly Holder[]) => list.map(({ releaseCount }) => releaseCount);
 
-/** A small record somewhere in a large buffer. */
+/** Builds a slice of one small record inside a large buffer. */
 function sliceOf(buffer: ArrayBuffer, start = 0): PageSlice {
   const out = new ByteWriter();
   encodeRecordBatch(out, 0, 0, [record("x")]);
@@ -31,50 +31,50 @@ function sliceOf(buffer: ArrayBuffer, start = 0): PageSlice {
   return { batch: new RecordBatchView(new Uint8Array(buffer, start)), from: 0, to: 1 };
 }
 
-test("pages beyond the limit go, the oldest first", () => {
-  const kept = new KeptPages(11_000);
+test("the oldest pages are evicted when the cache is over its limit", () => {
+  const cache = new KeptPages(11_000);
   const list = holders(5);
-  for (const holder of list) kept.add(holder, [], 3000);
+  for (const holder of list) cache.add(holder, [], 3000);
   expect(releasedOf(list)).toEqual([1, 1, 0, 0, 0]);
 });
 
-test("a page larger than the limit is let go at once, and no other for it", () => {
-  const kept = new KeptPages(10_000);
+test("a page larger than the limit is released immediately, without evicting others", () => {
+  const cache = new KeptPages(10_000);
   const list = holders(3);
-  for (const [at, sizeBytes] of [100, 20_000, 100].entries()) kept.add(list[at] as Holder, [], sizeBytes);
+  for (const [at, sizeBytes] of [100, 20_000, 100].entries()) cache.add(list[at] as Holder, [], sizeBytes);
   expect(releasedOf(list)).toEqual([0, 1, 0]);
 });
 
 test("many small pages are bounded too", () => {
-  const kept = new KeptPages(100_000);
+  const cache = new KeptPages(100_000);
   const list = holders(10_000);
-  for (const holder of list) kept.add(holder, [], 0);
-  const keptCount = list.filter(({ releaseCount }) => releaseCount === 0).length;
-  expect(keptCount).toBeGreaterThan(100);
-  expect(keptCount).toBeLessThan(200);
-  expect(kept.sizeBytes).toBeLessThanOrEqual(100_000);
+  for (const holder of list) cache.add(holder, [], 0);
+  const cachedCount = list.filter(({ releaseCount }) => releaseCount === 0).length;
+  expect(cachedCount).toBeGreaterThan(100);
+  expect(cachedCount).toBeLessThan(200);
+  expect(cache.sizeBytes).toBeLessThanOrEqual(100_000);
 });
 
-test("a page counts with each buffer that it lies in, once", () => {
-  const kept = new KeptPages();
+test("a page is charged once for each buffer that it uses", () => {
+  const cache = new KeptPages();
   const [first, second] = [new ArrayBuffer(MIB), new ArrayBuffer(2 * MIB)];
-  kept.add(new Holder(), [sliceOf(first), sliceOf(first, KIB), sliceOf(second, KIB)], 3);
-  expect(kept.sizeBytes).toBeGreaterThanOrEqual(3 * MIB);
-  expect(kept.sizeBytes).toBeLessThan(3 * MIB + KIB);
+  cache.add(new Holder(), [sliceOf(first), sliceOf(first, KIB), sliceOf(second, KIB)], 3);
+  expect(cache.sizeBytes).toBeGreaterThanOrEqual(3 * MIB);
+  expect(cache.sizeBytes).toBeLessThan(3 * MIB + KIB);
 });
 
-test("a page takes the place of its holder's last one, and what a holder lets go of counts no more", () => {
-  const kept = new KeptPages();
+test("a page replaces its holder's previous one, and a removed page no longer counts", () => {
+  const cache = new KeptPages();
   const holder = new Holder();
-  for (let count = 0; count < 100; count++) kept.add(holder, [sliceOf(new ArrayBuffer(MIB))], 0);
-  expect(kept.sizeBytes).toBeLessThan(MIB + KIB);
+  for (let count = 0; count < 100; count++) cache.add(holder, [sliceOf(new ArrayBuffer(MIB))], 0);
+  expect(cache.sizeBytes).toBeLessThan(MIB + KIB);
   expect(holder.releaseCount).toBe(0);
-  kept.remove(holder);
-  kept.remove(holder);
-  expect(kept.sizeBytes).toBe(0);
+  cache.remove(holder);
+  cache.remove(holder);
+  expect(cache.sizeBytes).toBe(0);
 });
 
-test("readers of slow streams beside large appends keep a bounded number of WAL segments in memory", async () => {
+test("readers of slow streams retain a bounded number of WAL segments that large appends share", async () => {
   const node = await new TestNode().start(1);
   const { keptPages } = node.engine;
   const names = Array.from({ length: 12 }, (_, at) => `/slow/${at}`);
@@ -99,7 +99,7 @@ const HEADERS = Array.from({ length: 256 }, () => ({ name: "", value: null }));
 test.each([
   ["small records", Array.from({ length: 65_536 }, () => record("x"))],
   ["empty headers", Array.from({ length: 250 }, () => ({ ...record("x"), headers: HEADERS }))],
-])("a page of %s counts with all that JSON puts around them", async (_, records) => {
+])("the charge for a page of %s covers its JSON encoding", async (_, records) => {
   const node = await new TestNode().start(1);
   await node.create("/a");
   await node.append("/a", "", { records });

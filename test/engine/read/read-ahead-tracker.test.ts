@@ -2,11 +2,11 @@ import { expect, test } from "bun:test";
 import { READ_AHEAD_WINDOW_BYTES } from "../../../src/engine/read/limits.ts";
 import { SequentialRead, SequentialReads } from "../../../src/engine/read/read-ahead-tracker.ts";
 
-function readOf(readBytes: number, aheadUntil = 0): SequentialRead {
-  return Object.assign(new SequentialRead(), { readBytes, aheadUntil });
+function readOf(readBytes: number, prefetchedUntil = 0): SequentialRead {
+  return Object.assign(new SequentialRead(), { readBytes, prefetchedUntil });
 }
 
-test("a reader is known again where its last page ended, and nowhere else", () => {
+test("a reader is recognized only at the offset where its last page ended", () => {
   const reads = new SequentialReads(10);
   const read = readOf(100);
   reads.note(1, 7, read);
@@ -22,7 +22,7 @@ test("a reader is known again where its last page ended, and nowhere else", () =
   expect(reads.count).toBe(0);
 });
 
-test("of readers at one offset the one that has read most is remembered, and of too many the last ones", () => {
+test("keeps the reader that has read the most at each offset, and evicts the oldest when full", () => {
   const reads = new SequentialReads(3);
   const [little, much] = [readOf(1), readOf(2)];
   for (const [first, second] of [
@@ -39,9 +39,9 @@ test("of readers at one offset the one that has read most is remembered, and of 
   expect(all.map((read, at) => reads.take(at, 0) === read)).toEqual([false, true, true, true]);
 });
 
-test("what is to be ahead of a reader grows with what it has read, up to a limit, and is due once half of it is used", () => {
+test("the prefetch window grows with the bytes read, up to a limit, and is refilled once half is used", () => {
   expect(readOf(100).windowBytes).toBe(100);
   expect(readOf(2 * READ_AHEAD_WINDOW_BYTES).windowBytes).toBe(READ_AHEAD_WINDOW_BYTES);
-  expect([0, 150, 151].map((aheadUntil) => readOf(100, aheadUntil).isDue)).toEqual([true, true, false]);
-  expect(Object.assign(readOf(100), { isLooking: true }).isDue).toBe(false);
+  expect([0, 150, 151].map((prefetchedUntil) => readOf(100, prefetchedUntil).isDue)).toEqual([true, true, false]);
+  expect(Object.assign(readOf(100), { isPlanning: true }).isDue).toBe(false);
 });
