@@ -1,12 +1,12 @@
 /**
- * Takes destroyed objects out of the store and then out of the metadata: the lease holder's work.
+ * Garbage collection: deletes destroyed objects from the store and then from the metadata. Runs on the lease holder.
  *
  * Invariants:
- * - Only what the metadata lists as destroyed is deleted, once every live node has applied that, a minute has
- *   passed, and the removal gate lets it pass (FAULTS G1, G2).
- * - An object leaves the metadata only behind the store's own confirmation of its key (FAULTS G4). A key that
- *   was refused, or of which the answer is missing, stays listed and is tried again, ever more slowly.
- * - The first error of a round ends it: no delete follows in it.
+ * - An object is deleted only if the metadata lists it as destroyed, every live node has applied that, a minute has passed,
+ *   and the delete guard allows it.
+ * - An object leaves the metadata only after the store has confirmed the delete of its key. A key that was rejected, or is
+ *   missing from the response, stays listed and is retried with backoff.
+ * - The first error ends a round. No further delete is sent in it.
  */
 import { backOffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -23,7 +23,7 @@ import type { RemovalGate } from "./delete-guard.ts";
 import { planRemoval, type RemovalPlan, type RemovalTry } from "./plan.ts";
 
 /** Delete requests in one round, each of up to `OBJECT_DELETE_KEYS_MAX` keys. */
-const REMOVAL_BATCHES_PER_ROUND = 16;
+const GC_BATCHES_PER_ROUND = 16;
 
 export interface ObjectRemovalOptions {
   readonly clusterId: string;
@@ -33,46 +33,46 @@ export interface ObjectRemovalOptions {
   readonly store: ObjectStore;
   readonly metadata: Metadata;
   readonly gate: RemovalGate;
-  /** Whether this node does it; asked before each step (FAULTS O6). */
+  /** Whether this node may collect garbage. Checked before each step, because the lease can be lost at any time. */
   readonly isAllowed: () => boolean;
   /** The lowest index that any live node has applied. */
   readonly appliedByAll: () => Promise<number>;
 }
 
-/** A delete that was refused, or that the store left without an answer. */
+/** A delete that the store rejected or did not confirm. */
 export interface RemovalRefusal {
   readonly key: string;
-  /** The store's own word. */
+  /** The store's error code. */
   readonly code: string;
-  /** For people, bounded, without control characters. */
+  /** Human-readable, limited in length and free of control characters. */
   readonly message: string;
 }
 
-/** For operators; of this process. */
+/** Statistics of this process, for operators. */
 export interface RemovalFigures {
-  /** Objects that left the metadata. */
+  /** Objects removed from the metadata. */
   readonly removedCount: number;
-  /** Keys that were refused or not answered, each time. */
+  /** Failed deletes, counted per key and attempt. */
   readonly refusalCount: number;
-  /** Destroyed objects whose last delete was refused or not answered. */
+  /** Destroyed objects whose last delete failed. */
   readonly refused: number;
-  /** The newest of them; null where none is refused. */
+  /** The newest of those failures, or null if there is none. */
   readonly lastRefusal: RemovalRefusal | null;
-  /** Wall clock since when some have been refused without a break; null where none is. */
+  /** The wall clock time since which deletes have been failing continuously, or null if none is failing. */
   readonly refusedSinceMs: number | null;
 }
 
 export class ObjectRemoval {
   readonly #options: ObjectRemovalOptions;
-  readonly #tries = new Map<number, RemovalTry>();
-  /** Of the objects that were refused. */
-  readonly #refusals = new Map<number, RemovalRefusal>();
-  #lastRefusal: RemovalRefusal | null = null;
-  #refusedSinceMs: number | null = null;
-  /** The codes that the log has been told of, in order. */
-  #toldCodes = "";
+  readonly #attempts = new Map<number, RemovalTry>();
+  /** The objects whose last delete failed, by id. */
+  readonly #failures = new Map<number, RemovalRefusal>();
+  #lastFailure: RemovalRefusal | null = null;
+  #failingSinceMs: number | null = null;
+  /** The error codes that were last logged, sorted. */
+  #loggedCodes = "";
   #removedCount = 0;
-  #refusalCount = 0;
+  #failureCount = 0;
 
   constructor(options: ObjectRemovalOptions) {
     this.#options = options;
@@ -81,28 +81,28 @@ export class ObjectRemoval {
   get figures(): RemovalFigures {
     return {
       removedCount: this.#removedCount,
-      refusalCount: this.#refusalCount,
-      refused: this.#refusals.size,
-      lastRefusal: this.#lastRefusal,
-      refusedSinceMs: this.#refusedSinceMs,
+      refusalCount: this.#failureCount,
+      refused: this.#failures.size,
+      lastRefusal: this.#lastFailure,
+      refusedSinceMs: this.#failingSinceMs,
     };
   }
 
-  /** Deletes what may go now, in batches. Rejects with the first error of the database, the gate or the store. */
+  /** Deletes the objects that are due, in batches. Rejects with the first error from the database, the guard or the store. */
   async round(): Promise<void> {
     const { isAllowed, appliedByAll } = this.#options;
-    // Also what another holder of the lease has removed since.
+    // This includes objects that another lease holder has removed.
     this.#forgetRemoved();
     if (!isAllowed()) return;
     if (this.#plan(Number.POSITIVE_INFINITY).objects.length > 0) {
       const applied = await appliedByAll();
-      for (let batch = 0; batch < REMOVAL_BATCHES_PER_ROUND; batch++) if (!(await this.#removeBatch(applied))) break;
+      for (let batch = 0; batch < GC_BATCHES_PER_ROUND; batch++) if (!(await this.#deleteBatch(applied))) break;
     }
-    this.#tell();
+    this.#logChanges();
   }
 
-  /** False where nothing more is to be done in this round. */
-  async #removeBatch(appliedByAll: number): Promise<boolean> {
+  /** Returns false if there is nothing more to do in this round. */
+  async #deleteBatch(appliedByAll: number): Promise<boolean> {
     const { gate, isAllowed } = this.#options;
     const plan = this.#plan(appliedByAll);
     if (plan.objects.length === 0 || !(await gate.allow(plan.index)) || !isAllowed()) return false;
@@ -118,34 +118,35 @@ export class ObjectRemoval {
       appliedByAll,
       databaseNowMs: metadata.databaseNowMs(),
       monotonicMs: clock.monotonicMs(),
-      tries: this.#tries,
+      attempts: this.#attempts,
       keysMax: OBJECT_DELETE_KEYS_MAX,
     });
   }
 
-  /** Returns those that the store confirmed for good. */
-  async #delete({ objects, lastOf }: RemovalPlan): Promise<readonly ObjectEntry[]> {
+  /** Returns the objects whose final delete the store confirmed. */
+  async #delete({ objects, finalIds }: RemovalPlan): Promise<readonly ObjectEntry[]> {
     const { store, clusterId } = this.#options;
     const keys = objects.map((entry) => objectKey(clusterId, entry));
-    let answered: readonly DeleteOutcome[];
+    let response: readonly DeleteOutcome[];
     try {
-      answered = await store.delete(keys);
+      response = await store.delete(keys);
     } catch (error) {
       const code = error instanceof PicoError ? error.code : "internal";
-      for (const [at, entry] of objects.entries()) this.#refused(entry, { key: keys[at] ?? "", code, message: messageOf(error) });
+      for (const [at, entry] of objects.entries()) this.#noteFailure(entry, { key: keys[at] ?? "", code, message: messageOf(error) });
       throw error;
     }
-    // By key: an answer that is missing, or in another order, must not speak for another object.
-    const outcomes = new Map(answered.map((outcome) => [outcome.key, outcome]));
+    // Match by key, so that a missing or reordered result cannot be attributed to another object.
+    const outcomes = new Map(response.map((outcome) => [outcome.key, outcome]));
     const confirmed: ObjectEntry[] = [];
     for (const [at, entry] of objects.entries()) {
       const key = keys[at] ?? "";
       const outcome = outcomes.get(key);
-      if (outcome === undefined) this.#refused(entry, { key, code: "no_answer", message: "the store did not say what became of it" });
-      else if (!outcome.deleted) this.#refused(entry, outcome);
+      if (outcome === undefined)
+        this.#noteFailure(entry, { key, code: "no_answer", message: "the store's response did not include this key" });
+      else if (!outcome.deleted) this.#noteFailure(entry, outcome);
       else {
-        this.#confirmed(entry);
-        if (lastOf.has(entry.objectId)) confirmed.push(entry);
+        this.#noteConfirmed(entry);
+        if (finalIds.has(entry.objectId)) confirmed.push(entry);
       }
     }
     return confirmed;
@@ -155,63 +156,63 @@ export class ObjectRemoval {
     const { metadata } = this.#options;
     const objectIds = entries.map(({ objectId }) => objectId);
     const outcome = await metadata.proposeUnderLease({ type: "remove_objects", objectIds }).outcome;
-    // Refused where another holder of the lease was faster with some of them: the next round names the others.
+    // The command is rejected if another lease holder already removed some of the objects. The next round removes the rest.
     if (outcome.applied) this.#removedCount += objectIds.length;
   }
 
-  #confirmed({ objectId }: ObjectEntry): void {
-    this.#tries.set(objectId, { isDeletedOnce: true, refusals: 0, notBeforeMs: 0 });
-    this.#refusals.delete(objectId);
+  #noteConfirmed({ objectId }: ObjectEntry): void {
+    this.#attempts.set(objectId, { isDeletedOnce: true, failures: 0, notBeforeMs: 0 });
+    this.#failures.delete(objectId);
   }
 
-  #refused({ objectId }: ObjectEntry, { key, code, message }: RemovalRefusal): void {
+  #noteFailure({ objectId }: ObjectEntry, { key, code, message }: RemovalRefusal): void {
     const { clock, random } = this.#options;
-    const before = this.#tries.get(objectId);
-    const refusals = (before?.refusals ?? 0) + 1;
-    const notBeforeMs = clock.monotonicMs() + backOffMs(random, refusals, REMOVAL_RETRY_MS_MIN, REMOVAL_RETRY_MS_MAX);
-    this.#tries.set(objectId, { isDeletedOnce: before?.isDeletedOnce ?? false, refusals, notBeforeMs });
-    const refusal = {
+    const before = this.#attempts.get(objectId);
+    const failures = (before?.failures ?? 0) + 1;
+    const notBeforeMs = clock.monotonicMs() + backOffMs(random, failures, REMOVAL_RETRY_MS_MIN, REMOVAL_RETRY_MS_MAX);
+    this.#attempts.set(objectId, { isDeletedOnce: before?.isDeletedOnce ?? false, failures, notBeforeMs });
+    const failure = {
       key,
       code: boundedText(code, PROBLEM_CHARACTERS_MAX),
       message: boundedText(message, PROBLEM_CHARACTERS_MAX),
     };
-    this.#refusals.set(objectId, refusal);
-    this.#lastRefusal = refusal;
-    this.#refusedSinceMs ??= clock.nowMs();
-    this.#refusalCount += 1;
+    this.#failures.set(objectId, failure);
+    this.#lastFailure = failure;
+    this.#failingSinceMs ??= clock.nowMs();
+    this.#failureCount += 1;
   }
 
   #forgetRemoved(): void {
     const { view } = this.#options.metadata;
-    for (const objectId of this.#tries.keys()) {
+    for (const objectId of this.#attempts.keys()) {
       if (view.object(objectId)?.state === "destroyed") continue;
-      this.#tries.delete(objectId);
-      this.#refusals.delete(objectId);
+      this.#attempts.delete(objectId);
+      this.#failures.delete(objectId);
     }
-    this.#settle();
+    this.#refreshLastFailure();
   }
 
-  /** What is shown as the last refusal is one that still stands. */
-  #settle(): void {
-    const standing = [...this.#refusals.values()];
-    if (this.#lastRefusal === null || !standing.includes(this.#lastRefusal)) this.#lastRefusal = standing.at(-1) ?? null;
-    if (standing.length === 0) this.#refusedSinceMs = null;
+  /** Makes sure that the last failure shown is one that is still unresolved. */
+  #refreshLastFailure(): void {
+    const current = [...this.#failures.values()];
+    if (this.#lastFailure === null || !current.includes(this.#lastFailure)) this.#lastFailure = current.at(-1) ?? null;
+    if (current.length === 0) this.#failingSinceMs = null;
   }
 
-  /** Once a change: when the store begins to refuse, refuses for another reason, and takes deletes again. */
-  #tell(): void {
-    this.#settle();
+  /** Logs only changes: when deletes start failing, fail with a different code, or succeed again. */
+  #logChanges(): void {
+    this.#refreshLastFailure();
     const { log } = this.#options;
-    const codes = [...new Set([...this.#refusals.values()].map(({ code }) => code))].sort().join();
-    if (codes === this.#toldCodes) return;
-    this.#toldCodes = codes;
-    if (this.#lastRefusal === null) {
-      log.info("the store takes deletes again");
+    const codes = [...new Set([...this.#failures.values()].map(({ code }) => code))].sort().join();
+    if (codes === this.#loggedCodes) return;
+    this.#loggedCodes = codes;
+    if (this.#lastFailure === null) {
+      log.info("the store accepts deletes again");
       return;
     }
-    const { key, code, message: reason } = this.#lastRefusal;
-    log.warn("the store refuses to delete objects, which stay listed and are tried again", {
-      objects: this.#refusals.size,
+    const { key, code, message: reason } = this.#lastFailure;
+    log.warn("failed to delete objects from the store; will retry", {
+      objects: this.#failures.size,
       key,
       code,
       reason,

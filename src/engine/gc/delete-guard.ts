@@ -1,16 +1,15 @@
 /**
- * What every delete in the store asks first, WAL trims of every kind included. It lets a delete pass that
- * the command at an index allows, once nothing that happens to the database can make it a mistake: the
- * removal is not held, the mirror of the log (where there is one) reaches that index, and a marker at or
- * above it is stored (DESIGN 3, "the log proves itself").
+ * Guards every delete from the store, including WAL trims. A delete that is justified by the command at some index is allowed
+ * only once no loss of database state could make it a mistake: GC is not on hold, the log mirror (if there is one) has reached
+ * that index, and a marker at or above it is stored (see `markers.ts`).
  *
  * Invariants:
- * - `allow` answers true only behind a positive record: a marker that the store confirmed to this process,
- *   or that was read back, with the row id that this process itself has applied.
- * - A lower marker is deleted only when a higher one is certainly stored. None is above the mirror.
- * - Where a marker tells of commands that this log lacks nothing passes, and it stays: somebody has seen more of this cluster than this
- *   node, and an operator decides what to go on with.
- * - It asks the store for nothing unless somebody wants to delete, or a marker.
+ * - `allow` returns true only on positive evidence: a marker that the store confirmed to this process, or that was read back,
+ *   with the row id that this process has applied.
+ * - A lower marker is deleted only when a higher one is certainly stored. No marker is ahead of the mirror.
+ * - If a marker records commands that this log is missing, no delete is allowed and the marker stays. Some node has seen more
+ *   of the cluster's history than this one, and an operator must decide how to continue.
+ * - The guard sends no request to the store until a caller asks for a delete or a marker.
  */
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
@@ -27,61 +26,61 @@ import { encodeMarker, listMarkers, markerKey, readMarker, type StoreMarker } fr
 export interface RemovalGateOptions {
   readonly store: ObjectStore;
   readonly clusterId: string;
-  /** Of the database, 32 hex digits. */
+  /** Identifies the database: 32 hex digits. */
   readonly clusterIdentity: string;
   readonly metadata: Metadata;
   readonly log: Logger;
-  /** Resolves with true once a copy of the command log up to `index` is where a restore would look for it. Absent: there is no such copy. */
+  /** Resolves to true once the command log is mirrored up to `index`, where a restore can find it. Omit it if there is no mirror. */
   readonly cover?: (index: number) => Promise<boolean>;
 }
 
 export class RemovalGate {
   readonly #options: RemovalGateOptions;
-  /** Index of the highest marker that is certainly stored; 0 before the first of this process. */
+  /** The index of the highest marker that is certainly stored, or 0 until this process has stored one. */
   #markedIndex = 0;
-  /** The one write under way, for all who wait for a marker. */
+  /** The marker write in flight, shared by all callers. */
   #marking: Promise<boolean> | null = null;
-  /** Markers that the store had at the last look, and that this log has reached. */
+  /** The markers from the last listing, which this log is known to have reached. */
   #reached: ReadonlySet<number> = new Set();
-  /** The last deletes of older markers were refused. */
-  #isRefused = false;
+  /** Whether the last delete of older markers was rejected. */
+  #isDeleteFailing = false;
   #isClosed = false;
 
   constructor(options: RemovalGateOptions) {
     this.#options = options;
   }
 
-  /** Index of the highest marker that this process knows to be stored; 0: none yet. */
+  /** The index of the highest marker that this process knows to be stored, or 0 if there is none yet. */
   get markedIndex(): number {
     return this.#markedIndex;
   }
 
   /**
-   * Whether what the command at `index` allows may be deleted now; `index` is applied here. False, or a
-   * rejection as the store or the mirror makes it: delete nothing, and ask again later. Throws `corrupt`
-   * where a marker in the store is not of this log: the node must stop.
+   * Returns whether a delete justified by the command at `index` may be sent now. This node must have applied `index`. If the
+   * result is false, or the store or the mirror fails, delete nothing and try again later. Throws `corrupt` if a marker in the
+   * store does not match this log, and the node must then stop.
    */
   async allow(index: number): Promise<boolean> {
     const { metadata, cover } = this.#options;
-    assert(index <= metadata.view.appliedIndex, "what allows a delete is applied here");
+    assert(index <= metadata.view.appliedIndex, "the command that justifies a delete has been applied");
     if (this.#isHeld) return false;
     if (cover !== undefined && !(await cover(index))) return false;
     while (this.#markedIndex < index) {
       if (this.#isHeld) return false;
       if (!(await this.#markOnce())) return false;
     }
-    // Asked again: a hold, or the end of this node, may have come meanwhile.
+    // Check again, because a hold may have been set or the guard closed in the meantime.
     return !this.#isHeld;
   }
 
   /**
-   * Stores a marker at the applied index, though nobody wants to delete, and whatever others tell, which all stay. False where the mirror
-   * does not reach that. Errors as `allow`.
+   * Stores a marker at the applied index, without checking or deleting other markers. Returns false if the mirror has not
+   * reached that index. Throws the same errors as `allow`.
    */
   async mark(): Promise<boolean> {
     const { store, clusterId, clusterIdentity, metadata, cover } = this.#options;
     const { appliedIndex: index, appliedRowId: rowId } = metadata.view;
-    // A marker above the mirror would refuse the very database that a restore makes of it.
+    // A marker ahead of the mirror would make startup reject a database restored from that mirror.
     if (cover !== undefined && !(await cover(index))) return false;
     await this.#create(store, { index, rowId, clusterIdentity, clusterId });
     this.#markedIndex = Math.max(this.#markedIndex, index);
@@ -89,9 +88,9 @@ export class RemovalGate {
   }
 
   /**
-   * For a node whose database lost what was applied here, or by another node: this one may have acknowledged what only the history that took
-   * its place has. Where a marker of the other history stands at the same index, ours goes above it: it fits neither, and a start on either
-   * is refused. Rejects as the store does.
+   * Stores a marker after the database has lost commands that this node or a peer had applied. This node may have acknowledged
+   * writes that exist only in the history that replaced them. If the other history has a marker at the same index, ours goes
+   * above it. It then matches neither history, so a node refuses to start on either. Rejects if the store fails.
    */
   async markLostHistory(): Promise<void> {
     const { store, clusterId, clusterIdentity, metadata } = this.#options;
@@ -105,7 +104,10 @@ export class RemovalGate {
     }
   }
 
-  /** Throws `corrupt` where a marker tells of commands that this log lacks: the node must stop. Rejects as store and database do. */
+  /**
+   * Throws `corrupt` if a marker records commands that this log is missing, and the node must then stop. Also rejects if the
+   * store or the database fails.
+   */
   async assertReached(): Promise<void> {
     const { store, clusterId } = this.#options;
     const indexes = await listMarkers(store, clusterId);
@@ -115,7 +117,7 @@ export class RemovalGate {
     this.#reached = new Set(indexes);
   }
 
-  /** Nothing passes any more: the node gives up. */
+  /** Denies all further deletes. Called when the node is shutting down. */
   close(): void {
     this.#isClosed = true;
   }
@@ -124,7 +126,7 @@ export class RemovalGate {
     return this.#isClosed || isRemovalHeld(this.#options.metadata);
   }
 
-  /** Stores a marker at the applied index, which serves all who ask meanwhile. False where the mirror does not reach that. */
+  /** Stores one marker at the applied index for all concurrent callers. Returns false if the mirror has not reached that index. */
   #markOnce(): Promise<boolean> {
     this.#marking ??= this.#replaceMarkers().finally(() => {
       this.#marking = null;
@@ -135,7 +137,7 @@ export class RemovalGate {
   async #replaceMarkers(): Promise<boolean> {
     await this.assertReached();
     if (!(await this.mark())) return false;
-    await this.#removeOlder();
+    await this.#deleteOlderMarkers();
     return true;
   }
 
@@ -148,69 +150,69 @@ export class RemovalGate {
       await this.#readBack(store, marker, error);
       return;
     }
-    // Another node, or an earlier try of this one, came first.
+    // Another node, or an earlier attempt by this one, created it first.
     await this.#readBack(store, marker, null);
   }
 
-  async #readBack(store: ObjectStore, marker: StoreMarker, doubt: unknown): Promise<void> {
+  async #readBack(store: ObjectStore, marker: StoreMarker, cause: unknown): Promise<void> {
     const key = markerKey(marker.clusterId, marker.index);
     const found = await readMarker(store, marker.clusterId, marker.index);
     if (found === null) {
-      throw new PicoError("storage_failed", `marker ${key} may not have been stored, so that nothing is deleted yet`, { key }, doubt);
+      throw new PicoError("storage_failed", `cannot confirm that marker ${key} was stored; deletes are postponed`, { key }, cause);
     }
     if (found.rowId !== marker.rowId || found.clusterIdentity !== marker.clusterIdentity) {
       throw new PicoError(
         "corrupt",
-        `marker ${key} was written beside another database: it holds row ${found.rowId} of ${found.clusterIdentity}, this one has ${marker.rowId} of ${marker.clusterIdentity}. ` +
-          "Two databases use one bucket, or this one was set back; nothing was deleted. Go on with the newest database only",
+        `marker ${key} was written for another database: it has row ${found.rowId} of ${found.clusterIdentity}, but this database has row ${marker.rowId} of ${marker.clusterIdentity}. ` +
+          "Two databases share one bucket, or this one was rolled back; nothing was deleted. Continue with the newest database only",
         { where: found.clusterIdentity === marker.clusterIdentity ? LOST_HISTORY : `marker ${key}` },
       );
     }
   }
 
-  /** A failure leaves markers that nobody needs: the next one finds them again. */
-  async #removeOlder(): Promise<void> {
+  /** A failure only leaves obsolete markers in the store. They are deleted after the next marker is written. */
+  async #deleteOlderMarkers(): Promise<void> {
     const { clusterId, log } = this.#options;
     const index = this.#markedIndex;
     const older = [...this.#reached].filter((other) => other < index);
     this.#reached = new Set([...this.#reached, index]);
     try {
-      this.#tell(await this.#delete(older.map((other) => markerKey(clusterId, other))));
+      this.#logChange(await this.#delete(older.map((other) => markerKey(clusterId, other))));
     } catch (error) {
-      log.debug("older markers stay in the store for now", { reason: messageOf(error) });
+      log.debug("failed to delete older markers; will retry", { reason: messageOf(error) });
     }
   }
 
-  /** The first refusal; null where all are gone. */
+  /** Returns the first failure, or null if all keys were deleted. */
   async #delete(keys: readonly string[]): Promise<DeleteRefusal | null> {
-    let refusal: DeleteRefusal | null = null;
+    let failure: DeleteRefusal | null = null;
     for (let at = 0; at < keys.length; at += OBJECT_DELETE_KEYS_MAX) {
       const outcomes = await this.#options.store.delete(keys.slice(at, at + OBJECT_DELETE_KEYS_MAX));
-      for (const outcome of outcomes) if (!outcome.deleted) refusal ??= outcome;
+      for (const outcome of outcomes) if (!outcome.deleted) failure ??= outcome;
     }
-    return refusal;
+    return failure;
   }
 
-  /** Once a change: each marker to come tries again. */
-  #tell(refusal: DeleteRefusal | null): void {
+  /** Logs only changes, because every new marker retries the delete. */
+  #logChange(failure: DeleteRefusal | null): void {
     const { log } = this.#options;
-    if (refusal !== null && !this.#isRefused) {
-      const { key, code, message } = refusal;
-      log.warn("the store refuses to delete older markers, which stay and are tried again: check the right to delete objects", {
+    if (failure !== null && !this.#isDeleteFailing) {
+      const { key, code, message } = failure;
+      log.warn("the store rejected the delete of older markers; will retry. Check the permission to delete objects", {
         key,
         code,
         reason: boundedText(message, PROBLEM_CHARACTERS_MAX),
       });
-    } else if (refusal === null && this.#isRefused) log.info("the store takes deletes of markers again");
-    this.#isRefused = refusal !== null;
+    } else if (failure === null && this.#isDeleteFailing) log.info("the store accepts deletes of markers again");
+    this.#isDeleteFailing = failure !== null;
   }
 }
 
 function lostHistory(key: string, { description }: ObjectStore, lost: string): PicoError {
   return new PicoError(
     "corrupt",
-    `the command log lacks ${lost}, of which marker ${key} in ${description} tells. ` +
-      "The database was set back or replaced; nothing was deleted. Bring back its newest state, then start again",
+    `the command log is missing ${lost}, recorded by marker ${key} in ${description}. ` +
+      "The database was rolled back or replaced; nothing was deleted. Restore its newest state, then start again",
     { where: LOST_HISTORY },
   );
 }

@@ -1,6 +1,6 @@
 /** Limits and defaults of `engine/gc/`. */
 
-/** No create takes effect this long after it was begun, however late its answer: what was deleted by then stays away. */
+/** A create is assumed never to take effect this long after it was sent. An object deleted after that cannot reappear. */
 export const LATE_WRITE_MS = 8 * 60_000;
-/** A destroyed object stays this long for readers of an older view. */
+/** How long a destroyed object stays in the store, for readers that have an older view. */
 export const REMOVAL_DELAY_MS = 60_000;

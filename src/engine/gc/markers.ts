@@ -1,25 +1,24 @@
 /**
- * Markers: what a bucket knows about the command log of its cluster. Each says that a node had applied the log
- * up to an index, under the row id that stood there, and nothing is deleted from the store before one at or
- * above the command that allows it is stored. So a database that was set back behind that command, or another
- * cluster's, is told from the right one by the bucket alone (FAULTS D1, L2).
+ * A marker records in the bucket that a node had applied the command log up to an index, and the row id at that index. Nothing
+ * is deleted from the store until there is a marker at or above the command that justifies the delete. So the bucket alone is
+ * enough to detect a database that was rolled back to before that command, or that belongs to another cluster.
  *
- * The stored form, one object under `<cluster>/marker/<index, 16 digits>`, created and never written again:
+ * Each marker is one immutable object at `<cluster>/marker/<index, 16 digits>`:
  *
  * ```
  *  byte  size  field
- *     0     8  checksum64 of everything behind it: bytes [8, end)
+ *     0     8  checksum64 of everything after it: bytes [8, end)
  *     8     4  magic "PICM"
  *    12     2  version, 1
  *    14     2  reserved, 0
  *    16     8  index
  *    24    16  row id of the log row at the index
- *    40    16  cluster identity, chosen when the database was made
+ *    40    16  cluster identity, chosen when the database was created
  *    56     …  cluster id: varint length, UTF-8
  * ```
  *
- * Of one history the highest marker says all, and lower ones may go once that is certainly stored. Where the database was set back nodes may
- * have left markers of two, so that all that are there are held against the log (`lost-markers.ts`).
+ * Within one history only the highest marker matters, and lower ones may be deleted once it is certainly stored. After a
+ * rollback the bucket may have markers of two histories, so all of them are compared with the log (`lost-markers.ts`).
  */
 import { ByteReader, ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
@@ -50,7 +49,7 @@ export function markerKey(clusterId: string, index: number): string {
   return `${markerPrefix(clusterId)}${String(index).padStart(INDEX_DIGITS, "0")}`;
 }
 
-/** The index in a marker's key; null for a key of another form. */
+/** Returns the index in a marker's key, or null if the key is not a marker's. */
 export function parseMarkerKey(clusterId: string, key: string): number | null {
   const index = Number(key.slice(markerPrefix(clusterId).length));
   return Number.isSafeInteger(index) && markerKey(clusterId, index) === key ? index : null;
@@ -71,19 +70,23 @@ export function encodeMarker({ index, rowId, clusterIdentity, clusterId }: Store
   return bytes;
 }
 
-/** Throws `corrupt` where a byte is wrong or the marker belongs under another key, `incompatible` where a newer program wrote it. */
+/** Throws `corrupt` if a byte is wrong or the marker belongs under another key, and `incompatible` if a newer version wrote it. */
 export function decodeMarker(bytes: Uint8Array, clusterId: string, index: number): StoreMarker {
   const where = `marker ${markerKey(clusterId, index)}`;
   const reader = new ByteReader(bytes, 0, bytes.length, where);
-  if (reader.bigU64() !== checksum64(bytes.subarray(CHECKED_FROM))) throw damaged(where, "the checksum does not match");
-  if (reader.u32() !== MAGIC) throw damaged(where, "it is none");
+  if (reader.bigU64() !== checksum64(bytes.subarray(CHECKED_FROM))) throw corruptMarker(where, "the checksum does not match");
+  if (reader.u32() !== MAGIC) throw corruptMarker(where, "the magic number is wrong");
   const version = reader.u16();
   if (version !== VERSION) {
-    throw new PicoError("incompatible", `${where} has format version ${version}, this program reads ${VERSION}; use a newer one`, {
-      where,
-    });
+    throw new PicoError(
+      "incompatible",
+      `${where} has format version ${version}, but this program reads version ${VERSION}; upgrade PicoMQ`,
+      {
+        where,
+      },
+    );
   }
-  if (reader.u16() !== 0) throw damaged(where, "the reserved bytes are set");
+  if (reader.u16() !== 0) throw corruptMarker(where, "the reserved bytes are set");
   const marker = {
     index: reader.u64(),
     rowId: reader.bytes(16).toHex(),
@@ -92,18 +95,18 @@ export function decodeMarker(bytes: Uint8Array, clusterId: string, index: number
   };
   reader.expectEnd();
   if (marker.index !== index || marker.clusterId !== clusterId) {
-    throw damaged(where, `it is that of ${markerKey(marker.clusterId, marker.index)}`);
+    throw corruptMarker(where, `it belongs under ${markerKey(marker.clusterId, marker.index)}`);
   }
   return marker;
 }
 
-/** Reads one back; null where there is none. Throws as the store does, and as `decodeMarker`. */
+/** Returns the marker at `index`, or null if there is none. Throws the errors of the store and of `decodeMarker`. */
 export async function readMarker(store: ObjectStore, clusterId: string, index: number): Promise<StoreMarker | null> {
   const bytes = await store.read(markerKey(clusterId, index));
   return bytes === null ? null : decodeMarker(bytes, clusterId, index);
 }
 
-/** The indexes of all markers, ascending, whatever the order of the store. */
+/** Returns the indexes of all markers in ascending order, whatever order the store lists them in. */
 export async function listMarkers(store: ObjectStore, clusterId: string): Promise<readonly number[]> {
   const indexes: number[] = [];
   for await (const { key } of listAll(store, markerPrefix(clusterId))) {
@@ -113,30 +116,30 @@ export async function listMarkers(store: ObjectStore, clusterId: string): Promis
   return indexes.sort((left, right) => left - right);
 }
 
-/** The marker that counts; null where there is none at all. Throws as `readMarker`. */
+/** Returns the highest marker, or null if there are no markers. Throws the same errors as `readMarker`. */
 export async function highestMarker(store: ObjectStore, clusterId: string): Promise<StoreMarker | null> {
-  for (let tries = 1; ; tries++) {
+  for (let attempt = 1; ; attempt++) {
     const index = (await listMarkers(store, clusterId)).at(-1);
     if (index === undefined) return null;
     const marker = await readMarker(store, clusterId, index);
     if (marker !== null) return marker;
-    // Another node has put a higher one in its place between the two calls.
-    if (tries >= HIGHEST_TRIES_MAX) {
-      throw new PicoError("storage_failed", `marker ${markerKey(clusterId, index)} is listed, and reads as absent`, {
+    // Another node replaced it with a higher one between the list and the read.
+    if (attempt >= HIGHEST_ATTEMPTS_MAX) {
+      throw new PicoError("storage_failed", `marker ${markerKey(clusterId, index)} is listed by the store but cannot be found when read`, {
         key: markerKey(clusterId, index),
       });
     }
   }
 }
 
-/** Looks for the highest marker before one that is listed and absent is taken for a fault of the store. */
-const HIGHEST_TRIES_MAX = 5;
+/** How many times a listed marker may be missing on read before that counts as a store failure. */
+const HIGHEST_ATTEMPTS_MAX = 5;
 
-function damaged(where: string, what: string): PicoError {
+function corruptMarker(where: string, what: string): PicoError {
   return new PicoError(
     "corrupt",
-    `${where} is damaged: ${what}. It protects what the store holds from a database that is too old; nothing was deleted. ` +
-      "Put the object back from a copy of the bucket; if there is none, and the database is certainly the newest, delete this one object",
+    `${where} is corrupt: ${what}. The marker protects stored data from an outdated database; nothing was deleted. ` +
+      "Restore the object from a copy of the bucket. If there is no copy and the database is certainly the newest, delete this one object",
     { where },
   );
 }

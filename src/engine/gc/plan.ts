@@ -1,47 +1,47 @@
 /**
- * Which destroyed objects to delete from the store now: a pure decision, from positive records only. An
- * object that is not listed as destroyed is never named, whatever the store holds.
+ * Decides which destroyed objects to delete from the store now. A pure function that acts on positive evidence only: an object
+ * that is not listed as destroyed is never chosen, whatever the store contains.
  *
- * Two deletes of an object count. The first frees the space, a minute behind the destruction, when no reader
- * of an older view needs it any more. A create that the store took late, though its answer was a time-out, may
- * put the object back; so only a delete that begins when no such create can come any more is the last.
+ * An object is deleted twice. The first delete frees the space a minute after the object was destroyed, when no reader with an
+ * older view needs it. But a create that timed out may still take effect and bring the object back, so only a delete that
+ * starts after `LATE_WRITE_MS` is final.
  */
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "./limits.ts";
 
-/** What this process knows of an object that it tried to delete. */
+/** What this process knows about an object that it has tried to delete. */
 export interface RemovalTry {
-  /** The store confirmed a delete that was not the last. */
+  /** Whether the store confirmed a delete that was not the final one. */
   readonly isDeletedOnce: boolean;
-  /** Deletes that the store refused, or did not answer, in a row. */
-  readonly refusals: number;
-  /** Monotonic time before which it is not asked again; 0: at once. */
+  /** Consecutive deletes that the store rejected or did not confirm. */
+  readonly failures: number;
+  /** The monotonic time before which the delete is not retried. 0 means immediately. */
   readonly notBeforeMs: number;
 }
 
 export interface RemovalFacts {
-  /** The oldest destruction first. */
+  /** In the order in which they were destroyed. */
   readonly destroyed: Iterable<ObjectEntry>;
   /** Every live node has applied the log up to here. */
   readonly appliedByAll: number;
   readonly databaseNowMs: number;
   readonly monotonicMs: number;
-  readonly tries: ReadonlyMap<number, RemovalTry>;
+  readonly attempts: ReadonlyMap<number, RemovalTry>;
   readonly keysMax: number;
 }
 
 export interface RemovalPlan {
-  /** To delete now. */
+  /** The objects to delete now. */
   readonly objects: readonly ObjectEntry[];
-  /** Those of them whose confirmed delete is the last: they leave the metadata then. */
-  readonly lastOf: ReadonlySet<number>;
-  /** Index of the newest command that allows one of them. */
+  /** The ids of those for which this delete is final. They leave the metadata once it is confirmed. */
+  readonly finalIds: ReadonlySet<number>;
+  /** The index of the newest command that destroyed one of the objects. */
   readonly index: number;
 }
 
-export function planRemoval({ destroyed, appliedByAll, databaseNowMs, monotonicMs, tries, keysMax }: RemovalFacts): RemovalPlan {
+export function planRemoval({ destroyed, appliedByAll, databaseNowMs, monotonicMs, attempts, keysMax }: RemovalFacts): RemovalPlan {
   const objects: ObjectEntry[] = [];
-  const lastOf = new Set<number>();
+  const finalIds = new Set<number>();
   let index = 0;
   for (const entry of destroyed) {
     if (objects.length >= keysMax) break;
@@ -49,14 +49,15 @@ export function planRemoval({ destroyed, appliedByAll, databaseNowMs, monotonicM
     if (state !== "destroyed" || destroyedIndex === null || destroyedAtMs === null) continue;
     if (destroyedIndex > appliedByAll) break;
     const ageMs = databaseNowMs - destroyedAtMs;
-    // One far ahead was destroyed before the database's clock fell: how long ago, nobody can tell. Whoever reads it looks again.
+    // A time far in the future means that the database's clock has moved back, so the age is unknown. Deleting is safe, because a reader
+    // that misses the object searches again.
     if (Math.abs(ageMs) < REMOVAL_DELAY_MS) continue;
     const isLast = ageMs >= LATE_WRITE_MS;
-    const before = tries.get(objectId);
+    const before = attempts.get(objectId);
     if (before !== undefined && (monotonicMs < before.notBeforeMs || (before.isDeletedOnce && !isLast))) continue;
     objects.push(entry);
-    if (isLast) lastOf.add(objectId);
+    if (isLast) finalIds.add(objectId);
     index = Math.max(index, destroyedIndex);
   }
-  return { objects, lastOf, index };
+  return { objects, finalIds, index };
 }

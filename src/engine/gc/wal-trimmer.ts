@@ -1,13 +1,13 @@
 /**
- * Removes WAL segments that serve nobody any more: those of a live registration up to its applied commit,
- * all of one that has ended, and what an end left behind. Every trim passes the removal gate first, and
- * one that is held back, refused or failed is tried again with the next, and by a slow loop.
+ * Deletes WAL segments that are no longer needed: those of a live registration up to its applied commit, all those of an ended
+ * registration, and any left over after an end. Every trim must pass the delete guard. A trim that is held back, rejected or
+ * failed is retried with the next trim, and by a slow loop.
  *
  * Invariants:
- * - A trim names a registration whose commit or end up to there is applied here: a positive record, never
- *   something that the metadata does not know (FAULTS G1).
- * - Tombstones stay (`WalStore.trim`).
- * - Nothing wanted and nothing left behind: no request.
+ * - A registration is trimmed only on positive evidence: this node has applied its commit or its end. Segments that the
+ *   metadata does not know about are never deleted.
+ * - Tombstones are kept (`WalStore.trim`).
+ * - If no trim is pending and there are no leftovers, no request is sent.
  */
 
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
@@ -21,7 +21,7 @@ import { ALL_NUMBERS, HELD_BACK, type WalStore } from "../wal/wal-store.ts";
 import type { RemovalGate } from "./delete-guard.ts";
 import { LATE_WRITE_MS } from "./limits.ts";
 
-/** Between two looks at what is left of WALs that may go; a trim that is wanted begins at once. */
+/** The interval between checks for leftover segments. A requested trim starts immediately. */
 export const WAL_TRIM_INTERVAL_MS = 60_000;
 
 export interface WalTrimmerOptions {
@@ -30,28 +30,28 @@ export interface WalTrimmerOptions {
   readonly metadata: Metadata;
   readonly wal: WalStore;
   readonly gate: RemovalGate;
-  /** Whether this node cleans up behind ended registrations of other nodes, too; asked before each step. */
+  /** Whether this node also cleans up after the ended registrations of other nodes. Checked before each step. */
   readonly isCleaner: () => boolean;
   readonly onFatal: (error: unknown) => void;
 }
 
-interface Wanted {
+interface PendingTrim {
   readonly registration: RegistrationName;
   readonly upTo: number;
-  /** The commit or end that allows it was applied at or below this index. */
+  /** The commit or end that justifies the trim was applied at or below this index. */
   readonly index: number;
 }
 
 export class WalTrimmer {
   readonly #options: WalTrimmerOptions;
-  /** By registration. */
-  readonly #wanted = new Map<string, Wanted>();
-  /** Segments of them that the store refused to remove when it was last asked. */
-  readonly #refused = new Map<string, number>();
-  /** Ended registrations of which nothing but tombstones is left, as far as a list made after their grace tells. */
+  /** Keyed by registration. */
+  readonly #pending = new Map<string, PendingTrim>();
+  /** For each registration, how many segments the store failed to delete in the last attempt. */
+  readonly #failedCounts = new Map<string, number>();
+  /** Ended registrations that had only tombstones left in a listing made after their grace period. */
   readonly #clean = new Set<string>();
   readonly #loop: BackgroundLoop;
-  /** Rounds follow each other. */
+  /** Chains the rounds so that they never overlap. */
   #round: Promise<void> = Promise.resolve();
 
   constructor(options: WalTrimmerOptions) {
@@ -73,36 +73,36 @@ export class WalTrimmer {
     return this.#loop.record;
   }
 
-  /** Registrations whose trim is wanted and not done. */
+  /** The number of registrations with a pending trim. */
   get wantedCount(): number {
-    return this.#wanted.size;
+    return this.#pending.size;
   }
 
-  /** Segments that the store refused to remove for this node, and that are asked for again. */
+  /** The number of segments that this node failed to delete and will retry. */
   get refusedCount(): number {
-    return [...this.#refused.values()].reduce((sum, count) => sum + count, 0);
+    return [...this.#failedCounts.values()].reduce((sum, count) => sum + count, 0);
   }
 
   start(): void {
     this.#loop.start();
   }
 
-  /** Resolves when no round is under way any more. */
+  /** Resolves when no round is in progress. */
   async stop(): Promise<void> {
     await this.#loop.stop();
     await this.#round.catch(() => undefined);
   }
 
-  /** Segments up to `upTo` may go: the commit, or the end, that says so is applied. `ALL_NUMBERS` only behind an end. */
+  /** Requests a trim up to `upTo`. The commit or end that justifies it must be applied. Use `ALL_NUMBERS` only after an end. */
   want(registration: RegistrationName, upTo: number): void {
     const key = formatRegistration(registration);
-    const before = this.#wanted.get(key);
+    const before = this.#pending.get(key);
     const index = this.#options.metadata.view.appliedIndex;
-    this.#wanted.set(key, { registration, upTo: Math.max(upTo, before?.upTo ?? 0), index });
+    this.#pending.set(key, { registration, upTo: Math.max(upTo, before?.upTo ?? 0), index });
     this.#loop.wake();
   }
 
-  /** One round at once. Its first failure ends it; what is left is tried again. */
+  /** Runs one round now. The first failure ends it, and the remaining trims are retried later. */
   trimNow(): Promise<void> {
     const round = this.#round.then(
       () => this.#trimAll(),
@@ -113,46 +113,46 @@ export class WalTrimmer {
   }
 
   async #trimAll(): Promise<void> {
-    await this.#wantLeftovers();
-    for (const [key, wanted] of [...this.#wanted]) {
+    await this.#queueLeftovers();
+    for (const [key, pending] of [...this.#pending]) {
       try {
-        if (!(await this.#options.gate.allow(wanted.index))) return;
-        await this.#trim(wanted);
+        if (!(await this.#options.gate.allow(pending.index))) return;
+        await this.#trim(pending);
       } catch (error) {
-        // Nothing more in this round, and the others first in the next.
-        const latest = this.#wanted.get(key) ?? wanted;
-        this.#wanted.delete(key);
-        this.#wanted.set(key, latest);
+        // End the round, and move this registration to the back so that the others go first next time.
+        const latest = this.#pending.get(key) ?? pending;
+        this.#pending.delete(key);
+        this.#pending.set(key, latest);
         throw error;
       }
-      // A higher trim may have been wanted meanwhile.
-      if (this.#wanted.get(key) === wanted) this.#wanted.delete(key);
+      // A higher trim may have been requested in the meantime.
+      if (this.#pending.get(key) === pending) this.#pending.delete(key);
     }
   }
 
-  async #trim({ registration, upTo, index }: Wanted): Promise<void> {
+  async #trim({ registration, upTo, index }: PendingTrim): Promise<void> {
     const { wal, gate } = this.#options;
-    // A list of many takes long: a hold that comes meanwhile is kept, too.
+    // Trimming many segments takes a while, so keep checking the guard in case a hold is set.
     const left = await wal.trim(registration, upTo, () => gate.allow(index));
     const key = formatRegistration(registration);
-    this.#refused.set(key, left.filter(({ reason }) => reason !== HELD_BACK).length);
+    this.#failedCounts.set(key, left.filter(({ reason }) => reason !== HELD_BACK).length);
     const [first] = left;
     if (first === undefined) {
-      this.#refused.delete(key);
+      this.#failedCounts.delete(key);
       return;
     }
     throw new PicoError(
       "storage_failed",
-      `${left.length} WAL segments of ${key} could not be removed; the first is ${first.number}: ${first.reason}`,
+      `failed to delete ${left.length} WAL segments of ${key}; the first is ${first.number}: ${first.reason}`,
       { segments: left.length, number: first.number },
     );
   }
 
   /**
-   * What ended registrations left: a crash between an end and its trim, a create that took effect late. One
-   * list a time that some have ended since the last one; who is in it, and has ended long enough ago, is trimmed.
+   * Queues trims for segments that ended registrations left, after a crash between an end and its trim or a create that took
+   * effect late. Lists the WAL only if some registration ended long enough ago and is not yet known to be clean.
    */
-  async #wantLeftovers(): Promise<void> {
+  async #queueLeftovers(): Promise<void> {
     const { wal, metadata, isCleaner } = this.#options;
     if (wal.kind !== "local" && !isCleaner()) return;
     const due = this.#due();
@@ -160,14 +160,14 @@ export class WalTrimmer {
     for (const registration of await wal.registrationsWithSegments()) {
       const key = formatRegistration(registration);
       if (!due.delete(key)) continue;
-      this.#wanted.set(key, { registration, upTo: ALL_NUMBERS, index: metadata.view.appliedIndex });
+      this.#pending.set(key, { registration, upTo: ALL_NUMBERS, index: metadata.view.appliedIndex });
     }
     for (const key of due) this.#clean.add(key);
   }
 
   /**
-   * Registrations that ended long enough ago, and are not known to be clean. On local disk at once: who holds the
-   * directory is the only one who writes there.
+   * Returns the registrations that ended long enough ago and are not known to be clean. A local WAL needs no grace period,
+   * because only the process that holds the directory writes to it.
    */
   #due(): Set<string> {
     const { metadata, wal } = this.#options;

@@ -16,11 +16,11 @@ import { checkInvariants } from "../../support/state-invariants.ts";
 let clock: ManualClock;
 let store: FaultyStore;
 let metadata: DirectMetadata;
-let removal: ObjectRemoval;
+let collector: ObjectRemoval;
 let isAllowed: boolean;
 let appliedByAll: () => Promise<number>;
 let isCovered: boolean;
-let told: { readonly message: string; readonly fields: LogFields | undefined }[];
+let logged: { readonly message: string; readonly fields: LogFields | undefined }[];
 
 beforeEach(() => {
   clock = new ManualClock();
@@ -30,14 +30,14 @@ beforeEach(() => {
   isAllowed = true;
   isCovered = true;
   appliedByAll = async () => metadata.view.appliedIndex;
-  told = [];
-  removal = newRemoval();
+  logged = [];
+  collector = newCollector();
 });
 
-function newRemoval(): ObjectRemoval {
+function newCollector(): ObjectRemoval {
   const cover = async () => isCovered;
-  const tell = (message: string, fields?: LogFields) => void told.push({ message, fields });
-  const log = { ...silentLog, warn: tell, info: tell };
+  const record = (message: string, fields?: LogFields) => void logged.push({ message, fields });
+  const log = { ...silentLog, warn: record, info: record };
   return new ObjectRemoval({
     clusterId: "c",
     clock,
@@ -51,7 +51,7 @@ function newRemoval(): ObjectRemoval {
   });
 }
 
-/** Stored objects that were destroyed, by their ids; one more is prepared and one is there that nobody knows. */
+/** Stores and destroys `count` objects and returns their keys. Also stores one prepared object and one unknown key. */
 async function destroyObjects(count: number): Promise<readonly string[]> {
   const randoms = Array.from({ length: count + 1 }, (_, at) =>
     (metadata.view.appliedIndex * 1_000_000 + at).toString(16).padStart(16, "0"),
@@ -70,11 +70,11 @@ function listedCount(): number {
   return metadata.view.objectFigures().destroyed;
 }
 
-/** Time passes, with a look every ten seconds, as the loop does; errors end a round only. */
+/** Advances time and runs a round every ten seconds, as the loop does. An error ends only its round. */
 async function rounds(ms: number): Promise<void> {
   for (let waited = 0; waited < ms; waited += 10_000) {
     await clock.advance(10_000);
-    await removal.round().catch(() => undefined);
+    await collector.round().catch(() => undefined);
   }
 }
 
@@ -82,8 +82,8 @@ function deletesOf(key: string): number {
   return store.calls.filter((call) => call.startsWith("delete c/data") && call.includes(key)).length;
 }
 
-describe("the removal of destroyed objects", () => {
-  test("deletes them behind a marker a minute later, again when no late write can come, and then they are forgotten; nothing else goes", async () => {
+describe("garbage collection", () => {
+  test("deletes only destroyed objects: after a marker and a minute, and again when no late write is possible", async () => {
     const keys = await destroyObjects(3);
     await rounds(REMOVAL_DELAY_MS - 10_000);
     expect(store.takeCalls()).toEqual([]);
@@ -92,14 +92,14 @@ describe("the removal of destroyed objects", () => {
     for (const key of keys) expect(await store.size(key)).toBeNull();
     expect((await store.keys("c/data/")).length).toBe(2);
     expect(listedCount()).toBe(3);
-    // A create that was on its way when its caller gave it up.
+    // Simulates a create that takes effect after its caller timed out.
     await store.inner.create(keys[0] ?? "", Uint8Array.of(1));
     store.takeCalls();
     await rounds(LATE_WRITE_MS - REMOVAL_DELAY_MS);
     expect(store.takeCalls()).toEqual(["delete"]);
     expect((await store.keys("c/data/")).length).toBe(2);
     expect(listedCount()).toBe(0);
-    expect(removal.figures.removedCount).toBe(3);
+    expect(collector.figures.removedCount).toBe(3);
     checkInvariants(metadata.view);
     await rounds(3_600_000);
     expect(store.takeCalls()).toEqual([]);
@@ -116,45 +116,45 @@ describe("the removal of destroyed objects", () => {
     expect(listedCount()).toBe(0);
   });
 
-  test("one refused key a batch stays listed, is asked for ever more slowly, is counted, shown and logged once, and goes by itself later", async () => {
+  test("a rejected key stays listed, is counted and logged once, and is retried with backoff until it is deleted", async () => {
     const [first, second, third] = await destroyObjects(3);
     store.refusal = (key) => (key === second ? "AccessDenied" : null);
     await rounds(LATE_WRITE_MS);
     expect(listedCount()).toBe(1);
     for (const key of [first, third]) expect(await store.size(key ?? "")).toBeNull();
-    const { refused, refusalCount, lastRefusal, refusedSinceMs } = removal.figures;
+    const { refused, refusalCount, lastRefusal, refusedSinceMs } = collector.figures;
     expect({ refused, code: lastRefusal?.code, key: lastRefusal?.key }).toEqual({ refused: 1, code: "AccessDenied", key: second });
     expect(refusedSinceMs).toBe(1_700_000_000_000 + REMOVAL_DELAY_MS);
     expect(refusalCount).toBeGreaterThan(2);
-    expect(told.map(({ message, fields }) => [message, fields?.code, fields?.reason])).toEqual([
-      ["the store refuses to delete objects, which stay listed and are tried again", "AccessDenied", lastRefusal?.message],
+    expect(logged.map(({ message, fields }) => [message, fields?.code, fields?.reason])).toEqual([
+      ["failed to delete objects from the store; will retry", "AccessDenied", lastRefusal?.message],
     ]);
     store.calls.length = 0;
     await rounds(24 * 3_600_000);
-    const asked = deletesOf(second ?? "");
-    expect(asked).toBeGreaterThanOrEqual((24 * 3_600_000) / REMOVAL_RETRY_MS_MAX - 1);
-    expect(asked).toBeLessThan((24 * 3_600_000) / (REMOVAL_RETRY_MS_MAX / 2) + 1);
+    const requested = deletesOf(second ?? "");
+    expect(requested).toBeGreaterThanOrEqual((24 * 3_600_000) / REMOVAL_RETRY_MS_MAX - 1);
+    expect(requested).toBeLessThan((24 * 3_600_000) / (REMOVAL_RETRY_MS_MAX / 2) + 1);
     store.refusal = () => null;
     await rounds(REMOVAL_RETRY_MS_MAX + 10_000);
     expect(listedCount()).toBe(0);
-    expect(removal.figures).toMatchObject({ refused: 0, lastRefusal: null, refusedSinceMs: null });
-    expect(told.map(({ message }) => message).slice(1)).toEqual(["the store takes deletes again"]);
+    expect(collector.figures).toMatchObject({ refused: 0, lastRefusal: null, refusedSinceMs: null });
+    expect(logged.map(({ message }) => message).slice(1)).toEqual(["the store accepts deletes again"]);
   });
 
-  test("all keys refused: none is forgotten; another reason is another line in the log", async () => {
+  test("keeps all objects listed if every key is rejected, and logs again when the error code changes", async () => {
     await destroyObjects(4);
     store.refusal = () => "SlowDown";
     await rounds(LATE_WRITE_MS);
     store.refusal = () => "AccessDenied";
     await rounds(2 * REMOVAL_RETRY_MS_MAX);
     expect(listedCount()).toBe(4);
-    expect(removal.figures.refused).toBe(4);
-    const codes = told.map(({ fields }) => fields?.code);
+    expect(collector.figures.refused).toBe(4);
+    const codes = logged.map(({ fields }) => fields?.code);
     expect([codes[0], codes.at(-1)]).toEqual(["SlowDown", "AccessDenied"]);
     expect(codes.length).toBeLessThan(4);
   });
 
-  test("an answer that was lost confirms nothing; the delete is repeated", async () => {
+  test("repeats a delete whose response was lost", async () => {
     const [key] = await destroyObjects(1);
     store.onDone = (call) => {
       if (call === "delete") throw lostAnswer();
@@ -162,42 +162,42 @@ describe("the removal of destroyed objects", () => {
     await rounds(2 * LATE_WRITE_MS);
     expect(await store.size(key ?? "")).toBeNull();
     expect(listedCount()).toBe(1);
-    expect(removal.figures.lastRefusal?.code).toBe("unknown_outcome");
+    expect(collector.figures.lastRefusal?.code).toBe("unknown_outcome");
     store.onDone = () => {};
     await rounds(REMOVAL_RETRY_MS_MAX + 10_000);
     expect(listedCount()).toBe(0);
   });
 
-  test("a key without an answer, and answers in another order, are held to their keys", async () => {
+  test("matches results by key if the response is reordered or omits a key", async () => {
     const keys = await destroyObjects(3);
     await rounds(LATE_WRITE_MS - 10_000);
     const { delete: deleteKeys } = store;
-    store.delete = async (asked) => (await deleteKeys.call(store, asked)).filter(({ key }) => key !== keys[1]).toReversed();
+    store.delete = async (requested) => (await deleteKeys.call(store, requested)).filter(({ key }) => key !== keys[1]).toReversed();
     await rounds(10_000);
     expect([...metadata.view.destroyedObjects()].map((entry) => objectKey("c", entry))).toEqual([keys[1] ?? ""]);
-    expect(removal.figures.lastRefusal?.code).toBe("no_answer");
+    expect(collector.figures.lastRefusal?.code).toBe("no_answer");
   });
 
-  test("the first error of a round ends it: of the heartbeats, the gate, the store, and no delete follows", async () => {
+  test("the first error from the heartbeats, the guard or the store ends a round, and no delete follows", async () => {
     await destroyObjects(OBJECT_DELETE_KEYS_MAX + 1);
     await clock.advance(LATE_WRITE_MS);
     appliedByAll = () => Promise.reject(failure());
-    expect(await codeOf(() => removal.round())).toBe("storage_failed");
+    expect(await codeOf(() => collector.round())).toBe("storage_failed");
     appliedByAll = async () => metadata.view.appliedIndex;
     store.onCreate = () => {
       throw failure();
     };
-    expect(await codeOf(() => removal.round())).toBe("storage_failed");
+    expect(await codeOf(() => collector.round())).toBe("storage_failed");
     expect(store.calls.some((call) => call.startsWith("delete"))).toBeFalse();
     store.onCreate = () => {};
     isCovered = false;
-    await removal.round();
+    await collector.round();
     expect(store.calls.some((call) => call.startsWith("delete"))).toBeFalse();
     isCovered = true;
     store.onDelete = (keys) => {
       if (keys[0]?.includes("/data/")) throw failure();
     };
-    expect(await codeOf(() => removal.round())).toBe("storage_failed");
+    expect(await codeOf(() => collector.round())).toBe("storage_failed");
     expect(store.calls.filter((call) => call.startsWith("delete c/data")).length).toBe(1);
     expect(listedCount()).toBe(OBJECT_DELETE_KEYS_MAX + 1);
     store.onDelete = () => {};
@@ -205,48 +205,48 @@ describe("the removal of destroyed objects", () => {
     expect(listedCount()).toBe(0);
   });
 
-  test("who has no lease deletes nothing, also when it is lost in the middle of a round", async () => {
+  test("deletes nothing without the lease, even if it is lost during a round", async () => {
     await destroyObjects(2);
     await clock.advance(LATE_WRITE_MS);
     isAllowed = false;
-    await removal.round();
+    await collector.round();
     expect(store.takeCalls()).toEqual([]);
     isAllowed = true;
     appliedByAll = async () => {
       isAllowed = false;
       return metadata.view.appliedIndex;
     };
-    await removal.round();
+    await collector.round();
     expect(store.takeCalls()).toEqual(["list", "create"]);
     isAllowed = true;
     appliedByAll = async () => metadata.view.appliedIndex;
     store.onDelete = () => {
       isAllowed = false;
     };
-    await removal.round();
-    // The store confirmed; to say so is the next holder's work, who deletes once more.
+    await collector.round();
+    // The store confirmed the deletes, but the next lease holder must repeat them and update the metadata.
     expect(listedCount()).toBe(2);
     isAllowed = true;
     store.onDelete = () => {};
-    await newRemoval().round();
+    await newCollector().round();
     expect(listedCount()).toBe(0);
   });
 
-  test("who has lost the lease forgets what was refused once another holder has removed it", async () => {
+  test("a node that lost the lease forgets its failures once another holder has removed the objects", async () => {
     await destroyObjects(2);
     store.onDelete = () => {
       throw lostAnswer();
     };
     await rounds(LATE_WRITE_MS);
-    expect(removal.figures.refused).toBe(2);
+    expect(collector.figures.refused).toBe(2);
     isAllowed = false;
     const objectIds = [...metadata.view.destroyedObjects()].map(({ objectId }) => objectId);
     await metadata.propose({ type: "remove_objects", objectIds }).outcome;
-    await removal.round();
-    expect(removal.figures).toMatchObject({ refused: 0, lastRefusal: null, refusedSinceMs: null });
+    await collector.round();
+    expect(collector.figures).toMatchObject({ refused: 0, lastRefusal: null, refusedSinceMs: null });
   });
 
-  test("objects that another holder of the lease removed meanwhile are no obstacle for the others", async () => {
+  test("objects that another lease holder removed concurrently do not block the others", async () => {
     await destroyObjects(3);
     await clock.advance(LATE_WRITE_MS);
     store.onDelete = async () => {
@@ -254,7 +254,7 @@ describe("the removal of destroyed objects", () => {
       const [entry] = metadata.view.destroyedObjects();
       await metadata.propose({ type: "remove_objects", objectIds: [entry?.objectId ?? 0] }).outcome;
     };
-    await removal.round();
+    await collector.round();
     await rounds(10_000);
     expect(listedCount()).toBe(0);
   });

@@ -22,7 +22,7 @@ function golden(name: string): Uint8Array {
 
 const { clusterId, index } = GOLDEN_MARKER;
 
-test("writing again gives the golden bytes, and every golden file of a marker is written", () => {
+test("encoding reproduces the golden bytes, and the generator covers every golden marker file", () => {
   const files = goldenFiles();
   for (const [name, bytes] of Object.entries(files)) expect({ name, hex: golden(name).toHex() }).toEqual({ name, hex: bytes.toHex() });
   const present = readdirSync(directory).filter((name) => name.startsWith("marker-"));
@@ -33,7 +33,7 @@ test("writing again gives the golden bytes, and every golden file of a marker is
   );
 });
 
-test("a golden marker reads as it was written; every damaged one is corrupt, and only an intact newer one is incompatible", async () => {
+test("the golden marker decodes, every altered one is corrupt, and only an intact newer version is incompatible", async () => {
   expect(decodeMarker(golden("marker-whole"), clusterId, index)).toEqual(GOLDEN_MARKER);
   for (const name of Object.keys(goldenFiles())) {
     const expected = { "marker-whole": null, "marker-newer-version": "incompatible" }[name];
@@ -55,7 +55,7 @@ test("any flipped bit of a marker is corrupt", async () => {
   }
 });
 
-test("a key names its index, and a key of another form names none", () => {
+test("a marker key parses to its index, and any other key to null", () => {
   expect(markerKey("c", 7)).toBe("c/marker/0000000000000007");
   expect(parseMarkerKey("c", "c/marker/0000000000000007")).toBe(7);
   for (const key of ["c/marker/7", "c/marker/000000000000000x", "c/marker/0000000000000007/x", "c/marker/", "d/marker/0000000000000007"]) {
@@ -69,7 +69,7 @@ async function storeWith(...indexes: number[]): Promise<FaultyStore> {
   return store;
 }
 
-test("the highest marker is found whatever the order in which the store lists, and keys that are not ours are left alone", async () => {
+test("finds the highest marker in any listing order and ignores other keys", async () => {
   const store = await storeWith(9, 10, 1_000_000, 2);
   await store.create(`${clusterId}/marker/not-ours`, new Uint8Array(1));
   store.reversesLists = true;
@@ -79,13 +79,13 @@ test("the highest marker is found whatever the order in which the store lists, a
   expect(await readMarker(store, clusterId, 3)).toBeNull();
 });
 
-test("a damaged highest marker is corrupt, however good a lower one is", async () => {
+test("a corrupt highest marker is an error even if a lower one is intact", async () => {
   const store = await storeWith(5);
   await store.create(markerKey(clusterId, 6), golden("marker-cut"));
   expect(await codeOf(() => highestMarker(store, clusterId))).toBe("corrupt");
 });
 
-test("a marker that another node replaces between list and read is looked for again; one that is listed and never there is a fault", async () => {
+test("lists again if another node replaces the marker before the read, and fails if a listed marker is never readable", async () => {
   const store = await storeWith(5);
   store.onRead = async () => {
     store.onRead = () => {};

@@ -21,53 +21,53 @@ function destroyed(objectId: number, destroyedIndex: number, ageMs = LATE_WRITE_
 }
 
 function plan(entries: readonly ObjectEntry[], changes: Partial<RemovalFacts> = {}) {
-  const facts = { destroyed: entries, appliedByAll: 100, databaseNowMs: NOW_MS, monotonicMs: 5000, tries: new Map(), keysMax: 1000 };
-  const { objects, lastOf, index } = planRemoval({ ...facts, ...changes });
-  return { ids: objects.map(({ objectId }) => objectId), last: [...lastOf], index };
+  const input = { destroyed: entries, appliedByAll: 100, databaseNowMs: NOW_MS, monotonicMs: 5000, attempts: new Map(), keysMax: 1000 };
+  const { objects, finalIds, index } = planRemoval({ ...input, ...changes });
+  return { ids: objects.map(({ objectId }) => objectId), last: [...finalIds], index };
 }
 
 function tried(changes: Partial<RemovalTry>): RemovalTry {
-  return { isDeletedOnce: false, refusals: 0, notBeforeMs: 0, ...changes };
+  return { isDeletedOnce: false, failures: 0, notBeforeMs: 0, ...changes };
 }
 
-test("an object goes a minute behind its destruction, for good once no late write can bring it back", () => {
+test("an object is deleted a minute after it is destroyed, and finally once no late write can bring it back", () => {
   expect(plan([destroyed(1, 5, REMOVAL_DELAY_MS - 1)])).toEqual({ ids: [], last: [], index: 0 });
   expect(plan([destroyed(1, 5, REMOVAL_DELAY_MS)])).toEqual({ ids: [1], last: [], index: 5 });
   expect(plan([destroyed(1, 5, LATE_WRITE_MS - 1)])).toEqual({ ids: [1], last: [], index: 5 });
   expect(plan([destroyed(1, 5, LATE_WRITE_MS)])).toEqual({ ids: [1], last: [1], index: 5 });
 });
 
-test("one that was deleted early is not asked for again before its last time", () => {
-  const tries = new Map([[1, tried({ isDeletedOnce: true })]]);
-  expect(plan([destroyed(1, 5, FRESH_MS)], { tries }).ids).toEqual([]);
-  expect(plan([destroyed(1, 5)], { tries })).toEqual({ ids: [1], last: [1], index: 5 });
+test("an object that was deleted once is not deleted again until its final delete is due", () => {
+  const attempts = new Map([[1, tried({ isDeletedOnce: true })]]);
+  expect(plan([destroyed(1, 5, FRESH_MS)], { attempts }).ids).toEqual([]);
+  expect(plan([destroyed(1, 5)], { attempts })).toEqual({ ids: [1], last: [1], index: 5 });
 });
 
-test("nothing goes that a live node has not applied the destruction of", () => {
+test("an object is not deleted until every live node has applied its destruction", () => {
   const entries = [destroyed(1, 5), destroyed(2, 6), destroyed(3, 7)];
   expect(plan(entries, { appliedByAll: 6 })).toEqual({ ids: [1, 2], last: [1, 2], index: 6 });
   expect(plan(entries, { appliedByAll: 4 }).ids).toEqual([]);
   expect(plan(entries, { appliedByAll: 0 }).ids).toEqual([]);
 });
 
-test("a refused one waits for its time and keeps nobody else", () => {
-  const tries = new Map([[1, tried({ refusals: 3, notBeforeMs: 5001 })]]);
-  expect(plan([destroyed(1, 5), destroyed(2, 6)], { tries }).ids).toEqual([2]);
-  expect(plan([destroyed(1, 5), destroyed(2, 6)], { tries, monotonicMs: 5001 }).ids).toEqual([1, 2]);
+test("an object whose delete failed waits for its backoff without blocking others", () => {
+  const attempts = new Map([[1, tried({ failures: 3, notBeforeMs: 5001 })]]);
+  expect(plan([destroyed(1, 5), destroyed(2, 6)], { attempts }).ids).toEqual([2]);
+  expect(plan([destroyed(1, 5), destroyed(2, 6)], { attempts, monotonicMs: 5001 }).ids).toEqual([1, 2]);
 });
 
-test("a clock of the database that falls deletes later, never sooner", () => {
+test("a backward step of the database's clock delays deletes", () => {
   expect(plan([destroyed(1, 5)], { databaseNowMs: NOW_MS - LATE_WRITE_MS }).ids).toEqual([]);
 });
 
-test("an object that was destroyed while the database's clock ran ahead goes, but stays listed for late writes", () => {
+test("an object destroyed while the database's clock was far ahead is deleted but stays listed for late writes", () => {
   expect(plan([destroyed(1, 5, 1 - REMOVAL_DELAY_MS)]).ids).toEqual([]);
   const ahead = [destroyed(1, 5, -365 * 86_400_000)];
   expect(plan(ahead)).toEqual({ ids: [1], last: [], index: 5 });
-  expect(plan(ahead, { tries: new Map([[1, tried({ isDeletedOnce: true })]]) }).ids).toEqual([]);
+  expect(plan(ahead, { attempts: new Map([[1, tried({ isDeletedOnce: true })]]) }).ids).toEqual([]);
 });
 
-test("what is not destroyed is never named, whoever lists it", () => {
+test("an object that is not destroyed is never chosen, even if it is in the input", () => {
   const alive = [
     { ...destroyed(1, 5), state: "live" as const },
     { ...destroyed(2, 5), state: "prepared" as const },
@@ -77,7 +77,7 @@ test("what is not destroyed is never named, whoever lists it", () => {
   expect(plan(alive).ids).toEqual([]);
 });
 
-test("a batch has no more keys than one delete takes, the oldest first", () => {
+test("a batch is limited to the keys of one delete request, oldest first", () => {
   const entries = Array.from({ length: 10 }, (_, at) => destroyed(at + 1, at + 1));
   expect(plan(entries, { keysMax: 3 })).toEqual({ ids: [1, 2, 3], last: [1, 2, 3], index: 3 });
 });

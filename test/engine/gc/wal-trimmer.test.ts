@@ -50,7 +50,7 @@ async function write(registration: RegistrationName, ...numbers: number[]): Prom
   for (const number of numbers) await wal.create(registration, number, segmentBytes(number, "body", { registration }));
 }
 
-/** Commits and ends the registration, as a graceful stop of its own does. */
+/** Commits the registration's WAL and ends it, as a graceful stop does. */
 async function end(registration: RegistrationName, lastNumber: number): Promise<void> {
   const own = metadata.registration;
   metadata.registration = registration;
@@ -61,7 +61,7 @@ async function end(registration: RegistrationName, lastNumber: number): Promise<
   metadata.registration = own;
 }
 
-test("what is wanted goes behind a marker at the index where it was wanted, and nothing above it", async () => {
+test("a trim stores a marker first and deletes only the requested segments", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1, 2, 3);
   trimmer.want(FIRST, 2);
@@ -72,7 +72,7 @@ test("what is wanted goes behind a marker at the index where it was wanted, and 
   );
 });
 
-test("a trim that is held back, fails or is refused is tried again by the loop, and then nothing is asked for any more", async () => {
+test("the loop retries a trim that is held back, fails or is rejected, and sends no requests once it is done", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1, 2, 3);
   isCovered = false;
@@ -103,7 +103,7 @@ test("a trim that is held back, fails or is refused is tried again by the loop, 
   await trimmer.stop();
 });
 
-test("no marker, no trim: a marker that the store refuses keeps every segment", async () => {
+test("no segment is deleted if the marker cannot be stored", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1);
   store.onCreate = () => {
@@ -115,7 +115,7 @@ test("no marker, no trim: a marker that the store refuses keeps every segment", 
   expect(trimmer.wantedCount).toBe(1);
 });
 
-test("a hold that comes while segments are listed keeps every one of them", async () => {
+test("no segment is deleted if a GC hold is set during the listing", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1, 2);
   store.onList = async (prefix) => {
@@ -126,11 +126,11 @@ test("a hold that comes while segments are listed keeps every one of them", asyn
   expect(await codeOf(() => trimmer.trimNow())).toBe("storage_failed");
   expect(await wal.list(FIRST, 0)).toEqual([1, 2]);
   expect(trimmer.wantedCount).toBe(1);
-  // The store was not asked.
+  // No delete was sent, so none failed.
   expect(trimmer.refusedCount).toBe(0);
 });
 
-test("one registration whose trim fails keeps the others waiting for a round, not for ever", async () => {
+test("a registration whose trim fails delays the others by only one round", async () => {
   metadata.register(FIRST);
   metadata.register(SECOND);
   await write(FIRST, 1);
@@ -146,7 +146,7 @@ test("one registration whose trim fails keeps the others waiting for a round, no
   expect(await wal.list(SECOND, 0)).toEqual([]);
 });
 
-test("a higher trim that comes while one is under way is not lost", async () => {
+test("a higher trim that is requested during a trim is not lost", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1, 2);
   trimmer.want(FIRST, 1);
@@ -163,7 +163,7 @@ test("a higher trim that comes while one is under way is not lost", async () => 
   expect(trimmer.wantedCount).toBe(0);
 });
 
-test("what the ended of all nodes left goes once no write of theirs can come any more; tombstones and the living stay", async () => {
+test("leftovers of ended registrations are deleted once no late write is possible, but tombstones and live segments stay", async () => {
   for (const name of [FIRST, OTHER]) metadata.register(name);
   await write(FIRST, 1, 2);
   await write(OTHER, 1, 3);
@@ -174,7 +174,7 @@ test("what the ended of all nodes left goes once no write of theirs can come any
   expect(store.calls.some((call) => call.startsWith("delete"))).toBeFalse();
   await clock.advance(LATE_WRITE_MS);
   await trimmer.trimNow();
-  // Nobody knows 9@9: that is no reason to delete.
+  // Registration 9@9 is unknown, which is not a reason to delete its segment.
   expect((await store.keys("c/wal/")).map((key) => key.slice("c/wal/".length))).toEqual([
     "1/1/0000000000000001",
     "1/1/0000000000000002",
@@ -183,13 +183,13 @@ test("what the ended of all nodes left goes once no write of theirs can come any
   ]);
   store.takeCalls();
   await trimmer.trimNow();
-  // It looks whether something came in the place of what it trimmed, and then never again.
+  // One more listing confirms that nothing reappeared. After that there are no requests.
   expect(store.takeCalls()).toEqual(["list"]);
   await trimmer.trimNow();
   expect(store.takeCalls()).toEqual([]);
 });
 
-test("on local disk what the ended left goes at once: nobody writes there late", async () => {
+test("leftovers on a local disk are deleted immediately, because there are no late writes", async () => {
   const directory = new MemoryDirectory();
   const openLocal = () => LocalDiskWal.open({ directory, random: new SeededRandom(1), firstFileBytes: 65_536, fileBytes: 65_536 });
   const before = await openLocal();
@@ -206,7 +206,7 @@ test("on local disk what the ended left goes at once: nobody writes there late",
   await local.close();
 });
 
-test("who is not the cleaner leaves what others left, and looks for nothing", async () => {
+test("a node that is not the cleaner neither lists nor deletes other nodes' leftovers", async () => {
   metadata.register(OTHER);
   await write(OTHER, 1);
   await end(OTHER, 1);
@@ -220,7 +220,7 @@ test("who is not the cleaner leaves what others left, and looks for nothing", as
   expect(await wal.list(OTHER, 0)).toEqual([]);
 });
 
-test("a list that fails is no proof that nothing is left", async () => {
+test("a failed listing does not mark a registration as clean", async () => {
   metadata.register(OTHER);
   await write(OTHER, 1);
   await end(OTHER, 1);
@@ -234,7 +234,7 @@ test("a list that fails is no proof that nothing is left", async () => {
   expect(await wal.list(OTHER, 0)).toEqual([]);
 });
 
-test("all of a registration goes behind its end", async () => {
+test("all segments of a registration are deleted after it ends", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1, 2, 3);
   await end(FIRST, 3);

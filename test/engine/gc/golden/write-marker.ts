@@ -1,6 +1,6 @@
 /**
- * Writes the golden files of the marker: `bun test/engine/gc/golden/write-marker.ts`. A changed file is a change
- * of format, and its commit says so. Damaged files are named after the damage.
+ * Writes the golden marker files: `bun test/engine/gc/golden/write-marker.ts`. A changed file is a format change, and its
+ * commit must say so. Each corrupt file is named after its defect.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ export const GOLDEN_MARKER: StoreMarker = {
   clusterId: "picomq",
 };
 
-/** A copy with one byte changed; `rechecked` makes the checksum right again. */
+/** Returns a copy with one byte changed. If `rechecked` is true, the checksum is recomputed. */
 function changed(bytes: Uint8Array, at: number, value: number, rechecked: boolean): Uint8Array {
   const copy = bytes.slice();
   copy[at] = value;
