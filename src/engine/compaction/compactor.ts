@@ -1,12 +1,12 @@
 /**
- * Carries out one plan: reads the inputs in bounded memory, merges them into a run, stores its objects and
- * replaces the inputs by one command, which apply refuses unless every input is still live.
+ * Executes one compaction plan. Reads the inputs in bounded memory, merges them into a run and stores its objects. One command
+ * then replaces the inputs, and `apply` rejects it unless every input is still live.
  *
  * Invariants:
- * - Inputs are left alone until the outputs are in the store, all of them confirmed.
- * - What does not end in that command, for whatever reason, gives its outputs up. A plan that takes longer
- *   than its outputs may stay prepared is given up too.
- * - It leaves the event loop to others for at least half of the time.
+ * - The inputs are untouched until the store has confirmed all outputs.
+ * - If a plan does not end in that command, for whatever reason, its outputs are abandoned. That includes a plan that takes
+ *   longer than its outputs may stay prepared.
+ * - Compaction uses the event loop for at most half of the time.
  */
 
 import { PacedWork } from "../../lib/async/throttled-slicer.ts";
@@ -33,28 +33,28 @@ export interface CompactorComponents {
   readonly metadata: Metadata;
   readonly store: ObjectStore;
   readonly settings: CompactionSettings;
-  /** False: another node does this now. */
+  /** Returns false once another node is responsible for compaction. */
   readonly isAllowed: () => boolean;
-  /** Told again and again while a plan is carried out. */
+  /** Called repeatedly while a plan is executed. */
   readonly onProgress?: () => void;
 }
 
-/** What was merged, for operators. */
+/** Compaction statistics, for operators. */
 export interface CompactionFigures {
-  /** Plans that were carried out, and such that came to nothing: inputs that went meanwhile, errors. */
+  /** The number of plans completed. `failureCount` is the number of rounds that ended in an error. */
   readonly planCount: number;
   readonly failureCount: number;
   readonly bytesRead: number;
   readonly bytesWritten: number;
-  /** By which live objects became less. */
+  /** How much the total size of live objects has shrunk. */
   readonly bytesDropped: number;
-  /** Objects that were destroyed without being read: nothing of them was needed. */
+  /** Objects that were destroyed without a rewrite because nothing in them was needed. */
   readonly deadObjectCount: number;
-  /** Objects that could not be read and are left alone. */
+  /** Objects that are skipped because they could not be read. */
   readonly unusableCount: number;
 }
 
-/** Inputs that cannot be read, or contradict each other. They stay as they are. */
+/** Thrown if inputs cannot be read or contradict each other. They are left unchanged. */
 export class UnusableInputs extends Error {
   constructor(
     readonly objectIds: readonly number[],
@@ -65,27 +65,27 @@ export class UnusableInputs extends Error {
 }
 
 /**
- * What became of a plan. `void`: its inputs went meanwhile. `dense`: small inputs would have been no fewer
- * objects, or one that seemed mostly dead no smaller; they stay as they are.
+ * The result of a plan. `void` means that an input stopped being live. `dense` means that there was nothing to gain and the
+ * inputs stay: merging small objects would not reduce their number, or rewriting an object would not shrink it enough.
  */
 export type PlanResult = "done" | "void" | "dense";
 
-/** Carrying the plan out would bring nothing. */
+/** Thrown if completing the plan would gain nothing. */
 class NoGain extends Error {}
 
-/** The outputs would expire before the merge ends. */
+/** Thrown if the prepared outputs expire before the merge ends. */
 export class CompactionTooSlow extends Error {}
 
 export class Compactor {
-  readonly #components: CompactorComponents;
+  readonly #deps: CompactorComponents;
   readonly #storer: ObjectStorer;
   planCount = 0;
   bytesRead = 0;
   bytesDropped = 0;
 
-  constructor(components: CompactorComponents) {
-    this.#components = components;
-    this.#storer = new ObjectStorer(components);
+  constructor(deps: CompactorComponents) {
+    this.#deps = deps;
+    this.#storer = new ObjectStorer(deps);
   }
 
   get bytesWritten(): number {
@@ -93,15 +93,15 @@ export class Compactor {
   }
 
   /**
-   * Resolves once the inputs are replaced, or where they are left for a reason that is no failure. Throws
-   * `UnusableInputs`, `CompactionTooSlow`, `unavailable` where it had to stop, and what the store throws.
+   * Resolves once the inputs are replaced, or are left for a reason that is not a failure. Throws `UnusableInputs`,
+   * `CompactionTooSlow`, `unavailable` if it had to stop, or the store's error.
    */
   async run(plan: CompactionPlan, signal: AbortSignal): Promise<PlanResult> {
-    const { metadata } = this.#components;
+    const { metadata } = this.#deps;
     const objects = this.#storer.begin(signal);
     try {
       await this.#merge(plan, objects, signal);
-      this.#checkGoesOn(objects, signal);
+      this.#assertMayContinue(objects, signal);
       if (plan.reason === "small" && objects.summaries.length >= plan.inputs.length) throw new NoGain();
       const inputs = plan.inputs.map(({ objectId }) => objectId);
       const outcome = await metadata.proposeUnderLease({ type: "compact", inputs, outputs: objects.forCommit() }).outcome;
@@ -109,19 +109,19 @@ export class Compactor {
       else await objects.giveUp();
       return outcome.applied ? "done" : "void";
     } catch (error) {
-      // A command without an outcome may have made them live.
+      // If the command's outcome is unknown, the outputs may be live and must not be abandoned.
       if (!isPicoError(error, "unknown_outcome") || !objects.isInCommit) await objects.giveUp();
-      // The view may be older than the removal.
+      // The object may have been deleted after this view was read.
       if (error instanceof MissingObject) await metadata.catchUp();
-      if (this.#isVoid(plan)) return "void";
+      if (this.#isObsolete(plan)) return "void";
       if (error instanceof NoGain) return "dense";
       throw toUnusable(error);
     }
   }
 
-  /** What a scan of one object stands on, for others too. */
+  /** Returns the dependencies for scanning one object. The dead object scan uses them too. */
   scanComponents(pace: PacedWork): ScanComponents {
-    const { store, clusterId } = this.#components;
+    const { store, clusterId } = this.#deps;
     return {
       store,
       clusterId,
@@ -133,12 +133,12 @@ export class Compactor {
   }
 
   async #merge(plan: CompactionPlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
-    const { clusterId, clock, metadata, settings } = this.#components;
+    const { clusterId, clock, metadata, settings } = this.#deps;
     const { objectBytesTarget, blockBytesTarget, leafBytes } = settings;
     const pace = new PacedWork(clock, signal);
     const check = () => {
-      this.#checkGoesOn(objects, signal);
-      if (this.#isVoid(plan)) throw new PicoError("unavailable", "the inputs of a compaction went meanwhile");
+      this.#assertMayContinue(objects, signal);
+      if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the compaction is no longer live");
     };
     const windowBytes = Math.min(settings.windowBytesMax, Math.floor(settings.readBytes / plan.inputs.length));
     const scans: ObjectScan[] = [];
@@ -152,7 +152,7 @@ export class Compactor {
     const drain = async () => {
       for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) {
         check();
-        // How much is dead was estimated; this is what it comes to, before anything is written.
+        // The plan was based on an estimate of the dead bytes. Check the real size before writing anything.
         if (plan.reason === "dead" && draft.byteLength > bytesExpected * (1 - settings.deadShareMin / 2)) throw new NoGain();
         await pace.idle(objects.store(draft));
       }
@@ -160,16 +160,17 @@ export class Compactor {
     await mergeObjects({ scans, view: metadata.view, writer, pace, check, drain });
   }
 
-  #checkGoesOn(objects: ObjectBatch, signal: AbortSignal): void {
-    const { metadata, isAllowed, onProgress } = this.#components;
+  #assertMayContinue(objects: ObjectBatch, signal: AbortSignal): void {
+    const { metadata, isAllowed, onProgress } = this.#deps;
     onProgress?.();
     if (signal.aborted) throw stopping();
-    if (!isAllowed()) throw new PicoError("unavailable", "another node compacts now");
-    if (metadata.databaseNowMs() > objects.expiresAtMs) throw new CompactionTooSlow("a compaction took longer than its objects may wait");
+    if (!isAllowed()) throw new PicoError("unavailable", "another node has taken over compaction");
+    if (metadata.databaseNowMs() > objects.expiresAtMs)
+      throw new CompactionTooSlow("compaction took too long: its prepared objects expired");
   }
 
-  #isVoid(plan: CompactionPlan): boolean {
-    const { view } = this.#components.metadata;
+  #isObsolete(plan: CompactionPlan): boolean {
+    const { view } = this.#deps.metadata;
     return plan.inputs.some(({ objectId }) => view.object(objectId)?.state !== "live");
   }
 
@@ -178,7 +179,7 @@ export class Compactor {
     const after = objects.summaries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     this.planCount += 1;
     this.bytesDropped += Math.max(0, before - after);
-    this.#components.log.info("data objects were compacted", {
+    this.#deps.log.info("compaction completed", {
       reason: plan.reason,
       inputs: plan.inputs.length,
       inputBytes: before,

@@ -1,42 +1,42 @@
 /**
- * Estimates how much of a data object nobody needs any more, from its index and the streams in it: no I/O.
+ * Estimates how many bytes of a data object are no longer needed, from its index and its streams. Does no I/O.
  *
- * A block lies between its place and that of the next one. Where both are of one stream, its offsets tell
- * exactly; else the block counts by the streams between, each for the share of its records that is dead. So
- * it is an estimate: what follows from it is a rewrite, which looks at each record. Only `isWhollyDead` is
- * certain, and only where every stream in the object is known by its id.
+ * A block covers the range from its own position to that of the next block. If both start in the same stream, the offsets give
+ * the exact share of dead records. Otherwise the block gets the average dead share of the streams in that range. An estimate
+ * is enough, because it only triggers a rewrite, which checks every record. Only `isWhollyDead` is certain, and it is true
+ * only if the id of every stream in the object is known.
  */
 import type { RecordPlace } from "../../metadata/commands/command.ts";
 import type { OffsetRange } from "../objects/writer.ts";
 
-/** Streams of an object, ascending by id. */
+/** The streams in an object, in ascending id order. */
 export interface ObjectStreams {
   readonly ids: readonly number[];
-  /** Next offset by the tail state in the object; null where it has none. */
+  /** Each stream's next offset according to its tail state in the object, or null if it has none there. */
   readonly nextOffsets: readonly (number | null)[];
-  /** What is still needed of each, as of `keptRangeOf`; null: the view does not know the stream. */
+  /** The range of each stream that is still needed (see `keptRangeOf`), or null if the stream is not in the view. */
   readonly kept: readonly (OffsetRange | null)[];
 }
 
 export interface IndexedObject {
   readonly recordCount: number;
-  /** Of all streams in it. */
+  /** The number of streams in the object. */
   readonly streamCount: number;
   readonly last: RecordPlace;
   readonly recordBlocks: readonly (RecordPlace & { readonly length: number })[];
-  /** Of the state blocks together. */
+  /** The total size of the state blocks. */
   readonly stateBytes: number;
 }
 
 export interface DeadBytes {
   readonly deadBytes: number;
-  /** Of records and tail states. */
+  /** The total size of records and tail states. */
   readonly bytes: number;
-  /** Every stream in the object is known by its id, and the view knows none of them. */
+  /** True if the id of every stream in the object is known and none of them is in the view. */
   readonly isWhollyDead: boolean;
 }
 
-/** `streams` holds at least those that a block begins with. */
+/** `streams` must include at least every stream that a block starts with. */
 export function estimateDeadBytes(object: IndexedObject, streams: ObjectStreams): DeadBytes {
   const { recordBlocks, stateBytes, last, recordCount, streamCount } = object;
   const { kept } = streams;

@@ -1,17 +1,20 @@
 /**
- * Finds live objects that are mostly dead: their streams were deleted, expired or trimmed since they were
- * written. Which of them are looked at, and when:
+ * Finds live objects with many dead bytes, because their streams were deleted, expired or trimmed after they were written. An
+ * object is checked:
  *
- * - each that was live when this node became the one who compacts, once;
- * - each of which, since its last look, as many streams died as make it worth rewriting; and, after a while,
- *   each of which any died. Deaths, trims and sources that a fork leaves behind are counted from the applied
- *   rows, by the ranges of the live objects; an object that is committed soon behind any death counts for one.
+ * - once, if it was live when this node became responsible for compaction;
+ * - when enough of its streams have died since its last check to make a rewrite worthwhile;
+ * - after a longer delay, if any of its streams has died.
  *
- * So a node at rest asks the store for nothing, and a look costs an object's index and, where streams share
- * its blocks, its tail states.
+ * Deletes, trims and sources that a fork no longer needs all count as deaths. They are taken from the applied rows and counted
+ * against each live object whose range covers the stream. An object that is committed soon after any death starts with a count
+ * of one.
  *
- * Invariant: nothing is concluded from an error. An object counts as wholly dead only where every stream in
- * it was named by it, and the view knows none of them (FAULTS G1).
+ * So an idle node sends no requests to the store. A check reads an object's index and, if streams share blocks, its tail
+ * states.
+ *
+ * Invariant: nothing is concluded from an error. An object is wholly dead only if the id of every stream in it was read from
+ * the object and none of them is in the view.
  */
 
 import type { PacedWork } from "../../lib/async/throttled-slicer.ts";
@@ -33,12 +36,12 @@ export interface DeadObjectScanOptions {
   readonly windowBytes: number;
   readonly deadShareMin: number;
   readonly lookAgainMs: number;
-  /** Between two looks at an object, however many of its streams die. */
+  /** The minimum time between two checks of an object, however many of its streams die. */
   readonly lookPauseMs: number;
   readonly isUsable: (entry: ObjectEntry) => boolean;
 }
 
-/** An object that is worth rewriting, or not even that. */
+/** An object that is worth rewriting or is wholly dead. */
 export interface DeadFinding {
   readonly entry: ObjectEntry;
   /** An estimate. */
@@ -46,89 +49,89 @@ export interface DeadFinding {
   readonly isWhollyDead: boolean;
 }
 
-interface Marks {
-  /** Streams that died in the object's range since the last look, an upper bound. */
+interface DeathCount {
+  /** An upper bound on the streams in the object's range that have died since the last check. */
   count: number;
-  /** Of these, as a merge that has the object in hand began. */
+  /** The value of `count` when a merge of the object started. */
   mergedCount: number;
-  readonly lookedAtMs: number;
+  readonly checkedAtMs: number;
 }
 
 export class DeadObjectScan {
   readonly #options: DeadObjectScanOptions;
-  /** Live at the begin, and to be looked at whatever has died in them since. Newest last. */
-  #unlooked: number[] = [];
-  /** Of live objects in whose range streams died; never more than there are live objects. */
-  readonly #marks = new Map<number, Marks>();
-  /** Of live objects whose rewrite brought nothing: the bytes that were estimated dead then. They count no more. */
+  /** Objects that were live at the last reset and have not had their first check. Newest last. */
+  #unchecked: number[] = [];
+  /** Deaths by object id. Never has more entries than there are live objects. */
+  readonly #deaths = new Map<number, DeathCount>();
+  /** For live objects whose rewrite gained nothing: the bytes that were wrongly estimated dead. Later estimates discount them. */
   readonly #overestimates = new Map<number, number>();
-  /** Monotonic time at which any stream died last; nothing is known of those before the begin, which so counts as one. */
+  /** The monotonic time of the last death of any stream. A reset counts as one, because earlier deaths are unknown. */
   #lastDeathMs = 0;
 
   constructor(options: DeadObjectScanOptions) {
     this.#options = options;
   }
 
-  /** Begins anew: each live object will be looked at. */
+  /** Restarts the scan, so that every live object is checked. */
   begin(): void {
-    this.#marks.clear();
+    this.#deaths.clear();
     this.#overestimates.clear();
     this.#lastDeathMs = this.#options.clock.monotonicMs();
-    this.#unlooked = [];
-    for (const { objectId, state } of this.#options.metadata.view.objects()) if (state === "live") this.#unlooked.push(objectId);
-    this.#unlooked.reverse();
+    this.#unchecked = [];
+    for (const { objectId, state } of this.#options.metadata.view.objects()) if (state === "live") this.#unchecked.push(objectId);
+    this.#unchecked.reverse();
   }
 
-  /** Takes in the row that was applied last. */
+  /** Counts the deaths in the row that was just applied. */
   note(commands: readonly Command[], outcomes: readonly Outcome[]): void {
     const { metadata, clock } = this.#options;
     const nowMs = clock.monotonicMs();
     for (const streamId of metadata.view.shrunkStreams()) {
       this.#lastDeathMs = nowMs;
-      for (const { objectId } of metadata.view.liveObjectsOf(streamId)) this.#mark(objectId);
+      for (const { objectId } of metadata.view.liveObjectsOf(streamId)) this.#countDeath(objectId);
     }
-    // A death between the writing of an object and its commit found no live object to count for.
+    // A death between the write of an object and its commit was not counted, because the object was not live yet.
     const mayHoldDead = nowMs - this.#lastDeathMs <= PREPARED_OBJECT_TTL_MS;
     for (const [at, command] of commands.entries()) {
       if (!outcomes[at]?.applied) continue;
       this.#forgetInputs(command);
-      if (command.type === "commit" && mayHoldDead) for (const { objectId } of command.objects) this.#mark(objectId);
+      if (command.type === "commit" && mayHoldDead) for (const { objectId } of command.objects) this.#countDeath(objectId);
     }
   }
 
-  /** The object is to be looked at again, as if all its streams had died: what came of its finding failed. */
+  /** Schedules another check as if all of the object's streams had died. Used when a check, or the action after it, failed. */
   again(objectId: number): void {
     const count = this.#options.metadata.view.object(objectId)?.summary?.streamCount ?? 0;
-    // Behind the others, so that one which fails again and again keeps nobody from a look.
-    this.#marks.delete(objectId);
-    this.#marks.set(objectId, { count, mergedCount: 0, lookedAtMs: this.#options.clock.monotonicMs() });
+    // Move it to the back, so that an object that keeps failing does not starve the others.
+    this.#deaths.delete(objectId);
+    this.#deaths.set(objectId, { count, mergedCount: 0, checkedAtMs: this.#options.clock.monotonicMs() });
   }
 
-  /** A merge of these begins: it drops what has died in them until now. */
+  /** Notes that a merge of these objects is starting. It will drop everything that has died in them so far. */
   noteMerge(objectIds: readonly number[]): void {
     for (const objectId of objectIds) {
-      const marks = this.#marks.get(objectId);
-      if (marks !== undefined) marks.mergedCount = marks.count;
+      const deaths = this.#deaths.get(objectId);
+      if (deaths !== undefined) deaths.mergedCount = deaths.count;
     }
   }
 
-  /** A rewrite of the object brought nothing: it is worth another one once as large a share of the rest seems dead. */
+  /** Notes that a rewrite gained nothing. The object is rewritten again only once the same share of its remaining bytes seems dead. */
   distrust({ entry, deadBytes }: DeadFinding): void {
     this.#overestimates.set(entry.objectId, deadBytes);
   }
 
-  /** Objects that wait for their first look. */
+  /** The number of objects waiting for their first check. */
   get waitingCount(): number {
-    return this.#unlooked.length;
+    return this.#unchecked.length;
   }
 
-  /** Looks at up to `looks` objects; returns the first that is dead enough, null where none of them is. */
-  async next(looks: number, pace: PacedWork): Promise<DeadFinding | null> {
-    for (let look = 0; look < looks; look++) {
+  /** Checks up to `checksMax` objects and returns the first that has enough dead bytes, or null if none has. */
+  async next(checksMax: number, pace: PacedWork): Promise<DeadFinding | null> {
+    for (let checked = 0; checked < checksMax; checked++) {
       const entry = this.#take();
       if (entry === null) return null;
       try {
-        const { deadBytes, bytes, isWhollyDead } = await this.#look(entry, pace);
+        const { deadBytes, bytes, isWhollyDead } = await this.#check(entry, pace);
         const overestimate = this.#overestimates.get(entry.objectId) ?? 0;
         const isWorthIt = deadBytes - overestimate >= (bytes - overestimate) * this.#options.deadShareMin;
         if (isWhollyDead || isWorthIt) return { entry, deadBytes, isWhollyDead };
@@ -142,62 +145,62 @@ export class DeadObjectScan {
 
   #forgetInputs(command: Command): void {
     if (command.type !== "compact") return;
-    // What died while they were merged may have come into the outputs.
+    // Streams that died during the merge may have been copied to the outputs.
     const hasDeaths = command.inputs.some((objectId) => {
-      const marks = this.#marks.get(objectId);
-      return marks !== undefined && marks.count > marks.mergedCount;
+      const deaths = this.#deaths.get(objectId);
+      return deaths !== undefined && deaths.count > deaths.mergedCount;
     });
     if (hasDeaths) for (const { objectId } of command.outputs) this.again(objectId);
     for (const objectId of command.inputs) {
-      this.#marks.delete(objectId);
+      this.#deaths.delete(objectId);
       this.#overestimates.delete(objectId);
     }
   }
 
   /** One more stream died in the object's range. */
-  #mark(objectId: number): void {
-    const marks = this.#marks.get(objectId);
-    if (marks === undefined) this.#marks.set(objectId, { count: 1, mergedCount: 0, lookedAtMs: this.#options.clock.monotonicMs() });
-    else marks.count += 1;
+  #countDeath(objectId: number): void {
+    const deaths = this.#deaths.get(objectId);
+    if (deaths === undefined) this.#deaths.set(objectId, { count: 1, mergedCount: 0, checkedAtMs: this.#options.clock.monotonicMs() });
+    else deaths.count += 1;
   }
 
-  /** The next object that is due, live and usable. */
+  /** Returns the next object that is due, live and usable. */
   #take(): ObjectEntry | null {
     const { view } = this.#options.metadata;
-    for (let objectId = this.#unlooked.pop(); objectId !== undefined; objectId = this.#unlooked.pop()) {
+    for (let objectId = this.#unchecked.pop(); objectId !== undefined; objectId = this.#unchecked.pop()) {
       const entry = view.object(objectId);
       if (entry?.state !== "live" || !this.#options.isUsable(entry)) continue;
-      this.#looked(objectId);
+      this.#markChecked(objectId);
       return entry;
     }
-    for (const [objectId, marks] of this.#marks) {
+    for (const [objectId, deaths] of this.#deaths) {
       const entry = view.object(objectId);
-      if (entry?.state !== "live") this.#marks.delete(objectId);
-      else if (this.#isDue(entry, marks) && this.#options.isUsable(entry)) {
-        this.#looked(objectId);
+      if (entry?.state !== "live") this.#deaths.delete(objectId);
+      else if (this.#isDue(entry, deaths) && this.#options.isUsable(entry)) {
+        this.#markChecked(objectId);
         return entry;
       }
     }
     return null;
   }
 
-  #isDue(entry: ObjectEntry, { count, lookedAtMs }: Marks): boolean {
+  #isDue(entry: ObjectEntry, { count, checkedAtMs }: DeathCount): boolean {
     const { summary } = entry;
     if (count === 0 || summary === null) return false;
-    if (this.#options.clock.monotonicMs() - lookedAtMs < this.#options.lookPauseMs) return false;
+    if (this.#options.clock.monotonicMs() - checkedAtMs < this.#options.lookPauseMs) return false;
     if (count >= summary.streamCount * this.#options.deadShareMin) return true;
-    return this.#options.clock.monotonicMs() - lookedAtMs >= this.#options.lookAgainMs;
+    return this.#options.clock.monotonicMs() - checkedAtMs >= this.#options.lookAgainMs;
   }
 
-  #looked(objectId: number): void {
-    const marks = this.#marks.get(objectId);
-    if (marks === undefined) return;
-    // Behind the others: a stream that is trimmed all the time must not take every look.
-    this.#marks.delete(objectId);
-    this.#marks.set(objectId, { count: 0, mergedCount: 0, lookedAtMs: this.#options.clock.monotonicMs() });
+  #markChecked(objectId: number): void {
+    const deaths = this.#deaths.get(objectId);
+    if (deaths === undefined) return;
+    // Move it to the back, so that a stream that is trimmed constantly does not use up every check.
+    this.#deaths.delete(objectId);
+    this.#deaths.set(objectId, { count: 0, mergedCount: 0, checkedAtMs: this.#options.clock.monotonicMs() });
   }
 
-  async #look(entry: ObjectEntry, pace: PacedWork): Promise<DeadBytes> {
+  async #check(entry: ObjectEntry, pace: PacedWork): Promise<DeadBytes> {
     const { scanComponents, windowBytes, metadata } = this.#options;
     const scan = await ObjectScan.open(scanComponents(pace), entry, windowBytes);
     const { footer, recordEntries, stateEntries } = scan;
@@ -215,7 +218,7 @@ export class DeadObjectScan {
   }
 }
 
-/** The streams that the index names, ascending. */
+/** Returns the ids of the streams that appear in the index, ascending. */
 function idsOfIndex({ footer, recordEntries, stateEntries }: ObjectScan): number[] {
   const ids = new Set([footer.first.streamId, footer.last.streamId]);
   for (const { streamId } of recordEntries) ids.add(streamId);
@@ -223,7 +226,7 @@ function idsOfIndex({ footer, recordEntries, stateEntries }: ObjectScan): number
   return [...ids].sort((left, right) => left - right);
 }
 
-/** Those, and the ones that have a tail state in the object: all of them, but for streams that go on in another object. */
+/** Adds the streams that have a tail state in the object to `named`. Only streams that continue in another object have none. */
 async function idsOfStates({ states }: ObjectScan, named: readonly number[], pace: PacedWork) {
   const ids: number[] = [];
   const nextOffsets: (number | null)[] = [];
@@ -245,5 +248,5 @@ async function idsOfStates({ states }: ObjectScan, named: readonly number[], pac
   return { ids, nextOffsets };
 }
 
-/** What a stream costs, for the pace. */
+/** The work charged per stream for pacing, in bytes. */
 const STREAM_BYTES = 64;

@@ -1,13 +1,14 @@
 /**
- * Compaction in the background, on the node that holds the lease: each round carries out one plan, or looks
- * at a few objects for dead bytes. One thing at a time; a round that did something is followed by another
- * at once. Every few rounds the look comes first: uploads may keep a merge due for ever, and a full store make each
- * one fail, while what is dead takes room and costs next to nothing to destroy.
+ * Runs compaction in the background on the lease holder. Each round executes one plan or checks a few objects for dead bytes.
+ * Rounds never overlap, and a round that did some work is followed immediately by another.
+ *
+ * Every few rounds the check for dead bytes comes first. Uploads may keep a merge permanently due, and a full store may make
+ * every merge fail, whereas destroying dead objects frees space at almost no cost.
  *
  * Invariants:
- * - An error ends its round and nothing else (FAULTS G7). Inputs that cannot be read are remembered, told,
- *   and left alone, so that the others go on.
- * - Where nothing changed since the last look, a round plans nothing and asks the store for nothing.
+ * - An error ends only its own round. Inputs that cannot be read are logged and skipped, so that the others are still
+ *   compacted.
+ * - If nothing has changed since the last round, a round plans nothing and sends no requests to the store.
  */
 
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
@@ -23,51 +24,51 @@ import { type CompactionFigures, CompactionTooSlow, Compactor, type CompactorCom
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
 import { type CompactionPlan, planCompaction } from "./plan.ts";
 
-/** Of so many rounds one looks for dead bytes before it merges. */
-const COMPACTION_ROUNDS_PER_LOOK = 4;
-/** Back-off of rounds that failed. */
+/** One in this many rounds checks for dead bytes before it merges. */
+const COMPACTION_ROUNDS_PER_DEAD_SCAN = 4;
+/** The maximum backoff after failed rounds. */
 const COMPACTION_RETRY_MS_MAX = 60_000;
-/** An object that the store refuses to read this often is left alone for `COMPACTION_LOOK_AGAIN_MS`. */
-const COMPACTION_READ_REFUSALS_MAX = 3;
-/** An input that could not be read is left alone for this long. */
+/** After this many failed reads, an object is skipped for `recheckAfterMs`. */
+const COMPACTION_READ_FAILURES_MAX = 3;
+/** How long a corrupt or missing input is skipped. */
 export const COMPACTION_DAMAGE_RETRY_MS = 60 * 60_000;
 
-export interface CompactionLoopComponents extends CompactorComponents {
+export interface CompactionLoopDeps extends CompactorComponents {
   readonly onFatal: (error: unknown) => void;
 }
 
 export class CompactionLoop {
-  readonly #components: CompactionLoopComponents;
+  readonly #deps: CompactionLoopDeps;
   readonly #compactor: Compactor;
   readonly #scan: DeadObjectScan;
   readonly #loop: BackgroundLoop;
   readonly #stopping = new AbortController();
-  readonly #endListening: () => void;
-  /** Monotonic times until which objects are left alone, by id. */
+  readonly #unsubscribe: () => void;
+  /** Quarantined objects by id, each with the monotonic time until which it is skipped. */
   readonly #unusable = new Map<number, number>();
-  /** Objects that a merge with small neighbours would not make fewer. */
+  /** Small objects whose number a merge would not reduce. */
   readonly #dense = new Set<number>();
-  /** Reads that the store refused, by object. */
-  readonly #refusedReads = new Map<number, number>();
+  /** The number of failed reads, by object id. */
+  readonly #failedReads = new Map<number, number>();
   #roundCount = 0;
-  /** Rounds in a row. */
+  /** Consecutive failed rounds. */
   #failedRounds = 0;
-  /** Of inputs together: less than the setting where that took too long. */
+  /** The current limit on a plan's input bytes. Lower than the setting after a merge took too long. */
   #inputBytesMax: number;
-  /** Live objects changed since there was nothing to plan. */
+  /** Whether the live objects have changed since planning last found nothing to do. */
   #isPlanDue = true;
-  /** It was this node's turn at the last round. */
+  /** Whether this node was responsible for compaction in the last round. */
   #wasAllowed = false;
   #deadObjectCount = 0;
-  /** Monotonic time at which a merge last got on. */
+  /** The monotonic time at which a merge last made progress. */
   #progressMs: number | null = null;
 
-  constructor(components: CompactionLoopComponents) {
-    const { clock, metadata, settings, log, onFatal } = components;
-    this.#components = components;
+  constructor(deps: CompactionLoopDeps) {
+    const { clock, metadata, settings, log, onFatal } = deps;
+    this.#deps = deps;
     this.#inputBytesMax = settings.inputBytesMax;
     this.#compactor = new Compactor({
-      ...components,
+      ...deps,
       onProgress: () => {
         this.#progressMs = clock.monotonicMs();
       },
@@ -82,7 +83,7 @@ export class CompactionLoop {
       lookPauseMs: settings.lookPauseMs,
       isUsable: (entry) => this.#isUsable(entry),
     });
-    this.#endListening = metadata.onApplied((commands, outcomes) => this.#note(commands, outcomes));
+    this.#unsubscribe = metadata.onApplied((commands, outcomes) => this.#note(commands, outcomes));
     const round = () => this.#round();
     const { intervalMs } = settings;
     this.#loop = new BackgroundLoop({
@@ -96,7 +97,7 @@ export class CompactionLoop {
     });
   }
 
-  /** A merge may take minutes: each step that it gets on counts as a success. */
+  /** A merge may take minutes, so each step of progress counts as a success. */
   get record(): LoopFigures {
     const { name, intervalMs, lastSuccessMs, lastFailureMs, lastError, failures } = this.#loop.record;
     const progressMs = Math.max(lastSuccessMs ?? 0, this.#progressMs ?? 0);
@@ -121,9 +122,9 @@ export class CompactionLoop {
     this.#loop.start();
   }
 
-  /** Gives up what is under way, and resolves when that is over. */
+  /** Aborts the work in progress and resolves when it has ended. */
   async stop(): Promise<void> {
-    this.#endListening();
+    this.#unsubscribe();
     this.#stopping.abort();
     await this.#loop.stop();
   }
@@ -135,12 +136,12 @@ export class CompactionLoop {
   }
 
   async #round(): Promise<void> {
-    const { clock, random, settings } = this.#components;
-    // What failed read its inputs in vain: a store that is full or away is not asked for them each second.
+    const { clock, random, settings } = this.#deps;
+    // Back off, so that a full or unreachable store does not make this node reread the same inputs every second.
     if (this.#failedRounds > 0) {
       await sleep(clock, backOffMs(random, this.#failedRounds, settings.intervalMs, COMPACTION_RETRY_MS_MAX), this.#stopping.signal);
     }
-    if (this.#stopping.signal.aborted || !this.#components.isAllowed()) {
+    if (this.#stopping.signal.aborted || !this.#deps.isAllowed()) {
       this.#wasAllowed = false;
       return;
     }
@@ -149,37 +150,37 @@ export class CompactionLoop {
       this.#isPlanDue = true;
       this.#scan.begin();
     }
-    this.#takeBack();
+    this.#endQuarantines();
     this.#roundCount += 1;
-    const isLookFirst = this.#roundCount % COMPACTION_ROUNDS_PER_LOOK === 0;
+    const isScanFirst = this.#roundCount % COMPACTION_ROUNDS_PER_DEAD_SCAN === 0;
     try {
-      const hasDone = (isLookFirst && (await this.#lookForDead())) || (await this.#mergeOne()) || (await this.#lookForDead());
+      const didWork = (isScanFirst && (await this.#scanForDead())) || (await this.#mergeOne()) || (await this.#scanForDead());
       this.#failedRounds = 0;
-      if (hasDone) this.#loop.wake();
+      if (didWork) this.#loop.wake();
     } catch (error) {
       this.#failedRounds += 1;
-      // Stopped, or not this node's turn any more: no failure. Whose turn it is may have replaced what is missing here.
-      if (this.#stopping.signal.aborted || !this.#components.isAllowed()) return;
+      // Not a failure if the node stopped or lost the lease. The new lease holder may have replaced the object that is missing.
+      if (this.#stopping.signal.aborted || !this.#deps.isAllowed()) return;
       if (error instanceof MissingObject && (await this.#isReplaced(error))) return;
-      this.#countRefusal(error);
+      this.#countReadFailure(error);
       const unusable = toUnusable(error);
-      if (unusable instanceof UnusableInputs) this.#leaveAlone(unusable);
-      throw harmless(unusable);
+      if (unusable instanceof UnusableInputs) this.#quarantine(unusable);
+      throw toNonFatal(unusable);
     }
   }
 
-  /** A node that stood still may get the lease before it hears what the last holder has removed. */
+  /** A node that was paused may get the lease before it has applied the previous holder's compactions. */
   async #isReplaced({ objectId }: MissingObject): Promise<boolean> {
-    const { metadata } = this.#components;
+    const { metadata } = this.#deps;
     await metadata.catchUp();
     return metadata.view.object(objectId)?.state !== "live";
   }
 
-  /** True: a plan was carried out, or has become void. */
+  /** Executes the next plan. Returns false if there is none. */
   async #mergeOne(): Promise<boolean> {
     if (!this.#isPlanDue) return false;
-    const { metadata, settings } = this.#components;
-    // What is applied from here on asks for another look.
+    const { metadata, settings } = this.#deps;
+    // Any command that is applied from here on sets the flag again.
     this.#isPlanDue = false;
     this.#forgetGone();
     const limits = { ...settings, inputBytesMax: this.#inputBytesMax };
@@ -193,8 +194,8 @@ export class CompactionLoop {
     return true;
   }
 
-  async #lookForDead(): Promise<boolean> {
-    const { clock, settings } = this.#components;
+  async #scanForDead(): Promise<boolean> {
+    const { clock, settings } = this.#deps;
     const pace = new PacedWork(clock, this.#stopping.signal);
     const finding = await this.#scan.next(settings.looksPerRound, pace);
     if (finding === null) return false;
@@ -214,55 +215,55 @@ export class CompactionLoop {
     if (!isWorthIt) this.#scan.distrust(finding);
   }
 
-  /** False: it would bring nothing, and the inputs stay. */
+  /** Returns false if the plan would gain nothing, in which case the inputs stay. */
   async #run(plan: CompactionPlan): Promise<boolean> {
-    const { settings } = this.#components;
+    const { settings } = this.#deps;
     this.#scan.noteMerge(plan.inputs.map(({ objectId }) => objectId));
     try {
       const result = await this.#compactor.run(plan, this.#stopping.signal);
       if (result === "done") this.#inputBytesMax = Math.min(settings.inputBytesMax, this.#inputBytesMax * 2);
       return result !== "dense";
     } catch (error) {
-      // The next one is smaller, so that some day it ends in time.
+      // Shrink the next plan, so that one eventually finishes in time.
       if (error instanceof CompactionTooSlow) this.#inputBytesMax = Math.max(settings.objectBytesTarget, this.#inputBytesMax / 2);
       throw error;
     }
   }
 
   async #destroy({ entry }: DeadFinding): Promise<void> {
-    const { metadata, log } = this.#components;
+    const { metadata, log } = this.#deps;
     const outcome = await metadata.proposeUnderLease({ type: "compact", inputs: [entry.objectId], outputs: [] }).outcome;
-    // Else it was replaced meanwhile.
+    // The command is rejected if the object was replaced in the meantime.
     if (!outcome.applied) return;
     this.#deadObjectCount += 1;
-    log.info("a data object was destroyed: its streams are all deleted", { object: entry.objectId });
+    log.info("destroyed a data object whose streams are all deleted", { object: entry.objectId });
   }
 
-  #leaveAlone({ objectIds, message }: UnusableInputs): void {
-    const { clock, log } = this.#components;
+  #quarantine({ objectIds, message }: UnusableInputs): void {
+    const { clock, log } = this.#deps;
     for (const objectId of objectIds) this.#unusable.set(objectId, clock.monotonicMs() + COMPACTION_DAMAGE_RETRY_MS);
     this.#isPlanDue = true;
-    log.error("data objects cannot be compacted and are left as they are", { objects: objectIds.join(", "), reason: message });
+    log.error("failed to compact data objects; skipping them", { objects: objectIds.join(", "), reason: message });
   }
 
-  /** An object that the store refuses again and again must not keep the others from their turn (FAULTS G7). */
-  #countRefusal(error: unknown): void {
-    const { clock, log, settings } = this.#components;
+  /** Quarantines an object whose reads keep failing, so that it does not block the compaction of the others. */
+  #countReadFailure(error: unknown): void {
+    const { clock, log, settings } = this.#deps;
     const objectId = isPicoError(error, "storage_failed") ? error.facts.objectId : null;
     if (typeof objectId !== "number") return;
-    const refusals = (this.#refusedReads.get(objectId) ?? 0) + 1;
-    this.#refusedReads.set(objectId, refusals);
-    if (refusals < COMPACTION_READ_REFUSALS_MAX) return;
-    this.#refusedReads.delete(objectId);
+    const readFailures = (this.#failedReads.get(objectId) ?? 0) + 1;
+    this.#failedReads.set(objectId, readFailures);
+    if (readFailures < COMPACTION_READ_FAILURES_MAX) return;
+    this.#failedReads.delete(objectId);
     this.#unusable.set(objectId, clock.monotonicMs() + settings.lookAgainMs);
     this.#isPlanDue = true;
-    log.warn("a data object cannot be read for compaction and is left alone for a while", { object: objectId, error });
+    log.warn("failed to read a data object for compaction; skipping it for a while", { object: objectId, error });
   }
 
-  /** Objects that were left alone for long enough take part again. */
-  #takeBack(): void {
+  /** Makes objects eligible again once their quarantine has ended. */
+  #endQuarantines(): void {
     for (const [objectId, untilMs] of this.#unusable) {
-      if (this.#components.clock.monotonicMs() < untilMs) continue;
+      if (this.#deps.clock.monotonicMs() < untilMs) continue;
       this.#unusable.delete(objectId);
       this.#isPlanDue = true;
       this.#scan.again(objectId);
@@ -274,18 +275,18 @@ export class CompactionLoop {
   }
 
   #forgetGone(): void {
-    const { view } = this.#components.metadata;
+    const { view } = this.#deps.metadata;
     for (const objectId of this.#unusable.keys()) if (view.object(objectId)?.state !== "live") this.#unusable.delete(objectId);
-    for (const objectId of this.#refusedReads.keys()) if (view.object(objectId)?.state !== "live") this.#refusedReads.delete(objectId);
+    for (const objectId of this.#failedReads.keys()) if (view.object(objectId)?.state !== "live") this.#failedReads.delete(objectId);
     for (const objectId of this.#dense) if (view.object(objectId)?.state !== "live") this.#dense.delete(objectId);
   }
 }
 
-/** What changes which objects are live. */
+/** The commands that change which objects are live. */
 const OBJECT_COMMANDS: ReadonlySet<Command["type"]> = new Set(["commit", "compact"]);
 
-/** Damage of stored objects is told, and never ends the node: the streams that it does not touch are served. */
-function harmless(error: unknown): unknown {
+/** Makes corruption in stored objects a non-fatal error, so that the node keeps serving the unaffected streams. */
+function toNonFatal(error: unknown): unknown {
   if (!isPicoError(error, "corrupt") && !(error instanceof UnusableInputs)) return error;
   return new PicoError("storage_failed", messageOf(error), {}, error);
 }

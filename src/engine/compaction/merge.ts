@@ -1,15 +1,14 @@
 /**
- * Merges data objects into a run, stream by stream in the order of ids, and drops what nobody needs any more:
- * streams that the view does not know, records outside of what a stream and its forks need.
+ * Merges data objects into a run, one stream at a time in id order. Drops streams that are not in the view, and records
+ * outside the range that a stream and its forks need.
  *
- * The view must have applied what made the inputs live: then an id that it does not know is that of a
- * deleted stream, since nothing is committed before the create of its stream is decided.
+ * The view must include the commands that made the inputs live. An unknown id then belongs to a deleted stream, because
+ * nothing is committed before the create of its stream is decided.
  *
  * Invariants:
- * - Tail states are carried on, also of streams without a record left; of several the one with the highest
- *   change number (FAULTS E1, P2).
- * - Offsets of a stream in different inputs are disjoint. Where they overlap nothing is chosen: the merge
- *   fails and names the inputs.
+ * - Tail states are preserved, even for streams that have no records left. The one with the highest change number wins.
+ * - A stream's offsets in different inputs are disjoint. If they overlap, the merge does not choose between them: it fails and
+ *   names the inputs.
  */
 import { InvariantError } from "../../lib/assert.ts";
 import type { PacedWork } from "../../lib/async/throttled-slicer.ts";
@@ -20,36 +19,36 @@ import { keptRangeOf } from "../objects/retained-range.ts";
 import { type DataObjectWriter, type OffsetRange, workBytesOf } from "../objects/writer.ts";
 import type { TailState } from "../records/tail-state.ts";
 
-export interface MergeParts {
+export interface MergeDeps {
   readonly scans: readonly ObjectScan[];
   readonly view: Pick<View, "streamById" | "forksOf">;
   readonly writer: DataObjectWriter;
   readonly pace: PacedWork;
-  /** Called often; what it throws ends the merge. */
+  /** Called often. Throws to abort the merge. */
   readonly check: () => void;
   /** Takes the finished objects out of the writer. */
   readonly drain: () => Promise<void>;
 }
 
-/** Inputs that are whole by themselves contradict each other. */
+/** Thrown if inputs are each intact but contradict each other. */
 export class InputsDisagree extends Error {
   constructor(
     readonly objectIds: readonly number[],
-    fact: string,
+    reason: string,
   ) {
-    super(`data objects ${objectIds.join(", ")} do not fit together: ${fact}`);
+    super(`data objects ${objectIds.join(", ")} are inconsistent: ${reason}`);
   }
 }
 
-/** What a stream costs beside its records, for the pace. */
+/** The work charged per stream for pacing, in addition to its records. */
 const STREAM_BYTES = 64;
 
-export async function mergeObjects(parts: MergeParts): Promise<void> {
-  const { scans, view, writer, pace, check, drain } = parts;
+export async function mergeObjects(deps: MergeDeps): Promise<void> {
+  const { scans, view, writer, pace, check, drain } = deps;
   for (let streamId = lowestStream(scans); streamId !== null; streamId = lowestStream(scans)) {
     const kept = keptRangeOf(view, streamId);
     if (kept === null) await skipStream(scans, streamId);
-    else await mergeStream(parts, streamId, kept);
+    else await mergeStream(deps, streamId, kept);
     const pause = pace.step(STREAM_BYTES);
     if (pause === null) continue;
     await pause;
@@ -75,11 +74,11 @@ async function skipStream(scans: readonly ObjectScan[], streamId: number): Promi
   }
 }
 
-async function mergeStream({ scans, writer, pace, check, drain }: MergeParts, streamId: number, kept: OffsetRange): Promise<void> {
+async function mergeStream({ scans, writer, pace, check, drain }: MergeDeps, streamId: number, kept: OffsetRange): Promise<void> {
   const sources = scans.filter(({ records }) => records.streamId === streamId);
   const tail = await newestTail(scans, streamId);
   for (const { records } of sources) await records.skipBelow(streamId, kept.start);
-  const guard = <Result>(step: () => Result): Result => fitted(step, sources, streamId);
+  const guard = <Result>(step: () => Result): Result => blameInputs(step, sources, streamId);
   guard(() => writer.startPart(streamId, tail, kept));
   let last: { readonly source: ObjectScan; readonly endOffset: number } | null = null;
   for (;;) {
@@ -87,8 +86,8 @@ async function mergeStream({ scans, writer, pace, check, drain }: MergeParts, st
     if (source === null) break;
     const batch = await source.records.batch();
     if (last !== null && batch.baseOffset < last.endOffset) {
-      const fact = `stream ${streamId} has offset ${batch.baseOffset} in both`;
-      throw new InputsDisagree([last.source.entry.objectId, source.entry.objectId], fact);
+      const reason = `stream ${streamId} has offset ${batch.baseOffset} in both`;
+      throw new InputsDisagree([last.source.entry.objectId, source.entry.objectId], reason);
     }
     if (batch.baseOffset >= kept.end) break;
     guard(() => writer.add(batch));
@@ -115,7 +114,7 @@ async function newestTail(scans: readonly ObjectScan[], streamId: number): Promi
   return newest;
 }
 
-/** The source whose records of the stream come first; null where none has more of it. */
+/** Returns the source with the lowest next offset of the stream, or null if no source has more of its records. */
 async function lowestOffset(sources: readonly ObjectScan[], streamId: number): Promise<ObjectScan | null> {
   let lowest: ObjectScan | null = null;
   let lowestAt = 0;
@@ -129,8 +128,8 @@ async function lowestOffset(sources: readonly ObjectScan[], streamId: number): P
   return lowest;
 }
 
-/** What the writer takes for a fault of this program is one of the inputs here: none of their bytes is ours to vouch for. */
-function fitted<Result>(step: () => Result, sources: readonly ObjectScan[], streamId: number): Result {
+/** The writer asserts that its input is valid. Here that input comes from stored objects, so a violation is their fault, not a bug. */
+function blameInputs<Result>(step: () => Result, sources: readonly ObjectScan[], streamId: number): Result {
   try {
     return step();
   } catch (error) {

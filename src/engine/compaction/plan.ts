@@ -1,17 +1,16 @@
 /**
- * What to merge next, decided from the live objects alone: no I/O, no clock.
+ * Decides what to merge next. A pure function of the live objects.
  *
- * 1. Level 0, as uploaded: once there are `depthMax` objects, the oldest ones of all nodes are merged into
- *    level 1.
- * 2. Deeper levels: what counts is *depth*, the most objects of a level that cover one place of (stream id,
- *    offset). Where it reaches `depthMax`, the objects that cover the place are merged into the next level.
- * 3. Deeper levels: `depthMax` small objects next to each other become one of the same level, so that the
- *    number of objects follows the bytes also where most of a run has died.
+ * 1. Level 0 holds uploaded objects. Once it has `depthMax` of them, the oldest, from any node, are merged into level 1.
+ * 2. In deeper levels, the *depth* is the largest number of objects that cover one (stream id, offset) position. If it reaches
+ *    `depthMax`, the objects that cover that position are merged into the next level.
+ * 3. In deeper levels, `depthMax` adjacent small objects are merged within their level, so that the number of objects stays
+ *    proportional to the bytes even if most of a run has died.
  *
- * Invariants: inputs are live and usable, at least two, and of one level. Each plan lifts its inputs by a
- * level, takes them apart or leaves fewer objects (what would not is given up, and its inputs are dense from
- * there on), so planning ends; at the end no place has `depthMax` objects of a level. The first
- * two rules rewrite a byte once a level, and a level needs several times the objects of the one above it.
+ * Invariants: a plan has at least two inputs, all live, usable and of one level. Each plan moves its inputs to the next level,
+ * removes their overlap or reduces their number. (Otherwise it is abandoned and its inputs are marked dense.) So planning
+ * terminates, and then no position is covered by `depthMax` objects of one level. The first two rules rewrite a byte once per
+ * level, and each level takes several times as many objects to fill as the previous one.
  */
 import { assert } from "../../lib/assert.ts";
 import type { ObjectSummary, RecordPlace } from "../../metadata/commands/command.ts";
@@ -19,12 +18,12 @@ import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { comparePlaces } from "../../metadata/state/object-index.ts";
 
 export interface CompactionLimits {
-  /** Objects of level 0, and objects that cover one place of a deeper level, that are too many. At least 2. */
+  /** The number of objects in level 0, or covering one position of a deeper level, that triggers a merge. At least 2. */
   readonly depthMax: number;
   readonly inputsMax: number;
-  /** Bytes of all inputs, except that two objects always fit. */
+  /** The limit on the total size of the inputs, except that two objects always fit. */
   readonly inputBytesMax: number;
-  /** An object below this is small. */
+  /** An object below this size is small. */
   readonly smallBytes: number;
   /** Objects of this level are merged within it. */
   readonly levelMax: number;
@@ -43,11 +42,11 @@ interface Candidate {
   readonly summary: ObjectSummary;
 }
 
-/** What earlier plans have learned of objects. */
+/** What earlier plans have shown about objects. */
 export interface ObjectKnowledge {
-  /** Could not be read: it is left alone, and counted nowhere. */
+  /** True if the object could not be read. Planning ignores it. */
   isUnusable(entry: ObjectEntry): boolean;
-  /** Small, and yet a merge with small neighbours makes no fewer objects. */
+  /** True if the object is small, but merging it with small neighbours does not reduce their number. */
   isDense(entry: ObjectEntry): boolean;
 }
 
@@ -69,7 +68,7 @@ export function planCompaction(
   for (const level of [...levels.keys()].sort((left, right) => left - right)) {
     const candidates = levels.get(level) ?? [];
     if (candidates.length < limits.depthMax) continue;
-    const plan = level === 0 ? planUploaded(candidates, limits) : planLevel(level, candidates.sort(byPlace), limits, known);
+    const plan = level === 0 ? planUploaded(candidates, limits) : planLevel(level, candidates.sort(byPosition), limits, known);
     if (plan !== null) return plan;
   }
   return null;
@@ -79,14 +78,14 @@ function planUploaded(candidates: readonly Candidate[], limits: CompactionLimits
   return { inputs: oldest(candidates, limits), outputLevel: 1, reason: "level_0" };
 }
 
-/** `candidates` in the order of their first places. */
+/** `candidates` must be sorted by first position. */
 function planLevel(
   level: number,
   candidates: readonly Candidate[],
   limits: CompactionLimits,
   known: ObjectKnowledge,
 ): CompactionPlan | null {
-  /** Those that cover the first place of the candidate looked at. */
+  /** The objects that cover the first position of the current candidate. */
   let covering: Candidate[] = [];
   for (const candidate of candidates) {
     covering = covering.filter(({ summary }) => comparePlaces(summary.last, candidate.summary.first) >= 0);
@@ -118,11 +117,11 @@ function byAge(left: Candidate, right: Candidate): number {
   return (left.entry.liveIndex ?? 0) - (right.entry.liveIndex ?? 0) || left.entry.objectId - right.entry.objectId;
 }
 
-function byPlace(left: Candidate, right: Candidate): number {
+function byPosition(left: Candidate, right: Candidate): number {
   return comparePlaces(left.summary.first, right.summary.first) || left.entry.objectId - right.entry.objectId;
 }
 
-/** The most objects of the list that cover one place. */
+/** Returns the largest number of the objects that cover one position. */
 export function depthOf(summaries: readonly { readonly first: RecordPlace; readonly last: RecordPlace }[]): number {
   let depth = 0;
   let covering: { readonly last: RecordPlace }[] = [];

@@ -1,42 +1,39 @@
-/** What compaction may do at a time, and when it begins; simulations and tests make it small. */
+/** Thresholds and resource limits of compaction. Simulations and tests use smaller values. */
 import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
 import { BLOCK_BYTES_TARGET, INDEX_LEAF_BYTES } from "../objects/limits.ts";
 import { COMPACTION_DEPTH_MAX, COMPACTION_INPUT_BYTES_MAX, COMPACTION_INPUTS_MAX } from "./limits.ts";
 import type { CompactionLimits } from "./plan.ts";
 
-/** Between two looks of the lease holder at what there is to merge; a look asks the store for nothing. */
+/** How often the lease holder checks for work. The check sends no requests to the store. */
 const COMPACTION_INTERVAL_MS = 1000;
-/** A level needs eight times the objects of the one above it: this one is never reached by merging alone. */
+/** Each level takes eight times as many objects to fill as the previous one, so merging alone never reaches this level. */
 const COMPACTION_LEVEL_MAX = 20;
-/** What a merge holds of its inputs, all together and of one; the object being written comes on top. */
+/** How much input a merge buffers, in total and per object. The object being written takes additional memory. */
 const COMPACTION_READ_BYTES = 32 * MIB;
 const COMPACTION_WINDOW_BYTES_MAX = 4 * MIB;
-/** Objects with this share of dead bytes are rewritten: so live objects hold at most 1.25 times the live bytes. */
+/** Objects with this share of dead bytes are rewritten, so live objects take at most 1.25 times the live bytes. */
 const COMPACTION_DEAD_SHARE_MIN = 0.2;
-/** Objects whose index one round looks at for dead bytes. */
-const COMPACTION_LOOKS_PER_ROUND = 4;
-/** An object of which a few streams died is looked at again after this long. */
-const COMPACTION_LOOK_AGAIN_MS = 10 * 60_000;
-/** Between two looks at one object, however many of its streams die. */
-const COMPACTION_LOOK_PAUSE_MS = 30_000;
+const COMPACTION_CHECKS_PER_ROUND = 4;
+const COMPACTION_RECHECK_AFTER_MS = 10 * 60_000;
+const COMPACTION_CHECK_INTERVAL_MS_MIN = 30_000;
 
 export interface CompactionSettings extends CompactionLimits {
-  /** Between two looks at what there is to do. */
+  /** The interval between checks for work. */
   readonly intervalMs: number;
-  /** Of the objects written: as of the writer. */
+  /** Sizes for the output objects, passed to `DataObjectWriter`. */
   readonly objectBytesTarget: number;
   readonly blockBytesTarget: number;
   readonly leafBytes: number;
-  /** Bytes of all inputs together that are read ahead, and of one of them. */
+  /** How many input bytes are buffered, in total and per object. */
   readonly readBytes: number;
   readonly windowBytesMax: number;
-  /** Objects with this share of dead bytes are rewritten. Lower: less waste in the store, more rewriting. */
+  /** Objects with this share of dead bytes are rewritten. A lower value wastes less space but rewrites more. */
   readonly deadShareMin: number;
-  /** Objects whose index is looked at in one round. */
+  /** How many objects one round checks for dead bytes. */
   readonly looksPerRound: number;
-  /** An object of which only a few streams died is looked at when its last look is this old. */
+  /** An object in which only a few streams have died is checked again this long after its last check. */
   readonly lookAgainMs: number;
-  /** Between two looks at one object, however many of its streams die. */
+  /** The minimum time between two checks of an object, however many of its streams die. */
   readonly lookPauseMs: number;
 }
 
@@ -53,7 +50,7 @@ export const COMPACTION_SETTINGS: CompactionSettings = {
   readBytes: COMPACTION_READ_BYTES,
   windowBytesMax: COMPACTION_WINDOW_BYTES_MAX,
   deadShareMin: COMPACTION_DEAD_SHARE_MIN,
-  looksPerRound: COMPACTION_LOOKS_PER_ROUND,
-  lookAgainMs: COMPACTION_LOOK_AGAIN_MS,
-  lookPauseMs: COMPACTION_LOOK_PAUSE_MS,
+  looksPerRound: COMPACTION_CHECKS_PER_ROUND,
+  lookAgainMs: COMPACTION_RECHECK_AFTER_MS,
+  lookPauseMs: COMPACTION_CHECK_INTERVAL_MS_MIN,
 };

@@ -1,4 +1,4 @@
-/** Live data objects in a memory store, made as uploads make them, and compaction over them; all in the test's hands. */
+/** Compaction over live data objects in a memory store. The objects are built as uploads build them. */
 
 import { Compactor, type CompactorComponents, type PlanResult } from "../../../src/engine/compaction/compactor.ts";
 import { CompactionLoop } from "../../../src/engine/compaction/loop.ts";
@@ -35,7 +35,7 @@ export const SMALL: Partial<CompactionSettings> = {
 export class CompactionBench {
   readonly clock = new ManualClock();
   readonly metadata = new DirectMetadata(this.clock);
-  readonly store = new OpenStore(this.clock);
+  readonly store = new TamperableStore(this.clock);
   readonly settings: CompactionSettings;
   readonly proposed: Command[] = [];
   readonly aborted = new AbortController();
@@ -53,7 +53,7 @@ export class CompactionBench {
     };
   }
 
-  get components(): CompactorComponents {
+  get deps(): CompactorComponents {
     const { clock, metadata, store, settings } = this;
     return {
       clusterId: CLUSTER_ID,
@@ -68,14 +68,14 @@ export class CompactionBench {
   }
 
   compactor(): Compactor {
-    return new Compactor(this.components);
+    return new Compactor(this.deps);
   }
 
   loop(): CompactionLoop {
-    return new CompactionLoop({ ...this.components, onFatal: (error) => this.fatal.push(error) });
+    return new CompactionLoop({ ...this.deps, onFatal: (error) => this.fatal.push(error) });
   }
 
-  /** Merges these objects into level 1, or another. */
+  /** Merges the objects into `outputLevel`. */
   compact(inputs: readonly ObjectEntry[], outputLevel = 1): Promise<PlanResult> {
     const plan: CompactionPlan = { inputs, outputLevel, reason: "depth" };
     return this.compactor().run(plan, this.aborted.signal);
@@ -83,7 +83,7 @@ export class CompactionBench {
 
   async run(command: Command): Promise<Readonly<Record<string, number>>> {
     const outcome = await this.metadata.propose(command).outcome;
-    if (!outcome.applied) throw new Error(`${command.type} was refused: ${outcome.code}`);
+    if (!outcome.applied) throw new Error(`${command.type} was rejected: ${outcome.code}`);
     return outcome.facts;
   }
 
@@ -110,7 +110,7 @@ export class CompactionBench {
     return this.run({ type: "trim_stream", streamId, startOffset });
   }
 
-  /** Stores the streams' records as one commit of `level`; returns the live objects. */
+  /** Stores the streams' records as one commit at `level` and returns the live objects. */
   async upload(streams: readonly StreamInput[], level = 0): Promise<ObjectEntry[]> {
     const { objectBytesTarget, blockBytesTarget, leafBytes } = this.settings;
     const options = { level, objectBytesTarget, blockBytesTarget, leafBytes };
@@ -154,7 +154,7 @@ export class CompactionBench {
     );
   }
 
-  /** What the objects hold of `[from, end)`, with a cold cache. */
+  /** Reads `[from, end)` from the objects with a cold cache. */
   async read(streamId: number, from: number, end: number): Promise<string[]> {
     const entry = this.metadata.view.streamById(streamId);
     if (entry === null) throw new Error(`no stream ${streamId}`);
@@ -174,18 +174,18 @@ export function named(streamId: number, from: number, to: number): string[] {
   return Array.from({ length: to - from }, (_, at) => bodyName(streamId, from + at));
 }
 
-/** A memory store whose objects a test may damage or take away, and that fails where it says. */
-export class OpenStore extends MemoryObjectStore {
+/** A memory store in which a test can corrupt or hide objects and inject failures. */
+export class TamperableStore extends MemoryObjectStore {
   readonly reads: { readonly key: string; readonly start: number; readonly end: number }[] = [];
-  /** What is read instead, by key; null: nothing is there. */
-  readonly instead = new Map<string, Uint8Array | null>();
-  /** Runs before each call; what it throws is the answer. */
+  /** Overrides what a read returns, by key. Null makes the object missing. */
+  readonly overrides = new Map<string, Uint8Array | null>();
+  /** Runs before each call. If it throws, the call fails with that error. */
   before: (call: "read" | "create", key: string) => Promise<void> | void = () => {};
 
   override async read(key: string, range = { start: 0, end: Number.MAX_SAFE_INTEGER }): Promise<Uint8Array | null> {
     this.reads.push({ key, ...range });
     await this.before("read", key);
-    const other = this.instead.get(key);
+    const other = this.overrides.get(key);
     if (other !== undefined) return other === null ? null : other.slice(range.start, range.end);
     return super.read(key, range);
   }
@@ -195,10 +195,10 @@ export class OpenStore extends MemoryObjectStore {
     return super.create(key, bytes);
   }
 
-  async damage(key: string, at: number): Promise<void> {
+  async corrupt(key: string, at: number): Promise<void> {
     const bytes = await super.read(key);
     if (bytes === null) throw new Error(`no object ${key}`);
     bytes[at] = (bytes[at] ?? 0) ^ 1;
-    this.instead.set(key, bytes);
+    this.overrides.set(key, bytes);
   }
 }

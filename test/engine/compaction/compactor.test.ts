@@ -10,7 +10,7 @@ import { bodyName, namedStream, type StreamInput } from "../objects/data-object-
 import { Chance } from "../records/record-fixtures.ts";
 import { CompactionBench, named, SMALL } from "./compaction-fixture.ts";
 
-/** The same stream, without records. */
+/** Builds a stream input with a tail state and no records. */
 function stateOnly(streamId: number, nextOffset: number): StreamInput {
   return { ...namedStream(streamId, 0, nextOffset), batches: [] };
 }
@@ -20,7 +20,7 @@ function tailOf({ tail }: StreamInput): TailState {
 }
 
 describe("a merge", () => {
-  test("gives back every stream's records and newest tail state, in one run of disjoint objects, whatever the sizes", async () => {
+  test("preserves every stream's records and newest tail state in one run of disjoint objects, for any sizes", async () => {
     for (let seed = 1; seed <= 40; seed++) {
       const chance = new Chance(seed);
       const bench = new CompactionBench({
@@ -62,7 +62,7 @@ describe("a merge", () => {
     }
   });
 
-  test("of any objects, in any order, leaves the newest tail state and every record where they are found", async () => {
+  test("of any objects in any order keeps every record and the newest tail state readable", async () => {
     for (let seed = 1; seed <= 12; seed++) {
       const chance = new Chance(seed);
       const bench = new CompactionBench({ ...SMALL, objectBytesTarget: 600 + chance.below(2000) });
@@ -97,7 +97,7 @@ describe("a merge", () => {
     }
   });
 
-  test("of one object alone gives the same object", async () => {
+  test("of a single object produces an equivalent object", async () => {
     const bench = new CompactionBench();
     const [a = 0, b = 0] = await bench.createMany(2);
     const [object] = await bench.upload([namedStream(a, 0, 3), namedStream(b, 0, 2)]);
@@ -107,12 +107,12 @@ describe("a merge", () => {
     const [rewritten] = bench.live();
     if (rewritten === undefined) throw new Error("no object");
     const after = await bench.store.read(bench.keyOf(rewritten));
-    // All but the id in the footer, and its checksum.
+    // Only the id in the footer and its checksum differ.
     expect(after?.length).toBe(before?.length ?? 0);
     expect(rewritten.summary).toEqual(object.summary === null ? null : { ...object.summary, objectId: rewritten.objectId });
   });
 
-  test("drops streams that were deleted, and what is trimmed, also within a batch", async () => {
+  test("drops deleted streams and trimmed records, even within a batch", async () => {
     const bench = new CompactionBench();
     const [kept = 0, deleted = 0, trimmed = 0] = await bench.createMany(3);
     const first = await bench.upload([namedStream(kept, 0, 4), namedStream(deleted, 0, 40), namedStream(trimmed, 0, 40)]);
@@ -135,7 +135,7 @@ describe("a merge", () => {
     expect(bench.inState("destroyed")).toBe(inputs.length);
   });
 
-  test("carries the tail state on where no record is left, through any number of merges", async () => {
+  test("preserves the tail state of a stream without records through any number of merges", async () => {
     const bench = new CompactionBench();
     const [streamId = 0, other = 0] = await bench.createMany(2);
     const stream = namedStream(streamId, 0, 6);
@@ -160,11 +160,11 @@ describe("a merge", () => {
     expect(await bench.tail(streamId)).toEqual(closed);
   });
 
-  test("takes records whose tail state is in an object that is no input, and one that is older than the records", async () => {
+  test("accepts records whose tail state is in no input, or is older than the records", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     const old = await bench.upload([namedStream(streamId, 0, 2)]);
-    // One stream over several objects: only the last of them has its tail state.
+    // The stream spans several objects, and only the last has its tail state.
     const long = await bench.upload([namedStream(streamId, 2, 200)]);
     expect(long.length).toBeGreaterThan(2);
     const [head] = long;
@@ -180,7 +180,7 @@ describe("a merge", () => {
     expect(await bench.tail(streamId)).toEqual(tailOf(namedStream(streamId, 2, 200)));
   });
 
-  test("keeps for forks what their source has trimmed, and of a deleted source nothing that no fork reads", async () => {
+  test("keeps trimmed records that forks need, and drops a deleted source's records that no fork needs", async () => {
     const bench = new CompactionBench();
     const source = await bench.create();
     const fork = await bench.create(source, 30);
@@ -196,7 +196,7 @@ describe("a merge", () => {
     expect(await bench.read(fork, 12, 35)).toEqual([...named(source, 12, 30), ...named(fork, 30, 35)]);
   });
 
-  test("moves records larger than a block, and than an object", async () => {
+  test("handles records larger than a block or an object", async () => {
     const bench = new CompactionBench();
     const [a = 0, b = 0] = await bench.createMany(2);
     const bodies = (id: number, from: number, to: number, bytes: number) =>
@@ -208,7 +208,7 @@ describe("a merge", () => {
     expect(await bench.read(b, 0, 4)).toEqual([...bodies(b, 0, 1, 5000), ...named(b, 1, 4)]);
   });
 
-  test("does not read the blocks of a long stream that is gone", async () => {
+  test("does not read the blocks of a long stream that is deleted or trimmed", async () => {
     const bench = new CompactionBench({ ...SMALL, objectBytesTarget: 1 << 20, windowBytesMax: 1000 });
     const [dead = 0, trimmed = 0, kept = 0] = await bench.createMany(3);
     const inputs = await bench.upload([namedStream(dead, 0, 4000), namedStream(trimmed, 0, 4000), namedStream(kept, 0, 10)]);
@@ -222,44 +222,46 @@ describe("a merge", () => {
   });
 });
 
-describe("inputs that are damaged", () => {
-  /** Two objects of one stream; what a merge of them came to, and which objects it names. */
-  async function failed(harm: (bench: CompactionBench, inputs: readonly ObjectEntry[]) => Promise<void>): Promise<readonly number[]> {
+describe("unusable inputs", () => {
+  /** Merges two uploads after tampering with them, and returns the indexes of the inputs that the error names. */
+  async function blamedInputs(
+    tamper: (bench: CompactionBench, inputs: readonly ObjectEntry[]) => Promise<void>,
+  ): Promise<readonly number[]> {
     const bench = new CompactionBench();
     const [a = 0, b = 0] = await bench.createMany(2);
     const inputs = [
       ...(await bench.upload([namedStream(a, 0, 30), namedStream(b, 0, 5)])),
       ...(await bench.upload([namedStream(a, 30, 30), namedStream(b, 5, 5)])),
     ];
-    await harm(bench, inputs);
+    await tamper(bench, inputs);
     const thrown: unknown = await settled(bench.compact(inputs)).catch((error: unknown) => error);
     expect(bench.live()).toEqual([...inputs]);
     expect(bench.inState("prepared")).toBe(0);
-    if (!(thrown instanceof UnusableInputs)) throw new Error(`not named: ${String(thrown)}`);
+    if (!(thrown instanceof UnusableInputs)) throw new Error(`expected UnusableInputs, got: ${String(thrown)}`);
     return thrown.objectIds.map((objectId) => inputs.findIndex((input) => input.objectId === objectId));
   }
 
-  test("at any byte that is under a checksum are named, and replaced by nothing", async () => {
+  test("with a flipped bit in any checksummed byte are reported and not replaced", async () => {
     for (let at = 8; at < 1500; at += 31) {
-      const named = await failed(async (bench, inputs) => {
+      const named = await blamedInputs(async (bench, inputs) => {
         const [, second] = inputs;
         if (second === undefined) throw new Error("no second object");
-        await bench.store.damage(bench.keyOf(second), Math.min(at, (second.summary?.sizeBytes ?? 0) - 1));
+        await bench.store.corrupt(bench.keyOf(second), Math.min(at, (second.summary?.sizeBytes ?? 0) - 1));
       });
       expect(named).toEqual([1]);
     }
   });
 
-  test("cut short, or missing though they are live, are named", async () => {
+  test("that are truncated, or missing although live, are reported", async () => {
     for (const bytes of [new Uint8Array(100), null]) {
-      const named = await failed(async (bench, [first]) => {
-        if (first !== undefined) bench.store.instead.set(bench.keyOf(first), bytes);
+      const named = await blamedInputs(async (bench, [first]) => {
+        if (first !== undefined) bench.store.overrides.set(bench.keyOf(first), bytes);
       });
       expect(named).toEqual([0]);
     }
   });
 
-  test("that hold the same offsets of a stream are both named", async () => {
+  test("with overlapping offsets of a stream are both reported", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     const inputs = [...(await bench.upload([namedStream(streamId, 0, 30)])), ...(await bench.upload([namedStream(streamId, 20, 30)]))];
@@ -270,18 +272,18 @@ describe("inputs that are damaged", () => {
     expect(bench.inState("prepared")).toBe(0);
   });
 
-  test("that were replaced meanwhile, by the word of a newer view, are no damage", async () => {
+  test("that a newer view shows were replaced are not reported as corrupt", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     const inputs = await bench.upload([namedStream(streamId, 0, 5)]);
     const inputIds = inputs.map(({ objectId }) => objectId);
-    for (const input of inputs) bench.store.instead.set(bench.keyOf(input), null);
+    for (const input of inputs) bench.store.overrides.set(bench.keyOf(input), null);
     bench.metadata.catchUp = async () => void (await bench.run({ type: "compact", inputs: inputIds, outputs: [] }));
     expect(await settled(bench.compact(inputs))).toBe("void");
   });
 });
 
-describe("a merge that cannot end", () => {
+describe("a merge that cannot complete", () => {
   async function start(settings = SMALL) {
     const bench = new CompactionBench(settings);
     const ids = await bench.createMany(4);
@@ -292,7 +294,7 @@ describe("a merge that cannot end", () => {
     return { bench, inputs };
   }
 
-  test("because an input was replaced gives its objects up and is void", async () => {
+  test("abandons its outputs and is void if an input is replaced during the merge", async () => {
     const { bench, inputs } = await start();
     let creates = 0;
     bench.store.before = async (call) => {
@@ -303,7 +305,7 @@ describe("a merge that cannot end", () => {
     expect(bench.live()).toEqual(inputs.slice(1));
   });
 
-  test("because its command comes behind one that replaced an input gives its objects up and is void", async () => {
+  test("abandons its outputs and is void if an earlier command replaced an input", async () => {
     const { bench, inputs } = await start();
     const { propose } = bench.metadata;
     bench.metadata.propose = (command) => {
@@ -316,13 +318,13 @@ describe("a merge that cannot end", () => {
     expect(bench.live()).toEqual(inputs.slice(1));
   });
 
-  test("because the store refuses, the lease is lost or the node stops gives its objects up", async () => {
+  test("abandons its outputs if the store fails, the lease is lost or the node stops", async () => {
     for (const end of ["store", "lease", "stop"]) {
       const { bench, inputs } = await start();
       let creates = 0;
       bench.store.before = (call) => {
         if (call !== "create" || ++creates < 2) return;
-        if (end === "store") throw new PicoError("storage_full", "as the test says");
+        if (end === "store") throw new PicoError("storage_full", "injected failure");
         if (end === "lease") bench.isAllowed = false;
         else bench.aborted.abort();
       };
@@ -334,7 +336,7 @@ describe("a merge that cannot end", () => {
     }
   });
 
-  test("before its objects expire says so, and gives them up", async () => {
+  test("abandons its outputs and throws CompactionTooSlow if they expire", async () => {
     const { bench, inputs } = await start();
     let creates = 0;
     bench.store.before = (call) => {
@@ -346,13 +348,13 @@ describe("a merge that cannot end", () => {
     expect(bench.live()).toEqual(inputs);
   });
 
-  test("by a command whose answer never came leaves everything: the inputs may be replaced", async () => {
+  test("keeps its outputs if the command was applied but its result was lost", async () => {
     const { bench, inputs } = await start();
     const { propose } = bench.metadata;
     bench.metadata.propose = (command) => {
       const proposal = propose.call(bench.metadata, command);
       if (command.type !== "compact") return proposal;
-      const outcome = proposal.outcome.then(() => Promise.reject(new PicoError("unknown_outcome", "as the test says")));
+      const outcome = proposal.outcome.then(() => Promise.reject(new PicoError("unknown_outcome", "injected failure")));
       outcome.catch(() => {});
       return { outcome, isSent: true, withdraw: () => false };
     };
@@ -361,14 +363,14 @@ describe("a merge that cannot end", () => {
     expect(bench.live().every(({ summary }) => summary?.level === 1)).toBe(true);
   });
 
-  test("by a command whose answer is lost and that is applied later gives nothing up: its objects are live then", async () => {
+  test("keeps its outputs if the command's result is lost and it is applied later", async () => {
     const { bench, inputs } = await start();
     const { propose } = bench.metadata;
     bench.metadata.propose = (command) => {
       if (command.type !== "compact") return propose.call(bench.metadata, command);
       bench.metadata.hold();
       propose.call(bench.metadata, command);
-      const outcome = Promise.reject(new PicoError("unknown_outcome", "as the test says"));
+      const outcome = Promise.reject(new PicoError("unknown_outcome", "injected failure"));
       outcome.catch(() => {});
       return { outcome, isSent: true, withdraw: () => false };
     };

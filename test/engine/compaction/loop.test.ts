@@ -9,7 +9,7 @@ import { CompactionBench, named, SMALL } from "./compaction-fixture.ts";
 
 const INTERVAL_MS = 1000;
 
-/** So that nothing is merged, and only dead objects are rewritten. */
+/** Settings under which nothing is merged and only dead objects are rewritten. */
 const NO_MERGES = { ...SMALL, depthMax: 1000, objectBytesTarget: 100_000 };
 
 async function rounds(bench: CompactionBench, count = 3): Promise<void> {
@@ -19,7 +19,7 @@ async function rounds(bench: CompactionBench, count = 3): Promise<void> {
   }
 }
 
-/** Work gives others their turns, so that it takes many of them. */
+/** Waits until the loop is idle. It yields often, so that takes many event loop turns. */
 async function untilIdle(bench: CompactionBench): Promise<void> {
   let seen = -1;
   for (let turns = 0; turns < 30; turns++) {
@@ -37,8 +37,8 @@ async function started(bench: CompactionBench): Promise<CompactionLoop> {
   return loop;
 }
 
-describe("the loop", () => {
-  test("merges until there is nothing to merge, then is quiet, and goes on with the next upload", async () => {
+describe("the compaction loop", () => {
+  test("merges until nothing is left to merge, stays idle, and resumes after the next upload", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 20; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
@@ -60,7 +60,7 @@ describe("the loop", () => {
     expect(bench.fatal).toEqual([]);
   });
 
-  test("does nothing while another node holds the lease, and everything once this one does", async () => {
+  test("does nothing while another node holds the lease, and catches up once this node does", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     bench.isAllowed = false;
@@ -73,14 +73,14 @@ describe("the loop", () => {
     await loop.stop();
   });
 
-  test("after an error at any call of a round works in the next, and no object is lost or left prepared", async () => {
+  test("recovers from an error in any call, and no object is lost or left prepared", async () => {
     for (let at = 0; ; at++) {
       const bench = new CompactionBench();
       const streamId = await bench.create();
       for (let upload = 0; upload < 4; upload++) await bench.upload([namedStream(streamId, upload * 40, 40)]);
       let calls = 0;
       bench.store.before = () => {
-        if (calls++ === at) throw new PicoError("storage_failed", "as the test says");
+        if (calls++ === at) throw new PicoError("storage_failed", "injected failure");
       };
       const loop = await started(bench);
       await rounds(bench, 5);
@@ -95,41 +95,41 @@ describe("the loop", () => {
     }
   });
 
-  test("leaves damaged inputs alone, says so, merges the others, and tries again much later", async () => {
+  test("reports and skips a corrupt input, merges the others, and retries it much later", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
-    const [damaged] = await bench.upload([namedStream(streamId, 0, 5)]);
-    if (damaged === undefined) throw new Error("no object");
+    const [corrupted] = await bench.upload([namedStream(streamId, 0, 5)]);
+    if (corrupted === undefined) throw new Error("no object");
     for (let upload = 1; upload < 6; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
-    await bench.store.damage(bench.keyOf(damaged), 20);
+    await bench.store.corrupt(bench.keyOf(corrupted), 20);
     const loop = await started(bench);
     expect(loop.figures).toMatchObject({ unusableCount: 1 });
     expect(loop.figures.planCount).toBeGreaterThan(0);
-    expect(loop.record.lastError).toContain(bench.keyOf(damaged));
+    expect(loop.record.lastError).toContain(bench.keyOf(corrupted));
     expect(loop.record.failures).toBe(1);
-    expect(bench.object(damaged.objectId).state).toBe("live");
+    expect(bench.object(corrupted.objectId).state).toBe("live");
     expect(bench.fatal).toEqual([]);
-    // Nothing of it is read meanwhile.
+    // The object is not read while it is quarantined.
     bench.store.reads.length = 0;
     await rounds(bench, 10);
     expect(bench.store.reads).toEqual([]);
-    // It was the store, and that is well again.
-    bench.store.instead.clear();
+    // The fault was in the store and is now gone.
+    bench.store.overrides.clear();
     await bench.clock.advance(COMPACTION_DAMAGE_RETRY_MS);
     for (let upload = 6; upload < 10; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     await rounds(bench, 5);
-    expect(bench.object(damaged.objectId).state).toBe("destroyed");
+    expect(bench.object(corrupted.objectId).state).toBe("destroyed");
     expect(loop.figures.unusableCount).toBe(0);
     await loop.stop();
   });
 
-  test("says nothing of inputs that went while another node had its turn", async () => {
+  test("reports no failure for inputs that disappear after it loses the lease", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 6; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     bench.store.before = (call, key) => {
       bench.isAllowed = false;
-      if (call === "read") bench.store.instead.set(key, null);
+      if (call === "read") bench.store.overrides.set(key, null);
     };
     const loop = await started(bench);
     expect(bench.store.reads.length).toBeGreaterThan(0);
@@ -139,15 +139,15 @@ describe("the loop", () => {
   });
 
   test.each([
-    ["nothing where the log has it replaced", true],
-    ["so where it is live", false],
-  ])("misses an object that it looks at for dead bytes, and says %s", async (_, isReplaced) => {
+    ["is not a failure if the log shows that it was replaced", true],
+    ["is a failure if it is still live", false],
+  ])("an object that is missing during the check for dead bytes %s", async (_, isReplaced) => {
     const bench = new CompactionBench(NO_MERGES);
     const [kept = 0, deleted = 0] = await bench.createMany(2);
     const [entry] = await bench.upload([namedStream(kept, 0, 5), namedStream(deleted, 0, 5)]);
     if (entry === undefined) throw new Error("no object");
     await bench.delete(deleted);
-    bench.store.instead.set(bench.keyOf(entry), null);
+    bench.store.overrides.set(bench.keyOf(entry), null);
     if (isReplaced) bench.metadata.catchUp = async () => void (await bench.run({ type: "compact", inputs: [entry.objectId], outputs: [] }));
     const loop = await started(bench);
     expect(bench.store.reads.length).toBeGreaterThan(0);
@@ -155,8 +155,8 @@ describe("the loop", () => {
     await loop.stop();
   });
 
-  test("ends where small objects are no fewer for a merge: it is tried once", async () => {
-    // Each stream gets an object of its own, since no block fits one.
+  test("tries only once to merge small objects whose number a merge would not reduce", async () => {
+    // Each stream gets its own object, because a block is larger than the target object size.
     const bench = new CompactionBench({ ...SMALL, objectBytesTarget: 1000, blockBytesTarget: 2000, smallBytes: 900 });
     const ids = await bench.createMany(3);
     for (const id of ids) await bench.upload([namedStream(id, 0, 2)], 1);
@@ -171,7 +171,7 @@ describe("the loop", () => {
     await loop.stop();
   });
 
-  test("that was too slow plans less the next time", async () => {
+  test("makes a smaller plan after one was too slow", async () => {
     const bench = new CompactionBench({ ...SMALL, depthMax: 8, inputBytesMax: 20_000, objectBytesTarget: 1000 });
     const streamId = await bench.create();
     for (let upload = 0; upload < 16; upload++) await bench.upload([namedStream(streamId, upload * 40, 40)]);
@@ -198,19 +198,19 @@ describe("the loop", () => {
   });
 });
 
-describe("a store that refuses", () => {
-  test("one object for good leaves that one alone and merges the others", async () => {
+describe("with a failing store", () => {
+  test("an object that is permanently unreadable is skipped and the others are merged", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
-    const [refused] = await bench.upload([namedStream(streamId, 0, 5)]);
+    const [unreadable] = await bench.upload([namedStream(streamId, 0, 5)]);
     for (let upload = 1; upload < 20; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
-    refuseReads(bench, refused);
+    failReads(bench, unreadable);
     const loop = await started(bench);
     await rounds(bench, 60);
     expect(loop.figures.planCount).toBeGreaterThan(0);
     expect(loop.figures.unusableCount).toBe(1);
-    expect(bench.object(refused?.objectId ?? 0).state).toBe("live");
-    // Later it takes part again.
+    expect(bench.object(unreadable?.objectId ?? 0).state).toBe("live");
+    // It becomes eligible again later.
     bench.store.before = () => {};
     await bench.clock.advance(bench.settings.lookAgainMs);
     await rounds(bench, 5);
@@ -218,25 +218,25 @@ describe("a store that refuses", () => {
     await loop.stop();
   });
 
-  test("one object does not keep others from a look", async () => {
+  test("an unreadable object does not block the check of others", async () => {
     const bench = new CompactionBench(NO_MERGES);
     const [kept = 0, deleted = 0] = await bench.createMany(2);
-    const [refused] = await bench.upload([namedStream(kept, 0, 5)]);
+    const [unreadable] = await bench.upload([namedStream(kept, 0, 5)]);
     const [dead] = await bench.upload([namedStream(deleted, 0, 5)]);
     await bench.delete(deleted);
-    refuseReads(bench, refused);
+    failReads(bench, unreadable);
     const loop = await started(bench);
     await rounds(bench, 10);
     expect(bench.object(dead?.objectId ?? 0).state).toBe("destroyed");
     await loop.stop();
   });
 
-  test("what is written is not asked for its inputs each second", async () => {
+  test("failed writes back off instead of rereading the inputs every second", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 5; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     bench.store.before = (call) => {
-      if (call === "create") throw new PicoError("storage_full", "no room");
+      if (call === "create") throw new PicoError("storage_full", "no space");
     };
     const loop = await started(bench);
     await rounds(bench, 300);
@@ -249,7 +249,7 @@ describe("a store that refuses", () => {
     await loop.stop();
   });
 
-  test("and has other bytes under the key of an output ends that round, and not the node", async () => {
+  test("unexpected bytes under an output's key fail the round but do not stop the node", async () => {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 5; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
@@ -268,13 +268,13 @@ describe("a store that refuses", () => {
     await loop.stop();
   });
 
-  test("the rewrite of an object that is mostly dead is tried again", async () => {
+  test("the rewrite of a mostly dead object is retried", async () => {
     const bench = new CompactionBench(NO_MERGES);
     const ids = await bench.createMany(4);
     const [object] = await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
     const loop = await started(bench);
     bench.store.before = (call) => {
-      if (call === "create") throw new PicoError("storage_full", "no room");
+      if (call === "create") throw new PicoError("storage_full", "no space");
     };
     for (const id of ids.slice(1)) await bench.delete(id);
     await rounds(bench, 5);
@@ -288,15 +288,15 @@ describe("a store that refuses", () => {
   });
 });
 
-function refuseReads(bench: CompactionBench, object: ObjectEntry | undefined): void {
-  const refusedKey = object === undefined ? "" : bench.keyOf(object);
+function failReads(bench: CompactionBench, object: ObjectEntry | undefined): void {
+  const unreadableKey = object === undefined ? "" : bench.keyOf(object);
   bench.store.before = (call, key) => {
-    if (call === "read" && key === refusedKey) throw new PicoError("storage_failed", "input/output error");
+    if (call === "read" && key === unreadableKey) throw new PicoError("storage_failed", "input/output error");
   };
 }
 
-describe("objects that are dead", () => {
-  test("are found though a stream of many objects is trimmed all the time", async () => {
+describe("dead objects", () => {
+  test("are found even if a stream that spans many objects is trimmed constantly", async () => {
     const bench = new CompactionBench({ ...NO_MERGES, lookPauseMs: 30_000 });
     const [busy = 0, other = 0] = await bench.createMany(2);
     for (let upload = 0; upload < 12; upload++) await bench.upload([namedStream(busy, upload * 50, 50)]);
@@ -310,12 +310,12 @@ describe("objects that are dead", () => {
       await rounds(bench, 1);
     }
     expect(bench.object(dead?.objectId ?? 0).state).toBe("destroyed");
-    // A few looks at each object, of a few reads, and not one a trim.
+    // A few checks per object with a few reads each, rather than one check per trim.
     expect(bench.store.reads.length).toBeLessThan(13 * 4 * 10);
     await loop.stop();
   });
 
-  test("are destroyed though uploads keep a merge due all the time", async () => {
+  test("are destroyed even if uploads keep a merge permanently due", async () => {
     const bench = new CompactionBench();
     const [kept = 0, deleted = 0] = await bench.createMany(2);
     const [dead] = await bench.upload([namedStream(deleted, 0, 5)], 1);
@@ -340,14 +340,14 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("are destroyed though the store is full and every merge fails", async () => {
+  test("are destroyed even if the store is full and every merge fails", async () => {
     const bench = new CompactionBench();
     const [kept = 0, deleted = 0] = await bench.createMany(2);
     const [dead] = await bench.upload([namedStream(deleted, 0, 5)], 1);
     for (let upload = 0; upload < 5; upload++) await bench.upload([namedStream(kept, upload * 5, 5)]);
     await bench.delete(deleted);
     bench.store.before = (call) => {
-      if (call === "create") throw new PicoError("storage_full", "no room");
+      if (call === "create") throw new PicoError("storage_full", "no space");
     };
     const loop = await started(bench);
     await rounds(bench, 60);
@@ -356,14 +356,14 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("are destroyed though the store is full and the rewrite of another one fails", async () => {
+  test("are destroyed even if the store is full and the rewrite of another object fails", async () => {
     const bench = new CompactionBench(NO_MERGES);
     const [kept = 0, gone = 0, deleted = 0] = await bench.createMany(3);
     await bench.upload([namedStream(kept, 0, 50), namedStream(gone, 0, 50)]);
     const [dead] = await bench.upload([namedStream(deleted, 0, 50)]);
     const loop = await started(bench);
     bench.store.before = (call) => {
-      if (call === "create") throw new PicoError("storage_full", "no room");
+      if (call === "create") throw new PicoError("storage_full", "no space");
     };
     await bench.delete(gone);
     await rounds(bench, 5);
@@ -374,7 +374,7 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("for the greater part are rewritten in their level, wholly dead ones destroyed without a read of their records", async () => {
+  test("are rewritten in their level if partly dead, and destroyed without reading their records if wholly dead", async () => {
     const bench = new CompactionBench(NO_MERGES);
     const ids = await bench.createMany(20);
     const first = await bench.upload(ids.slice(0, 10).map((id) => namedStream(id, 0, 50)));
@@ -398,12 +398,12 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("are found where they died while a merge had them in hand", async () => {
+  test("are found if their streams were deleted during a merge", async () => {
     const bench = new CompactionBench(SMALL);
     const ids = await bench.createMany(10);
     const loop = await started(bench);
     for (let round = 0; round < 4; round++) await bench.upload(ids.map((id) => namedStream(id, round * 20, 20)));
-    // What is in an object is decided when it is stored.
+    // An object's contents are already fixed when it is stored.
     let creates = 0;
     bench.store.before = async (call) => {
       if (call === "create" && creates++ === 0) for (const id of ids.slice(0, 8)) await bench.delete(id);
@@ -414,7 +414,7 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("are found where they died while they were uploaded, after a while", async () => {
+  test("are found after a delay if their streams were deleted during the upload", async () => {
     const bench = new CompactionBench(NO_MERGES);
     const ids = await bench.createMany(10);
     const loop = await started(bench);
@@ -428,7 +428,7 @@ describe("objects that are dead", () => {
     await bench.clock.advance(bench.settings.lookAgainMs);
     await untilIdle(bench);
     expect(bench.records()).toBe(2 * 20);
-    // Where none died for long there is nothing to look for.
+    // If no stream has died recently, a new object is not checked.
     await bench.clock.advance(PREPARED_OBJECT_TTL_MS);
     bench.store.reads.length = 0;
     await bench.upload(ids.slice(8).map((id) => namedStream(id, 20, 20)));
@@ -437,7 +437,7 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("by trims are rewritten too; the tail states stay", async () => {
+  test("are also rewritten after trims, and keep their tail states", async () => {
     const bench = new CompactionBench(NO_MERGES);
     const ids = await bench.createMany(4);
     await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
@@ -449,7 +449,7 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("a little are left, and looked at once after a while; a node at rest asks for nothing", async () => {
+  test("with few dead bytes are checked once after a delay and kept, and an idle node sends no requests", async () => {
     const bench = new CompactionBench({ ...NO_MERGES, lookAgainMs: 100_000 });
     const ids = await bench.createMany(20);
     const objects = await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
@@ -467,10 +467,10 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("only by an estimate that is wrong are read once, and written not at all", async () => {
+  test("that only seem dead by a wrong estimate are read once and not rewritten", async () => {
     const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 4000 });
     const [many = 0, few = 0, other = 0] = await bench.createMany(3);
-    // All in one block; what the second and the third one have trimmed is not in the object any more.
+    // All three streams share one block, and the trimmed records of the last two are already gone from the object.
     for (const id of [few, other]) await bench.trim(id, 48);
     const trimmed = [few, other].map((id) => ({ ...namedStream(id, 0, 50), fromOffset: 48 }));
     await bench.upload([namedStream(many, 0, 100), ...trimmed]);
@@ -488,11 +488,11 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("are found though a rewrite brought nothing before, where one large stream dies then", async () => {
+  test("are found after an earlier rewrite gained nothing, if a large stream is then deleted", async () => {
     const lookAgainMs = 100_000;
     const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 4000, lookAgainMs });
     const [large = 0, ...others] = await bench.createMany(121);
-    // In blocks that five tiny streams share with each larger one, most streams are few of the bytes.
+    // Five tiny streams share a block with each larger one, so most streams account for few of the bytes.
     const isTiny = (_: number, at: number) => at % 6 > 0;
     const [object] = await bench.upload([
       namedStream(large, 0, 40, 1000),
@@ -512,7 +512,7 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("of a deleted source leave when its last fork goes, and by part when one of several does", async () => {
+  test("of a deleted source shrink as its forks are deleted and disappear with the last one", async () => {
     const bench = new CompactionBench(NO_MERGES);
     const source = await bench.create();
     for (let upload = 0; upload < 4; upload++) await bench.upload([namedStream(source, upload * 50, 50)]);
@@ -521,7 +521,7 @@ describe("objects that are dead", () => {
     const loop = await started(bench);
     await bench.delete(source);
     await rounds(bench, 5);
-    // What the forks read.
+    // Only the records that the forks need remain.
     expect(bench.records()).toBe(150);
     await bench.delete(high);
     await rounds(bench, 5);
@@ -536,7 +536,7 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("since before this node's turn are found at its begin", async () => {
+  test("that died before this node got the lease are found when it starts compacting", async () => {
     const bench = new CompactionBench(NO_MERGES);
     const ids = await bench.createMany(10);
     await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
@@ -546,32 +546,32 @@ describe("objects that are dead", () => {
     await loop.stop();
   });
 
-  test("are not concluded from errors: with a store that fails, or an index that is damaged, every object stays", async () => {
-    for (const harm of ["store", "index"]) {
+  test("are never inferred from errors: every object stays if the store fails or an index is corrupt", async () => {
+    for (const fault of ["store", "index"]) {
       const bench = new CompactionBench(NO_MERGES);
       const ids = await bench.createMany(10);
       const [object] = await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
       if (object === undefined) throw new Error("no object");
       for (const id of ids) await bench.delete(id);
-      if (harm === "index") await bench.store.damage(bench.keyOf(object), (object.summary?.sizeBytes ?? 0) - 100);
+      if (fault === "index") await bench.store.corrupt(bench.keyOf(object), (object.summary?.sizeBytes ?? 0) - 100);
       else
         bench.store.before = () => {
-          throw new PicoError("storage_failed", "as the test says");
+          throw new PicoError("storage_failed", "injected failure");
         };
       const loop = await started(bench);
       expect(bench.live().length).toBe(1);
       expect(loop.record.failures).toBeGreaterThan(0);
       expect(bench.fatal).toEqual([]);
       bench.store.before = () => {};
-      bench.store.instead.clear();
+      bench.store.overrides.clear();
       await rounds(bench, 3);
-      expect(bench.live().length).toBe(harm === "index" ? 1 : 0);
+      expect(bench.live().length).toBe(fault === "index" ? 1 : 0);
       await loop.stop();
     }
   });
 });
 
-test("live objects hold at most 1.3 times the live bytes, a bounded number of rounds after most of them died", async () => {
+test("live objects take at most 1.3 times the live bytes within a bounded number of rounds after most streams are deleted", async () => {
   const bench = new CompactionBench({ objectBytesTarget: 400_000, blockBytesTarget: 8000, smallBytes: 50_000 });
   const streamCount = 500;
   const [uploads, perUpload, bodyBytes] = [12, 4, 200];

@@ -34,7 +34,7 @@ function idsOf(plan: CompactionPlan | null): number[] {
   return plan === null ? [] : plan.inputs.map(({ objectId }) => objectId);
 }
 
-describe("of level 0", () => {
+describe("planning level 0", () => {
   test("seven objects are left alone, eight are merged into level 1", () => {
     expect(
       planCompaction(
@@ -50,14 +50,14 @@ describe("of level 0", () => {
     expect(idsOf(plan)).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
   });
 
-  test("the oldest commits go first, whatever their ids, up to the limits of count and bytes, and two at least", () => {
+  test("takes the oldest commits first, whatever their ids, up to the count and byte limits but at least two", () => {
     const objects = Array.from({ length: 100 }, (_, i) => entryOf(i + 1, {}, 1000 - i));
     expect(idsOf(planCompaction(objects, LIMITS))).toEqual(Array.from({ length: 64 }, (_, i) => 100 - i));
     expect(idsOf(planCompaction(objects, { ...LIMITS, inputBytesMax: 35 }))).toEqual([100, 99, 98]);
     expect(idsOf(planCompaction(objects, { ...LIMITS, inputBytesMax: 1 }))).toEqual([100, 99]);
   });
 
-  test("objects that are prepared, destroyed or unusable are not there", () => {
+  test("ignores objects that are prepared, destroyed or unusable", () => {
     const objects = many(10, () => ({})).map((entry, i): ObjectEntry => {
       if (i === 0) return { ...entry, state: "prepared", summary: null };
       return i === 1 ? { ...entry, state: "destroyed" } : entry;
@@ -68,8 +68,8 @@ describe("of level 0", () => {
   });
 });
 
-describe("of deeper levels", () => {
-  test("objects side by side are left alone however many they are, eight over one place are merged into the next level", () => {
+describe("planning deeper levels", () => {
+  test("leaves any number of disjoint objects alone, and merges eight that cover one position into the next level", () => {
     const run = many(100, (i) => ({ level: 1, first: at(i, 0), last: at(i, 9) }));
     expect(planCompaction(run, LIMITS)).toBeNull();
     const over = Array.from({ length: 7 }, (_, i) => entryOf(200 + i, { level: 1, first: at(40, 5), last: at(60, 0) }));
@@ -79,7 +79,7 @@ describe("of deeper levels", () => {
     expect(planCompaction([...run, ...over.slice(1)], LIMITS)).toBeNull();
   });
 
-  test("places touch by offset: one behind the other is no overlap, the same offset is", () => {
+  test("adjacent offsets do not overlap, but equal offsets do", () => {
     const limits = { ...LIMITS, depthMax: 2 };
     const low = entryOf(1, { level: 1, first: at(5, 0), last: at(5, 9) });
     const high = (offset: number) => entryOf(2, { level: 1, first: at(5, offset), last: at(OFFSET_MAX, OFFSET_MAX) });
@@ -87,7 +87,7 @@ describe("of deeper levels", () => {
     expect(idsOf(planCompaction([low, high(9)], limits))).toEqual([1, 2]);
   });
 
-  test("another level's objects over the place count for nothing", () => {
+  test("objects of other levels do not count towards the depth", () => {
     expect(
       planCompaction(
         many(14, (i) => ({ level: 1 + (i % 2) })),
@@ -96,7 +96,7 @@ describe("of deeper levels", () => {
     ).toBeNull();
   });
 
-  test("at the last level they are merged within it", () => {
+  test("objects of the last level are merged within it", () => {
     expect(
       planCompaction(
         many(8, () => ({ level: 20 })),
@@ -105,7 +105,7 @@ describe("of deeper levels", () => {
     ).toMatchObject({ outputLevel: 20 });
   });
 
-  test("small neighbours are merged within their level, but not over a large one between them, nor one that is dense", () => {
+  test("merges adjacent small objects within their level, but not across a large one", () => {
     const limits = { ...LIMITS, smallBytes: 50 };
     const small = (i: number) => ({ level: 3, first: at(i), last: at(i, 9) });
     const plan = planCompaction(many(9, small), limits);
@@ -120,7 +120,7 @@ describe("of deeper levels", () => {
   });
 });
 
-/** Carries plans out on summaries alone: the outputs are a run over what the inputs span, no larger than they. */
+/** Simulates plans on summaries alone. The outputs are a run over the inputs' range and are no larger than the inputs. */
 class PlanModel {
   objects: ObjectEntry[] = [];
   written = 0;
@@ -139,7 +139,7 @@ class PlanModel {
     this.objects.push(entryOf(objectId, { level, first, last, sizeBytes }));
   }
 
-  /** Whether there was a plan. */
+  /** Executes the next plan and returns whether there was one. */
   step(): boolean {
     const plan = planCompaction(this.objects, this.limits);
     if (plan === null) return false;
@@ -152,19 +152,19 @@ class PlanModel {
     const bytes = inputs.reduce((sum, { summary }) => sum + (summary?.sizeBytes ?? 0), 0);
     if (inputs.length > 2) expect(bytes).toBeLessThanOrEqual(this.limits.inputBytesMax);
     this.objects = this.objects.filter((entry) => !inputs.includes(entry));
-    const places = inputs.flatMap(({ summary }) => (summary === null ? [] : [summary.first, summary.last])).sort(comparePlaces);
-    this.#putRun(outputLevel, places, bytes);
+    const positions = inputs.flatMap(({ summary }) => (summary === null ? [] : [summary.first, summary.last])).sort(comparePlaces);
+    this.#putRun(outputLevel, positions, bytes);
     this.written += bytes;
     return true;
   }
 
-  /** Cuts what the inputs span at some of their places. */
-  #putRun(level: number, places: readonly RecordPlace[], bytes: number): void {
-    const [lowest, highest] = [places[0] ?? at(0), places.at(-1) ?? at(0)];
+  /** Splits the inputs' range at some of their boundary positions. */
+  #putRun(level: number, positions: readonly RecordPlace[], bytes: number): void {
+    const [lowest, highest] = [positions[0] ?? at(0), positions.at(-1) ?? at(0)];
     const count = Math.max(1, Math.ceil(bytes / this.objectBytes));
     let first = lowest;
     for (let i = 0; i < count; i++) {
-      const cut = places[Math.floor((places.length * (i + 1)) / count)];
+      const cut = positions[Math.floor((positions.length * (i + 1)) / count)];
       const isLast = i === count - 1 || cut === undefined || comparePlaces(cut, first) < 0 || comparePlaces(cut, highest) >= 0;
       const last = isLast ? highest : cut;
       this.add(level, first, last, Math.floor(bytes / count) * (this.chance.happens(0.2) ? 0.1 : 1));
@@ -184,7 +184,7 @@ class PlanModel {
 }
 
 describe("planning over any layout", () => {
-  test("ends, leaves no place too deep and no level 0 too full, and rewrites each byte about once a level", () => {
+  test("terminates with level 0 and every depth below the limit, and rewrites each byte about once per level", () => {
     for (let seed = 1; seed <= 60; seed++) {
       const chance = new Chance(seed);
       const limits = { ...LIMITS, depthMax: 2 + chance.below(7), inputBytesMax: 200 + chance.below(3000), smallBytes: chance.below(40) };
@@ -203,13 +203,13 @@ describe("planning over any layout", () => {
       for (const depth of model.depths()) expect(depth).toBeLessThan(limits.depthMax);
       expect(model.objects.filter(({ summary }) => summary?.level === 0).length).toBeLessThan(limits.depthMax);
       expect(model.written / model.uploaded).toBeLessThanOrEqual(model.levelCount() + 1);
-      // At the edges of runs places count twice, so that a level may need half as many objects of the one above it.
+      // Positions at the edges of runs count twice, so a level may fill with half as many objects of the previous level.
       if (limits.depthMax < 4) continue;
       expect(model.levelCount()).toBeLessThanOrEqual(2 + Math.ceil(Math.log(uploads) / Math.log(limits.depthMax / 2)));
     }
   });
 
-  test("with the limits of the server, 5,000 uploads over all streams are rewritten less than five times each", () => {
+  test("with the server's limits, 5,000 uploads that span all streams are rewritten fewer than five times each", () => {
     const model = new PlanModel(new Chance(5), { ...LIMITS, inputBytesMax: 1024, smallBytes: 8 }, 64);
     for (let upload = 0; upload < 5000; upload++) {
       model.add(0, at(1, upload), at(1000, upload), 1 + (upload % 16));

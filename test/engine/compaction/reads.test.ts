@@ -9,35 +9,35 @@ import { bodiesOf } from "../../support/test-node.ts";
 import { CLUSTER_ID, namedStream } from "../objects/data-object-fixtures.ts";
 import { CompactionBench, named } from "./compaction-fixture.ts";
 
-describe("a reader whose objects are replaced and removed meanwhile", () => {
-  /** Six uploads of one stream, and what merges and removes them at the store's `at`th read. */
+describe("a reader whose objects are compacted and deleted concurrently", () => {
+  /** Uploads one stream six times. The objects are compacted and deleted during store read number `at`. */
   async function prepare(at: number) {
     const bench = new CompactionBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 6; upload++) await bench.upload([namedStream(streamId, upload * 20, 20)]);
     const inputs = bench.live();
     let reads = 0;
-    let isOver = false;
+    let isCompacted = false;
     bench.store.before = async (call) => {
       if (call !== "read" || reads++ !== at) return;
       bench.store.before = () => {};
       await bench.compact(inputs);
-      for (const input of inputs) bench.store.instead.set(bench.keyOf(input), null);
-      isOver = true;
+      for (const input of inputs) bench.store.overrides.set(bench.keyOf(input), null);
+      isCompacted = true;
     };
-    return { bench, streamId, isOver: () => isOver };
+    return { bench, streamId, isCompacted: () => isCompacted };
   }
 
-  test("gets every record of its page, at whichever of its requests that happens", async () => {
+  test("gets every record of its page, whichever of its requests is affected", async () => {
     for (let at = 0; ; at++) {
-      const { bench, streamId, isOver } = await prepare(at);
+      const { bench, streamId, isCompacted } = await prepare(at);
       expect(await settled(bench.read(streamId, 0, 120))).toEqual(named(streamId, 0, 120));
-      if (!isOver()) break;
+      if (!isCompacted()) break;
       expect(at).toBeLessThan(100);
     }
   });
 
-  test("page by page, slowly, gets every record", async () => {
+  test("gets every record when it reads in small pages", async () => {
     for (let at = 0; at < 12; at++) {
       const { bench, streamId } = await prepare(at);
       const reader = bench.reader();
@@ -52,16 +52,16 @@ describe("a reader whose objects are replaced and removed meanwhile", () => {
     }
   });
 
-  test("gets the tail state, from an older view too", async () => {
+  test("gets the tail state, even from an older view", async () => {
     for (let at = 0; ; at++) {
-      const { bench, streamId, isOver } = await prepare(at);
+      const { bench, streamId, isCompacted } = await prepare(at);
       expect((await settled(bench.tail(streamId)))?.nextOffset).toBe(120);
-      if (!isOver()) break;
+      if (!isCompacted()) break;
     }
   });
 });
 
-test("of 10,000 streams written in turn, one is read whole by at most four requests after compaction, its tail state included", async () => {
+test("after compaction, one of 10,000 interleaved streams is read in full, with its tail state, in at most four requests", async () => {
   const bench = new CompactionBench({});
   const ids = await bench.createMany(10_000);
   for (let upload = 0; upload < 8; upload++) {
@@ -75,7 +75,7 @@ test("of 10,000 streams written in turn, one is read whole by at most four reque
       new DataObjectReaders(bench.store, new BlockCache(100 * MIB), CLUSTER_ID, bench.clock),
     );
   };
-  /** Requests for the tail state and all records of the stream at this place. */
+  /** Counts the requests needed for the tail state and all records of the stream at this index. */
   const requests = async (at: number): Promise<number> => {
     const entry = bench.metadata.view.streamById(ids[at] ?? 0);
     if (entry === null) throw new Error("no stream");
