@@ -1,28 +1,28 @@
-/** What a scrub was asked for, how far it is, and what it found: lists are bounded, counts are of all. */
+/** The request, progress and findings of a scrub. Lists are truncated, but counts are complete. */
 import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
 import type { KeyVerdict, OrphanReason, UnexplainedReason } from "./classify-key.ts";
 
 export interface ScrubRequest {
-  /** Read every live object whole and check its checksums. */
+  /** Whether to read every live object in full and verify its checksums. */
   readonly verifies: boolean;
   readonly deletesOrphans: boolean;
-  /** Only orphans that the store took longer ago are deleted. */
+  /** Only orphans that were written at least this long ago are deleted. */
   readonly minAgeMs: number;
   readonly by: "operator" | "schedule";
 }
 
-/** `list`: keys; `confirm`: objects that the list did not have; `verify`: bytes; `delete`: keys. */
+/** Progress counts keys in `list` and `delete`, objects that were not listed in `confirm`, and bytes in `verify`. */
 export type ScrubPhase = "list" | "confirm" | "verify" | "delete" | "done";
 
 export interface ScrubProgress {
   phase: ScrubPhase;
   /** In units of the phase. */
   done: number;
-  /** Null where nobody knows. */
+  /** Null if unknown. */
   total: number | null;
 }
 
-/** The first of many. */
+/** Counts all findings and keeps the first `ADMIN_ITEMS_MAX`. */
 export class Findings<Item> {
   readonly items: Item[] = [];
   #count = 0;
@@ -44,62 +44,62 @@ export interface FoundKey {
   readonly modifiedMs: number;
 }
 
-/** Why orphans that were to be deleted are all still there. */
+/** Why a scrub that was asked to delete orphans did not. */
 export type DeletionRefusal =
-  /** Objects are missing or damaged: what is left may be needed to mend that. */
+  /** Objects are missing or corrupt, and the orphans may be needed to repair them. */
   | "damage"
-  /** Keys are there that the database should know: it may be older than the store, or another one. */
+  /** The store has keys that the database should know. The database may be outdated or the wrong one. */
   | "unexplained_keys"
-  /** Removal is held, or the marker that has to stand before a delete could not be stored. */
+  /** GC is on hold, or the marker that must precede a delete could not be stored. */
   | "removal_held";
 
 export class ScrubReport {
-  /** Of everything below the cluster's prefix, and of the WAL in a store of its own. */
+  /** Totals for all keys under the cluster's prefix, including those in a separate WAL store. */
   keyCount = 0;
   keyBytes = 0;
   /** Live objects at the start. */
   liveCount = 0;
   verifiedCount = 0;
   verifiedBytes = 0;
-  /** Live, and not in the store. */
+  /** Live objects that are not in the store. */
   readonly missing = new Findings<{ readonly key: string; readonly sizeBytes: number }>();
-  /** Live, and of another size than was committed. */
+  /** Live objects whose size differs from the committed size. */
   readonly wrongSize = new Findings<{ readonly key: string; readonly expectedBytes: number; readonly foundBytes: number }>();
-  /** Live, and damaged where a checksum was looked at. */
+  /** Live objects that failed verification. */
   readonly damaged = new Findings<{ readonly key: string; readonly what: string }>();
   readonly orphans = new Findings<FoundKey & { readonly reason: OrphanReason }>();
   orphanBytes = 0;
   readonly unexplained = new Findings<FoundKey & { readonly reason: UnexplainedReason }>();
-  /** Of the unexplained: keys that the right database would know. */
+  /** Whether some unexplained keys are of a kind that the right database would know. */
   isDatabaseBehind = false;
   deletedCount = 0;
   deletedBytes = 0;
-  /** Orphans that stay because the store took them too short a time ago. */
+  /** Orphans that were not deleted because they are too recent. */
   youngCount = 0;
-  /** Orphans that the store would not delete, with its own words. */
+  /** Orphans that the store failed to delete, with its errors. */
   readonly refused = new Findings<{ readonly key: string; readonly code: string; readonly message: string }>();
   deletionRefusal: DeletionRefusal | null = null;
 
-  /** Takes in a listed key. */
-  noteKey(found: FoundKey, verdict: KeyVerdict): void {
+  /** Records a listed key. */
+  noteKey(found: FoundKey, classification: KeyVerdict): void {
     this.keyCount += 1;
     this.keyBytes += found.sizeBytes;
-    if (verdict.kind === "orphan") {
-      this.orphans.add({ ...found, reason: verdict.reason });
+    if (classification.kind === "orphan") {
+      this.orphans.add({ ...found, reason: classification.reason });
       this.orphanBytes += found.sizeBytes;
-    } else if (verdict.kind === "unexplained") {
-      this.unexplained.add({ ...found, reason: verdict.reason });
-      if (verdict.reason !== "unknown_kind") this.isDatabaseBehind = true;
+    } else if (classification.kind === "unexplained") {
+      this.unexplained.add({ ...found, reason: classification.reason });
+      if (classification.reason !== "unknown_kind") this.isDatabaseBehind = true;
     }
   }
 
-  /** Something that was acknowledged may not be readable. */
+  /** True if some acknowledged data may be unreadable. */
   get hasDamage(): boolean {
     return this.missing.count + this.wrongSize.count + this.damaged.count > 0;
   }
 }
 
-/** A scrub under way, or over. */
+/** A scrub that is in progress or has ended. */
 export interface ScrubRun {
   readonly request: ScrubRequest;
   /** Wall clock. */
@@ -107,6 +107,6 @@ export interface ScrubRun {
   endedAtMs: number | null;
   readonly progress: ScrubProgress;
   readonly report: ScrubReport;
-  /** Why it could not be finished: what it found until then counts, what it did not find does not. */
+  /** Why the scrub did not complete. Its findings so far are valid, but there may be more. */
   error: string | null;
 }

@@ -1,19 +1,16 @@
-/**
- * Scrubs by themselves: on the node that holds the lease, some time after its start and then once an interval.
- * Between two of them it only looks at the clock.
- */
+/** Schedules scrubs on the lease holder: one shortly after startup and then one per interval. In between it only reads the clock. */
 import type { Clock } from "../../lib/clock.ts";
 import { SCRUB_AGE_SECONDS_DEFAULT } from "../../lib/limits.ts";
 import type { ScrubRequest } from "./report.ts";
 import type { Scrubber } from "./scrubber.ts";
 
-/** A node that has just started, or could not finish one, does the next one sooner than an interval. */
+/** The delays before the first scrub and after a failed one, if they are shorter than the interval. */
 export const SCRUB_FIRST_MS = 3600_000;
 export const SCRUB_RETRY_AFTER_MS = 3600_000;
 
 export interface ScrubScheduleOptions {
   readonly scrubber: Pick<Scrubber, "start">;
-  /** Between two scrubs; 0: none by themselves. */
+  /** The interval between scrubs. 0 disables scheduled scrubs. */
   readonly intervalMs: number;
   readonly isLeaseHeld: () => boolean;
   readonly clock: Pick<Clock, "monotonicMs">;
@@ -22,15 +19,15 @@ export interface ScrubScheduleOptions {
 export interface ScrubDueState {
   readonly intervalMs: number;
   readonly isLeaseHeld: boolean;
-  /** Monotonic times: of the start of this node, and of the beginning of its last scrub by itself. */
+  /** The monotonic times at which this node and its last scheduled scrub started. */
   readonly startedMs: number;
   readonly lastMs: number | null;
-  /** The last one could not be finished. */
+  /** Whether the last scheduled scrub failed to complete. */
   readonly hasFailed: boolean;
   readonly nowMs: number;
 }
 
-/** Finds what is wrong, and deletes nothing. */
+/** A scheduled scrub only reports problems and deletes nothing. */
 const SCHEDULED: ScrubRequest = { verifies: false, deletesOrphans: false, minAgeMs: SCRUB_AGE_SECONDS_DEFAULT * 1000, by: "schedule" };
 
 export class ScrubSchedule {
@@ -43,7 +40,7 @@ export class ScrubSchedule {
     this.#options = options;
   }
 
-  /** Begins one if it is due, and does not wait for it. The first call is the start. */
+  /** Starts a scrub in the background if one is due. The first call counts as the node's start time. */
   look(): void {
     const { scrubber, intervalMs, isLeaseHeld, clock } = this.#options;
     const nowMs = clock.monotonicMs();
@@ -56,7 +53,7 @@ export class ScrubSchedule {
       hasFailed: this.#hasFailed,
       nowMs,
     };
-    // One under way, an operator's too, is looked at again a little later.
+    // If a scrub is already running, including an operator's, `start` returns null and the next poll tries again.
     const running = isScrubDue(due) ? scrubber.start(SCHEDULED) : null;
     if (running === null) return;
     this.#lastMs = nowMs;

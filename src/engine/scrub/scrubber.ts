@@ -1,19 +1,17 @@
 /**
- * Compares what the store holds below the cluster's prefix, and the WAL's own store below `<cluster>/wal/` where it has
- * one, with the metadata, and on request reads all live objects
- * whole, or deletes what is certainly nobody's. One run at a time.
+ * Compares the metadata with the keys under the cluster's prefix, and under `<cluster>/wal/` in a separate WAL store if there
+ * is one. On request it also verifies all live objects or deletes orphans. Only one scrub runs at a time.
  *
- * Order of a run: the live objects are noted, all keys are listed and judged, live objects that the list did not
- * have are asked for one by one, then checksums, then deletes.
+ * A run notes the live objects, lists and classifies all keys, looks up each live object that was not listed, verifies
+ * checksums, and finally deletes.
  *
  * Invariants:
- * - Whatever looks wrong is judged again behind a catch-up of the metadata, which is behind the list: what was
- *   written or removed meanwhile is neither orphan nor missing.
- * - Nothing is deleted unless the whole list was read and judged (FAULTS G1), no damage was found, and the database
- *   knows every key that a database of this store would know. Each part of the deletes is judged once more, and asks
- *   the gate, right before it.
- * - An error of the store or the database ends the run, with the error told; what was not found is no finding then.
- * - Memory is bounded: ids of live objects, orphans up to `SCRUB_ORPHANS_MAX`, a run of bytes of one object.
+ * - Anything that looks wrong is classified again after a metadata catch-up that follows the listing. So an object that is
+ *   written or deleted concurrently is neither an orphan nor missing.
+ * - Nothing is deleted unless the whole listing was classified, no corruption was found, and the database knows every key that
+ *   it should. Each batch is classified again and must pass the delete guard immediately before it is deleted.
+ * - An error from the store or the database ends the run and is reported. The findings are then incomplete.
+ * - Memory is bounded by the ids of the live objects, `SCRUB_ORPHANS_MAX` orphans and one read of one object.
  */
 import { backOffMs } from "../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
@@ -30,18 +28,18 @@ import { judgeKey, type KeyVerdict } from "./classify-key.ts";
 import { type DeletionRefusal, ScrubReport, type ScrubRequest, type ScrubRun } from "./report.ts";
 import { verifyObject } from "./verify-object.ts";
 
-/** Orphans that one run remembers for their delete, some 150 bytes each; the others are left to the next. */
+/** How many orphans one run remembers for deletion, at about 150 bytes each. The rest are left for the next run. */
 const SCRUB_ORPHANS_MAX = 100_000;
-/** Objects that are asked for at once where the list did not have them. */
-const SCRUB_LOOKS_MAX = 16;
+/** How many unlisted objects are looked up concurrently. */
+const SCRUB_LOOKUPS_MAX = 16;
 /** Rate limit of the reads that verify objects. */
 const SCRUB_BYTES_PER_SECOND = 64 * MIB;
-/** Tries of a call that changes nothing. */
+/** How many times a read-only call is attempted. */
 export const SCRUB_TRIES_MAX = 5;
 const SCRUB_RETRY_MS_MIN = 200;
 const SCRUB_RETRY_MS_MAX = 10_000;
 
-/** What has to let a delete pass: see `RemovalGate.allow`. */
+/** Must allow each delete. See `DeleteGuard.allow`. */
 export interface ScrubGate {
   allow(index: number): Promise<boolean>;
 }
@@ -53,61 +51,61 @@ export interface ScrubberComponents {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly store: ObjectStore;
-  /** Of a WAL in a store of its own; null: it is in `store`, or no object store has it. */
+  /** The separate WAL store. Null if the WAL is in `store` or not in an object store at all. */
   readonly walStore: ObjectStore | null;
   readonly gate: ScrubGate;
 }
 
-/** A key, and where it was listed. */
+/** A key and the store that listed it. */
 interface Orphan extends ListedObject {
   readonly store: ObjectStore;
 }
 
-/** What the comparison leaves to the steps behind it. */
-interface Compared {
+/** The result of the comparison, for the later phases. */
+interface Comparison {
   readonly orphans: readonly Orphan[];
-  /** Live objects that are missing or of a wrong size: there is nothing to verify. */
+  /** Live objects that are missing or have the wrong size. Verification skips them. */
   readonly badIds: ReadonlySet<number>;
 }
 
-/** The node stops. Never leaves this file. */
-class Ended extends Error {}
-/** The store does not have the object. Never leaves this file. */
-class Absent extends Error {}
+/** Thrown when the node is stopping. Always caught within this file. */
+class Stopped extends Error {}
+/** Thrown if the store does not have the object. Always caught within this file. */
+class MissingObject extends Error {}
 
 export class Scrubber {
-  readonly #components: ScrubberComponents;
+  readonly #deps: ScrubberComponents;
   #run: ScrubRun | null = null;
   #working: Promise<void> | null = null;
   readonly #stopping = new AbortController();
   #lastRun: ScrubRun | null = null;
   #lastSuccessAtMs: number | null = null;
 
-  constructor(components: ScrubberComponents) {
-    this.#components = components;
+  constructor(deps: ScrubberComponents) {
+    this.#deps = deps;
   }
 
-  /** The run under way, else the last one; null: there was none yet. */
+  /** The run in progress or, failing that, the last one. Null before the first run. */
   get run(): ScrubRun | null {
     return this.#run;
   }
 
-  /** The last one that is over; null: none yet. */
+  /** The last run that ended, or null if none has. */
   get lastRun(): ScrubRun | null {
     return this.#lastRun;
   }
 
-  /** Wall clock of the end of the last run that looked at everything, whatever it found; null: none yet. */
+  /** The wall clock time at which the last complete run ended, whatever it found. Null if there was none. */
   get lastSuccessAtMs(): number | null {
     return this.#lastSuccessAtMs;
   }
 
-  /** Begins a run, and resolves with it when it is over; null where one is under way, or the node stops. */
+  /** Starts a run and resolves with it when it ends. Returns null if a run is in progress or the node is stopping. */
   start(request: ScrubRequest): Promise<ScrubRun> | null {
     if (this.#working !== null || this.#stopping.signal.aborted) return null;
     const run: ScrubRun = {
       request,
-      startedAtMs: this.#components.clock.nowMs(),
+      startedAtMs: this.#deps.clock.nowMs(),
       endedAtMs: null,
       progress: { phase: "list", done: 0, total: null },
       report: new ScrubReport(),
@@ -120,32 +118,32 @@ export class Scrubber {
     return this.#working.then(() => run);
   }
 
-  /** Ends the run under way, at its next step. */
+  /** Stops the run in progress at its next step. */
   async stop(): Promise<void> {
     this.#stopping.abort();
     await this.#working;
   }
 
   async #work(run: ScrubRun): Promise<void> {
-    const { clock } = this.#components;
+    const { clock } = this.#deps;
     try {
       const { orphans, badIds } = await this.#compare(run);
       if (run.request.verifies) await this.#verify(run, badIds);
       if (run.request.deletesOrphans) await this.#delete(run, orphans);
       this.#lastSuccessAtMs = clock.nowMs();
     } catch (error) {
-      run.error = boundedText(error instanceof Ended ? "the node stops" : messageOf(error), PROBLEM_CHARACTERS_MAX);
+      run.error = boundedText(error instanceof Stopped ? "the node is stopping" : messageOf(error), PROBLEM_CHARACTERS_MAX);
     }
-    enter(run, "done", null);
+    enterPhase(run, "done", null);
     run.endedAtMs = clock.nowMs();
     this.#lastRun = run;
-    this.#tell(run);
+    this.#logResult(run);
   }
 
-  #tell({ request, report, error }: ScrubRun): void {
-    const { log } = this.#components;
+  #logResult({ request, report, error }: ScrubRun): void {
+    const { log } = this.#deps;
     if (this.#stopping.signal.aborted) return;
-    const facts = {
+    const fields = {
       by: request.by,
       keys: report.keyCount,
       objects: report.liveCount,
@@ -158,15 +156,15 @@ export class Scrubber {
       deleted: report.deletedCount,
     };
     const first = report.missing.items[0] ?? report.wrongSize.items[0] ?? report.damaged.items[0];
-    if (report.hasDamage) log.error("a scrub found data objects missing or damaged", { ...facts, first: first?.key });
-    else if (error !== null) log.warn("a scrub could not be finished", { ...facts, reason: error });
-    else if (report.isDatabaseBehind) log.warn("a scrub found keys that the database should know and does not", facts);
-    else log.info("a scrub found every live data object in the store", facts);
+    if (report.hasDamage) log.error("scrub found missing or corrupt data objects", { ...fields, first: first?.key });
+    else if (error !== null) log.warn("scrub failed to complete", { ...fields, reason: error });
+    else if (report.isDatabaseBehind) log.warn("scrub found keys that are unknown to the database", fields);
+    else log.info("scrub completed; every live data object is in the store", fields);
   }
 
-  /** Walks over all keys. */
-  async #compare(run: ScrubRun): Promise<Compared> {
-    const { clusterId, store, walStore, metadata } = this.#components;
+  /** Lists all keys and compares them with the metadata. */
+  async #compare(run: ScrubRun): Promise<Comparison> {
+    const { clusterId, store, walStore, metadata } = this.#deps;
     const { report } = run;
     await metadata.catchUp();
     const expected = new Set<number>();
@@ -174,11 +172,11 @@ export class Scrubber {
     report.liveCount = expected.size;
     const orphans: Orphan[] = [];
     const badIds = new Set<number>();
-    const take = (object: Orphan, verdict: KeyVerdict) => {
-      if (verdict.kind === "live") {
-        expected.delete(verdict.entry.objectId);
-        if (!isSizeRight(report, object.key, verdict.entry, object.sizeBytes)) badIds.add(verdict.entry.objectId);
-      } else if (verdict.kind === "orphan" && orphans.length < SCRUB_ORPHANS_MAX) orphans.push(object);
+    const take = (object: Orphan, classification: KeyVerdict) => {
+      if (classification.kind === "live") {
+        expected.delete(classification.entry.objectId);
+        if (!checkSize(report, object.key, classification.entry, object.sizeBytes)) badIds.add(classification.entry.objectId);
+      } else if (classification.kind === "orphan" && orphans.length < SCRUB_ORPHANS_MAX) orphans.push(object);
     };
     await this.#walk(run, store, `${clusterId}/`, take);
     if (walStore !== null) await this.#walk(run, walStore, `${clusterId}/wal/`, take);
@@ -186,49 +184,55 @@ export class Scrubber {
     return { orphans, badIds };
   }
 
-  /** Counts and judges all keys below the prefix. */
-  async #walk(run: ScrubRun, store: ObjectStore, prefix: string, take: (object: Orphan, verdict: KeyVerdict) => void): Promise<void> {
+  /** Counts and classifies all keys under the prefix. */
+  async #walk(
+    run: ScrubRun,
+    store: ObjectStore,
+    prefix: string,
+    take: (object: Orphan, classification: KeyVerdict) => void,
+  ): Promise<void> {
     const { report, progress } = run;
     let after: string | null = null;
     do {
       const options: { after: string | null; limit: number } = { after, limit: OBJECT_LIST_LIMIT_MAX };
-      const page: ListPage = await this.#patiently(() => store.list(prefix, options));
-      for (const [{ key, sizeBytes, modifiedMs }, verdict] of await this.#judgePage(page.objects)) {
-        report.noteKey({ key, sizeBytes, modifiedMs }, verdict);
-        take({ key, sizeBytes, modifiedMs, store }, verdict);
+      const page: ListPage = await this.#withRetries(() => store.list(prefix, options));
+      for (const [{ key, sizeBytes, modifiedMs }, classification] of await this.#classifyPage(page.objects)) {
+        report.noteKey({ key, sizeBytes, modifiedMs }, classification);
+        take({ key, sizeBytes, modifiedMs, store }, classification);
       }
       progress.done = report.keyCount;
       after = page.next;
     } while (after !== null);
   }
 
-  /** What looks right by the view as it stands is right; all else is looked at again behind the head of the log. */
-  async #judgePage(objects: readonly ListedObject[]): Promise<(readonly [ListedObject, KeyVerdict])[]> {
-    const judge = (object: ListedObject) =>
-      judgeKey(this.#components.clusterId, object.key, object.sizeBytes, this.#components.metadata.view);
-    if (!objects.some((object) => ["orphan", "unexplained"].includes(judge(object).kind)))
-      return objects.map((object) => [object, judge(object)]);
-    await this.#components.metadata.catchUp();
-    return objects.map((object) => [object, judge(object)]);
+  /** Classifies a page of keys. If any looks wrong, catches up with the command log and classifies them again. */
+  async #classifyPage(objects: readonly ListedObject[]): Promise<(readonly [ListedObject, KeyVerdict])[]> {
+    const classify = (object: ListedObject) => judgeKey(this.#deps.clusterId, object.key, object.sizeBytes, this.#deps.metadata.view);
+    if (!objects.some((object) => ["orphan", "unexplained"].includes(classify(object).kind)))
+      return objects.map((object) => [object, classify(object)]);
+    await this.#deps.metadata.catchUp();
+    return objects.map((object) => [object, classify(object)]);
   }
 
-  /** Resolves with those that are bad. */
+  /** Looks up live objects that were not listed. Returns the ids of those that are missing or have the wrong size. */
   async #confirmMissing(run: ScrubRun, objectIds: readonly number[]): Promise<readonly number[]> {
-    const { clusterId, metadata, store } = this.#components;
+    const { clusterId, metadata, store } = this.#deps;
     const badIds: number[] = [];
-    enter(run, "confirm", objectIds.length);
-    for (let at = 0; at < objectIds.length; at += SCRUB_LOOKS_MAX) {
-      const part = objectIds.slice(at, at + SCRUB_LOOKS_MAX).flatMap((objectId) => this.#liveObject(objectId) ?? []);
-      const sizes = await mapConcurrently(part, SCRUB_LOOKS_MAX, (entry) => this.#patiently(() => store.size(objectKey(clusterId, entry))));
+    enterPhase(run, "confirm", objectIds.length);
+    for (let at = 0; at < objectIds.length; at += SCRUB_LOOKUPS_MAX) {
+      const batch = objectIds.slice(at, at + SCRUB_LOOKUPS_MAX).flatMap((objectId) => this.#liveObject(objectId) ?? []);
+      const sizes = await mapConcurrently(batch, SCRUB_LOOKUPS_MAX, (entry) =>
+        this.#withRetries(() => store.size(objectKey(clusterId, entry))),
+      );
       if (sizes.includes(null)) await metadata.catchUp();
-      for (const [i, entry] of part.entries()) {
+      for (const [i, entry] of batch.entries()) {
         const size = sizes[i] ?? null;
         if (this.#liveObject(entry.objectId) === null) continue;
         const key = objectKey(clusterId, entry);
         if (size === null) run.report.missing.add({ key, sizeBytes: entry.summary?.sizeBytes ?? 0 });
-        if (size === null || !isSizeRight(run.report, key, entry, size)) badIds.push(entry.objectId);
+        if (size === null || !checkSize(run.report, key, entry, size)) badIds.push(entry.objectId);
       }
-      run.progress.done = Math.min(objectIds.length, at + SCRUB_LOOKS_MAX);
+      run.progress.done = Math.min(objectIds.length, at + SCRUB_LOOKUPS_MAX);
     }
     return badIds;
   }
@@ -236,12 +240,12 @@ export class Scrubber {
   async #verify(run: ScrubRun, badIds: ReadonlySet<number>): Promise<void> {
     const objectIds: number[] = [];
     let bytes = 0;
-    for (const { objectId, state, summary } of this.#components.metadata.view.objects()) {
+    for (const { objectId, state, summary } of this.#deps.metadata.view.objects()) {
       if (state !== "live" || badIds.has(objectId)) continue;
       objectIds.push(objectId);
       bytes += summary?.sizeBytes ?? 0;
     }
-    enter(run, "verify", bytes);
+    enterPhase(run, "verify", bytes);
     for (const objectId of objectIds) {
       const entry = this.#liveObject(objectId);
       if (entry !== null) await this.#verifyOne(run, entry);
@@ -249,9 +253,9 @@ export class Scrubber {
     }
   }
 
-  /** What reads as damaged is read a second time: the way from the store is not the store. */
+  /** Reads an object a second time before reporting it, because the bytes may have been corrupted in transit. */
   async #verifyOne({ report }: ScrubRun, entry: ObjectEntry): Promise<void> {
-    const { clusterId, metadata } = this.#components;
+    const { clusterId, metadata } = this.#deps;
     const key = objectKey(clusterId, entry);
     const sizeBytes = entry.summary?.sizeBytes ?? 0;
     for (let attempt = 1; ; attempt++) {
@@ -261,23 +265,23 @@ export class Scrubber {
         report.verifiedBytes += sizeBytes;
         return;
       } catch (error) {
-        if (!(error instanceof Absent || isPicoError(error, "corrupt") || isPicoError(error, "incompatible"))) throw error;
+        if (!(error instanceof MissingObject || isPicoError(error, "corrupt") || isPicoError(error, "incompatible"))) throw error;
         if (attempt === 1) continue;
         await metadata.catchUp();
-        // Else it was compacted, and removed, meanwhile.
+        // Ignore an object that was compacted and deleted in the meantime.
         if (this.#liveObject(entry.objectId) === null) return;
-        if (error instanceof Absent) report.missing.add({ key, sizeBytes });
+        if (error instanceof MissingObject) report.missing.add({ key, sizeBytes });
         else report.damaged.add({ key, what: boundedText(messageOf(error), PROBLEM_CHARACTERS_MAX) });
         return;
       }
     }
   }
 
-  /** At a bounded pace, so that reads and appends of clients have most of the store to themselves. */
+  /** Reads at a limited rate, to leave most of the store's capacity to clients. */
   async #read(key: string, start: number, end: number): Promise<Uint8Array> {
-    const { clock, store } = this.#components;
-    const bytes = await this.#patiently(() => store.read(key, { start, end }));
-    if (bytes === null) throw new Absent();
+    const { clock, store } = this.#deps;
+    const bytes = await this.#withRetries(() => store.read(key, { start, end }));
+    if (bytes === null) throw new MissingObject();
     if (bytes.length !== end - start) {
       const what = `data object ${key}: the store has only ${bytes.length} of the bytes ${start} to ${end}`;
       throw new PicoError("corrupt", what, { where: `data object ${key}` });
@@ -287,30 +291,30 @@ export class Scrubber {
   }
 
   async #delete(run: ScrubRun, orphans: readonly Orphan[]): Promise<void> {
-    const { clock, store, walStore } = this.#components;
+    const { clock, store, walStore } = this.#deps;
     const { report, request } = run;
     const old = orphans.filter(({ modifiedMs }) => clock.nowMs() - modifiedMs >= request.minAgeMs);
     report.youngCount = orphans.length - old.length;
-    report.deletionRefusal = refusalOf(report);
-    enter(run, "delete", old.length);
+    report.deletionRefusal = deletionBlockerOf(report);
+    enterPhase(run, "delete", old.length);
     for (const from of [store, walStore]) {
       const listed = old.filter((orphan) => orphan.store === from);
       for (let at = 0; at < listed.length && report.deletionRefusal === null; at += OBJECT_DELETE_KEYS_MAX) {
-        const part = listed.slice(at, at + OBJECT_DELETE_KEYS_MAX);
-        if (from !== null) await this.#deletePart(report, from, part);
-        run.progress.done += part.length;
+        const batch = listed.slice(at, at + OBJECT_DELETE_KEYS_MAX);
+        if (from !== null) await this.#deleteBatch(report, from, batch);
+        run.progress.done += batch.length;
       }
     }
   }
 
-  async #deletePart(report: ScrubReport, store: ObjectStore, part: readonly Orphan[]): Promise<void> {
-    const { clusterId, metadata, gate } = this.#components;
+  async #deleteBatch(report: ScrubReport, store: ObjectStore, batch: readonly Orphan[]): Promise<void> {
+    const { clusterId, metadata, gate } = this.#deps;
     this.#assertNotStopping();
     await metadata.catchUp();
     const { view } = metadata;
-    const orphans = part.filter(({ key, sizeBytes }) => judgeKey(clusterId, key, sizeBytes, view).kind === "orphan");
+    const orphans = batch.filter(({ key, sizeBytes }) => judgeKey(clusterId, key, sizeBytes, view).kind === "orphan");
     if (orphans.length === 0) return;
-    // What makes them orphans lies at or below the applied index.
+    // The commands that made them orphans are at or below the applied index.
     if (!(await gate.allow(view.appliedIndex))) {
       report.deletionRefusal = "removal_held";
       return;
@@ -326,46 +330,46 @@ export class Scrubber {
   }
 
   #liveObject(objectId: number): ObjectEntry | null {
-    const entry = this.#components.metadata.view.object(objectId);
+    const entry = this.#deps.metadata.view.object(objectId);
     return entry?.state === "live" ? entry : null;
   }
 
-  /** A call that changes nothing, repeated where that may help. */
-  async #patiently<Result>(call: () => Promise<Result>): Promise<Result> {
-    const { clock, random } = this.#components;
+  /** Runs a read-only call and retries transient errors. */
+  async #withRetries<Result>(call: () => Promise<Result>): Promise<Result> {
+    const { clock, random } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       this.#assertNotStopping();
       try {
         return await call();
       } catch (error) {
-        const isPassing =
+        const isTransient =
           isPicoError(error, "storage_failed") || isPicoError(error, "unknown_outcome") || isPicoError(error, "unavailable");
-        if (!isPassing || attempt >= SCRUB_TRIES_MAX) throw error;
+        if (!isTransient || attempt >= SCRUB_TRIES_MAX) throw error;
       }
       await sleep(clock, backOffMs(random, attempt, SCRUB_RETRY_MS_MIN, SCRUB_RETRY_MS_MAX), this.#stopping.signal);
     }
   }
 
   #assertNotStopping(): void {
-    if (this.#stopping.signal.aborted) throw new Ended();
+    if (this.#stopping.signal.aborted) throw new Stopped();
   }
 }
 
-function enter({ progress }: ScrubRun, phase: ScrubRun["progress"]["phase"], total: number | null): void {
+function enterPhase({ progress }: ScrubRun, phase: ScrubRun["progress"]["phase"], total: number | null): void {
   progress.phase = phase;
   progress.done = 0;
   progress.total = total;
 }
 
-/** Notes it where it is wrong. */
-function isSizeRight(report: ScrubReport, key: string, { summary }: ObjectEntry, foundBytes: number): boolean {
+/** Returns whether the size is correct, and adds a finding to the report if it is not. */
+function checkSize(report: ScrubReport, key: string, { summary }: ObjectEntry, foundBytes: number): boolean {
   const expectedBytes = summary?.sizeBytes ?? 0;
   if (expectedBytes === foundBytes) return true;
   report.wrongSize.add({ key, expectedBytes, foundBytes });
   return false;
 }
 
-function refusalOf(report: ScrubReport): DeletionRefusal | null {
+function deletionBlockerOf(report: ScrubReport): DeletionRefusal | null {
   if (report.hasDamage) return "damage";
   return report.isDatabaseBehind ? "unexplained_keys" : null;
 }

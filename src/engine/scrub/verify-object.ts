@@ -1,6 +1,6 @@
 /**
- * Reads one data object from end to end and checks every checksum, a bounded run of bytes at a time and past the
- * block cache. Blocks, leaves and head must fill the object without a gap, so that no byte goes unlooked at.
+ * Reads a whole data object and verifies every checksum, in bounded chunks and bypassing the block cache. Blocks, leaves and
+ * the head must fill the object without gaps, so that every byte is checked.
  */
 import { concatBytes, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
@@ -13,20 +13,20 @@ import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";
 /** Size of one read during verification, except that one block always fits. */
 export const SCRUB_READ_BYTES = 4 * MIB;
 
-/** Exactly the bytes [start, end). Throws what it wants to end the reading with, and `corrupt` where there are fewer. */
+/** Returns exactly the bytes [start, end), or throws `corrupt` if there are fewer. Any error ends the verification. */
 export type ReadRange = (start: number, end: number) => Promise<Uint8Array>;
 
 const MAGIC = utf8Encoder.encode(DATA_OBJECT_MAGIC);
 
-/** Throws `corrupt` or `incompatible` with the object's key and the bytes concerned, and as `read` does. */
+/** Throws `corrupt` or `incompatible` with the object's key and the affected bytes. Errors from `read` are passed on. */
 export async function verifyObject(key: string, identity: ObjectIdentity, read: ReadRange): Promise<void> {
   const what = `data object ${key}`;
   const head = await readHead(what, identity, read);
   const { filterPosition } = head.footer;
   const begin = await read(0, Math.min(MAGIC.length, identity.sizeBytes));
-  if (!MAGIC.every((byte, at) => begin[at] === byte)) throw damaged(what, 0, MAGIC.length, "it does not begin as a data object does");
+  if (!MAGIC.every((byte, at) => begin[at] === byte)) throw corruptRange(what, 0, MAGIC.length, "the magic number is wrong");
   let position = MAGIC.length;
-  // Leaves name the blocks before them; all record blocks come first.
+  // The leaves index the blocks that precede them. All record blocks come first.
   const leaves: IndexEntry[] = [];
   for (const part of [head.recordLeaves, head.stateLeaves]) {
     for (const entry of entriesOf(part)) {
@@ -41,7 +41,7 @@ export async function verifyObject(key: string, identity: ObjectIdentity, read: 
     }
   }
   position = expectRun(what, position, leaves);
-  if (position !== filterPosition) throw damaged(what, position, filterPosition, "nothing names these bytes");
+  if (position !== filterPosition) throw corruptRange(what, position, filterPosition, "no index entry covers these bytes");
 }
 
 async function readHead(what: string, identity: ObjectIdentity, read: ReadRange): Promise<DataObjectHead> {
@@ -54,18 +54,18 @@ async function readHead(what: string, identity: ObjectIdentity, read: ReadRange)
   return new DataObjectHead(head, what);
 }
 
-/** Reads neighbours together, and checks each. */
+/** Reads adjacent blocks with one request and verifies each. */
 async function readRun(what: string, run: readonly IndexEntry[], read: ReadRange): Promise<Uint8Array> {
   const start = run[0]?.position ?? 0;
   const bytes = await read(start, start + run.reduce((sum, { length }) => sum + length, 0));
   for (const { position, length, checksum } of run) {
     const block = bytes.subarray(position - start, position - start + length);
-    if (checksum64(block) !== checksum) throw damaged(what, position, position + length, "the checksum does not match");
+    if (checksum64(block) !== checksum) throw corruptRange(what, position, position + length, "the checksum does not match");
   }
   return bytes;
 }
 
-/** At least one, and as many of those behind it as lie side by side within the bytes of one read. */
+/** Returns the entry at `from` and as many adjacent ones after it as fit in one read. */
 function runFrom(entries: readonly IndexEntry[], from: number): IndexEntry[] {
   const run: IndexEntry[] = [];
   let bytes = 0;
@@ -83,17 +83,17 @@ function* entriesOf(entries: IndexEntries): Generator<IndexEntry> {
   for (let at = 0; at < entries.count; at++) yield entries.at(at);
 }
 
-/** Where a run that begins at `position` ends. */
+/** Checks that the entries are contiguous from `position`, and returns where they end. */
 function expectRun(what: string, position: number, entries: readonly IndexEntry[]): number {
   let end = position;
   for (const entry of entries) {
-    if (entry.position !== end) throw damaged(what, end, entry.position, "nothing names these bytes");
+    if (entry.position !== end) throw corruptRange(what, end, entry.position, "no index entry covers these bytes");
     end += entry.length;
   }
   return end;
 }
 
-function damaged(what: string, start: number, end: number, how: string): PicoError {
+function corruptRange(what: string, start: number, end: number, how: string): PicoError {
   const where = `${what}, bytes ${start} to ${end}`;
   return new PicoError("corrupt", `${where}: ${how}`, { where, start, end });
 }

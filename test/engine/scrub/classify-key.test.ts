@@ -1,4 +1,4 @@
-/** What the metadata says of each kind of key. */
+/** The classification of each kind of key. */
 import { describe, expect, test } from "bun:test";
 import { judgeKey } from "../../../src/engine/scrub/classify-key.ts";
 import { TOMBSTONE_BYTES } from "../../../src/engine/wal/segment-format.ts";
@@ -12,7 +12,7 @@ const SECOND = { nodeId: 1, nodeEpoch: 11 };
 const RANDOM = "00112233445566aa";
 const SEGMENT_BYTES = 900;
 
-/** Node 1 in its second life, the first one ended; objects 1 to 4: prepared, live, destroyed, removed. */
+/** Node 1 is in its second incarnation and the first has ended. Objects 1 to 4 are prepared, live, destroyed and removed. */
 async function makeMetadata(): Promise<DirectMetadata> {
   const metadata = new DirectMetadata(new ManualClock());
   const apply = async (command: Command) => expect(await metadata.propose(command).outcome).toMatchObject({ applied: true });
@@ -27,8 +27,8 @@ async function makeMetadata(): Promise<DirectMetadata> {
 }
 
 function summaryOf(objectId: number) {
-  const place = { streamId: 1, offset: 0 };
-  return { objectId, level: 0, sizeBytes: 100, streamCount: 1, recordCount: 1, first: place, last: place };
+  const position = { streamId: 1, offset: 0 };
+  return { objectId, level: 0, sizeBytes: 100, streamCount: 1, recordCount: 1, first: position, last: position };
 }
 
 function segmentKey({ nodeId, nodeEpoch }: RegistrationName, number = 1): string {
@@ -39,16 +39,16 @@ describe.each([
   ["a prepared object", `c/data/${RANDOM}/1`, 5, { kind: "known" }],
   ["a live object", `c/data/${RANDOM}/2`, 5, { kind: "live" }],
   ["a destroyed object", `c/data/${RANDOM}/3`, 5, { kind: "known" }],
-  ["a removed object, whose write came late", `c/data/${RANDOM}/4`, 5, { kind: "orphan", reason: "removed_object" }],
-  ["an id that was never given out", `c/data/${RANDOM}/5`, 5, { kind: "unexplained", reason: "unknown_object" }],
+  ["a removed object that a late write recreated", `c/data/${RANDOM}/4`, 5, { kind: "orphan", reason: "removed_object" }],
+  ["an object id that was never allocated", `c/data/${RANDOM}/5`, 5, { kind: "unexplained", reason: "unknown_object" }],
   ["a live id with another random part", "c/data/ffffffffffffffff/2", 5, { kind: "unexplained", reason: "unknown_object" }],
-  ["an id with a zero before it", `c/data/${RANDOM}/02`, 5, { kind: "unexplained", reason: "unknown_kind" }],
-  ["no object's name", "c/data/notes.txt", 5, { kind: "unexplained", reason: "unknown_kind" }],
-  ["a segment of the present life", segmentKey(SECOND), SEGMENT_BYTES, { kind: "known" }],
-  ["a segment of an ended life", segmentKey(FIRST), SEGMENT_BYTES, { kind: "orphan", reason: "ended_wal" }],
-  ["a tombstone of an ended life", segmentKey(FIRST, 2), TOMBSTONE_BYTES, { kind: "known" }],
+  ["an id with a leading zero", `c/data/${RANDOM}/02`, 5, { kind: "unexplained", reason: "unknown_kind" }],
+  ["a malformed object key", "c/data/notes.txt", 5, { kind: "unexplained", reason: "unknown_kind" }],
+  ["a segment of the current incarnation", segmentKey(SECOND), SEGMENT_BYTES, { kind: "known" }],
+  ["a segment of an ended incarnation", segmentKey(FIRST), SEGMENT_BYTES, { kind: "orphan", reason: "ended_wal" }],
+  ["a tombstone of an ended incarnation", segmentKey(FIRST, 2), TOMBSTONE_BYTES, { kind: "known" }],
   [
-    "a segment of a later life",
+    "a segment of a later incarnation",
     segmentKey({ nodeId: 1, nodeEpoch: 12 }),
     SEGMENT_BYTES,
     { kind: "unexplained", reason: "unknown_registration" },
@@ -59,20 +59,20 @@ describe.each([
     SEGMENT_BYTES,
     { kind: "unexplained", reason: "unknown_registration" },
   ],
-  ["no segment's name", "c/wal/1/10/1", SEGMENT_BYTES, { kind: "unexplained", reason: "unknown_kind" }],
-  ["an entry of the roster", "c/node/1", 5, { kind: "known" }],
+  ["a malformed segment key", "c/wal/1/10/1", SEGMENT_BYTES, { kind: "unexplained", reason: "unknown_kind" }],
+  ["a node marker", "c/node/1", 5, { kind: "known" }],
   ["a fence notice", "c/fence/1/10", 5, { kind: "known" }],
   ["a marker", "c/marker/0000000000000004", 5, { kind: "known" }],
   ["a part of the mirror", "c/mirror/log/1", 5, { kind: "known" }],
   ["a probe", "c/probe/1", 5, { kind: "known" }],
-  ["a kind of a later program", "c/topics/1", 5, { kind: "unexplained", reason: "unknown_kind" }],
-] as const)("%s", (_, key, sizeBytes, verdict) => {
-  test(`is ${verdict.kind}`, async () => {
-    expect(judgeKey("c", key, sizeBytes, (await makeMetadata()).view)).toMatchObject(verdict);
+  ["a key of a later version", "c/topics/1", 5, { kind: "unexplained", reason: "unknown_kind" }],
+] as const)("%s", (_, key, sizeBytes, expected) => {
+  test(`is ${expected.kind}`, async () => {
+    expect(judgeKey("c", key, sizeBytes, (await makeMetadata()).view)).toMatchObject(expected);
   });
 });
 
-test("ids that were skipped by a restore count as given out", async () => {
+test("ids that a restore skipped count as allocated", async () => {
   const metadata = await makeMetadata();
   await metadata.propose({ type: "raise_ids", nextStreamId: 1, nextObjectId: 100 }).outcome;
   expect(judgeKey("c", `c/data/${RANDOM}/99`, 5, metadata.view)).toMatchObject({ kind: "orphan" });

@@ -1,8 +1,8 @@
-/** A scrub over a store that a test damages, refuses and changes underneath it. */
+/** Scrubs of a store that the tests corrupt, fail and change concurrently. */
 import { beforeEach, describe, expect, test } from "bun:test";
 import type { DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
-import { SCRUB_TRIES_MAX, Scrubber, type ScrubGate } from "../../../src/engine/scrub/scrubber.ts";
+import { SCRUB_TRIES_MAX, Scrubber, type ScrubberComponents, type ScrubGate } from "../../../src/engine/scrub/scrubber.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { ADMIN_ITEMS_MAX } from "../../../src/lib/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
@@ -16,19 +16,19 @@ import { buildObjects, CLUSTER_ID, namedStream } from "../objects/data-object-fi
 const SELF = { nodeId: 1, nodeEpoch: 10 };
 const RANDOM = "0123456789abcdef";
 const HOUR_MS = 3600_000;
-const LOOK: ScrubRequest = { verifies: false, deletesOrphans: false, minAgeMs: HOUR_MS, by: "operator" };
-const VERIFY: ScrubRequest = { ...LOOK, verifies: true };
-const DELETE: ScrubRequest = { ...LOOK, deletesOrphans: true };
+const LIST_ONLY: ScrubRequest = { verifies: false, deletesOrphans: false, minAgeMs: HOUR_MS, by: "operator" };
+const VERIFY: ScrubRequest = { ...LIST_ONLY, verifies: true };
+const DELETE: ScrubRequest = { ...LIST_ONLY, deletesOrphans: true };
 
 let clock: ManualClock;
 let store: FaultyStore;
 let metadata: DirectMetadata;
 let scrubber: Scrubber;
 let walStore: FaultyStore;
-/** Of a WAL in a store of its own. */
+/** A scrubber with a separate WAL store. */
 let scrubberOfTwo: Scrubber;
-/** Indexes that the gate was asked for. */
-let asked: number[];
+/** The indexes that were passed to the delete guard. */
+let guardedIndexes: number[];
 let isAllowed: () => boolean | Promise<boolean>;
 
 beforeEach(() => {
@@ -36,18 +36,25 @@ beforeEach(() => {
   store = new FaultyStore(clock);
   metadata = new DirectMetadata(clock);
   metadata.register(SELF);
-  asked = [];
+  guardedIndexes = [];
   isAllowed = () => true;
   const gate: ScrubGate = {
     allow: async (index) => {
-      asked.push(index);
+      guardedIndexes.push(index);
       return isAllowed();
     },
   };
-  const components = { clusterId: CLUSTER_ID, clock, random: new SeededRandom(1), log: silentLog, metadata, gate };
-  scrubber = new Scrubber({ ...components, store, walStore: null });
+  const deps: Omit<ScrubberComponents, "store" | "walStore"> = {
+    clusterId: CLUSTER_ID,
+    clock,
+    random: new SeededRandom(1),
+    log: silentLog,
+    metadata,
+    gate,
+  };
+  scrubber = new Scrubber({ ...deps, store, walStore: null });
   walStore = new FaultyStore(clock);
-  scrubberOfTwo = new Scrubber({ ...components, store, walStore });
+  scrubberOfTwo = new Scrubber({ ...deps, store, walStore });
 });
 
 async function apply(command: Command): Promise<void> {
@@ -70,7 +77,7 @@ async function makeLive(count: number, options: Partial<DataObjectWriterOptions>
     const objectId = metadata.view.nextObjectId;
     await apply({ type: "prepare_objects", randoms: [RANDOM], expiresAtMs: clock.nowMs() + HOUR_MS });
     const [object] = buildObjects([namedStream(objectId, 0, 8, 50)], { blockBytesTarget: 200, ...options }, objectId);
-    if (object === undefined) throw new Error("an object was built");
+    if (object === undefined) throw new Error("no object was built");
     await store.create(keyOf(objectId), object.bytes);
     await apply({ type: "commit", wal: SELF, from: walNumber, to: walNumber + 1, objects: [object.summary], closedStreams: [] });
     walNumber += 1;
@@ -79,7 +86,7 @@ async function makeLive(count: number, options: Partial<DataObjectWriterOptions>
   return ids;
 }
 
-/** An object that was removed, and then written after all. */
+/** Creates an object that was written after it was removed from the metadata. */
 async function makeOrphan(): Promise<string> {
   const objectId = metadata.view.nextObjectId;
   await apply({ type: "prepare_objects", randoms: [RANDOM], expiresAtMs: clock.nowMs() });
@@ -89,19 +96,19 @@ async function makeOrphan(): Promise<string> {
   return keyOf(objectId);
 }
 
-/** Time passes whenever the scrub waits for it. */
+/** Runs a scrub, advancing the clock until it ends. */
 async function scrub(request: ScrubRequest): Promise<ScrubRun> {
   const running = scrubber.start(request);
-  if (running === null) throw new Error("another scrub is under way");
-  let isOver = false;
+  if (running === null) throw new Error("another scrub is in progress");
+  let isDone = false;
   void running.finally(() => {
-    isOver = true;
+    isDone = true;
   });
-  for (let turns = 0; turns < 1000 && !isOver; turns++) await clock.advance(1000);
+  for (let turns = 0; turns < 1000 && !isDone; turns++) await clock.advance(1000);
   return running;
 }
 
-/** The next reads of a key answer other bytes than there are. */
+/** Replaces the bytes that are stored under a key. */
 async function replaceBytes(key: string, change: (bytes: Uint8Array) => Uint8Array): Promise<void> {
   const bytes = await store.inner.read(key);
   await store.inner.delete([key]);
@@ -114,13 +121,13 @@ function flipMiddle(bytes: Uint8Array): Uint8Array {
   return bytes;
 }
 
-test("a store that holds what the metadata knows is clean, and nothing in it is changed", async () => {
+test("a store that matches the metadata is reported as clean and is not modified", async () => {
   await makeLive(3);
   await apply({ type: "prepare_objects", randoms: [RANDOM], expiresAtMs: clock.nowMs() });
   await store.create(`${CLUSTER_ID}/marker/0000000000000004`, new Uint8Array(3));
   await store.create("another/data/0123456789abcdef/99", new Uint8Array(3));
   store.takeCalls();
-  const { report, error, endedAtMs, progress } = await scrub(LOOK);
+  const { report, error, endedAtMs, progress } = await scrub(LIST_ONLY);
   expect([error, report.hasDamage, report.orphans.count, report.unexplained.count]).toEqual([null, false, 0, 0]);
   expect([report.keyCount, report.liveCount, progress.phase]).toEqual([4, 3, "done"]);
   expect(endedAtMs).not.toBeNull();
@@ -128,11 +135,11 @@ test("a store that holds what the metadata knows is clean, and nothing in it is 
   expect(scrubber.lastSuccessAtMs).toBe(endedAtMs);
 });
 
-test("a live object that is gone is missing, and one of another size is told with both", async () => {
+test("reports a deleted live object as missing, and one of the wrong size with both sizes", async () => {
   const [gone = 0, short = 0] = await makeLive(3);
   await store.inner.delete([keyOf(gone)]);
   await replaceBytes(keyOf(short), (bytes) => bytes.subarray(0, -1));
-  for (const request of [LOOK, VERIFY]) {
+  for (const request of [LIST_ONLY, VERIFY]) {
     const { report, error } = await scrub(request);
     expect(error).toBeNull();
     expect(report.missing.items.map(({ key }) => key)).toEqual([keyOf(gone)]);
@@ -142,18 +149,18 @@ test("a live object that is gone is missing, and one of another size is told wit
   }
 });
 
-test("an object that a list leaves out, and that is there, is not missing", async () => {
+test("an object that exists but is omitted from the listing is not missing", async () => {
   const [objectId = 0] = await makeLive(2);
   const inner = store.inner.list.bind(store.inner);
-  store.inner.list = async (...words) => {
-    const page = await inner(...words);
+  store.inner.list = async (...args) => {
+    const page = await inner(...args);
     return { ...page, objects: page.objects.filter(({ key }) => key !== keyOf(objectId)) };
   };
-  const { report } = await scrub(LOOK);
+  const { report } = await scrub(LIST_ONLY);
   expect([report.missing.count, report.hasDamage]).toEqual([0, false]);
 });
 
-test("an object that is compacted away between the list and the look is not missing", async () => {
+test("an object that is compacted between the listing and the lookup is not missing", async () => {
   const [objectId = 0] = await makeLive(1);
   const inner = store.inner.size.bind(store.inner);
   await store.inner.delete([keyOf(objectId)]);
@@ -161,10 +168,10 @@ test("an object that is compacted away between the list and the look is not miss
     await apply({ type: "compact", inputs: [objectId], outputs: [] });
     return inner(key);
   };
-  expect((await scrub(LOOK)).report.missing.count).toBe(0);
+  expect((await scrub(LIST_ONLY)).report.missing.count).toBe(0);
 });
 
-test("what is prepared and stored while the list is read is no orphan, though the view is late", async () => {
+test("an object that is prepared and stored during the listing is not an orphan, even if the view lags", async () => {
   const { view } = metadata;
   const objectId = view.nextObjectId;
   await store.create(keyOf(objectId), new Uint8Array(7));
@@ -180,21 +187,21 @@ test("what is prepared and stored while the list is read is no orphan, though th
 });
 
 describe("checksums", () => {
-  test("every live object is read, and a damaged one is named", async () => {
+  test("every live object is read, and a corrupt one is reported", async () => {
     const [, bad = 0] = await makeLive(3);
     await replaceBytes(keyOf(bad), flipMiddle);
-    expect((await scrub(LOOK)).report.hasDamage).toBeFalse();
+    expect((await scrub(LIST_ONLY)).report.hasDamage).toBeFalse();
     const { report, error } = await scrub(VERIFY);
     expect([error, report.verifiedCount, report.damaged.count]).toEqual([null, 2, 1]);
     expect(report.damaged.items[0]).toEqual({ key: keyOf(bad), what: expect.stringContaining("bytes") });
   });
 
-  test("bytes that were damaged on their way are read again", async () => {
+  test("bytes that were corrupted in transit are read again", async () => {
     await makeLive(1);
     const inner = store.inner.read.bind(store.inner);
     let reads = 0;
-    store.inner.read = async (...words) => {
-      const bytes = await inner(...words);
+    store.inner.read = async (...args) => {
+      const bytes = await inner(...args);
       reads += 1;
       return reads === 1 && bytes !== null ? flipMiddle(bytes) : bytes;
     };
@@ -202,7 +209,7 @@ describe("checksums", () => {
     expect([report.damaged.count, report.verifiedCount]).toEqual([0, 1]);
   });
 
-  test("an object that is compacted and removed before its turn is left out; one that goes by itself is missing", async () => {
+  test("an object that is compacted and deleted before its turn is skipped, but one that disappears is missing", async () => {
     const [compacted = 0, lost = 0] = await makeLive(2);
     store.onRead = async (key) => {
       await store.inner.delete([key]);
@@ -214,7 +221,7 @@ describe("checksums", () => {
     expect([report.missing.items.map(({ key }) => key), report.damaged.count, report.verifiedCount]).toEqual([[keyOf(lost)], 0, 0]);
   });
 
-  test("progress tells bytes of all", async () => {
+  test("progress reports the verified bytes and the total", async () => {
     const ids = await makeLive(2);
     const total = ids.reduce((sum, objectId) => sum + (metadata.view.object(objectId)?.summary?.sizeBytes ?? 0), 0);
     const seen = new Set<string>();
@@ -228,18 +235,18 @@ describe("checksums", () => {
 });
 
 describe("orphans", () => {
-  test("are told, and stay unless told otherwise", async () => {
+  test("are reported but not deleted by default", async () => {
     await makeLive(1);
     const key = await makeOrphan();
     await clock.advance(HOUR_MS * 2);
-    const { report } = await scrub(LOOK);
+    const { report } = await scrub(LIST_ONLY);
     expect(report.orphans.items).toEqual([{ key, sizeBytes: 7, modifiedMs: expect.any(Number), reason: "removed_object" }]);
     expect([report.orphanBytes, report.deletedCount, report.hasDamage]).toEqual([7, 0, false]);
     expect(await store.keys()).toContain(key);
-    expect(asked).toEqual([]);
+    expect(guardedIndexes).toEqual([]);
   });
 
-  test("that are old enough are deleted behind the gate, which is asked at the applied index", async () => {
+  test("that are old enough are deleted after the guard allows the applied index", async () => {
     const [objectId = 0] = await makeLive(1);
     const old = await makeOrphan();
     await clock.advance(HOUR_MS);
@@ -247,11 +254,11 @@ describe("orphans", () => {
     const { report } = await scrub(DELETE);
     expect([report.deletedCount, report.deletedBytes, report.youngCount, report.deletionRefusal]).toEqual([1, 7, 1, null]);
     expect(await store.keys()).toEqual([keyOf(objectId), young]);
-    expect(asked).toEqual([metadata.view.appliedIndex]);
+    expect(guardedIndexes).toEqual([metadata.view.appliedIndex]);
     expect(store.calls.filter((call) => call.startsWith("delete"))).toEqual([`delete ${old}`]);
   });
 
-  test("segments of an ended life go, tombstones and those of others stay", async () => {
+  test("include segments of an ended incarnation, but not tombstones or live segments", async () => {
     const name = (epoch: number, number: number) => `${CLUSTER_ID}/wal/1/${epoch}/${String(number).padStart(16, "0")}`;
     metadata.register({ nodeId: 1, nodeEpoch: 11 });
     for (const [epoch, bytes] of [
@@ -267,17 +274,17 @@ describe("orphans", () => {
     expect(await store.keys()).toEqual([name(10, 2), name(11, 1)]);
   });
 
-  test("that the store refuses are told with its own word, and are not told as deleted", async () => {
-    const [refused, gone] = [await makeOrphan(), await makeOrphan()];
+  test("that the store fails to delete are reported with its error and not counted as deleted", async () => {
+    const [denied, gone] = [await makeOrphan(), await makeOrphan()];
     await clock.advance(HOUR_MS);
-    store.refusal = (key) => (key === refused ? "AccessDenied" : null);
+    store.refusal = (key) => (key === denied ? "AccessDenied" : null);
     const { report } = await scrub(DELETE);
     expect([report.deletedCount, report.deletedBytes]).toEqual([1, 7]);
-    expect(report.refused.items).toEqual([{ key: refused, code: "AccessDenied", message: `${refused} is refused` }]);
+    expect(report.refused.items).toEqual([{ key: denied, code: "AccessDenied", message: `${denied} is refused` }]);
     expect(await store.keys()).not.toContain(gone);
   });
 
-  test("stay while removal is held", async () => {
+  test("are kept while GC is on hold", async () => {
     const key = await makeOrphan();
     await clock.advance(HOUR_MS);
     isAllowed = () => false;
@@ -286,18 +293,20 @@ describe("orphans", () => {
     expect(await store.keys()).toEqual([key]);
   });
 
-  test("stay while something is missing or damaged", async () => {
+  test("are kept while an object is missing or corrupt", async () => {
     const [objectId = 0] = await makeLive(1);
     await makeOrphan();
     await clock.advance(HOUR_MS);
     await replaceBytes(keyOf(objectId), flipMiddle);
-    expect((await scrub({ ...DELETE, verifies: true })).report).toMatchObject({ deletedCount: 0, deletionRefusal: "damage" });
+    const { report: corrupt } = await scrub({ ...DELETE, verifies: true });
+    expect([corrupt.deletedCount, corrupt.deletionRefusal]).toEqual([0, "damage"]);
     await store.inner.delete([keyOf(objectId)]);
-    expect((await scrub(DELETE)).report).toMatchObject({ deletedCount: 0, deletionRefusal: "damage" });
-    expect(asked).toEqual([]);
+    const { report: missing } = await scrub(DELETE);
+    expect([missing.deletedCount, missing.deletionRefusal]).toEqual([0, "damage"]);
+    expect(guardedIndexes).toEqual([]);
   });
 
-  test("stay beside keys that a database of this store would know", async () => {
+  test("are kept if the store has keys that the database should know", async () => {
     await makeOrphan();
     await store.create(keyOf(4711), new Uint8Array(1));
     await clock.advance(HOUR_MS);
@@ -306,7 +315,7 @@ describe("orphans", () => {
     expect(report.unexplained.items.map(({ key, reason }) => [key, reason])).toEqual([[keyOf(4711), "unknown_object"]]);
   });
 
-  test("go beside a key of an unknown kind, which stays", async () => {
+  test("are deleted despite a key of an unknown kind, which is kept", async () => {
     await makeOrphan();
     await store.create(`${CLUSTER_ID}/topics/1`, new Uint8Array(1));
     await clock.advance(HOUR_MS);
@@ -315,17 +324,17 @@ describe("orphans", () => {
     expect(await store.keys()).toEqual([`${CLUSTER_ID}/topics/1`]);
   });
 
-  test("of which there are many are all counted, and the first are named", async () => {
+  test("are all counted, but only the first are listed", async () => {
     for (let i = 0; i < ADMIN_ITEMS_MAX + 5; i++) await makeOrphan();
-    const { report } = await scrub(LOOK);
+    const { report } = await scrub(LIST_ONLY);
     expect([report.orphans.count, report.orphans.items.length]).toEqual([ADMIN_ITEMS_MAX + 5, ADMIN_ITEMS_MAX]);
   });
 });
 
 describe("an error ends the run before anything is deleted", () => {
-  const away = new PicoError("unavailable", "the database does not answer");
+  const down = new PicoError("unavailable", "the database is not responding");
 
-  /** Runs with a fault that begins at a call, and returns what is there afterwards. */
+  /** Runs a deleting scrub with a fault injected, and returns the run and the number of delete requests. */
   async function scrubWith(fault: () => void): Promise<{ run: ScrubRun; deletes: number }> {
     for (let i = 0; i < 3; i++) await makeOrphan();
     await clock.advance(HOUR_MS);
@@ -335,7 +344,7 @@ describe("an error ends the run before anything is deleted", () => {
     return { run, deletes: store.calls.filter((call) => call.startsWith("delete")).length };
   }
 
-  test("of any page of the list", async () => {
+  test("in any page of the listing", async () => {
     for (const page of [1, 2, 3]) {
       let pages = 0;
       const { list } = store.inner;
@@ -353,63 +362,63 @@ describe("an error ends the run before anything is deleted", () => {
     }
   });
 
-  test("of any catch-up of the metadata", async () => {
+  test("in any metadata catch-up", async () => {
     for (const call of [1, 2, 3]) {
       let calls = 0;
       const { run, deletes } = await scrubWith(() => {
         metadata.catchUp = async () => {
           calls += 1;
-          if (calls >= call) throw away;
+          if (calls >= call) throw down;
         };
       });
-      expect([call, run.error, deletes]).toEqual([call, "the database does not answer", 0]);
+      expect([call, run.error, deletes]).toEqual([call, "the database is not responding", 0]);
     }
   });
 
-  test("of the gate", async () => {
+  test("in the delete guard", async () => {
     const { run, deletes } = await scrubWith(() => {
       isAllowed = () => Promise.reject(failure());
     });
     expect([run.error, deletes]).toEqual(["the store is away", 0]);
   });
 
-  test("of the delete itself, which is told as nothing that happened", async () => {
+  test("in the delete itself, which is then not counted", async () => {
     const { run } = await scrubWith(() => {
       store.onDone = (call) => {
-        if (call === "delete") throw new PicoError("unknown_outcome", "the answer was lost");
+        if (call === "delete") throw new PicoError("unknown_outcome", "the response was lost");
       };
     });
-    expect([run.error, run.report.deletedCount]).toEqual(["the answer was lost", 0]);
+    expect([run.error, run.report.deletedCount]).toEqual(["the response was lost", 0]);
   });
 });
 
-test("a list that fails once is asked again", async () => {
+test("a failed listing is retried", async () => {
   await makeLive(1);
   let failures = 2;
   store.onList = () => {
     if (failures-- > 0) throw failure();
   };
-  expect(await scrub(LOOK)).toMatchObject({ error: null });
+  expect(await scrub(LIST_ONLY)).toMatchObject({ error: null });
 });
 
-test("one runs at a time, and a stop ends it before the next call", async () => {
+test("only one scrub runs at a time, and a stop ends it before its next call", async () => {
   await makeLive(4);
   const running = scrubber.start(VERIFY);
-  expect(scrubber.start(LOOK)).toBeNull();
+  expect(scrubber.start(LIST_ONLY)).toBeNull();
   await clock.advance(0);
   await scrubber.stop();
-  expect(await running).toMatchObject({ error: "the node stops" });
-  expect(scrubber.start(LOOK)).toBeNull();
+  expect(await running).toMatchObject({ error: "the node is stopping" });
+  expect(scrubber.start(LIST_ONLY)).toBeNull();
 });
 
-test("an orphan is judged once more behind a catch-up, right before its delete", async () => {
+test("an orphan is classified again after a catch-up, right before it is deleted", async () => {
   const key = await makeOrphan();
   await clock.advance(HOUR_MS);
   let calls = 0;
   metadata.catchUp = async () => {
     calls += 1;
     if (calls < 3) return;
-    // No command takes an id back: only a judgement that is not made would not see this.
+    // No command reuses an id, so edit the view directly. Only a second classification can notice the change.
     const { appliedIndex, nextObjectId } = metadata.view;
     const entry = { objectId: nextObjectId - 1, random: RANDOM, state: "prepared", preparedBy: SELF, preparedUntilMs: 0 } as const;
     metadata.view.putObject({ ...entry, summary: null, liveIndex: null, destroyedIndex: null, destroyedAtMs: null });
@@ -420,7 +429,7 @@ test("an orphan is judged once more behind a catch-up, right before its delete",
   expect(await store.keys()).toEqual([key]);
 });
 
-describe("a WAL in a store of its own", () => {
+describe("a separate WAL store", () => {
   const ENDED = { nodeId: 2, nodeEpoch: 1 };
   const segmentKey = (nodeId: number, nodeEpoch: number, number: number) =>
     `${CLUSTER_ID}/wal/${nodeId}/${nodeEpoch}/${String(number).padStart(16, "0")}`;
@@ -435,24 +444,24 @@ describe("a WAL in a store of its own", () => {
 
   const runOfTwo = async (request: ScrubRequest): Promise<ScrubRun> => {
     const running = scrubberOfTwo.start(request);
-    if (running === null) throw new Error("a scrub is under way");
+    if (running === null) throw new Error("a scrub is in progress");
     await clock.advance(0);
     return running;
   };
 
-  test("is compared: what an ended life left there is an orphan, and goes where that is asked for", async () => {
+  test("is scrubbed too: segments of an ended incarnation are orphans and are deleted on request", async () => {
     await makeLive(1);
-    const { report } = await runOfTwo(LOOK);
+    const { report } = await runOfTwo(LIST_ONLY);
     expect(report.orphans.items.map(({ key, reason }) => [key, reason])).toEqual([[segmentKey(2, 1, 1), "ended_wal"]]);
     expect(report.keyCount).toBe(3);
     await clock.advance(2 * HOUR_MS);
     const { report: deleted } = await runOfTwo(DELETE);
     expect(deleted.deletedCount).toBe(1);
     expect(await walStore.keys("")).toEqual([segmentKey(1, 10, 1)]);
-    expect(asked.length).toBe(1);
+    expect(guardedIndexes.length).toBe(1);
   });
 
-  test("a life that the database does not know, there, keeps every orphan of both", async () => {
+  test("with a segment of an unknown incarnation prevents deletes in both stores", async () => {
     await walStore.create(segmentKey(9, 9, 1), new Uint8Array(500));
     await clock.advance(2 * HOUR_MS);
     const { report } = await runOfTwo(DELETE);
@@ -461,20 +470,20 @@ describe("a WAL in a store of its own", () => {
     expect((await walStore.keys("")).length).toBe(3);
   });
 
-  test("a data object that lies there is not in the storage: it is missing", async () => {
+  test("does not count for data objects: one that is only there is missing", async () => {
     const [objectId = 0] = await makeLive(1);
     const bytes = await store.read(keyOf(objectId));
     await store.delete([keyOf(objectId)]);
     await walStore.create(keyOf(objectId), bytes ?? new Uint8Array(1));
-    const { report } = await runOfTwo(LOOK);
+    const { report } = await runOfTwo(LIST_ONLY);
     expect(report.missing.items.map(({ key }) => key)).toEqual([keyOf(objectId)]);
   });
 
-  test("a store of the WAL that cannot be listed leaves the scrub unfinished, and deletes nothing", async () => {
+  test("that cannot be listed fails the scrub, and nothing is deleted", async () => {
     walStore.onList = () => {
-      throw new PicoError("storage_full", "no right to list");
+      throw new PicoError("storage_full", "no permission to list");
     };
     const { error, report } = await runOfTwo(DELETE);
-    expect([error, report.deletedCount]).toEqual(["no right to list", 0]);
+    expect([error, report.deletedCount]).toEqual(["no permission to list", 0]);
   });
 });

@@ -1,4 +1,4 @@
-/** The verification of a data object: nothing of it goes unlooked at. */
+/** Verifying a data object checks every byte. */
 import { expect, test } from "bun:test";
 import { OBJECT_HEAD_READ_BYTES } from "../../../src/engine/objects/limits.ts";
 import { SCRUB_READ_BYTES, verifyObject } from "../../../src/engine/scrub/verify-object.ts";
@@ -15,18 +15,18 @@ function verify(bytes: Uint8Array, reads: [number, number][] = []): Promise<void
   });
 }
 
-/** Many streams, blocks and leaves in few bytes. */
+/** Builds a small object with several streams, blocks and leaves. */
 function smallObject(level = 0): Uint8Array {
   const streams = [1, 2, 5, 9].map((streamId) => namedStream(streamId, 3, 12, 20));
   const [object] = buildObjects(streams, { level, blockBytesTarget: 200, leafBytes: 128 });
   return object?.bytes ?? new Uint8Array();
 }
 
-test("a whole object passes, of level 0 and above", async () => {
+test("an intact object passes at any level", async () => {
   for (const level of [0, 1]) await verify(smallObject(level));
 });
 
-test("any flipped bit is found, and the object is named", async () => {
+test("any flipped bit is detected, and the error names the object", async () => {
   const whole = smallObject();
   for (let at = 0; at < whole.length; at++) {
     const bytes = whole.slice();
@@ -36,14 +36,14 @@ test("any flipped bit is found, and the object is named", async () => {
   }
 });
 
-test("another object, and one that is cut, are found", async () => {
+test("a different object and a truncated object are detected", async () => {
   const whole = smallObject();
   const other = { clusterId: CLUSTER_ID, objectId: 2, sizeBytes: whole.length };
   expect(await codeOf(() => verifyObject(KEY, other, async (start, end) => whole.slice(start, end)))).toBe("corrupt");
   expect(await codeOf(() => verify(whole.slice(0, -1)))).toBe("corrupt");
 });
 
-test("a large object is read once, in a bounded number of bounded parts", async () => {
+test("a large object is read once, in a few chunks of bounded size", async () => {
   const [object] = buildObjects([namedStream(1, 0, 300, 40_000)]);
   const bytes = object?.bytes ?? new Uint8Array();
   const reads: [number, number][] = [];
