@@ -1,8 +1,8 @@
 /**
- * What `picomq/client` gives: typed clients of the Pico protocol and of Durable Streams, for Bun, Node and browsers.
- * `docs/client.md` walks through both.
+ * The entry point of `picomq/client`: typed clients for the Pico and Durable Streams protocols, for Bun, Node and browsers. See
+ * `docs/client.md` for a tour.
  */
-// The package's door: whoever imports it sees these names and no file behind them.
+// Only the names exported here are public.
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit } from "./core/environment.ts";

@@ -1,12 +1,12 @@
-/** The client's cases in a web page, one by one as `run-browser.ts` asks for them. */
+/** Runs the client's cases in a web page, one at a time, driven by `run-browser.ts`. */
 import { browserStage, type PageFunctions } from "./browser-stage.ts";
 import { clientCases } from "./client-cases.ts";
 import { ClientSuite } from "./client-suite.ts";
 
-/** What the page offers to the program that drives the browser. */
+/** The functions that the page exposes to the test runner. */
 export interface CasePage {
   caseNames(): readonly { readonly name: string; readonly notInBrowser: string | null }[];
-  /** What the case threw, with its stack; null if it passed. */
+  /** Returns the error and its stack, or null if the case passed. */
   runCase(index: number): Promise<string | null>;
 }
 
@@ -16,10 +16,10 @@ const suite = ClientSuite.start(browserStage(page));
 page.caseNames = () => clientCases.map(({ name, notInBrowser = null }) => ({ name, notInBrowser }));
 
 page.runCase = async (index) => {
-  const one = clientCases[index];
-  if (one === undefined) return `there is no case ${index}`;
+  const testCase = clientCases[index];
+  if (testCase === undefined) return `there is no case ${index}`;
   try {
-    await (await suite).run(one);
+    await (await suite).run(testCase);
     return null;
   } catch (error) {
     return error instanceof Error ? (error.stack ?? error.message) : `threw ${String(error)}`;

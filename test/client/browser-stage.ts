@@ -1,53 +1,53 @@
 /**
- * The stage of cases that run in a web page: servers and proxies belong to the program that drives the browser
- * (`run-browser.ts`), and are reached over functions that it put into the page.
+ * The test environment for cases that run in a web page. The test runner (`run-browser.ts`) owns the servers and proxies, and
+ * exposes functions in the page to control them.
  */
 import type { CaseStage, Fault, FaultRule, ProxiedRequest, TestProxy, TestServer } from "./case-stage.ts";
 
-/** A server as the program tells of it. */
-export interface ServerNote {
+/** A server as described by the test runner. */
+export interface ServerInfo {
   readonly id: number;
   readonly picoUrl: string;
   readonly durableStreamsUrl: string;
 }
 
-export interface ProxyNote {
+export interface ProxyInfo {
   readonly id: number;
   readonly url: string;
 }
 
-/** A request as it travels to the page: its body as text of one byte a character. */
-export interface RequestNote extends Omit<ProxiedRequest, "body"> {
+/** A request serialized for the page, with its body as a Latin-1 string. */
+export interface RequestInfo extends Omit<ProxiedRequest, "body"> {
   readonly body: string;
 }
 
-export type ServerAct = "restart" | "kill" | "revive" | "remove";
+export type ServerAction = "restart" | "kill" | "revive" | "remove";
 
-/** What the program put into the page. */
+/** The functions that the test runner exposes in the page. */
 export interface PageFunctions {
-  stageStartServer(flags: readonly string[]): Promise<ServerNote>;
-  stageActOnServer(id: number, act: ServerAct): Promise<void>;
-  stageStartProxy(target: string): Promise<ProxyNote>;
+  stageStartServer(flags: readonly string[]): Promise<ServerInfo>;
+  stageActOnServer(id: number, act: ServerAction): Promise<void>;
+  stageStartProxy(target: string): Promise<ProxyInfo>;
   stageCloseProxy(id: number): Promise<void>;
 }
 
-/** What the page offers to the program. */
-export interface PageOffers {
-  /** The fault that the rule of a proxy wants for a request. */
-  stageJudge(proxyId: number, request: RequestNote, index: number): Fault;
+/** The functions that the page exposes to the test runner. */
+export interface PageCallbacks {
+  /** Applies a proxy's rule to a request and returns the fault to inject. */
+  stageChooseFault(proxyId: number, request: RequestInfo, index: number): Fault;
 }
 
-export function browserStage(page: PageFunctions & Partial<PageOffers>): CaseStage {
+export function browserStage(page: PageFunctions & Partial<PageCallbacks>): CaseStage {
   const proxies = new Map<number, RemoteProxy>();
-  page.stageJudge = (proxyId, request, index) => {
+  page.stageChooseFault = (proxyId, request, index) => {
     const proxy = proxies.get(proxyId);
     if (proxy === undefined) throw new Error(`a request to proxy ${proxyId}, which is closed`);
-    return proxy.judge(request, index);
+    return proxy.chooseFault(request, index);
   };
   return {
     async startServer(flags) {
       const { id, picoUrl, durableStreamsUrl } = await page.stageStartServer(flags);
-      const act = (name: ServerAct) => () => page.stageActOnServer(id, name);
+      const act = (name: ServerAction) => () => page.stageActOnServer(id, name);
       const server: TestServer = {
         picoUrl,
         durableStreamsUrl,
@@ -83,7 +83,7 @@ class RemoteProxy implements TestProxy {
     this.close = close;
   }
 
-  judge({ body, ...head }: RequestNote, index: number): Fault {
+  chooseFault({ body, ...head }: RequestInfo, index: number): Fault {
     const request = { ...head, body: Uint8Array.from(body, (character) => character.charCodeAt(0)) };
     this.requests.push(request);
     return this.#rule(request, index);

@@ -1,18 +1,18 @@
 /**
- * What a case of the client needs around it: a server that can be killed and a proxy that does harm. The suite runs in
- * programs, which start both themselves, and in a web page, which has them started (`browser-stage.ts`).
+ * The environment of a client test case: a server that can be killed and a proxy that injects faults. Under Bun and Node the suite
+ * starts both itself. In a web page the test runner starts them (`browser-stage.ts`).
  */
 
 export interface TestServer {
   readonly picoUrl: string;
   readonly durableStreamsUrl: string;
-  /** `kill -9`, and a start on the same ports and data. */
+  /** Kills the server with SIGKILL and restarts it with the same ports and data. */
   restart(): Promise<void>;
-  /** `kill -9`; it stays down. */
+  /** Kills the server with SIGKILL. */
   kill(): Promise<void>;
-  /** Starts it again. */
+  /** Starts a killed server again. */
   revive(): Promise<void>;
-  /** Ends it and removes its data. */
+  /** Stops the server and deletes its data. */
   remove(): Promise<void>;
 }
 
@@ -27,34 +27,34 @@ export interface ProxiedRequest {
 
 export type Fault =
   | { readonly kind: "pass" }
-  /** The server answers, nobody hears it. */
+  /** The server responds, but the client never receives the response. */
   | { readonly kind: "lose-answer" }
-  /** The answer ends behind so many bytes of its body. */
+  /** The response is truncated after this many bytes of its body. */
   | { readonly kind: "cut"; readonly bodyBytes: number }
-  /** Answered by the proxy; the server hears nothing. */
+  /** The proxy responds without contacting the server. */
   | { readonly kind: "answer"; readonly status: number; readonly headers?: Readonly<Record<string, string>>; readonly body?: string }
-  /** The connection ends before the server hears anything. */
+  /** The connection closes before the request reaches the server. */
   | { readonly kind: "drop" }
-  /** No answer, no end. */
+  /** The connection stays open without a response. */
   | { readonly kind: "hang" }
-  /** What comes at once is answered, then nothing, and no end. */
+  /** The first chunk of the response is forwarded, then the connection stays open and silent. */
   | { readonly kind: "stall" };
 
-/** What to do with the request number `index`, from 0. */
+/** Chooses the fault for a request. `index` counts requests from 0. */
 export type FaultRule = (request: ProxiedRequest, index: number) => Fault;
 
 export const PASS: Fault = { kind: "pass" };
 
 export interface TestProxy {
   readonly url: string;
-  /** In the order in which they came; preflights of web pages are none. */
+  /** The requests in arrival order, without CORS preflights. */
   readonly requests: readonly ProxiedRequest[];
   close(): Promise<void>;
 }
 
 export interface CaseStage {
-  /** A server on free ports; resolves once it serves. */
+  /** Starts a server on free ports and resolves once it is ready. */
   startServer(flags: readonly string[]): Promise<TestServer>;
-  /** A proxy before the address. */
+  /** Starts a proxy in front of `target`. */
   startProxy(target: string, rule: FaultRule): Promise<TestProxy>;
 }

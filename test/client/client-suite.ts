@@ -1,6 +1,6 @@
 /**
- * The cases of the client, as data: they run under `bun test` (`client.test.ts`), under Node (`run-node.ts`) and in a web
- * page (`run-browser.ts`), and so use nothing that one of them lacks.
+ * The client's test cases as data. They run under `bun test` (`client.test.ts`), Node (`run-node.ts`) and a browser
+ * (`run-browser.ts`), so they use only what all three support.
  */
 import { DurableStreamsClient, isStreamError, PicoClient, type StreamError, type StreamErrorCode } from "../../src/client/index.ts";
 import type { CaseStage, FaultRule, TestProxy, TestServer } from "./case-stage.ts";
@@ -11,21 +11,21 @@ export interface CaseContext {
   readonly durable: DurableStreamsClient;
   /** A stream name that no other case uses. */
   readonly name: string;
-  /** A proxy before the Pico or the Durable Streams listener; closed with the case. */
+  /** Starts a proxy in front of one of the listeners. It is closed when the case ends. */
   proxy(protocol: "pico" | "durable", rule: FaultRule): Promise<TestProxy>;
-  /** A server of the case's own, to be killed or with flags of its own; removed with the case. */
+  /** Starts a private server, to kill or to run with other flags. It is removed when the case ends. */
   ownServer(flags?: readonly string[]): Promise<TestServer>;
 }
 
 export interface ClientCase {
-  /** The fact, and its condition. */
+  /** The behaviour and its condition. */
   readonly name: string;
-  /** Why it cannot hold in a web page; absent where it does. */
+  /** The reason to skip the case in a browser, if any. */
   readonly notInBrowser?: string;
   run(context: CaseContext): Promise<void>;
 }
 
-/** Short, so that ends of live answers are part of every live case. */
+/** Short timeouts, so that every live case sees responses end. */
 const FLAGS = ["--long-poll-timeout-sec", "1", "--sse-max-duration-sec", "1"];
 
 /** The server that the cases share. */
@@ -43,10 +43,10 @@ export class ClientSuite {
     return new ClientSuite(stage, await stage.startServer(FLAGS));
   }
 
-  async run(one: ClientCase): Promise<void> {
-    const ends: (() => Promise<void>)[] = [];
+  async run(testCase: ClientCase): Promise<void> {
+    const cleanups: (() => Promise<void>)[] = [];
     try {
-      await one.run({
+      await testCase.run({
         server: this.#server,
         pico: new PicoClient({ url: this.#server.picoUrl }),
         durable: new DurableStreamsClient({ url: this.#server.durableStreamsUrl }),
@@ -54,17 +54,17 @@ export class ClientSuite {
         proxy: async (protocol, rule) => {
           const target = protocol === "pico" ? this.#server.picoUrl : this.#server.durableStreamsUrl;
           const proxy = await this.#stage.startProxy(target, rule);
-          ends.push(() => proxy.close());
+          cleanups.push(() => proxy.close());
           return proxy;
         },
         ownServer: async (flags = []) => {
           const server = await this.#stage.startServer([...FLAGS, ...flags]);
-          ends.push(() => server.remove());
+          cleanups.push(() => server.remove());
           return server;
         },
       });
     } finally {
-      for (const end of ends) await end();
+      for (const cleanup of cleanups) await cleanup();
     }
   }
 
@@ -73,8 +73,8 @@ export class ClientSuite {
   }
 }
 
-/** The `StreamError` that a promise rejects with, which must have the code. */
-export async function refusal(promise: Promise<unknown>, code: StreamErrorCode): Promise<StreamError> {
+/** Expects the promise to reject with a `StreamError` of the given code, and returns that error. */
+export async function expectError(promise: Promise<unknown>, code: StreamErrorCode): Promise<StreamError> {
   const outcome = await promise.then(
     (value) => ({ value }),
     (error: unknown) => ({ error }),
@@ -84,7 +84,7 @@ export async function refusal(promise: Promise<unknown>, code: StreamErrorCode):
   throw new Error(`expected ${code}, got ${String(outcome.error)}`, { cause: outcome.error });
 }
 
-/** Resolves with the first so many items; ends the iteration. */
+/** Returns the first `count` items and ends the iteration. */
 export async function take<T>(items: AsyncIterable<T>, count: number): Promise<T[]> {
   const taken: T[] = [];
   for await (const item of items) {

@@ -5,7 +5,7 @@ import { clientCases } from "./client-cases.ts";
 import { ClientSuite } from "./client-suite.ts";
 import { processStage } from "./serve-process.ts";
 
-/** For a crowded machine: the slowest cases start servers. */
+/** Generous, because the slowest cases start servers and the machine may be busy. */
 const CASE_MS_MAX = 120_000;
 
 let suite: ClientSuite;

@@ -1,4 +1,4 @@
-/** The examples of the client, in its sources and on its page, run as they stand against a node. */
+/** Runs the examples in the client's doc comments and in docs/client.md, unchanged, against a node. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -14,7 +14,9 @@ interface Example {
   readonly code: string;
 }
 
-const files = readdirSync(sources).filter((file) => file.endsWith(".ts"));
+const files = readdirSync(sources, { recursive: true, encoding: "utf8" })
+  .filter((file) => file.endsWith(".ts"))
+  .sort();
 const page = readFileSync(join(root, "docs/client.md"), "utf8");
 const examples = [...files.flatMap((file) => label(file, examplesOf(file))), ...label("docs/client.md", blocksOf(page))];
 
@@ -44,7 +46,7 @@ afterAll(async () => {
   await folder[Symbol.asyncDispose]();
 });
 
-test("there are examples of clients, streams, producers, errors and both walks", () => {
+test("finds the examples in the doc comments and in docs/client.md", () => {
   expect(examples.length).toBeGreaterThanOrEqual(12);
 });
 

@@ -1,16 +1,16 @@
 /**
- * A proxy on loopback that does to each exchange what a test wants: a byte-exact HTTP/1.1 relay of one request a
- * connection, so that a fault hits one exchange and no other.
+ * A fault-injecting proxy on loopback. It relays HTTP/1.1 byte for byte with one request per connection, so each fault affects
+ * exactly one request.
  */
 import { connect as connectTo, createServer, type Server, type Socket } from "node:net";
 import type { Fault, ProxiedRequest, TestProxy } from "./case-stage.ts";
 
-/** As a case gives it; the rule of a web page's case is asked over a wire. */
+/** A `FaultRule` that may be asynchronous, because the rule of a browser case runs in the page. */
 export type ProxyRule = (request: ProxiedRequest, index: number) => Fault | Promise<Fault>;
 
 /**
- * Web pages ask for leave before a request to another origin, and are shown an answer only with leave: the proxy
- * gives it in the answers that it makes up, and lets the server's pass.
+ * Added to the responses that the proxy generates, so that browser cases can read them. Relayed responses retain the server's own
+ * CORS headers.
  */
 const CORS_HEADERS = {
   "access-control-allow-origin": "*",
@@ -49,36 +49,36 @@ export class FaultProxy implements TestProxy {
     await new Promise((resolve) => this.#server.close(resolve));
   }
 
-  #keep(socket: Socket): void {
+  #track(socket: Socket): void {
     this.#sockets.add(socket);
     socket.on("close", () => this.#sockets.delete(socket));
-    // Ends of either side are what this proxy is for.
+    // Broken connections are expected here.
     socket.on("error", () => undefined);
   }
 
   #serve(client: Socket): void {
-    this.#keep(client);
+    this.#track(client);
     let received = Buffer.alloc(0);
     const take = (chunk: Buffer): void => {
       received = Buffer.concat([received, chunk]);
       const request = parseRequest(received);
       if (request === null) return;
       client.off("data", take);
-      void this.#judge(client, request);
+      void this.#handle(client, request);
     };
     client.on("data", take);
   }
 
-  async #judge(client: Socket, request: ProxiedRequest): Promise<void> {
+  async #handle(client: Socket, request: ProxiedRequest): Promise<void> {
     if (request.method === "OPTIONS") {
-      this.#act(client, request, { kind: "answer", status: 204 });
+      this.#inject(client, request, { kind: "answer", status: 204 });
       return;
     }
     this.requests.push(request);
-    this.#act(client, request, await this.#rule(request, this.requests.length - 1));
+    this.#inject(client, request, await this.#rule(request, this.requests.length - 1));
   }
 
-  #act(client: Socket, request: ProxiedRequest, fault: Fault): void {
+  #inject(client: Socket, request: ProxiedRequest, fault: Fault): void {
     switch (fault.kind) {
       case "drop":
         client.destroy();
@@ -93,7 +93,7 @@ export class FaultProxy implements TestProxy {
           "content-length": String(Buffer.byteLength(body)),
           connection: "close",
         });
-        client.end(`HTTP/1.1 ${status} Told\r\n${lines.map(([name, value]) => `${name}: ${value}\r\n`).join("")}\r\n${body}`);
+        client.end(`HTTP/1.1 ${status} Injected\r\n${lines.map(([name, value]) => `${name}: ${value}\r\n`).join("")}\r\n${body}`);
         return;
       }
       default:
@@ -103,24 +103,24 @@ export class FaultProxy implements TestProxy {
 
   #relay(client: Socket, request: ProxiedRequest, fault: Fault): void {
     const server = connectTo(Number(this.#target.port), this.#target.hostname);
-    this.#keep(server);
+    this.#track(server);
     const headers = { ...request.headers, host: this.#target.host, connection: "close" };
     const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
     server.write(`${request.method} ${request.target} HTTP/1.1\r\n${lines.join("")}\r\n`);
     server.write(request.body);
     let head: Buffer | null = null;
-    let answered = Buffer.alloc(0);
+    let buffered = Buffer.alloc(0);
     let bodyLeft = fault.kind === "cut" ? fault.bodyBytes : Number.POSITIVE_INFINITY;
     server.on("data", (chunk: Buffer) => {
       if (fault.kind === "lose-answer" || (fault.kind === "stall" && head !== null)) return;
       let body = chunk;
       if (head === null) {
-        answered = Buffer.concat([answered, chunk]);
-        const headEnd = answered.indexOf("\r\n\r\n");
+        buffered = Buffer.concat([buffered, chunk]);
+        const headEnd = buffered.indexOf("\r\n\r\n");
         if (headEnd < 0) return;
-        head = closingHead(answered.subarray(0, headEnd));
+        head = closingHead(buffered.subarray(0, headEnd));
         client.write(head);
-        body = answered.subarray(headEnd + 4);
+        body = buffered.subarray(headEnd + 4);
       }
       client.write(body.subarray(0, bodyLeft));
       bodyLeft -= body.length;
@@ -135,14 +135,14 @@ export class FaultProxy implements TestProxy {
   }
 }
 
-/** The head of an answer, which tells the client that its connection ends with it. */
+/** Rewrites a response head to have `Connection: close`. */
 function closingHead(head: Buffer): Buffer {
   const [status = "", ...lines] = head.toString("latin1").split("\r\n");
   const kept = lines.filter((line) => !/^(connection|keep-alive):/i.test(line));
   return Buffer.from(`${[status, ...kept, "connection: close"].join("\r\n")}\r\n\r\n`, "latin1");
 }
 
-/** A whole request; null: more of it is to come. */
+/** Returns the request, or null if it is still incomplete. */
 function parseRequest(bytes: Buffer): ProxiedRequest | null {
   const headEnd = bytes.indexOf("\r\n\r\n");
   if (headEnd < 0) return null;

@@ -1,41 +1,42 @@
-/** The client's cases under Node, one after the other; started by `run-node.ts`. */
+/** The client's cases under Node, in sequence; started by `run-node.ts`. */
 import { inspect } from "node:util";
 import { SuiteVerdicts } from "../support/test-report.ts";
 import { clientCases } from "./client-cases.ts";
 import { type ClientCase, ClientSuite } from "./client-suite.ts";
 import { processStage } from "./serve-process.ts";
 
-/** For a crowded machine: the slowest cases start servers. */
+/** Generous, because the slowest cases start servers and the machine may be busy. */
 const CASE_MS_MAX = 120_000;
 
 process.exit(await main());
 
 async function main(): Promise<number> {
   const { CLIENT_SUITE_BUN: bunPath, CLIENT_SUITE_ROOT: root } = process.env;
-  if (bunPath === undefined || root === undefined) throw new Error("start run-node.ts, which tells where Bun and the project are");
+  if (bunPath === undefined || root === undefined)
+    throw new Error("CLIENT_SUITE_BUN or CLIENT_SUITE_ROOT is not set; start this suite with run-node.ts");
   console.log(`Node ${process.version}`);
   const suite = await ClientSuite.start(processStage({ bunPath, root }));
   const verdicts = new SuiteVerdicts();
-  for (const one of clientCases) {
-    const error = await runCase(suite, one);
-    verdicts.judge(one.name, error === null ? [] : [inspect(error)]);
+  for (const testCase of clientCases) {
+    const error = await runCase(suite, testCase);
+    verdicts.judge(testCase.name, error === null ? [] : [inspect(error)]);
   }
   await suite.close();
   return verdicts.close();
 }
 
-/** What the case threw; null if it passed. */
-async function runCase(suite: ClientSuite, one: ClientCase): Promise<unknown> {
+/** Returns what the case threw, or null if it passed. */
+async function runCase(suite: ClientSuite, testCase: ClientCase): Promise<unknown> {
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<Error>((resolve) => {
-    timer = setTimeout(() => resolve(new Error(`not over after ${CASE_MS_MAX} ms`)), CASE_MS_MAX);
+  const timeout = new Promise<Error>((resolve) => {
+    timer = setTimeout(() => resolve(new Error(`timed out after ${CASE_MS_MAX} ms`)), CASE_MS_MAX);
   });
-  const outcome = suite.run(one).then(
+  const outcome = suite.run(testCase).then(
     () => null,
     (error: unknown) => error ?? new Error("threw nothing"),
   );
   try {
-    return await Promise.race([outcome, late]);
+    return await Promise.race([outcome, timeout]);
   } finally {
     clearTimeout(timer);
   }

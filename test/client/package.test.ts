@@ -1,11 +1,11 @@
-/** `picomq/client` as another project gets it: built by the compiler alone, run by Node, typed for browsers, shaken by bundlers. */
+/** `picomq/client` as a dependency: it builds with tsc alone, runs under Node, type-checks for browsers and can be tree-shaken. */
 import { expect, test } from "bun:test";
 import { cpSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
-/** The type checker on a crowded machine. */
+/** Allows for the type checker on a busy machine. */
 const BUILD_MS_MAX = 240_000;
 
 const CONSUMER = `
@@ -15,7 +15,7 @@ const stream = new PicoClient({ url: "http://127.0.0.1:4437" }).stream("/a");
 export async function use(signal: AbortSignal): Promise<number> {
   const records: PicoRecord[] = [];
   for await (const record of stream.records({ signal, live: "sse" })) records.push(record);
-  // @ts-expect-error: Durable Streams knows no trim.
+  // @ts-expect-error: Durable Streams has no trim.
   await new DurableStreamsClient({ url: "http://127.0.0.1:4438" }).stream("/a").trim(1);
   // @ts-expect-error: positions of the Pico protocol are numbers.
   await stream.read({ from: "0007" });
@@ -25,21 +25,21 @@ export async function use(signal: AbortSignal): Promise<number> {
 console.log(typeof use, isStreamError(new StreamError("closed", "x"), "closed"), stream.name);
 `;
 
-async function run(words: readonly string[], cwd: string): Promise<{ exitCode: number; output: string }> {
-  const child = Bun.spawn([...words], { cwd, stdio: ["ignore", "pipe", "pipe"] });
+async function run(command: readonly string[], cwd: string): Promise<{ exitCode: number; output: string }> {
+  const child = Bun.spawn([...command], { cwd, stdio: ["ignore", "pipe", "pipe"] });
   const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
   return { exitCode, output: output + errors };
 }
 
 test(
-  "a project in Node gets working code, types that need no others, and only what it uses",
+  "a Node project gets working code and self-contained types, and bundles only what it uses",
   async () => {
     await using folder = await makeTemporaryFolder();
     const home = join(folder.path, "node_modules/picomq");
     mkdirSync(home, { recursive: true });
     cpSync(join(root, "package.json"), join(home, "package.json"));
     const tsc = [process.execPath, join(root, "node_modules/typescript/bin/tsc")];
-    // The build checks the sources with the types of browsers only: a call that is Bun's or Node's own does not compile.
+    // The build uses only browser types, so a Bun-only or Node-only call does not compile.
     expect(await run([...tsc, "-p", join(root, "src/client"), "--outDir", join(home, "dist/client")], root)).toEqual({
       exitCode: 0,
       output: "",

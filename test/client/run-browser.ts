@@ -1,17 +1,17 @@
 /**
- * Runs the client's cases in a page of Chromium. Servers and proxies run here, and the page asks for them. Without a
- * Chromium nothing is run and the reason is printed, except where `CI` is set: there it is a failure.
+ * Runs the client's cases in a Chromium page. Servers and proxies run in this process, at the page's request. If Chromium is
+ * missing, the cases are skipped with a message, or fail when `CI` is set.
  */
 import { dirname, join } from "node:path";
 import type { Page } from "playwright-core";
 import { closeWithoutChromium, launchChromium } from "../support/chromium.ts";
 import { SuiteVerdicts } from "../support/test-report.ts";
 import type { CasePage } from "./browser-main.ts";
-import type { PageFunctions, PageOffers, RequestNote } from "./browser-stage.ts";
+import type { PageCallbacks, PageFunctions, RequestInfo } from "./browser-stage.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 import { ServeProcess, type ServeProgram } from "./serve-process.ts";
 
-/** For a crowded machine: the slowest cases start servers. */
+/** Generous, because the slowest cases start servers and the machine may be busy. */
 const CASE_MS_MAX = 120_000;
 
 process.exit(await main());
@@ -20,13 +20,13 @@ async function main(): Promise<number> {
   const browser = await launchChromium();
   if (browser === null) return closeWithoutChromium();
   const script = await bundle();
-  const pages = Bun.serve({ port: 0, hostname: "127.0.0.1", fetch: (request) => answer(request, script) });
+  const pages = Bun.serve({ port: 0, hostname: "127.0.0.1", fetch: (request) => respond(request, script) });
   const stage = new HostStage({ bunPath: process.execPath, root: dirname(dirname(import.meta.dir)) });
   try {
     console.log(`Chromium ${browser.version()}`);
     const page = await browser.newPage();
     page.on("pageerror", (error) => console.log("the page threw", error));
-    await stage.offerTo(page);
+    await stage.exposeTo(page);
     await page.goto(`http://127.0.0.1:${pages.port}/`);
     return await runCases(page);
   } finally {
@@ -43,7 +43,7 @@ async function bundle(): Promise<string> {
   return script.text();
 }
 
-function answer(request: Request, script: string): Response {
+function respond(request: Request, script: string): Response {
   if (new URL(request.url).pathname === "/suite.js") return new Response(script, { headers: { "content-type": "text/javascript" } });
   const html = '<!doctype html><meta charset="utf-8"><title>Client</title><script type="module" src="/suite.js"></script>';
   return new Response(html, { headers: { "content-type": "text/html" } });
@@ -55,12 +55,12 @@ async function runCases(page: Page): Promise<number> {
   const verdicts = new SuiteVerdicts();
   for (const [index, { name, notInBrowser }] of cases.entries()) {
     if (notInBrowser !== null) {
-      console.log(`left out: ${name}: ${notInBrowser}`);
+      console.log(`skipped: ${name}: ${notInBrowser}`);
       continue;
     }
-    const late = Bun.sleep(CASE_MS_MAX).then(() => `not over after ${CASE_MS_MAX} ms`);
+    const timeout = Bun.sleep(CASE_MS_MAX).then(() => `timed out after ${CASE_MS_MAX} ms`);
     const run = page.evaluate((at) => (globalThis as unknown as CasePage).runCase(at), index);
-    const error = await Promise.race([run, late]);
+    const error = await Promise.race([run, timeout]);
     verdicts.judge(name, error === null ? [] : [error]);
   }
   return verdicts.close();
@@ -78,7 +78,7 @@ class HostStage implements PageFunctions {
     this.#program = program;
   }
 
-  async offerTo(page: Page): Promise<void> {
+  async exposeTo(page: Page): Promise<void> {
     this.#page = page;
     await page.exposeFunction("stageStartServer", this.stageStartServer.bind(this));
     await page.exposeFunction("stageActOnServer", this.stageActOnServer.bind(this));
@@ -106,13 +106,12 @@ class HostStage implements PageFunctions {
   async stageStartProxy(target: string): ReturnType<PageFunctions["stageStartProxy"]> {
     const id = this.#nextId++;
     const proxy = await FaultProxy.start(target, async ({ body, ...head }, index) => {
-      const note: RequestNote = { ...head, body: Buffer.from(body).toString("latin1") };
+      const info: RequestInfo = { ...head, body: Buffer.from(body).toString("latin1") };
       if (this.#page === null) throw new Error("a request before there is a page");
-      return this.#page.evaluate(([proxyId, request, at]) => (globalThis as unknown as PageOffers).stageJudge(proxyId, request, at), [
-        id,
-        note,
-        index,
-      ] as const);
+      return this.#page.evaluate(
+        ([proxyId, request, at]) => (globalThis as unknown as PageCallbacks).stageChooseFault(proxyId, request, at),
+        [id, info, index] as const,
+      );
     });
     this.#proxies.set(id, proxy);
     return { id, url: proxy.url };

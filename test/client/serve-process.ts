@@ -1,6 +1,6 @@
 /**
- * `pico serve` as a real process, for a suite that runs under Bun and under Node: what is used here is in both. The
- * process is killed and started again on the same ports and data. Whoever starts one ends it.
+ * Runs `pico serve` as a child process that can be killed and restarted with the same ports and data. Uses only APIs that both Bun
+ * and Node have. The caller must call `remove`.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -10,13 +10,13 @@ import type { CaseStage, TestServer } from "./case-stage.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 
 export interface ServeProgram {
-  /** The Bun that runs the server, whatever runs the suite. */
+  /** The Bun executable that runs the server, even when the suite runs under Node. */
   readonly bunPath: string;
   /** Root of the project. */
   readonly root: string;
 }
 
-/** The stage of a suite that runs in a program. */
+/** The test environment for a suite that runs under Bun or Node. */
 export function processStage(program: ServeProgram): CaseStage {
   return {
     startServer: (flags) => ServeProcess.start(program, flags),
@@ -27,7 +27,7 @@ export function processStage(program: ServeProgram): CaseStage {
 export class ServeProcess implements TestServer {
   readonly #program: ServeProgram;
   readonly #flags: readonly string[];
-  readonly #folder = mkdtempSync(join(tmpdir(), "pico-client-"));
+  readonly #directory = mkdtempSync(join(tmpdir(), "pico-client-"));
   #child: ChildProcess | null = null;
   #picoUrl = "http://127.0.0.1:0";
   #durableStreamsUrl = "http://127.0.0.1:0";
@@ -67,7 +67,7 @@ export class ServeProcess implements TestServer {
 
   async remove(): Promise<void> {
     await this.#end("SIGKILL");
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
   async #end(signal: NodeJS.Signals): Promise<void> {
@@ -81,28 +81,36 @@ export class ServeProcess implements TestServer {
 
   async #spawn(): Promise<void> {
     const { bunPath, root } = this.#program;
-    const words = [join(root, "src/cli/main.ts"), "serve", "--data-dir", join(this.#folder, "data"), "--no-admin", "--log-level", "error"];
-    words.push("--listen", new URL(this.#picoUrl).host, "--ds-listen", new URL(this.#durableStreamsUrl).host);
-    const child = spawn(bunPath, [...words, ...this.#flags], { cwd: root, env: cleanEnvironment(), stdio: ["ignore", "pipe", "inherit"] });
+    const args = [
+      join(root, "src/cli/main.ts"),
+      "serve",
+      "--data-dir",
+      join(this.#directory, "data"),
+      "--no-admin",
+      "--log-level",
+      "error",
+    ];
+    args.push("--listen", new URL(this.#picoUrl).host, "--ds-listen", new URL(this.#durableStreamsUrl).host);
+    const child = spawn(bunPath, [...args, ...this.#flags], { cwd: root, env: cleanEnvironment(), stdio: ["ignore", "pipe", "inherit"] });
     this.#child = child;
-    let said = "";
+    let output = "";
     await new Promise<void>((resolve, reject) => {
       child.stdout?.on("data", (chunk: Buffer) => {
-        said += chunk.toString("utf8");
-        const picoUrl = /^serving on (http:\/\/\S+)/m.exec(said)?.[1];
-        const durableStreamsUrl = /^durable streams on (http:\/\/\S+)/m.exec(said)?.[1];
+        output += chunk.toString("utf8");
+        const picoUrl = /^serving on (http:\/\/\S+)/m.exec(output)?.[1];
+        const durableStreamsUrl = /^durable streams on (http:\/\/\S+)/m.exec(output)?.[1];
         if (picoUrl === undefined || durableStreamsUrl === undefined) return;
         this.#picoUrl = picoUrl;
         this.#durableStreamsUrl = durableStreamsUrl;
         resolve();
       });
       child.once("error", reject);
-      child.once("exit", (code) => reject(new Error(`the server ended with ${code} before it served: ${said}`)));
+      child.once("exit", (code) => reject(new Error(`the server exited with ${code} before it was ready: ${output}`)));
     });
   }
 }
 
-/** Variables of the person who runs the tests must not reach the server. */
+/** Removes the developer's own `PICO_*` variables, which must not affect the server. */
 function cleanEnvironment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("PICO_")));
 }

@@ -1,13 +1,13 @@
-/** Standard base64 (RFC 4648, 4) by what every runtime has: `Uint8Array.fromBase64` is not in all of them yet. */
+/** Standard base64 (RFC 4648, section 4). Uses `atob` because some runtimes still lack `Uint8Array.fromBase64`. */
 import { malformed } from "./stream-error.ts";
 
-/** Throws `malformed_answer` for what is none. */
+/** Throws `malformed_answer` if the text is not valid base64. */
 export function decodeBase64(text: string): Uint8Array {
   let binary: string;
   try {
     binary = atob(text);
   } catch (error) {
-    throw malformed("the answer holds a base64 text that is none", error);
+    throw malformed("the response contains invalid base64", error);
   }
   const bytes = new Uint8Array(binary.length);
   for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);

@@ -1,7 +1,7 @@
-/** An abort signal that follows the caller's and also aborts after a time, which can be extended. */
+/** An abort signal that fires when the caller's signal does, or after a timeout that can be reset. */
 import type { ClientClock, ClientTimer } from "./environment.ts";
 
-/** Why a request without an answer was given up. */
+/** The `cause` of an error when a request timed out. */
 export class TimedOut extends Error {
   override readonly name = "TimedOut";
 }
@@ -25,12 +25,12 @@ export class Deadline {
     return this.#controller.signal;
   }
 
-  /** The time ran out. */
+  /** True if the timeout has fired. */
   get isExpired(): boolean {
     return this.#isExpired;
   }
 
-  /** Aborts `afterMs` from now, and no sooner. */
+  /** Sets the timeout to `afterMs` from now, replacing any earlier one. */
   set(afterMs: number): void {
     this.#timer?.cancel();
     this.#timer = this.#clock.schedule(afterMs, () => {
@@ -39,12 +39,12 @@ export class Deadline {
     });
   }
 
-  /** Nothing is waited for now. */
+  /** Cancels the timeout but keeps following the caller's signal. */
   clear(): void {
     this.#timer?.cancel();
   }
 
-  /** Lets go of timer and caller. With `abort` what still runs under the signal is ended. */
+  /** Releases the timer and the listener on the caller's signal. With `abort`, also aborts any work that still uses the signal. */
   end(abort = false): void {
     this.#timer?.cancel();
     this.#outer?.removeEventListener("abort", this.#follow);

@@ -1,11 +1,10 @@
 /**
- * Where the outside world enters the client: network, time and chance. The server takes each of them as an
- * argument, so that a whole cluster runs in a simulator. The client runs outside the server, in programs and web
- * pages that have no such seams; so here, and in no other file of this folder, the globals that every runtime
- * has (`fetch`, timers, `Date`, `Math.random`) stand behind the same small interfaces as defaults.
+ * The client's interfaces to the outside world: network, time and randomness. The server receives these as arguments so that a
+ * whole cluster can run in a simulator. The client runs in programs and web pages that supply none, so it defaults to the globals
+ * (`fetch`, timers, `Date`, `Math.random`). No other client file uses those globals.
  */
 
-/** What the client asks of `fetch`: the part that browsers, Node and Bun have in common. */
+/** The subset of `fetch` that the client uses, common to browsers, Node and Bun. */
 export type Fetch = (url: string, init: FetchInit) => Promise<Response>;
 
 export interface FetchInit {
@@ -16,7 +15,7 @@ export interface FetchInit {
   readonly signal: AbortSignal;
 }
 
-/** The part of the server's clock that a client needs. */
+/** The client's source of time and timers. */
 export interface ClientClock {
   /** Wall clock: milliseconds since 1970. */
   nowMs(): number;
@@ -27,23 +26,23 @@ export interface ClientClock {
 }
 
 export interface ClientTimer {
-  /** Prevents the call if it has not started. */
+  /** Cancels the call if it has not started. */
   cancel(): void;
 }
 
 export interface ClientRandom {
-  /** Uniform in [0, 1). */
+  /** Returns a uniformly distributed number in [0, 1). */
   fraction(): number;
 }
 
-/** Components of a client; tests and special environments give their own. */
+/** The client's replaceable dependencies, for tests and unusual runtimes. */
 export interface ClientSeams {
   readonly fetch: Fetch;
   readonly clock: ClientClock;
   readonly random: ClientRandom;
 }
 
-/** `setTimeout` fires at once beyond this. */
+/** `setTimeout` fires immediately for longer delays. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
 export const globalSeams: ClientSeams = {

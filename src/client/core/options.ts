@@ -1,30 +1,31 @@
-/** What a client is told once. */
+/** Options for a client and for a single call. */
 import type { ClientSeams } from "./environment.ts";
 import type { RetryOptions } from "./retry.ts";
 
 export interface ClientOptions {
-  /** Address of a stream listener, `http` or `https`, with a path prefix if a proxy puts one before the names. */
+  /** The `http` or `https` URL of a stream listener. Include the path prefix if a proxy adds one. */
   readonly url: string;
   /**
-   * Sent as `Authorization: Bearer` with every request, and again to each address that a `307` or `308` of the
-   * server leads to. Give it only to clients of servers whose redirects you trust. Never sent from https on to http.
+   * Bearer token sent with every request, including to the target of a `307` or `308` redirect. Use it only with servers whose
+   * redirects you trust. It is never sent on a redirect from https to http.
    */
   readonly token?: string;
   /**
-   * One attempt of a request, until its whole response or the next MiB of it; also of a long poll, which a server ends after 25 s. Less makes the pause shorter
-   * where the node that has the request stands still, and leaves less time to upload a batch. In milliseconds. @default 65000
+   * Timeout for one attempt, in milliseconds. It restarts after each MiB of the response and also applies to long polls, which the
+   * server ends after 25 s. A lower value detects a stalled node sooner but leaves less time to upload a batch.
+   * @default 65000
    */
   readonly timeoutMs?: number;
-  /** An event stream without a byte for this long is taken for broken. In milliseconds. @default 45000 */
+  /** An event stream that is silent for this many milliseconds counts as broken. @default 45000 */
   readonly silenceMs?: number;
-  /** Of requests that can be repeated without harm: all but appends without a producer. */
+  /** Retry limits. Every request is retried except an append without a producer, which is not idempotent. */
   readonly retry?: RetryOptions;
-  /** Network, clock and chance, where the globals are not what is wanted. */
+  /** Replacements for `fetch`, the clock or the random source. The defaults are the runtime's globals. */
   readonly seams?: Partial<ClientSeams>;
 }
 
-/** Of a single call. */
+/** Options that every call accepts. */
 export interface CallOptions {
-  /** Ends the call, which then rejects with the signal's reason. What was sent may have taken effect. */
+  /** Aborts the call, which rejects with the signal's reason. A request that was already sent may still take effect. */
   readonly signal?: AbortSignal;
 }

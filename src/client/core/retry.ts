@@ -1,27 +1,27 @@
-/** When a failed attempt is repeated: bounded in count and time, with back-off and jitter, never sooner than the server asks. */
+/** Retry policy: limited in attempts and time, with exponential backoff and jitter, and never sooner than `Retry-After`. */
 import { backOffMs } from "../../lib/async/backoff.ts";
 import { type ClientClock, type ClientRandom, pause } from "./environment.ts";
 import { CLIENT_ATTEMPTS_MAX, CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_TOTAL_MS } from "./limits.ts";
 import { StreamError } from "./stream-error.ts";
 
-/** Bounds of the retries of one request; of a live read or a producer: of one outage, from the last progress on. */
+/** Retry limits for one request. For a live read or a producer they apply to each outage, and reset on progress. */
 export interface RetryOptions {
-  /** Attempts in all; 1 turns retries off. @default 16 */
+  /** Maximum number of attempts, including the first; 1 disables retries. @default 16 */
   readonly attemptsMax?: number;
-  /** No attempt begins later than this after the first failure, in milliseconds. @default 60000 */
+  /** No attempt starts later than this many milliseconds after the first failure. @default 60000 */
   readonly totalMs?: number;
-  /** Pause before the second attempt, in milliseconds; it doubles from there, and half of it is chance. @default 50 */
+  /** Delay before the first retry, in milliseconds. It doubles with each retry, and half of it is random jitter. @default 50 */
   readonly pauseMsMin?: number;
-  /** Longest pause, unless the server asks for a longer one, in milliseconds. @default 5000 */
+  /** Maximum delay between attempts, in milliseconds, unless `Retry-After` requests a longer one. @default 5000 */
   readonly pauseMsMax?: number;
-  /** Called before the pause that precedes another attempt, to tell somebody that it is waited. What it throws ends the attempts. */
+  /** Called before each retry delay, for example to report an outage. If it throws, the call fails with that error. */
   readonly onPause?: (pause: RetryPause) => void;
 }
 
-/** Why and how long it is waited. */
+/** Describes an upcoming retry: the error that caused it and the delay. */
 export interface RetryPause {
   readonly error: StreamError;
-  /** Attempts that failed, since the last progress. */
+  /** Number of failed attempts since the last progress. */
   readonly failures: number;
   readonly pauseMs: number;
 }
@@ -40,18 +40,18 @@ export class RetryBudget {
     this.#random = seams.random;
   }
 
-  /** One of them may have done what it was to do. */
+  /** True if any failed attempt since the last reset may have taken effect. */
   get isOutcomeUnknown(): boolean {
     return this.#isOutcomeUnknown;
   }
 
-  /** Progress was made: the next failure is the first again. */
+  /** Restarts the failure count after progress. */
   reset(): void {
     this.#failures = 0;
     this.#isOutcomeUnknown = false;
   }
 
-  /** Resolves when it is time for another attempt; throws the error if there is to be none. */
+  /** Waits until the next attempt is due. Throws the error if it is not retryable or the limits are reached. */
   async again(error: unknown, signal?: AbortSignal): Promise<void> {
     const nowMs = this.#clock.monotonicMs();
     if (this.#failures === 0) this.#firstFailureMs = nowMs;
@@ -61,13 +61,13 @@ export class RetryBudget {
     const { attemptsMax = CLIENT_ATTEMPTS_MAX, totalMs = CLIENT_RETRY_TOTAL_MS } = this.#options;
     const { pauseMsMin = CLIENT_RETRY_MS_MIN, pauseMsMax = CLIENT_RETRY_MS_MAX } = this.#options;
     const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backOffMs(this.#random, this.#failures, pauseMsMin, pauseMsMax));
-    const isOver = this.#failures >= attemptsMax || nowMs + pauseMs > this.#firstFailureMs + totalMs;
-    if (!error.isRetryable || isOver) throw this.#final(error);
+    const isExhausted = this.#failures >= attemptsMax || nowMs + pauseMs > this.#firstFailureMs + totalMs;
+    if (!error.isRetryable || isExhausted) throw this.#final(error);
     this.#options.onPause?.({ error, failures: this.#failures, pauseMs });
     await pause(this.#clock, pauseMs, signal);
   }
 
-  /** An earlier attempt may have done what the last one was refused for. */
+  /** Adds the attempt count. An earlier attempt may have taken effect even if the last one was rejected. */
   #final(error: StreamError): StreamError {
     if (this.#failures === 1) return error;
     return error.with({ attempts: this.#failures }, { isOutcomeUnknown: this.#isOutcomeUnknown });

@@ -1,8 +1,8 @@
-/** The one error class of the client: what a server refused, what did not arrive, what was asked wrongly. */
+/** The client's only error class. It covers server rejections, network failures and invalid arguments. */
 
-/** Codes are never renamed. Those of the server are explained in `docs/errors.md`. */
+/** Stable error codes. The server's codes are explained in `docs/errors.md`. */
 export type StreamErrorCode =
-  // A server refused; nothing was changed.
+  // The server rejected the request and changed nothing.
   | "bad_request"
   | "schema_violation"
   | "unauthenticated"
@@ -18,41 +18,41 @@ export type StreamErrorCode =
   | "capacity_exceeded"
   | "payload_too_large"
   | "method_not_allowed"
-  // A server cannot do it now, or does not know what became of it.
+  // The server cannot handle the request now, or does not know its outcome.
   | "unavailable" // facts: `retryAfterMs`
   | "durability"
-  | "unknown_outcome" // also: the answer to an append without a producer was lost; a 500 of Durable Streams to a write
+  | "unknown_outcome" // also a lost response to an append without a producer, or a Durable Streams 500 for a write
   | "internal"
   | "request_failed" // any other status
-  // Made by the client.
-  | "transport" // no whole answer came to a request that may be repeated
+  // Raised by the client.
+  | "transport" // no complete response to a request that is safe to retry
   | "redirect" // a redirect that is not followed; facts: `hops`
-  | "malformed_answer" // a success whose headers or body are not of the protocol
+  | "malformed_answer" // a successful response whose headers or body violate the protocol
   | "unsupported" // the protocol, or the stream's content type, has no such operation
-  | "queue_full" // too many calls wait for room in a producer's queue
+  | "queue_full" // too many calls are waiting for space in a producer's queue
   | "producer_closed";
 
-/** What an error tells beside its code. A fact that the server did not tell is absent. */
+/** Details of an error. A field is absent if the server did not report it. */
 export interface StreamErrorFacts {
-  /** The stream's tail: a sequence (Pico) or an offset token (Durable Streams). */
+  /** The stream's tail: a sequence number (Pico) or an offset token (Durable Streams). */
   readonly tail?: number | string;
-  /** First sequence that is still readable. */
+  /** The first sequence number that is still readable. */
   readonly start?: number;
-  /** The epoch that the stream knows of this producer. */
+  /** The stream's current epoch for this producer. */
   readonly producerEpoch?: number;
-  /** The sequence of this producer that the stream takes next. */
+  /** The producer sequence number that the stream expects next. */
   readonly expectedSeq?: number;
   readonly receivedSeq?: number;
-  /** What `Retry-After` asks for, in milliseconds. */
+  /** The delay requested by `Retry-After`, in milliseconds. */
   readonly retryAfterMs?: number;
-  /** Addresses that a request was redirected from, in order. */
+  /** The URLs that redirected the request, in order. */
   readonly hops?: readonly string[];
-  /** Attempts that were made, where there was more than one. */
+  /** The number of attempts made, if more than one. */
   readonly attempts?: number;
 }
 
 export interface StreamErrorOptions {
-  /** HTTP status; absent where no server answered. */
+  /** The HTTP status; omit it if there was no response. */
   readonly status?: number;
   readonly facts?: StreamErrorFacts;
   readonly isRetryable?: boolean;
@@ -62,7 +62,7 @@ export interface StreamErrorOptions {
 }
 
 /**
- * Thrown by every operation of the client, except that an aborted one rejects with its signal's reason.
+ * The error thrown by every client operation. An aborted call rejects with its signal's reason instead.
  *
  * @example
  * ```ts
@@ -74,21 +74,24 @@ export interface StreamErrorOptions {
  *   await stream.append("paid", { expectedTail: 7 });
  * } catch (error) {
  *   if (!isStreamError(error, "match_failed")) throw error;
- *   console.log(`somebody else appended: the tail is ${error.facts.tail}`);
+ *   console.log(`another writer appended: the tail is ${error.facts.tail}`);
  * }
  * ```
  */
 export class StreamError extends Error {
   override readonly name = "StreamError";
   readonly code: StreamErrorCode;
-  /** HTTP status; null where no server answered. */
+  /** The HTTP status, or null if there was no response. */
   readonly status: number | null;
   readonly facts: StreamErrorFacts;
-  /** The same call may succeed later, and repeating it does no harm. */
+  /** True if the call is safe to retry and may succeed later. */
   readonly isRetryable: boolean;
-  /** What was asked may have happened: neither success nor failure. */
+  /** True if the request may have taken effect despite the error. */
   readonly isOutcomeUnknown: boolean;
-  /** The code as the protocol spells it: `error` of a Pico answer, for Durable Streams as its clients derive it; null where no server answered. */
+  /**
+   * The protocol's own code: the `error` field of a Pico response, or the code that Durable Streams clients derive from the
+   * status. Null if there was no response.
+   */
   readonly wireCode: string | null;
 
   constructor(code: StreamErrorCode, message: string, options: StreamErrorOptions = {}) {
@@ -101,7 +104,7 @@ export class StreamError extends Error {
     this.wireCode = options.wireCode ?? null;
   }
 
-  /** The same error with further facts; `changes` win. */
+  /** Returns a copy of this error with `facts` merged in and `changes` applied. */
   with(facts: StreamErrorFacts, changes: Pick<StreamErrorOptions, "isOutcomeUnknown"> = {}): StreamError {
     return new StreamError(this.code, this.message, {
       ...(this.status === null ? {} : { status: this.status }),
@@ -114,17 +117,17 @@ export class StreamError extends Error {
   }
 }
 
-/** Whether something thrown is a `StreamError`, and of that code if one is given. */
+/** Returns true if `error` is a `StreamError` and, when `code` is given, has that code. */
 export function isStreamError(error: unknown, code?: StreamErrorCode): error is StreamError {
   return error instanceof StreamError && (code === undefined || error.code === code);
 }
 
-/** An answer that is not of the protocol. */
+/** Creates the error for a response that violates the protocol. */
 export function malformed(message: string, cause?: unknown): StreamError {
   return new StreamError("malformed_answer", message, { cause });
 }
 
-/** What the answer to a write tells. One that cannot be read, as a gateway may make it, leaves open whether the write was done. */
+/** Parses the response to a write. If it is malformed (a gateway may have produced it), the write's outcome is unknown. */
 export function readOutcome<T>(read: () => T): T {
   try {
     return read();

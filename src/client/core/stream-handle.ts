@@ -1,114 +1,132 @@
 /**
- * What the two protocols have in common: a handle of one stream, whose positions are sequences (`number`) in the Pico
- * protocol and opaque tokens (`string`) in Durable Streams. Where they differ, the handles differ: `PicoStream` has
- * records with keys, conditional appends, trim; `DurableStream` has bytes or JSON, forks, `Stream-Seq`.
+ * The stream handle that both protocols share. Positions are sequence numbers (`number`) in the Pico protocol and opaque tokens
+ * (`string`) in Durable Streams. `PicoStream` adds keyed records, conditional appends and trim; `DurableStream` adds bytes or
+ * JSON, forks and `Stream-Seq`.
  */
 import type { CallOptions } from "./options.ts";
 import type { RetryOptions } from "./retry.ts";
 
-/** Where a read begins: at a position that the server told, at the first record that is still there, or behind the last. */
+/** Where a read starts: at a position returned by the server, at the first readable record (`"start"`), or after the last (`"tail"`). */
 export type From<Position> = Position | "start" | "tail";
 
 export interface CreateOptions extends CallOptions {
-  /** Media type of the stream, stored verbatim, at most 1,024 printable ASCII characters. @default "application/octet-stream", of a fork: its source's */
+  /**
+   * The stream's media type, stored verbatim: at most 1,024 printable ASCII characters.
+   * @default "application/octet-stream"; a fork inherits its source's type
+   */
   readonly contentType?: string;
-  /** Sliding lifetime in seconds, renewed by appends and reads. Excludes `expiresAt`. @default none */
+  /** Sliding TTL in seconds, renewed by appends and reads. Cannot be combined with `expiresAt`. @default none */
   readonly ttlSeconds?: number;
-  /** End of the stream, from 1970 to 9999. @default none */
+  /** When the stream expires, between the years 1970 and 9999. @default none */
   readonly expiresAt?: Date;
-  /** Creates the stream closed, with `body` as all that it ever holds. @default false */
+  /** Creates the stream already closed, with `body` as its only content. @default false */
   readonly close?: boolean;
-  /** First content: one record; of a JSON stream of Durable Streams a JSON text, whose elements are records if it is an array. Ignored where the stream exists. */
+  /**
+   * Initial content, stored as one record. For a Durable Streams JSON stream it is JSON text, and each element of an array becomes
+   * a record. Ignored if the stream already exists.
+   */
   readonly body?: string | Uint8Array;
 }
 
 export interface StreamState<Position> {
   readonly contentType: string;
-  /** Behind the last durable record. */
+  /** The position after the last durable record. */
   readonly tail: Position;
   readonly isClosed: boolean;
-  /** Sliding lifetime; null: none. */
+  /** Sliding TTL in seconds, or null if there is none. */
   readonly ttlSeconds: number | null;
-  /** Milliseconds since 1970; null: none. */
+  /** Expiry time in milliseconds since 1970, or null if there is none. */
   readonly expiresAtMs: number | null;
 }
 
 export interface CreateResult<Position> extends StreamState<Position> {
   /**
-   * False: it existed, with equal settings. After an attempt whose answer was lost it may have been created by that
-   * attempt. A create that is repeated is harmless either way.
+   * False if the stream already existed with the same settings. After a retry, an earlier attempt whose response was lost may have
+   * created it. Repeating a create is harmless.
    */
   readonly isNew: boolean;
 }
 
 export interface AppendResult<Position> {
-  /** The tail behind this append; of a repeat: the present tail. */
+  /** The tail after this append. For a duplicate, the current tail. */
   readonly next: Position;
-  /** The stream is closed, by this append or before. */
+  /** True if the stream is closed, by this append or an earlier request. */
   readonly isClosed: boolean;
-  /** A producer's repeat of what had been taken before: nothing was written. */
+  /** True if the stream had already accepted this producer request, so nothing was written. */
   readonly isDuplicate: boolean;
-  /** The last sequence that the stream took from the producer in its epoch; null without a producer. */
+  /** The last sequence number that the stream accepted from the producer in its epoch, or null without a producer. */
   readonly producerSeq: number | null;
 }
 
-/** Identity of one request of a producer. */
+/** Identifies one producer request, so that the server can detect duplicates. */
 export interface ProducerStamp {
   /** 1 to 1,024 bytes. */
   readonly id: string;
   readonly epoch: number;
-  /** 0 for the first request of an epoch, then one more for each. */
+  /** 0 for the first request of an epoch, then incremented by one for each request. */
   readonly seq: number;
 }
 
 export interface AppendOptions extends CallOptions {
-  /** Closes the stream behind the records, in the same step. @default false */
+  /** Closes the stream atomically with the append. @default false */
   readonly close?: boolean;
-  /** Makes the append repeatable, and so lets the client repeat it. `producer()` counts for you. */
+  /** Makes the append idempotent, so the client retries it. `producer()` manages these numbers for you. */
   readonly producer?: ProducerStamp;
 }
 
 export interface ReadOptions<Position> extends CallOptions {
   /** @default "start" */
   readonly from?: From<Position>;
-  /** That of the page that told `from`. Where the stream was deleted and made anew since, the read is refused as `gone`. @default null: of any */
+  /**
+   * The `streamTag` of the page that returned `from`. If the stream has since been deleted and recreated, the read fails with
+   * `gone`.
+   * @default null (no check)
+   */
   readonly streamTag?: string | null;
 }
 
-/** Of a read of one page. */
+/** Options for reading one page. */
 export interface PageReadOptions<Position> extends ReadOptions<Position> {
   /**
-   * At the tail, waits for records, as long as the server lets a read wait (25 s unless set otherwise); then the page is
-   * empty. `from` must be a position. @default false
+   * At the tail, waits for new records. Returns an empty page if the server's long-poll timeout (25 s by default) expires first.
+   * `from` must be a position, not `"start"` or `"tail"`.
+   * @default false
    */
   readonly wait?: boolean;
 }
 
 export interface Page<Position> {
-  /** Where the next read goes on. */
+  /** The position to pass as `from` in the next read. */
   readonly next: Position;
-  /** The page reaches the tail as it was when the page was made. */
+  /** True if the page reached the tail at the time it was read. */
   readonly isUpToDate: boolean;
-  /** The page reaches the end of a closed stream: nothing will ever follow. */
+  /** True if the page reaches the end of a closed stream, so no more records will follow. */
   readonly isEnd: boolean;
-  /** Tells the stream from a later one of the same name; to be kept with `next`. Null: no answer told, as a read that waits does not. */
+  /**
+   * Distinguishes this stream from a later one with the same name; store it with `next`. Null if no response has reported it yet
+   * (live responses do not).
+   */
   readonly streamTag: string | null;
 }
 
 export interface FollowOptions<Position> extends ReadOptions<Position> {
   /**
-   * How to wait at the tail. `long-poll` is one request for each batch that arrives; it passes every proxy and gives
-   * the exact bytes. `sse` keeps one answer open, which is quicker, but needs proxies that neither buffer nor compress
-   * it, and shows texts of Durable Streams with their line ends as `\n`. `off` ends at the tail. @default "long-poll"
+   * How to wait for new records at the tail.
+   * - `long-poll` sends one request per page. It works through any proxy and returns the exact bytes.
+   * - `sse` keeps one response open. It is faster, but proxies must not buffer or compress it, and Durable Streams converts line
+   *   endings in text to `\n`.
+   * - `off` stops at the tail.
+   *
+   * @default "long-poll"
    */
   readonly live?: "long-poll" | "sse" | "off";
-  /** Bounds of one outage, of the network or the server. @default those of the client */
+  /** Retry limits for each network or server outage. @default the client's `retry` */
   readonly retry?: RetryOptions;
 }
 
-/** The part of a stream's handle that is the same for both protocols. */
+/** The stream operations that both protocols support. */
 export interface StreamHandle<Position, SomePage extends Page<Position>> {
-  /** Decoded, with its slash. */
+  /** The stream's name, with a leading slash and without percent-encoding. */
   readonly name: string;
   create(options?: CreateOptions): Promise<CreateResult<Position>>;
   head(options?: CallOptions): Promise<StreamState<Position>>;

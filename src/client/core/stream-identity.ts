@@ -1,15 +1,15 @@
 /**
- * Which life of its name a stream is in. One that is deleted and made anew keeps its name, and a position in the former one
- * looks valid in the new one: to go on there would mix the records of both. The `ETag` of a page tells, since it begins
- * with what the server calls the stream itself; live answers have none.
+ * Detects that a stream was deleted and recreated under the same name. A position in the previous incarnation looks valid in the
+ * new one, so resuming there would mix the records of both. A page's `ETag` starts with the server's id for the stream, which
+ * reveals the change. Live responses have no `ETag`.
  */
 import { StreamError } from "./stream-error.ts";
 
-/** `"<stream>:<from>:<next>"`, with `:c` at the end of a closed stream (Pico 7, Durable Streams 5.6). */
+/** `"<stream>:<from>:<next>"`, with `:c` appended at the end of a closed stream. Both protocols use this format. */
 const PAGE_TAG = /^(?:W\/)?"([^":]+):[^":]+:[^":]+(?::c)?"$/;
 
-/** The life that a row of reads is about: the one given, or that of the first page that tells. */
-export class StreamLife {
+/** The incarnation that a series of reads belongs to: the given one, or else the first that a page reports. */
+export class StreamIdentity {
   readonly #name: string;
   #tag: string | null;
 
@@ -18,17 +18,20 @@ export class StreamLife {
     this.#tag = tag;
   }
 
-  /** Null: no answer told yet. */
+  /** Null until a response has reported the tag. */
   get tag(): string | null {
     return this.#tag;
   }
 
-  /** Takes note of an answer. Throws `gone` for one of another life. */
+  /** Records the tag of a response. Throws `gone` if it belongs to another incarnation. */
   note(headers: Headers): void {
-    const told = PAGE_TAG.exec(headers.get("etag") ?? "")?.[1];
-    if (told === undefined) return;
-    this.#tag ??= told;
-    if (told === this.#tag) return;
-    throw new StreamError("gone", `stream ${this.#name} was deleted and made anew since it was read; the new one has other records`);
+    const reported = PAGE_TAG.exec(headers.get("etag") ?? "")?.[1];
+    if (reported === undefined) return;
+    this.#tag ??= reported;
+    if (reported === this.#tag) return;
+    throw new StreamError(
+      "gone",
+      `stream ${this.#name} was deleted and recreated since the last read; the new stream has different records`,
+    );
   }
 }

@@ -2,11 +2,11 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { malformed } from "./stream-error.ts";
 
-/** Text stands for its UTF-8. */
+/** Bytes, or a string that is encoded as UTF-8. */
 export type BytesInput = string | Uint8Array;
 
 export function toBytes(input: BytesInput): Uint8Array<ArrayBuffer> {
-  // A view of shared memory cannot be sent, and one that its owner goes on writing to must not be.
+  // Copy the bytes: `fetch` cannot send a view of shared memory, and the caller may modify the original afterwards.
   return typeof input === "string" ? utf8Encoder.encode(input) : new Uint8Array(input);
 }
 
@@ -14,7 +14,7 @@ export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw malformed("the answer is no JSON", error);
+    throw malformed("the response is not valid JSON", error);
   }
 }
 

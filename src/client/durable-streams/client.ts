@@ -1,4 +1,4 @@
-/** Client of Durable Streams: streams by name. The protocol has no list and no trim. */
+/** The Durable Streams client: opens streams by name. The protocol has no list or trim operation. */
 import type { ClientOptions } from "../core/options.ts";
 import { normalizeName } from "../core/stream-path.ts";
 import { Transport } from "../http/transport.ts";
@@ -6,8 +6,8 @@ import { durableStreamsError } from "./errors.ts";
 import { DurableStream, type DurableStreamOptions } from "./stream.ts";
 
 /**
- * Streams of a server over its Durable Streams listener, or of any other server of that protocol. Holds no connection
- * and needs no close.
+ * A client for PicoMQ's Durable Streams listener, or any other server of that protocol. It holds no connection, so there is
+ * nothing to close.
  *
  * @example
  * ```ts
@@ -24,12 +24,15 @@ import { DurableStream, type DurableStreamOptions } from "./stream.ts";
 export class DurableStreamsClient {
   readonly #transport: Transport;
 
-  /** Throws `bad_request` for an address that is none. */
+  /** Throws `bad_request` if `url` is invalid. */
   constructor(options: ClientOptions) {
     this.#transport = new Transport(options, durableStreamsError);
   }
 
-  /** A handle; nothing is sent. A slash is put before a name without one. Throws `bad_request` for what cannot be a name. */
+  /**
+   * Returns a handle without sending a request. Adds a leading slash if the name has none. Throws `bad_request` if the name is
+   * invalid.
+   */
   stream(name: string, options: DurableStreamOptions = {}): DurableStream {
     return new DurableStream(this.#transport, normalizeName(name), options);
   }

@@ -1,15 +1,15 @@
 /**
- * Errors of Durable Streams: the status counts, some headers tell more, and the body is a sentence; a 503 of ours has
- * a JSON object, as on a Pico listener. The codes are those of the Pico protocol, so that a program can treat both
- * alike; `wireCode` is what clients of this protocol derive.
+ * Parses Durable Streams error responses. The status determines the error, headers add details, and the body is plain text
+ * (PicoMQ's 503 has a JSON body, as on a Pico listener). `code` uses the Pico names so that programs can handle both protocols
+ * alike; `wireCode` is the name that other Durable Streams clients use.
  */
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
-import { codeByStatus, parseErrorBody, refusalError } from "../http/error-response.ts";
+import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { readFlag, tryNumber } from "../http/headers.ts";
 import { isRead, type Refusal } from "../http/transport.ts";
 
-/** As other clients of this protocol call it; the rest is `request_failed`. */
+/** The names that other Durable Streams clients use. Any other code is `request_failed`. */
 const WIRE_CODES: Partial<Readonly<Record<StreamErrorCode, string>>> = {
   bad_request: "bad_request",
   unauthenticated: "unauthenticated",
@@ -23,10 +23,10 @@ const WIRE_CODES: Partial<Readonly<Record<StreamErrorCode, string>>> = {
   offset_gone: "offset_gone",
 };
 
-export function durableStreamsError(refusal: Refusal): StreamError {
-  const facts = readFacts(refusal.headers);
-  const code = codeOf(refusal, facts);
-  return refusalError(refusal, { code, wireCode: WIRE_CODES[code] ?? "request_failed", message: messageOf(refusal.text), facts });
+export function durableStreamsError(response: Refusal): StreamError {
+  const facts = readDetails(response.headers);
+  const code = codeOf(response, facts);
+  return toStreamError(response, { code, wireCode: WIRE_CODES[code] ?? "request_failed", message: messageOf(response.text), facts });
 }
 
 function codeOf({ request, status, headers }: Refusal, facts: StreamErrorFacts): StreamErrorCode {
@@ -37,17 +37,17 @@ function codeOf({ request, status, headers }: Refusal, facts: StreamErrorFacts):
       if (readFlag(headers, NAMES.closed)) return "closed";
       return facts.expectedSeq === undefined ? "conflict" : "sequence_gap";
     case 410:
-      // A read below the trim point and one of a deleted source of forks are answered alike; only a read can be either.
+      // A trimmed offset and a deleted fork source both return 410. Only a read from a given offset can mean the former.
       return request.method === "GET" && !/[?&]offset=-1(&|$)/.test(request.path) ? "offset_gone" : "gone";
     case 500:
-      // The answer does not tell a write whose outcome is open from other failures, so each counts as one.
+      // The response does not distinguish an unknown outcome from other failures, so assume it for every write.
       return isRead(request) ? "internal" : "unknown_outcome";
     default:
       return codeByStatus(status);
   }
 }
 
-function readFacts(headers: Headers): StreamErrorFacts {
+function readDetails(headers: Headers): StreamErrorFacts {
   const facts = {
     tail: headers.get(NAMES.nextOffset) ?? undefined,
     producerEpoch: tryNumber(headers, NAMES.producerEpoch),

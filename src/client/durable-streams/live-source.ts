@@ -1,14 +1,14 @@
-/** Reads of Durable Streams (5.6 to 5.8), one attempt each. */
+/** Plain, long-poll and SSE reads (Durable Streams protocol, sections 5.6 to 5.8). Each call makes one attempt. */
 import { EMPTY_BYTES, utf8Decoder } from "../../lib/bytes.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
-import type { StreamLife } from "../core/stream-identity.ts";
+import type { StreamIdentity } from "../core/stream-identity.ts";
 import { queryOf } from "../core/stream-path.ts";
 import { isObject, parseJson } from "../core/values.ts";
 import { readFlag, requireText } from "../http/headers.ts";
-import type { HttpAnswer, Transport } from "../http/transport.ts";
+import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
 import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
@@ -19,15 +19,15 @@ const EMPTY_ARRAY_BYTES = 2;
 export class DurableLiveSource implements LiveSource<string, DurablePage> {
   readonly #transport: Transport;
   readonly #path: string;
-  readonly #life: StreamLife;
+  readonly #identity: StreamIdentity;
   #cursor: string | null = null;
-  /** Event streams and empty answers do not tell the stream's type; the read before them did. */
+  /** Remembered from the last page, because event streams and empty responses do not report the stream's type. */
   #contentType = "application/octet-stream";
 
-  constructor(transport: Transport, path: string, life: StreamLife) {
+  constructor(transport: Transport, path: string, identity: StreamIdentity) {
     this.#transport = transport;
     this.#path = path;
-    this.#life = life;
+    this.#identity = identity;
   }
 
   isEmpty(page: DurablePage): boolean {
@@ -45,9 +45,9 @@ export class DurableLiveSource implements LiveSource<string, DurablePage> {
 
   async openEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<DurablePage>> {
     const path = this.#path + queryOf({ offset: from, live: "sse", cursor: this.#cursor ?? undefined });
-    const answer = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
-    const isBase64 = answer.headers.get(NAMES.sseDataEncoding)?.toLowerCase() === "base64";
-    return new SsePages(answer, new SseParser(), (data, control) => this.#readEvents(data, control, isBase64));
+    const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
+    const isBase64 = response.headers.get(NAMES.sseDataEncoding)?.toLowerCase() === "base64";
+    return new SsePages(response, new SseParser(), (data, control) => this.#readEvents(data, control, isBase64));
   }
 
   async #get(parameters: Readonly<Record<string, string | undefined>>, signal: AbortSignal | undefined): Promise<DurablePage> {
@@ -55,21 +55,21 @@ export class DurableLiveSource implements LiveSource<string, DurablePage> {
     return this.#readPage(await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal }));
   }
 
-  #readPage({ status, headers, body }: HttpAnswer): DurablePage {
+  #readPage({ status, headers, body }: HttpResponse): DurablePage {
     this.#cursor = headers.get(NAMES.cursor) ?? this.#cursor;
-    this.#life.note(headers);
+    this.#identity.note(headers);
     if (status !== 204) this.#contentType = headers.get("content-type") ?? this.#contentType;
     const isEnd = readFlag(headers, NAMES.closed);
     const isUpToDate = isEnd || readFlag(headers, NAMES.upToDate);
-    return new DurablePage(body, this.#contentType, requireText(headers, NAMES.nextOffset), isUpToDate, isEnd, this.#life.tag);
+    return new DurablePage(body, this.#contentType, requireText(headers, NAMES.nextOffset), isUpToDate, isEnd, this.#identity.tag);
   }
 
   #readEvents(data: SseEvent | null, control: SseEvent, isBase64: boolean): DurablePage {
-    const told = parseJson(utf8Decoder.decode(control.data));
-    if (!isObject(told) || typeof told.streamNextOffset !== "string") throw malformed("a control event has no streamNextOffset");
-    if (typeof told.streamCursor === "string") this.#cursor = told.streamCursor;
+    const fields = parseJson(utf8Decoder.decode(control.data));
+    if (!isObject(fields) || typeof fields.streamNextOffset !== "string") throw malformed("a control event has no streamNextOffset");
+    if (typeof fields.streamCursor === "string") this.#cursor = fields.streamCursor;
     const bytes = data === null ? EMPTY_BYTES : isBase64 ? decodeBase64(utf8Decoder.decode(data.data).replaceAll("\n", "")) : data.data;
-    const isEnd = told.streamClosed === true;
-    return new DurablePage(bytes, this.#contentType, told.streamNextOffset, isEnd || told.upToDate === true, isEnd, this.#life.tag);
+    const isEnd = fields.streamClosed === true;
+    return new DurablePage(bytes, this.#contentType, fields.streamNextOffset, isEnd || fields.upToDate === true, isEnd, this.#identity.tag);
   }
 }

@@ -6,24 +6,24 @@ import { parseJson } from "../core/values.ts";
 
 export class DurablePage implements Page<string> {
   constructor(
-    /** What was appended, end to end; of a JSON stream a JSON array of its values. */
+    /** The appended bytes, concatenated. For a JSON stream, a JSON array of the values. */
     readonly bytes: Uint8Array,
-    /** Of the stream. */
+    /** The stream's content type. */
     readonly contentType: string,
-    /** Token of the position behind the page. Tokens of one stream can be compared as texts. */
+    /** The offset token after this page. Tokens of one stream can be compared as strings. */
     readonly next: string,
     readonly isUpToDate: boolean,
     readonly isEnd: boolean,
-    /** Tells the stream from a later one of the same name; null where no answer told. */
+    /** Distinguishes this stream from a later one with the same name. Null if no response has reported it yet. */
     readonly streamTag: string | null,
   ) {}
 
-  /** The bytes as UTF-8, with U+FFFD for those that are none. A character may be cut at the ends of a page of bytes. */
+  /** Decodes the bytes as UTF-8, replacing invalid ones with U+FFFD. A page boundary may split a character. */
   text(): string {
     return new TextDecoder("utf-8", { ignoreBOM: true }).decode(this.bytes);
   }
 
-  /** The values of a JSON stream, in order. Throws `unsupported` for other streams. */
+  /** Returns the values of a JSON stream, in order. Throws `unsupported` for other streams. */
   json(): unknown[] {
     if (!isJsonType(this.contentType)) throw new StreamError("unsupported", `a stream of ${this.contentType} holds no JSON values`);
     if (this.bytes.length === 0) return [];

@@ -16,12 +16,12 @@ import type {
   StreamHandle,
   StreamState,
 } from "../core/stream-handle.ts";
-import { StreamLife } from "../core/stream-identity.ts";
+import { StreamIdentity } from "../core/stream-identity.ts";
 import { normalizeName, pathOf } from "../core/stream-path.ts";
 import { type BytesInput, toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
-import { pageForHead, readFlag, readInstant, readNumber, readSeconds, requireText } from "../http/headers.ts";
-import type { HttpAnswer, Transport } from "../http/transport.ts";
+import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireText } from "../http/headers.ts";
+import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
 import { joinJson } from "./bodies.ts";
@@ -29,52 +29,61 @@ import { DurableLiveSource } from "./live-source.ts";
 import { type DurablePage, isJsonType } from "./page.ts";
 
 export interface DurableStreamOptions {
-  /** Type of the stream, which each append must name. @default asked of the server once, when it is first needed */
+  /** The stream's content type, which every append must send. @default fetched from the server when first needed */
   readonly contentType?: string;
 }
 
 export interface DurableForkOptions {
-  /** Name of the stream whose records the new one shares; of the same server. */
+  /** The name of the source stream, on the same server. */
   readonly from: string;
-  /** Token at which the fork parts from it. @default its tail */
+  /** The offset token at which the fork diverges from the source. @default the source's tail */
   readonly offset?: string;
-  /** Taken past `offset`: values of a JSON stream, else bytes; less than what one append wrote. Needs `offset`. @default 0 */
+  /**
+   * How much to include beyond `offset`: values for a JSON stream, otherwise bytes. Must be less than one append wrote. Requires
+   * `offset`.
+   * @default 0
+   */
   readonly subOffset?: number;
 }
 
 export interface DurableCreateOptions extends CreateOptions {
-  /** Makes the stream a fork: it begins with the records of another. A lifetime that is not given is the source's. */
+  /** Creates a fork, which starts with the records of another stream. It inherits the source's expiry unless you set one. */
   readonly fork?: DurableForkOptions;
 }
 
 export interface DurableAppendOptions extends AppendOptions {
-  /** `Stream-Seq`: must be greater, byte by byte, than that of every append before that had one, else `conflict`. At most 1,024 bytes. */
+  /**
+   * The `Stream-Seq` header, at most 1,024 bytes. It must sort bytewise after that of every earlier append, or the append fails
+   * with `conflict`.
+   */
   readonly streamSeq?: string;
 }
 
-/** What a producer tells of what is durable. */
+/** A producer's acknowledgement of a durable record. */
 export interface DurableAck {
-  /** Token behind the batch; of a repeat that was recognised: the present tail. */
+  /** The offset token after the batch. For a duplicate, the current tail. */
   readonly next: string;
-  /** Sequence of the request that carried it. */
+  /** The producer sequence number of the request that carried the record. */
   readonly producerSeq: number;
 }
 
 export type DurableProducer<Input> = Producer<Input, AppendResult<string>, DurableAck>;
 
 /**
- * Made by `DurableStreamsClient.stream`. Every method rejects with `StreamError`: `not_found` where there is no stream,
- * `gone` where it was deleted while forks need it, `unavailable` and `transport` when the bounds of the retries are reached.
+ * A handle to one stream, returned by `DurableStreamsClient.stream`.
+ *
+ * Methods reject with `StreamError`: `not_found` if the stream does not exist, `gone` if it was deleted but forks still use it,
+ * and `unavailable` or `transport` once the retry limits are reached.
  */
 export class DurableStream implements StreamHandle<string, DurablePage> {
   readonly #transport: Transport;
   readonly #path: string;
   #contentType: string | null;
 
-  /** Not for direct use: see `DurableStreamsClient.stream`. */
+  /** Use `DurableStreamsClient.stream` instead of calling this constructor. */
   constructor(
     transport: Transport,
-    /** Decoded, with its slash. */
+    /** The stream's name, with a leading slash and without percent-encoding. */
     readonly name: string,
     options: DurableStreamOptions,
   ) {
@@ -84,10 +93,10 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
   }
 
   /**
-   * Creates the stream, or finds it as it would be created; with `fork`, as one that shares the records of another.
+   * Creates the stream, or a fork if `fork` is set. Also succeeds if it already exists with the same settings.
    *
-   * Errors: `conflict` where it exists with other settings, where a fork names another type than its source, or where
-   * the source is deleted; `not_found` where the source is missing; `bad_request` for an offset beyond its tail.
+   * Errors: `conflict` if it exists with different settings, a fork's content type differs from its source's, or the source was
+   * deleted; `not_found` if the source does not exist; `bad_request` if the fork offset is beyond the source's tail.
    *
    * @example
    * ```ts
@@ -96,7 +105,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * const client = new DurableStreamsClient({ url: "http://127.0.0.1:4438" });
    * const draft = client.stream("/docs/1", { contentType: "application/json" });
    * await draft.create({ body: '[{"op":"a"},{"op":"b"}]' });
-   * // The first of the two values, and a life of its own from there.
+   * // The fork starts with both values and is independent from then on.
    * const offset = (await draft.read()).next;
    * await client.stream("/docs/1-copy").create({ fork: { from: "/docs/1", offset } });
    * ```
@@ -104,7 +113,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
   async create(options: DurableCreateOptions = {}): Promise<CreateResult<string>> {
     const { fork } = options;
     const contentType = options.contentType ?? this.#contentType ?? (fork === undefined ? "application/octet-stream" : undefined);
-    const answer = await this.#transport.request({
+    const response = await this.#transport.request({
       method: "PUT",
       path: this.#path,
       headers: {
@@ -120,27 +129,31 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
       isRepeatable: true,
       signal: options.signal,
     });
-    const state = readOutcome(() => readState(answer));
+    const state = readOutcome(() => readState(response));
     this.#contentType = state.contentType;
-    return { isNew: answer.status === 201, ...state };
-  }
-
-  /** Settings and tail of the stream. Does not renew a sliding lifetime. Error: `malformed_answer` behind a cache that makes GET of HEAD. */
-  async head(options: CallOptions = {}): Promise<StreamState<string>> {
-    const answer = await this.#head(options.signal);
-    const { headers } = answer;
-    // Of a page; one that does not reach the tail may be kept.
-    if (headers.has(NAMES.upToDate) || /\bpublic\b/i.test(headers.get("cache-control") ?? "")) throw pageForHead();
-    return readState(answer);
+    return { isNew: response.status === 201, ...state };
   }
 
   /**
-   * Appends bytes as they are, and resolves when they are durable. To a JSON stream `data` is a JSON text; the elements
-   * of an array are values of their own (see `appendJson`). Repeated after a lost answer only with a `producer` stamp;
-   * else that is `unknown_outcome`.
+   * Returns the stream's settings and tail, without renewing its TTL.
    *
-   * Errors: `closed`, `conflict` (another content type, or `streamSeq` does not rise), `payload_too_large`,
-   * `bad_request` for data that is empty or no JSON, `unknown_outcome`; with a stamp `fenced` and `sequence_gap`.
+   * Errors: `malformed_answer` if a cache converts HEAD to GET.
+   */
+  async head(options: CallOptions = {}): Promise<StreamState<string>> {
+    const response = await this.#head(options.signal);
+    const { headers } = response;
+    // Only a page has these headers: it either reaches the tail or is cacheable.
+    if (headers.has(NAMES.upToDate) || /\bpublic\b/i.test(headers.get("cache-control") ?? "")) throw convertedHeadError();
+    return readState(response);
+  }
+
+  /**
+   * Appends bytes unchanged and resolves once they are durable. For a JSON stream, `data` is JSON text, and each element of an
+   * array becomes a separate value (see `appendJson`). If the response is lost, the append is retried only if `producer` is set;
+   * otherwise it fails with `unknown_outcome`.
+   *
+   * Errors: `closed`, `conflict` (wrong content type, or `streamSeq` did not increase), `payload_too_large`, `bad_request` (empty
+   * data or invalid JSON), `unknown_outcome`. With `producer`, also `fenced` and `sequence_gap`.
    */
   async append(data: BytesInput, options: DurableAppendOptions = {}): Promise<AppendResult<string>> {
     const body = toBytes(data);
@@ -150,8 +163,10 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
   }
 
   /**
-   * Appends values to a JSON stream: one record each, all or none, arrays too. Errors: as `append`; `unsupported` for
-   * a stream of another type, `bad_request` for an empty list or a value that JSON does not know, like `undefined`.
+   * Atomically appends values to a JSON stream. Each value becomes one record, even if it is an array.
+   *
+   * Errors: those of `append`; `unsupported` if the stream is not JSON; `bad_request` for an empty list or a value that JSON
+   * cannot represent, such as `undefined`.
    */
   async appendJson(values: readonly unknown[], options: DurableAppendOptions = {}): Promise<AppendResult<string>> {
     if (values.length === 0) throw new StreamError("bad_request", "an append needs a value; to close a stream use close()");
@@ -160,24 +175,26 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     return this.append(joinJson(encoded), options);
   }
 
-  /** Closes the stream for ever; its records stay. Closing a closed stream succeeds, except that a producer's new request is `closed`. */
+  /**
+   * Closes the stream permanently; its records stay readable. Closing it again succeeds, except that a new producer request fails
+   * with `closed`.
+   */
   async close(options: CallOptions & { readonly producer?: ProducerStamp } = {}): Promise<AppendResult<string>> {
     const request = { ...this.#appendRequest(undefined, undefined, { ...options, close: true }), isRepeatable: true };
     return readAppend(await this.#transport.request(request), 0, options.producer);
   }
 
   /**
-   * A writer of bytes that are in the stream once and in order, whatever the network does; see `Producer`. Batches are
-   * the bytes end to end: where one ends is not kept. For JSON streams use `jsonProducer`; this one fails with
-   * `unsupported` there. Ends as `fenced` when another takes over its id, and as `sequence_gap` when the stream
-   * misses a request of its epoch.
+   * Creates a `Producer`, which writes bytes exactly once and in order despite network failures. A batch concatenates its writes,
+   * so their boundaries are lost. For a JSON stream use `jsonProducer`; this one fails there with `unsupported`. It fails with
+   * `fenced` if another writer takes over its id, and with `sequence_gap` if the stream lacks an earlier request of its epoch.
    */
   producer(options: ProducerOptions<AppendResult<string>>): DurableProducer<BytesInput> {
     return this.#producer(toBytes, "bytes", options);
   }
 
   /**
-   * The same for a JSON stream: one value a record.
+   * Like `producer`, for a JSON stream. Each value becomes one record.
    *
    * @example
    * ```ts
@@ -196,29 +213,29 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
   }
 
   /**
-   * The same for streams of any type: each record is the body of a request of its own, of a JSON stream a JSON text
-   * whose elements are records of their own if it is an array.
+   * Like `producer`, for a stream of any type, but sends each write as its own request. For a JSON stream a write is JSON text,
+   * and each element of an array becomes a record.
    */
   messageProducer(options: ProducerOptions<AppendResult<string>>): DurableProducer<BytesInput> {
     return this.#producer(toBytes, "message", { ...options, batchRecordsMax: 1 });
   }
 
   /**
-   * One page: at most 64 KiB unless the server is set otherwise, at least one record. Renews a sliding lifetime.
+   * Reads one page and renews the stream's TTL. A page holds up to 64 KiB by default, but always includes the first record.
    *
-   * Errors: `offset_gone` where `from` was trimmed; `bad_request` for a token that is none of this stream.
+   * Errors: `offset_gone` if `from` was trimmed; `bad_request` if it is not a valid token for this stream.
    */
   read(options: PageReadOptions<string> = {}): Promise<DurablePage> {
     return readOnePage(this.#transport, this.#source(options), options);
   }
 
   /**
-   * Pages up to the tail, then what comes, until the stream is closed and read to its end, `signal` aborts (rejects
-   * with its reason), or the loop is left. Everything comes once and in order, also over broken connections and restarts
-   * of the server. Empty pages come only to say that the tail, or the end, is reached.
+   * Yields pages up to the tail, then new ones as they arrive. Stops at the end of a closed stream, when you leave the loop, or
+   * when `signal` aborts (rejecting with its reason). Data is delivered once and in order, even across broken connections and
+   * server restarts. An empty page only signals the tail or the end.
    *
-   * Errors: as `read`; `not_found` when the stream is deleted, `gone` when it is found to be made anew: while it catches
-   * up, behind each broken connection, and where a page is held for a second or longer.
+   * Errors: those of `read`; `not_found` if the stream is deleted; `gone` if it was recreated. The client checks for that while
+   * catching up, after a broken connection, and after you hold a page for a second or more.
    *
    * @example
    * ```ts
@@ -237,13 +254,13 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     return followPages(this.#transport, this.#source(options), options);
   }
 
-  /** Deletes the stream. False: there was none. After an attempt whose answer was lost, true: it is gone either way. */
+  /** Deletes the stream. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */
   delete(options: CallOptions = {}): Promise<boolean> {
     return deleteStream(this.#transport, this.#path, options.signal);
   }
 
   #source({ streamTag = null }: ReadOptions<string>): DurableLiveSource {
-    return new DurableLiveSource(this.#transport, this.#path, new StreamLife(this.name, streamTag));
+    return new DurableLiveSource(this.#transport, this.#path, new StreamIdentity(this.name, streamTag));
   }
 
   #producer<Input>(
@@ -272,15 +289,15 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     );
   }
 
-  /** The type that appends must name. */
+  /** Returns the content type that appends must send, fetching it if necessary. */
   async #typeOf(signal: AbortSignal | undefined): Promise<string> {
     return this.#contentType ?? readState(await this.#head(signal)).contentType;
   }
 
-  async #head(signal: AbortSignal | undefined): Promise<HttpAnswer> {
-    const answer = await this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
-    this.#contentType = readState(answer).contentType;
-    return answer;
+  async #head(signal: AbortSignal | undefined): Promise<HttpResponse> {
+    const response = await this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
+    this.#contentType = readState(response).contentType;
+    return response;
   }
 
   #appendRequest(body: Uint8Array<ArrayBuffer> | undefined, contentType: string | undefined, options: DurableAppendOptions) {
@@ -302,7 +319,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
   }
 }
 
-/** What the records of a producer are to a request: bytes end to end, JSON values, or one a request. */
+/** How a producer builds a request body: concatenated bytes, a JSON array, or a single record. */
 type BodyKind = "bytes" | "values" | "message";
 
 function encodeJson(value: unknown): Uint8Array {
@@ -310,9 +327,9 @@ function encodeJson(value: unknown): Uint8Array {
   try {
     text = JSON.stringify(value);
   } catch (error) {
-    throw new StreamError("bad_request", "the value cannot be written as JSON", { cause: error });
+    throw new StreamError("bad_request", "cannot serialize the value as JSON", { cause: error });
   }
-  if (text === undefined) throw new StreamError("bad_request", `JSON has no word for a value of type ${typeof value}`);
+  if (text === undefined) throw new StreamError("bad_request", `cannot serialize a value of type ${typeof value} as JSON`);
   return utf8Encoder.encode(text);
 }
 
@@ -322,7 +339,7 @@ function checkJson(contentType: string, isJson: boolean): void {
   throw new StreamError("unsupported", `the stream is of type ${contentType}: ${advice}`);
 }
 
-function readState({ headers }: HttpAnswer): StreamState<string> {
+function readState({ headers }: HttpResponse): StreamState<string> {
   return {
     contentType: headers.get("content-type") ?? "application/octet-stream",
     tail: requireText(headers, NAMES.nextOffset),
@@ -332,11 +349,11 @@ function readState({ headers }: HttpAnswer): StreamState<string> {
   };
 }
 
-function readAppend({ status, headers }: HttpAnswer, size: number, producer: ProducerStamp | undefined): AppendResult<string> {
+function readAppend({ status, headers }: HttpResponse, size: number, producer: ProducerStamp | undefined): AppendResult<string> {
   return readOutcome(() => ({
     next: requireText(headers, NAMES.nextOffset),
     isClosed: readFlag(headers, NAMES.closed),
-    // A producer's data that was taken anew is told from a repeat by its status (5.2.1).
+    // The status distinguishes new data from a duplicate (Durable Streams protocol, section 5.2.1).
     isDuplicate: producer !== undefined && size > 0 && status === 204,
     producerSeq: producer === undefined ? null : readNumber(headers, NAMES.producerSeq),
   }));

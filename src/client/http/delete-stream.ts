@@ -2,7 +2,10 @@
 import { isStreamError } from "../core/stream-error.ts";
 import type { Transport } from "./transport.ts";
 
-/** False: there was none. What is missing only behind an attempt without an answer may have been deleted by it: true. */
+/**
+ * Returns false if the stream did not exist. Returns true if it is missing after an attempt whose response was lost, because that
+ * attempt may have deleted it.
+ */
 export async function deleteStream(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<boolean> {
   try {
     await transport.request({ method: "DELETE", path, isRepeatable: true, signal });

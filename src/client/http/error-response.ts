@@ -1,10 +1,10 @@
-/** What both protocols make of an answer that is no success: which code, and whether to come again. */
+/** Error handling shared by both protocols: chooses the code and decides whether to retry. */
 
 import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
 import { isObject } from "../core/values.ts";
 import { isRead, type Refusal } from "./transport.ts";
 
-/** Codes by status, for answers that tell nothing more. */
+/** Fallback codes for responses that carry only a status. */
 const CODES_BY_STATUS: Readonly<Record<number, StreamErrorCode>> = {
   400: "bad_request",
   401: "unauthenticated",
@@ -23,21 +23,21 @@ const CODES_BY_STATUS: Readonly<Record<number, StreamErrorCode>> = {
 };
 
 export function codeByStatus(status: number): StreamErrorCode {
-  // Cloudflare's own, of a server that it does not reach or that does not answer it.
+  // Cloudflare uses these statuses when the origin server is unreachable or does not respond.
   if (status >= 520 && status <= 530) return "unavailable";
   return CODES_BY_STATUS[status] ?? "request_failed";
 }
 
-/** What a protocol read from an answer. */
-export interface ReadRefusal {
+/** An error response as parsed by one of the protocols. */
+export interface ParsedError {
   readonly code: StreamErrorCode;
   readonly wireCode: string;
-  /** Empty: the server said nothing. */
+  /** Empty if the server sent no message. */
   readonly message: string;
   readonly facts: StreamErrorFacts;
 }
 
-/** The JSON object of an error. A gateway in between answers in its own words, which tell us nothing: empty. */
+/** Parses a JSON error body. Returns an empty object for anything else, such as a gateway's error page. */
 export function parseErrorBody(text: string): Readonly<Record<string, unknown>> {
   try {
     const body: unknown = JSON.parse(text);
@@ -47,12 +47,12 @@ export function parseErrorBody(text: string): Readonly<Record<string, unknown>> 
   }
 }
 
-export function refusalError(refusal: Refusal, read: ReadRefusal): StreamError {
-  const { request, status, retryAfterMs } = refusal;
-  const { code, wireCode, facts } = read;
-  // Our 503 is sent before anything is done. What a gateway says, and a 500, tell nothing of what was done.
-  const isOutcomeUnknown = !isRead(request) && (status >= 500 || code === "unavailable") && !isOwnUnavailable(refusal);
-  const message = read.message === "" ? `${request.method} ${request.path}: answered with ${status}` : read.message;
+export function toStreamError(response: Refusal, parsed: ParsedError): StreamError {
+  const { request, status, retryAfterMs } = response;
+  const { code, wireCode, facts } = parsed;
+  // PicoMQ sends its 503 before doing any work. After a gateway error or a 500, the outcome of a write is unknown.
+  const isOutcomeUnknown = !isRead(request) && (status >= 500 || code === "unavailable") && !isOwnUnavailable(response);
+  const message = parsed.message === "" ? `${request.method} ${request.path}: failed with status ${status}` : parsed.message;
   return new StreamError(code, message, {
     status,
     wireCode,
@@ -62,7 +62,7 @@ export function refusalError(refusal: Refusal, read: ReadRefusal): StreamError {
   });
 }
 
-/** A 503 as both listeners send it. */
+/** Recognizes a 503 sent by PicoMQ itself, on either listener. */
 function isOwnUnavailable({ status, retryAfterMs, text }: Refusal): boolean {
   return status === 503 && retryAfterMs !== undefined && typeof parseErrorBody(text).error === "string";
 }
@@ -73,10 +73,10 @@ function isTransient(method: string, code: StreamErrorCode, retryAfterMs: number
     case "durability":
     case "unknown_outcome":
       return true;
-    // Of a read: its stream moved to another node meanwhile.
+    // For a parsed, a conflict means that the stream moved to another node during the request.
     case "conflict":
       return method === "GET";
-    // A limit of a stream stays reached; one of a rate says when it is over.
+    // A per-stream limit stays exceeded. A rate limit is temporary and comes with `Retry-After`.
     case "capacity_exceeded":
       return retryAfterMs !== undefined;
     default:

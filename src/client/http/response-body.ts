@@ -1,4 +1,4 @@
-/** Bodies of answers: read whole within a bound, or given up. */
+/** Reads response bodies up to a size limit, or discards them. */
 import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { MIB } from "../../lib/limits.ts";
 import { malformed } from "../core/stream-error.ts";
@@ -7,7 +7,7 @@ import { malformed } from "../core/stream-error.ts";
  * Reads the whole body, and calls `onMebibyte` after each MiB. Throws `malformed_answer` beyond `bytesMax`, and whatever the
  * network throws if the body is cut off.
  */
-export async function readWhole(response: Response, bytesMax: number, onMebibyte: () => void): Promise<Uint8Array> {
+export async function readBody(response: Response, bytesMax: number, onMebibyte: () => void): Promise<Uint8Array> {
   const reader = response.body?.getReader();
   if (reader === undefined) return EMPTY_BYTES;
   const chunks: Uint8Array[] = [];
@@ -18,15 +18,15 @@ export async function readWhole(response: Response, bytesMax: number, onMebibyte
     if ((size % MIB) + value.length >= MIB) onMebibyte();
     size += value.length;
     if (size > bytesMax) {
-      giveUp(reader.cancel());
-      throw malformed(`the answer has more than ${bytesMax} bytes, which is what the client takes`);
+      ignoreFailure(reader.cancel());
+      throw malformed(`the response exceeds the client's limit of ${bytesMax} bytes`);
     }
     chunks.push(value);
   }
 }
 
-/** The beginning of a body, as text for a person. */
-export async function readBeginning(response: Response, bytesMax: number): Promise<string> {
+/** Reads the start of a body as text, for use in an error message. */
+export async function readBodyPrefix(response: Response, bytesMax: number): Promise<string> {
   const reader = response.body?.getReader();
   if (reader === undefined) return "";
   const decoder = new TextDecoder();
@@ -37,16 +37,16 @@ export async function readBeginning(response: Response, bytesMax: number): Promi
     size += value.length;
     text += decoder.decode(value, { stream: true });
   }
-  giveUp(reader.cancel());
+  ignoreFailure(reader.cancel());
   return text;
 }
 
-/** Lets the connection go of a body that nobody reads. */
+/** Cancels an unread body to release its connection. */
 export function discard(response: Response): void {
-  if (response.body !== null) giveUp(response.body.cancel());
+  if (response.body !== null) ignoreFailure(response.body.cancel());
 }
 
-/** What is given up may fail as it likes. */
-function giveUp(cancelled: Promise<void>): void {
+/** The body is no longer needed, so a failure to cancel it does not matter. */
+function ignoreFailure(cancelled: Promise<void>): void {
   cancelled.catch(() => undefined);
 }

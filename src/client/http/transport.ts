@@ -1,72 +1,71 @@
 /**
- * HTTP as both protocols use it: one attempt with its redirects, and attempts in a row.
+ * The HTTP layer of both protocols: single attempts, redirects and retries.
  *
- * - A redirect of a cluster leads to the owner of the stream. `307` and `308` are followed here and not by `fetch`,
- *   which drops the credential on the way to another origin; at most `CLIENT_HOPS_MAX` hops.
- * - Only requests that can be repeated without harm are repeated. To any other the answer that did not come is an
- *   `unknown_outcome`.
+ * - A cluster redirects to the stream's owner. This file follows `307` and `308` itself, up to `CLIENT_HOPS_MAX` times, because
+ *   `fetch` drops the token on a cross-origin redirect.
+ * - Only idempotent requests are retried. For any other request, a lost response is an `unknown_outcome`.
  */
 import { KIB } from "../../lib/limits.ts";
 import { hideSecretsOfAddress } from "../../lib/plain-text.ts";
 import { Deadline, TimedOut } from "../core/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
-import { CLIENT_ANSWER_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
+import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
 import type { ClientOptions } from "../core/options.ts";
 import { RetryBudget, type RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
-import { discard, readBeginning, readWhole } from "./response-body.ts";
+import { discard, readBody, readBodyPrefix } from "./response-body.ts";
 
-/** Hops of one request over `307` and `308`. */
+/** Maximum number of `307` and `308` redirects per request. */
 const CLIENT_HOPS_MAX = 5;
-/** What is read of the body of an error answer. */
+/** How much of an error response's body is read. */
 const CLIENT_ERROR_BYTES_MAX = 64 * KIB;
 
 export interface HttpRequest {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
-  /** Below the client's address, with its query. */
+  /** Path and query, relative to the client's URL. */
   readonly path: string;
   readonly headers?: Readonly<Record<string, string | undefined>>;
   readonly body?: Uint8Array<ArrayBuffer> | undefined;
-  /** Repeating it does no harm, whatever became of it before. */
+  /** True if the request is idempotent, and so safe to retry. */
   readonly isRepeatable: boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A success, read whole. */
-export interface HttpAnswer {
+/** A successful response with its complete body. */
+export interface HttpResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly body: Uint8Array;
 }
 
-/** A success whose body is still to come. */
-export interface OpenAnswer {
+/** A successful response whose body is read incrementally. */
+export interface StreamingResponse {
   readonly headers: Headers;
-  /** The next bytes; null at the end. Rejects if the connection breaks or is silent for too long. */
+  /** Returns the next chunk, or null at the end. Rejects if the connection breaks or is silent for too long. */
   read(): Promise<Uint8Array | null>;
-  /** Ends the connection. */
+  /** Closes the connection. */
   close(): void;
 }
 
-/** An answer that is no success, for the protocol to make an error of. */
+/** An error response, which each protocol converts to a `StreamError`. */
 export interface Refusal {
   readonly request: HttpRequest;
   readonly status: number;
   readonly headers: Headers;
-  /** The beginning of its body. */
+  /** The start of the body. */
   readonly text: string;
-  /** What `Retry-After` asks for. */
+  /** The delay requested by `Retry-After`. */
   readonly retryAfterMs: number | undefined;
 }
 
 const REDIRECTS: readonly number[] = [307, 308];
-/** Behind a redirect from one foreign origin to another, a browser says that a page comes from the origin `null` (Fetch standard). */
-const REDIRECT_ADVICE = "behind a redirect, which a web page may follow only to a server with --cors-origin '*'";
+/** After a redirect between two other origins, a browser sends `Origin: null` (Fetch standard). */
+const REDIRECT_ADVICE = "after a redirect; a web page can follow it only to a server started with --cors-origin '*'";
 
 export class Transport {
-  /** Without a slash at its end. */
+  /** The base URL, without a trailing slash. */
   readonly #base: string;
-  /** Path of the base: what stands before every name. */
+  /** The path of the base URL, which precedes every stream name. */
   readonly prefix: string;
   readonly seams: ClientSeams;
   readonly retry: RetryOptions;
@@ -74,9 +73,9 @@ export class Transport {
   readonly #token: string | null;
   readonly #timeoutMs: number;
   readonly #silenceMs: number;
-  readonly #toError: (refusal: Refusal) => StreamError;
+  readonly #toError: (response: Refusal) => StreamError;
 
-  constructor(options: ClientOptions, toError: (refusal: Refusal) => StreamError) {
+  constructor(options: ClientOptions, toError: (response: Refusal) => StreamError) {
     const url = parseAddress(options.url);
     this.prefix = url.pathname.replace(/\/+$/, "");
     this.#base = url.origin + this.prefix;
@@ -89,12 +88,12 @@ export class Transport {
     this.#toError = toError;
   }
 
-  /** Attempts until one succeeds, if the request is repeatable. */
-  request(request: HttpRequest): Promise<HttpAnswer> {
+  /** Sends a request, with retries if it is idempotent. */
+  request(request: HttpRequest): Promise<HttpResponse> {
     return request.isRepeatable ? this.repeat(() => this.attempt(request), request.signal) : this.attempt(request);
   }
 
-  /** Attempts until one succeeds. */
+  /** Calls `attempt` until it succeeds or the retry limits are reached. */
   async repeat<T>(attempt: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     const budget = this.budget();
     for (;;) {
@@ -110,15 +109,15 @@ export class Transport {
     return new RetryBudget({ ...this.retry, ...options }, this.seams);
   }
 
-  /** One attempt. Throws `StreamError`, or the reason of the request's signal. */
-  async attempt(request: HttpRequest): Promise<HttpAnswer> {
+  /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
+  async attempt(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: string[] = [];
     deadline.set(this.#timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
       // A large page on a slow link would otherwise time out on every attempt.
-      const body = await readWhole(response, CLIENT_ANSWER_BYTES_MAX, () => deadline.set(this.#timeoutMs));
+      const body = await readBody(response, CLIENT_RESPONSE_BYTES_MAX, () => deadline.set(this.#timeoutMs));
       return { status: response.status, headers: response.headers, body };
     } catch (error) {
       throw this.#failure(error, request, deadline, trail);
@@ -127,8 +126,8 @@ export class Transport {
     }
   }
 
-  /** One attempt whose answer is read as it comes. */
-  async open(request: HttpRequest): Promise<OpenAnswer> {
+  /** Makes one attempt and returns the body as a stream. */
+  async open(request: HttpRequest): Promise<StreamingResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: string[] = [];
     deadline.set(this.#timeoutMs);
@@ -145,7 +144,7 @@ export class Transport {
           } catch (error) {
             throw this.#failure(error, request, deadline, trail);
           } finally {
-            // What the reader does with it takes as long as it takes.
+            // The time that the caller spends on a chunk does not count as silence.
             deadline.clear();
           }
         },
@@ -157,7 +156,7 @@ export class Transport {
     }
   }
 
-  /** The answer behind all redirects; throws if it is no success. Each address that is asked is added to `trail`. */
+  /** Follows redirects and returns the final response, or throws if it is an error. Adds each requested URL to `trail`. */
   async #send(request: HttpRequest, signal: AbortSignal, trail: string[]): Promise<Response> {
     const hops: string[] = [];
     let url = this.#base + request.path;
@@ -179,7 +178,7 @@ export class Transport {
     const init = { method, headers, signal, ...(body === undefined ? {} : { body }) };
     const response = await this.#fetch(url, { ...init, redirect: "manual" });
     if (response.type !== "opaqueredirect") return response;
-    // A browser shows nothing of a redirect that it does not follow; nothing was done by it, so it may be sent again.
+    // Browsers hide the target of a redirect that they do not follow. The redirected request had no effect, so it is safe to resend.
     return this.#fetch(url, { ...init, redirect: "follow" }).catch((error: unknown) => {
       throw new Error(`${error instanceof Error ? error.message : String(error)}, ${REDIRECT_ADVICE}`, { cause: error });
     });
@@ -196,22 +195,22 @@ export class Transport {
     return headers;
   }
 
-  /** Where to send the request next; null: the answer is final. */
+  /** Returns the URL to request next, or null if the response is final. */
   #nextHop(response: Response, url: string, hops: readonly string[]): string | null {
-    // Followed by the browser, which kept the credential from another origin: it is sent there by us.
+    // The browser followed a cross-origin redirect and dropped the token, so resend the request there with it.
     if (response.redirected && response.status === 401 && this.#token !== null && response.url !== url) {
       return this.#checkHop(response.url, url, hops);
     }
     if (!REDIRECTS.includes(response.status)) return null;
     const location = response.headers.get("location");
-    if (location === null) throw redirectError(`a ${response.status} of ${url} without Location`, hops);
+    if (location === null) throw redirectError(`${url} returned ${response.status} without a Location header`, hops);
     return this.#checkHop(location, url, hops);
   }
 
   #checkHop(location: string, url: string, hops: readonly string[]): string {
     const next = URL.canParse(location, url) ? new URL(location, url) : null;
     if (next === null || !isServerUrl(next)) {
-      throw redirectError(`a redirect of ${url} to ${hideSecretsOfAddress(location)}, which is no address of a server`, hops);
+      throw redirectError(`${url} redirected to ${hideSecretsOfAddress(location)}, which is not a valid server URL`, hops);
     }
     if (this.#token !== null && url.startsWith("https:") && next.protocol === "http:") {
       throw redirectError(`a redirect of ${url} to ${next.href} would send the token in clear text`, hops);
@@ -221,26 +220,26 @@ export class Transport {
 
   async #checked(response: Response, request: HttpRequest): Promise<Response> {
     if (response.ok) return response;
-    const text = await readBeginning(response, CLIENT_ERROR_BYTES_MAX);
+    const text = await readBodyPrefix(response, CLIENT_ERROR_BYTES_MAX);
     const retryAfterMs = parseRetryAfter(response.headers.get("retry-after"), this.seams.clock.nowMs());
     throw this.#toError({ request, status: response.status, headers: response.headers, text, retryAfterMs });
   }
 
-  /** What `fetch` or a body threw, as our error; the caller's own abort stays what it is. */
+  /** Converts a failure of `fetch` or of reading the body to a `StreamError`. If the caller aborted, returns the abort reason. */
   #failure(error: unknown, request: HttpRequest, deadline: Deadline, trail: readonly string[]): unknown {
     if (request.signal?.aborted) return request.signal.reason;
     if (error instanceof StreamError) return error;
     const hops = trail.slice(0, -1);
-    const what = `${request.method} ${trail.at(-1)}${hops.length === 0 ? "" : ` (by way of ${hops.join(", ")})`}`;
-    const cause = deadline.isExpired ? new TimedOut("no answer in time", { cause: error }) : error;
-    const how = cause instanceof Error ? cause.message : String(cause);
+    const target = `${request.method} ${trail.at(-1)}${hops.length === 0 ? "" : ` (via ${hops.join(", ")})`}`;
+    const cause = deadline.isExpired ? new TimedOut("timed out waiting for a response", { cause: error }) : error;
+    const reason = cause instanceof Error ? cause.message : String(cause);
     const isSent = !isNeverSent(error, request);
     if (request.isRepeatable || !isSent) {
       const isOutcomeUnknown = !isRead(request) && isSent;
-      return new StreamError("transport", `${what}: ${how}`, { isRetryable: true, isOutcomeUnknown, cause });
+      return new StreamError("transport", `${target}: ${reason}`, { isRetryable: true, isOutcomeUnknown, cause });
     }
-    const advice = "whether it took effect is not known; use a producer where a repeat must do no harm";
-    return new StreamError("unknown_outcome", `${what}: ${how}; ${advice}`, { isOutcomeUnknown: true, cause });
+    const advice = "the request may or may not have taken effect; use a producer to make retries safe";
+    return new StreamError("unknown_outcome", `${target}: ${reason}; ${advice}`, { isOutcomeUnknown: true, cause });
   }
 }
 
@@ -253,7 +252,7 @@ function parseAddress(text: string): URL {
   if (url !== null && isServerUrl(url) && url.search === "") return url;
   throw new StreamError(
     "bad_request",
-    `${JSON.stringify(hideSecretsOfAddress(text))} is no address of a server, as http://127.0.0.1:4437 is one`,
+    `invalid server URL ${JSON.stringify(hideSecretsOfAddress(text))}: expected a URL such as http://127.0.0.1:4437`,
   );
 }
 
@@ -262,12 +261,13 @@ function isServerUrl({ protocol, username, password }: URL): boolean {
 }
 
 function redirectError(message: string, hops: readonly string[]): StreamError {
-  return new StreamError("redirect", hops.length === 0 ? message : `${message} (by way of ${hops.join(", ")})`, { facts: { hops } });
+  return new StreamError("redirect", hops.length === 0 ? message : `${message} (via ${hops.join(", ")})`, { facts: { hops } });
 }
 
 /**
- * The connection was refused, so that nothing was sent: Node (by `cause`) and Bun (by the error itself) tell, browsers do not.
- * Where a kept connection breaks, Bun sends what is idempotent once more by itself, and tells of that attempt alone.
+ * Returns true if the connection was refused, so nothing was sent. Node reports this in `cause` and Bun in the error itself;
+ * browsers do not report it. Bun's report is trusted only for POST: when a keep-alive connection breaks, Bun resends idempotent
+ * requests by itself and reports only the second attempt.
  */
 function isNeverSent(error: unknown, { method }: HttpRequest): boolean {
   if (!(error instanceof Error)) return false;
@@ -278,7 +278,7 @@ function codeOf(error: unknown): unknown {
   return typeof error === "object" && error !== null && "code" in error ? error.code : null;
 }
 
-/** Seconds, or a date (RFC 9110, 10.2.3); undefined where it is absent or neither. */
+/** Parses seconds or a date (RFC 9110, section 10.2.3). Returns undefined if the header is absent or invalid. */
 function parseRetryAfter(text: string | null, nowMs: number): number | undefined {
   if (text === null) return undefined;
   if (/^\d{1,9}$/.test(text.trim())) return Number(text) * 1000;

@@ -1,11 +1,11 @@
 /**
- * The loop of a live read: pages up to the tail, then whatever comes, by long poll or by an event stream.
+ * The live read loop: reads pages up to the tail, then waits for new ones by long poll or event stream.
  *
- * - A page is given on once, in order: the position moves with the page that is given, and a broken connection, a
- *   restarted server or an event that was cut is read again from that position.
- * - One page is held at a time. The next one is asked for when the consumer asks, so a slow consumer holds back the
- *   server, and costs one page of memory.
- * - An outage is bounded by a `RetryBudget`; any page ends it.
+ * - Each page is yielded once, in order. The position advances only with a complete page, so the read resumes from there after a
+ *   broken connection, a server restart or a truncated event.
+ * - One page is held at a time, and the next is fetched on demand. A slow consumer therefore applies backpressure and costs one
+ *   page of memory.
+ * - A `RetryBudget` limits each outage, and resets on progress.
  */
 import { backOffMs } from "../../lib/async/backoff.ts";
 import { TimedOut } from "../core/deadline.ts";
@@ -16,23 +16,23 @@ import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { FollowOptions, From, Page, PageReadOptions } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 
-/** Live answers that are empty and end sooner than this are followed by a pause. */
-const CLIENT_QUICK_ANSWER_MS = 500;
-/** A live read that asked for nothing this long looks first whether the stream is still the same. */
-const CLIENT_UNWATCHED_MS = 1000;
+/** An empty live response that ends sooner than this is followed by a backoff delay. */
+const QUICK_RESPONSE_MS = 500;
+/** After this long without a request, the reader first checks that the stream was not recreated. */
+const RECHECK_AFTER_IDLE_MS = 1000;
 
-/** A protocol, as this loop needs it. Each call is one attempt. */
+/** The protocol-specific reads that the loop uses. Each call makes one attempt. */
 export interface LiveSource<Position, SomePage extends Page<Position>> {
   readonly isEmpty: (page: SomePage) => boolean;
   readPage(from: From<Position>, signal: AbortSignal | undefined): Promise<SomePage>;
-  /** Waits for a page; an empty one at the server's time-out. */
+  /** Waits for a page. Returns an empty one when the server's long poll times out. */
   longPoll(from: Position, signal: AbortSignal | undefined): Promise<SomePage>;
   openEvents(from: Position, signal: AbortSignal | undefined): Promise<PageEvents<SomePage>>;
 }
 
 /** An open event stream. */
 export interface PageEvents<SomePage> {
-  /** The next page; null: the server ended the stream, without telling that it is closed. */
+  /** Returns the next page, or null if the server ended the response without reporting the stream as closed. */
   next(): Promise<SomePage | null>;
   close(): void;
 }
@@ -47,7 +47,7 @@ export async function* followPages<Position extends string | number, SomePage ex
     for (;;) {
       const page = await reader.next();
       const isOver = page.isEnd || (options.live === "off" && page.isUpToDate);
-      if (reader.tellsSomething(page)) yield page;
+      if (reader.shouldYield(page)) yield page;
       if (isOver) return;
     }
   } finally {
@@ -55,7 +55,7 @@ export async function* followPages<Position extends string | number, SomePage ex
   }
 }
 
-/** One page; with `wait` one that is waited for. */
+/** Reads one page. With `wait`, waits at the tail for new records. */
 export function readOnePage<Position extends string | number, SomePage extends Page<Position>>(
   transport: Transport,
   source: LiveSource<Position, SomePage>,
@@ -64,13 +64,16 @@ export function readOnePage<Position extends string | number, SomePage extends P
   if (!wait) return transport.repeat(() => source.readPage(from, signal), signal);
   if (from === "start" || from === "tail") {
     return Promise.reject(
-      new StreamError("bad_request", `a read that waits needs a position, not "${from}"; take the next of a page, or the tail`),
+      new StreamError("bad_request", `a read with wait needs a position, not "${from}"; pass page.next or the tail returned by head()`),
     );
   }
   return transport.repeat(() => waitForPage(source, from, signal), signal);
 }
 
-/** A server may let a read wait longer than a request may take here: then a plain read tells what came, mostly nothing. */
+/**
+ * Long-polls for a page. The server may wait longer than the client's timeout; in that case a plain read returns what arrived,
+ * usually nothing.
+ */
 async function waitForPage<Position extends string | number, SomePage extends Page<Position>>(
   source: LiveSource<Position, SomePage>,
   from: Position,
@@ -91,17 +94,17 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
   readonly #signal: AbortSignal | undefined;
   readonly #budget: RetryBudget;
   #from: From<Position>;
-  /** Where the tail was reached and live reads go on; null: catch up first. */
+  /** The position from which live reads continue, or null if the reader must catch up first. */
   #liveFrom: Position | null = null;
   #events: PageEvents<SomePage> | null = null;
-  /** When the last page of a read or long poll came. */
-  #answeredMs = 0;
-  /** When the live answer under way was asked for; null: none is. */
-  #askedMs: number | null = null;
-  /** The event stream gave records. */
+  /** When the last plain read or long poll returned. */
+  #respondedMs = 0;
+  /** When the live request in flight started, or null if there is none. */
+  #requestedMs: number | null = null;
+  /** True if the current event stream has delivered records. */
   #hasData = false;
-  /** Live answers in a row that ended at once, with nothing. */
-  #quickAnswers = 0;
+  /** Number of consecutive live responses that ended quickly and were empty. */
+  #quickResponses = 0;
   #wasUpToDate = false;
 
   constructor(transport: Transport, source: LiveSource<Position, SomePage>, options: FollowOptions<Position>) {
@@ -113,7 +116,7 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
     this.#from = options.from ?? "start";
   }
 
-  /** The next page, also an empty one, however many attempts it takes. */
+  /** Returns the next page, which may be empty, retrying as needed. */
   async next(): Promise<SomePage> {
     for (;;) {
       this.#signal?.throwIfAborted();
@@ -121,14 +124,14 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
         const page = await this.#attempt();
         if (page === null) continue;
         if (!this.#source.isEmpty(page) || this.#isSteady()) this.#budget.reset();
-        // Over Durable Streams the answer for "tail" does not tell which stream it is of (10.1): the next plain read does.
-        const isNameless = this.#from === "tail" && page.streamTag === null;
+        // A Durable Streams response for "tail" has no stream tag, so do one more plain read to get it.
+        const isUntagged = this.#from === "tail" && page.streamTag === null;
         this.#from = page.next;
-        this.#liveFrom = page.isUpToDate && !isNameless ? page.next : null;
+        this.#liveFrom = page.isUpToDate && !isUntagged ? page.next : null;
         return page;
       } catch (error) {
         if (this.#isSteady()) this.#budget.reset();
-        // The plain read that follows is told what is wrong, if something is: an event stream just ends.
+        // Fall back to a plain read, which reports the error if there is one. An event stream would just end.
         this.#liveFrom = null;
         this.close();
         await this.#budget.again(error, this.#signal);
@@ -136,8 +139,8 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
     }
   }
 
-  /** An empty page is worth giving on where it says that the tail, or the end, is reached. */
-  tellsSomething(page: SomePage): boolean {
+  /** Decides whether to yield a page. An empty page is yielded only to signal the tail or the end of the stream. */
+  shouldYield(page: SomePage): boolean {
     const isNews = !this.#source.isEmpty(page) || page.isEnd || (page.isUpToDate && !this.#wasUpToDate);
     if (isNews) this.#wasUpToDate = page.isUpToDate;
     return isNews;
@@ -146,36 +149,36 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
   close(): void {
     this.#events?.close();
     this.#events = null;
-    this.#askedMs = null;
+    this.#requestedMs = null;
   }
 
-  /** A live answer that stood for a while is no part of an outage, also where it brought nothing. */
+  /** A live response that stayed open for a while shows that the server is up, even if it was empty. */
   #isSteady(): boolean {
-    return this.#askedMs !== null && this.#nowMs() - this.#askedMs >= CLIENT_QUICK_ANSWER_MS;
+    return this.#requestedMs !== null && this.#nowMs() - this.#requestedMs >= QUICK_RESPONSE_MS;
   }
 
   #nowMs(): number {
     return this.#transport.seams.clock.monotonicMs();
   }
 
-  /** Null: nothing came; ask again. */
+  /** Returns null if no page arrived and the caller should try again. */
   #attempt(): Promise<SomePage | null> {
     if (this.#events !== null) return this.#nextEvent(this.#events);
-    // A live answer does not tell whether the stream was made anew while nothing was asked for: a plain read does.
-    const isWatched = this.#nowMs() - this.#answeredMs < CLIENT_UNWATCHED_MS;
-    if (this.#liveFrom === null || !isWatched) return this.#answered(this.#source.readPage(this.#from, this.#signal));
-    this.#askedMs = this.#nowMs();
+    // The stream may have been recreated while no request was open. Only a plain read reveals that.
+    const isRecent = this.#nowMs() - this.#respondedMs < RECHECK_AFTER_IDLE_MS;
+    if (this.#liveFrom === null || !isRecent) return this.#timestamped(this.#source.readPage(this.#from, this.#signal));
+    this.#requestedMs = this.#nowMs();
     return this.#live === "sse" ? this.#follow(this.#liveFrom) : this.#poll(this.#liveFrom);
   }
 
-  async #answered(answer: Promise<SomePage>): Promise<SomePage> {
-    const page = await answer;
-    this.#answeredMs = this.#nowMs();
+  async #timestamped(response: Promise<SomePage>): Promise<SomePage> {
+    const page = await response;
+    this.#respondedMs = this.#nowMs();
     return page;
   }
 
   async #poll(from: Position): Promise<SomePage> {
-    const page = await this.#answered(waitForPage(this.#source, from, this.#signal));
+    const page = await this.#timestamped(waitForPage(this.#source, from, this.#signal));
     await this.#slowDown(this.#source.isEmpty(page) && !page.isEnd);
     return page;
   }
@@ -193,19 +196,19 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
       return page;
     }
     if (this.#isSteady()) this.#budget.reset();
-    // So it ends also where the position is none any more, and where its stream was deleted. A plain read tells.
+    // An event stream also ends if the position is no longer valid or the stream was deleted. A plain read reports which.
     this.#liveFrom = null;
     await this.#slowDown(!this.#hasData);
     this.close();
     return null;
   }
 
-  /** A server, or a proxy, that ends live answers at once and with nothing must not be asked again without a pause. */
+  /** Backs off if a server or proxy keeps ending live responses immediately and without data. */
   async #slowDown(isEmpty: boolean): Promise<void> {
     const isQuick = isEmpty && !this.#isSteady();
-    this.#quickAnswers = isQuick ? this.#quickAnswers + 1 : 0;
+    this.#quickResponses = isQuick ? this.#quickResponses + 1 : 0;
     if (!isQuick) return;
     const { clock, random } = this.#transport.seams;
-    await pause(clock, backOffMs(random, this.#quickAnswers, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_MS_MAX), this.#signal);
+    await pause(clock, backOffMs(random, this.#quickResponses, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_MS_MAX), this.#signal);
   }
 }

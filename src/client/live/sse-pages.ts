@@ -1,31 +1,31 @@
-/** Pages of an event stream: a `control` event, and the `data` event before it if there is one. */
+/** Assembles pages from an event stream. A page is a `control` event and the `data` event before it, if any. */
 
-import type { OpenAnswer } from "../http/transport.ts";
+import type { StreamingResponse } from "../http/transport.ts";
 import type { PageEvents } from "./live-reader.ts";
 import type { SseEvent, SseParser } from "./sse-parser.ts";
 
 export const EVENT_STREAM = { accept: "text/event-stream" } as const;
 
 export class SsePages<SomePage> implements PageEvents<SomePage> {
-  readonly #answer: OpenAnswer;
+  readonly #response: StreamingResponse;
   readonly #parser: SseParser;
   readonly #toPage: (data: SseEvent | null, control: SseEvent) => SomePage;
-  /** Parsed and not given on: at most what one chunk of the network completed. */
+  /** Events parsed but not yet consumed: at most those that one network chunk completed. */
   #events: SseEvent[] = [];
   #data: SseEvent | null = null;
 
-  constructor(answer: OpenAnswer, parser: SseParser, toPage: (data: SseEvent | null, control: SseEvent) => SomePage) {
-    this.#answer = answer;
+  constructor(response: StreamingResponse, parser: SseParser, toPage: (data: SseEvent | null, control: SseEvent) => SomePage) {
+    this.#response = response;
     this.#parser = parser;
     this.#toPage = toPage;
   }
 
-  /** Data whose control event never came is dropped: only the control event tells where the reader stands then. */
+  /** Drops data whose control event never arrived, because only the control event gives the position after it. */
   async next(): Promise<SomePage | null> {
     for (;;) {
       const event = this.#events.shift();
       if (event === undefined) {
-        const chunk = await this.#answer.read();
+        const chunk = await this.#response.read();
         if (chunk === null) return null;
         this.#events = this.#parser.push(chunk);
       } else if (event.name === "data") {
@@ -39,6 +39,6 @@ export class SsePages<SomePage> implements PageEvents<SomePage> {
   }
 
   close(): void {
-    this.#answer.close();
+    this.#response.close();
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html), from bytes to events whose data
- * stay bytes: what is not UTF-8 in a stream's records arrives as it was sent.
+ * A parser for server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html). Event data stays in bytes, so
+ * records that are not valid UTF-8 arrive unchanged.
  */
 import { ByteWriter } from "../../lib/bytes.ts";
 import { MIB } from "../../lib/limits.ts";
@@ -10,9 +10,9 @@ import { StreamError } from "../core/stream-error.ts";
 const CLIENT_EVENT_BYTES_MAX = 64 * MIB;
 
 export interface SseEvent {
-  /** `message` where the event has no name. */
+  /** `message` if the event has no name. */
   readonly name: string;
-  /** Its lines, joined by LF. */
+  /** The data lines, joined by LF. */
   readonly data: Uint8Array;
 }
 
@@ -21,31 +21,31 @@ const CR = 0x0d;
 const COLON = 0x3a;
 const DATA = [0x64, 0x61, 0x74, 0x61] as const;
 const SPACE = 0x20;
-/** A buffer that a large event grew is not kept beyond this. */
-const KEPT_BUFFER_BYTES = 1024 * 1024;
+/** A buffer that grew beyond this size is released instead of reused. */
+const REUSED_BUFFER_BYTES_MAX = 1024 * 1024;
 
 export class SseParser {
   #line = new ByteWriter();
   #data = new ByteWriter();
   #dataLines = 0;
   #name = "";
-  /** The last chunk ended with a CR: an LF that follows belongs to it. */
-  #isBehindCr = false;
+  /** True if the last chunk ended with CR, so a following LF is part of the same line ending. */
+  #isAfterCr = false;
   readonly #decoder = new TextDecoder();
 
   constructor(readonly eventBytesMax = CLIENT_EVENT_BYTES_MAX) {}
 
-  /** Takes the next bytes; returns the events that they complete. Throws `unsupported` for an event beyond the limit. */
+  /** Consumes a chunk and returns the events that it completes. Throws `unsupported` if an event exceeds the limit. */
   push(chunk: Uint8Array): SseEvent[] {
     const events: SseEvent[] = [];
-    let lineStart = this.#isBehindCr && chunk[0] === LF ? 1 : 0;
-    if (chunk.length > 0) this.#isBehindCr = false;
+    let lineStart = this.#isAfterCr && chunk[0] === LF ? 1 : 0;
+    if (chunk.length > 0) this.#isAfterCr = false;
     for (let at = lineStart; at < chunk.length; at++) {
       const byte = chunk[at];
       if (byte !== LF && byte !== CR) continue;
       this.#endLine(chunk, lineStart, at, events);
       if (byte === CR && chunk[at + 1] === LF) at += 1;
-      else if (byte === CR && at + 1 === chunk.length) this.#isBehindCr = true;
+      else if (byte === CR && at + 1 === chunk.length) this.#isAfterCr = true;
       lineStart = at + 1;
     }
     this.#grow(this.#line, chunk, lineStart, chunk.length);
@@ -54,7 +54,7 @@ export class SseParser {
 
   #endLine(chunk: Uint8Array, from: number, to: number, events: SseEvent[]): void {
     if (this.#line.length === 0) {
-      // Most lines are whole in their chunk and need no copy.
+      // Most lines lie within one chunk and need no copy.
       this.#takeLine(chunk, from, to, events);
     } else {
       this.#grow(this.#line, chunk, from, to);
@@ -75,7 +75,7 @@ export class SseParser {
     this.#dataLines += 1;
   }
 
-  /** Any but data. */
+  /** Handles any field other than `data`. */
   #takeField(line: string): void {
     const event = /^event(?:: ?(.*))?$/s.exec(line);
     if (event !== null) this.#name = event[1] ?? "";
@@ -92,7 +92,7 @@ export class SseParser {
     if (buffer.length + to - from > this.eventBytesMax) {
       throw new StreamError("unsupported", `an event has more than ${this.eventBytesMax} bytes; follow this stream by long poll`);
     }
-    // A record may be millions of empty lines, and a view of each takes far longer than its bytes.
+    // A record may consist of millions of empty lines, and creating a view for each would be slow.
     if (from < to) buffer.bytes(bytes.subarray(from, to));
   }
 }
@@ -104,7 +104,7 @@ function isData(bytes: Uint8Array, from: number, to: number): boolean {
 }
 
 function emptied(buffer: ByteWriter): ByteWriter {
-  if (buffer.buffer.length > KEPT_BUFFER_BYTES) return new ByteWriter();
+  if (buffer.buffer.length > REUSED_BUFFER_BYTES_MAX) return new ByteWriter();
   buffer.length = 0;
   return buffer;
 }

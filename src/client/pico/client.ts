@@ -1,4 +1,4 @@
-/** Client of the Pico protocol: streams by name, and the list of them. */
+/** The Pico protocol client: opens streams by name and lists them. */
 import type { CallOptions, ClientOptions } from "../core/options.ts";
 import { normalizeName, queryOf } from "../core/stream-path.ts";
 import { Transport } from "../http/transport.ts";
@@ -7,16 +7,16 @@ import { type PicoListItem, type PicoListPage, readListPage } from "./list.ts";
 import { PicoStream } from "./stream.ts";
 
 export interface PicoListOptions extends CallOptions {
-  /** Plain beginning of the names, with its slash. @default "/" */
+  /** Lists only names that start with this literal prefix, including the leading slash. @default "/" */
   readonly prefix?: string;
-  /** Streams of one page, 1 to 10,000. @default 1000 */
+  /** Streams per page, 1 to 10,000. @default 1000 */
   readonly pageSize?: number;
-  /** Begins behind this name. */
+  /** Starts the list after this name. */
   readonly after?: string;
 }
 
 /**
- * Streams of a server over its Pico listener. Holds no connection and needs no close.
+ * A client for a server's Pico listener. It holds no connection, so there is nothing to close.
  *
  * @example
  * ```ts
@@ -33,17 +33,20 @@ export interface PicoListOptions extends CallOptions {
 export class PicoClient {
   readonly #transport: Transport;
 
-  /** Throws `bad_request` for an address that is none. */
+  /** Throws `bad_request` if `url` is invalid. */
   constructor(options: ClientOptions) {
     this.#transport = new Transport(options, picoError);
   }
 
-  /** A handle; nothing is sent. A slash is put before a name without one. Throws `bad_request` for what cannot be a name. */
+  /**
+   * Returns a handle without sending a request. Adds a leading slash if the name has none. Throws `bad_request` if the name is
+   * invalid.
+   */
   stream(name: string): PicoStream {
     return new PicoStream(this.#transport, normalizeName(name));
   }
 
-  /** All streams whose name begins with the prefix, in byte order, a page at a time as the consumer asks. */
+  /** Yields all streams whose names start with the prefix, in byte order. Pages are fetched on demand. */
   async *list(options: PicoListOptions = {}): AsyncGenerator<PicoListItem, void, undefined> {
     let cursor: string | undefined;
     do {
@@ -53,11 +56,11 @@ export class PicoClient {
     } while (cursor !== undefined);
   }
 
-  /** One page of the list. `cursor`: the `next` of the page before. */
+  /** Returns one page of the list. To continue, pass the previous page's `next` as `cursor`. */
   async listPage(options: PicoListOptions & { readonly cursor?: string } = {}): Promise<PicoListPage> {
     const { prefix, pageSize, after, cursor, signal } = options;
     const query = queryOf({ prefix, limit: pageSize, cursor, start_after: cursor === undefined ? after : undefined });
-    const answer = await this.#transport.request({ method: "GET", path: `/${query}`, isRepeatable: true, signal });
-    return readListPage(answer.body);
+    const response = await this.#transport.request({ method: "GET", path: `/${query}`, isRepeatable: true, signal });
+    return readListPage(response.body);
   }
 }

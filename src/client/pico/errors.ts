@@ -1,11 +1,11 @@
-/** Errors of the Pico protocol (Pico 2): a JSON object, facts in headers, and some without a body. */
+/** Parses Pico error responses: a JSON body, which some errors lack, and details in headers. */
 import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
-import { codeByStatus, parseErrorBody, refusalError } from "../http/error-response.ts";
+import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { tryNumber } from "../http/headers.ts";
 import type { Refusal } from "../http/transport.ts";
 
-/** Codes on the wire that keep their names. `internal` of a 413 is told by its status. */
+/** Wire codes that the client passes on unchanged. `internal` is absent because a 413 also uses it, so the status decides. */
 const WIRE_CODES: readonly string[] = [
   "bad_request",
   "schema_violation",
@@ -26,27 +26,27 @@ const WIRE_CODES: readonly string[] = [
   "unknown_outcome",
 ] satisfies StreamErrorCode[];
 
-export function picoError(refusal: Refusal): StreamError {
-  const { request, status, headers, text } = refusal;
-  // A gateway without a way to the server says 404 by itself. Every error of this protocol is `no-store`, with a body or without.
+export function picoError(response: Refusal): StreamError {
+  const { request, status, headers, text } = response;
+  // A gateway with no route to the server returns its own 404. Every Pico error has `no-store`, with or without a body.
   if (status === 404 && !headers.get("cache-control")?.includes("no-store")) {
-    const message = `${request.method} ${request.path}: answered with 404 by a gateway, or by another server than PicoMQ (no Cache-Control: no-store)`;
-    return refusalError(refusal, { code: "unavailable", wireCode: "unavailable", message, facts: {} });
+    const message = `${request.method} ${request.path}: got a 404 from a gateway or a server other than PicoMQ (no Cache-Control: no-store)`;
+    return toStreamError(response, { code: "unavailable", wireCode: "unavailable", message, facts: {} });
   }
   const body = parseErrorBody(text);
   const wireCode = typeof body.error === "string" ? body.error : codeByStatus(status);
   const code = isKnown(wireCode) ? wireCode : codeByStatus(status);
-  // A Durable Streams listener that was given by mistake explains itself in plain text.
+  // If the URL points to a Durable Streams listener by mistake, the explanation is in plain text.
   const plainText = status === 400 && headers.get("content-type")?.startsWith("text/plain") ? text.trim() : "";
   const message = typeof body.message === "string" ? body.message : plainText;
-  return refusalError(refusal, { code, wireCode, message, facts: readFacts(headers) });
+  return toStreamError(response, { code, wireCode, message, facts: readDetails(headers) });
 }
 
 function isKnown(code: string): code is StreamErrorCode {
   return WIRE_CODES.includes(code);
 }
 
-function readFacts(headers: Headers): StreamErrorFacts {
+function readDetails(headers: Headers): StreamErrorFacts {
   const facts = {
     tail: tryNumber(headers, NAMES.nextSeq),
     start: tryNumber(headers, NAMES.startSeq),

@@ -1,34 +1,34 @@
-/** The list of streams (Pico 10), as it is answered. */
+/** Parses the Pico protocol's list of streams. */
 import { parseInstant } from "../../protocol/wire/rfc3339.ts";
 import { malformed } from "../core/stream-error.ts";
 import { isObject, parseJson } from "../core/values.ts";
-import { readWhole } from "./records.ts";
+import { readInteger } from "./records.ts";
 
 export interface PicoListItem {
   readonly name: string;
   readonly contentType: string;
-  /** As the metadata knows it: a close is listed when its records are uploaded. */
+  /** True if the stream is closed. A close appears in the list only after the stream's records have been uploaded. */
   readonly isClosed: boolean;
-  /** Sliding lifetime in seconds; null: none. */
+  /** Sliding TTL in seconds, or null if there is none. */
   readonly ttlSeconds: number | null;
-  /** Milliseconds since 1970; null: none. */
+  /** Expiry time in milliseconds since 1970, or null if there is none. */
   readonly expiresAtMs: number | null;
-  /** First sequence that can be read, and the one behind the last; null where the stream is not in use on the node that answers. */
+  /** The first readable sequence number. Like `tail`, null if the stream is not in use on the responding node. */
   readonly start: number | null;
   readonly tail: number | null;
 }
 
 export interface PicoListPage {
   readonly items: readonly PicoListItem[];
-  /** Where the list goes on; null: nowhere. */
+  /** The cursor for the next page, or null on the last page. */
   readonly next: string | null;
 }
 
 /** Throws `malformed_answer`. */
 export function readListPage(body: Uint8Array): PicoListPage {
-  const answer = parseJson(new TextDecoder().decode(body));
-  if (!isObject(answer) || !Array.isArray(answer.items)) throw malformed("the answer is no list of streams");
-  return { items: answer.items.map(readItem), next: typeof answer.next === "string" ? answer.next : null };
+  const response = parseJson(new TextDecoder().decode(body));
+  if (!isObject(response) || !Array.isArray(response.items)) throw malformed("the response is not a list of streams");
+  return { items: response.items.map(readItem), next: typeof response.next === "string" ? response.next : null };
 }
 
 function readItem(item: unknown): PicoListItem {
@@ -37,10 +37,10 @@ function readItem(item: unknown): PicoListItem {
     name: item.name,
     contentType: typeof item.content_type === "string" ? item.content_type : "",
     isClosed: item.closed === true,
-    // Any u64 may be a lifetime: one beyond 2^53 s is as good as rounded.
+    // A TTL may be any u64. Rounding one above 2^53 seconds is harmless.
     ttlSeconds: typeof item.ttl === "number" ? item.ttl : null,
     expiresAtMs: typeof item.expires_at === "string" ? parseInstant(item.expires_at) : null,
-    start: item.start_seq === undefined ? null : readWhole(item, "start_seq"),
-    tail: item.next_seq === undefined ? null : readWhole(item, "next_seq"),
+    start: item.start_seq === undefined ? null : readInteger(item, "start_seq"),
+    tail: item.next_seq === undefined ? null : readInteger(item, "next_seq"),
   };
 }

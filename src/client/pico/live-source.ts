@@ -1,33 +1,33 @@
-/** Reads of the Pico protocol (Pico 7 to 9), one attempt each. */
+/** Plain, long-poll and SSE reads over the Pico protocol. Each call makes one attempt. */
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { isStreamError, malformed } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
-import type { StreamLife } from "../core/stream-identity.ts";
+import type { StreamIdentity } from "../core/stream-identity.ts";
 import { queryOf } from "../core/stream-path.ts";
 import { isObject, parseJson } from "../core/values.ts";
 import { readFlag, requireNumber } from "../http/headers.ts";
-import type { HttpAnswer, Transport } from "../http/transport.ts";
+import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
 import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
-import { type PicoRecord, readBinaryPage, readJsonPage, readWhole } from "./records.ts";
+import { type PicoRecord, readBinaryPage, readInteger, readJsonPage } from "./records.ts";
 
-/** Times that a read from the start may find it trimmed further meanwhile. */
+/** Maximum attempts for a read from the start, which may race with further trims. */
 const START_TRIES_MAX = 5;
 
 export class PicoLiveSource implements LiveSource<number, PicoPage> {
   readonly #transport: Transport;
   readonly #path: string;
   readonly #options: PicoPageOptions;
-  readonly #life: StreamLife;
+  readonly #identity: StreamIdentity;
   #cursor: string | null = null;
 
-  constructor(transport: Transport, path: string, life: StreamLife, options: PicoPageOptions) {
+  constructor(transport: Transport, path: string, identity: StreamIdentity, options: PicoPageOptions) {
     this.#transport = transport;
     this.#path = path;
-    this.#life = life;
+    this.#identity = identity;
     this.#options = options;
   }
 
@@ -54,12 +54,12 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
 
   async openEvents(from: number, signal: AbortSignal | undefined): Promise<PageEvents<PicoPage>> {
     const path = this.#path + queryOf({ seq: from, live: "sse" });
-    const answer = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
+    const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
     let position = from;
-    return new SsePages(answer, new SseParser(), (data, control) => {
+    return new SsePages(response, new SseParser(), (data, control) => {
       const page = readEvents(position, data, control);
       position = page.next;
-      return { ...page, streamTag: this.#life.tag };
+      return { ...page, streamTag: this.#identity.tag };
     });
   }
 
@@ -70,33 +70,33 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
   ): Promise<PicoPage> {
     const { recordsMax, bytesMax } = this.#options;
     const path = this.#path + queryOf({ ...parameters, format: "binary", count: recordsMax, bytes: bytesMax });
-    const answer = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
-    this.#cursor = answer.headers.get(NAMES.cursor) ?? this.#cursor;
-    this.#life.note(answer.headers);
-    return { ...readPage(answer, from), streamTag: this.#life.tag };
+    const response = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
+    this.#cursor = response.headers.get(NAMES.cursor) ?? this.#cursor;
+    this.#identity.note(response.headers);
+    return { ...readPage(response, from), streamTag: this.#identity.tag };
   }
 }
 
-type AnyPage = Omit<PicoPage, "streamTag">;
+type UntaggedPage = Omit<PicoPage, "streamTag">;
 
-function readPage({ status, headers, body }: HttpAnswer, from: number | "tail"): AnyPage {
+function readPage({ status, headers, body }: HttpResponse, from: number | "tail"): UntaggedPage {
   const next = requireNumber(headers, NAMES.nextSeq);
   const records = status === 204 ? [] : readBinaryPage(body);
-  checkRun(records, from === "tail" ? next : from, next);
+  checkContiguous(records, from === "tail" ? next : from, next);
   return { records, next, isUpToDate: readFlag(headers, NAMES.upToDate), isEnd: readFlag(headers, NAMES.closed) };
 }
 
-function readEvents(from: number, data: SseEvent | null, control: SseEvent): AnyPage {
-  const told = parseJson(utf8Decoder.decode(control.data));
-  if (!isObject(told)) throw malformed("a control event is no object");
-  const next = readWhole(told, "next_seq");
+function readEvents(from: number, data: SseEvent | null, control: SseEvent): UntaggedPage {
+  const fields = parseJson(utf8Decoder.decode(control.data));
+  if (!isObject(fields)) throw malformed("a control event is not a JSON object");
+  const next = readInteger(fields, "next_seq");
   const records = data === null ? [] : readJsonPage(utf8Decoder.decode(data.data));
-  checkRun(records, from, next);
-  return { records, next, isUpToDate: told.up_to_date === true, isEnd: told.closed === true };
+  checkContiguous(records, from, next);
+  return { records, next, isUpToDate: fields.up_to_date === true, isEnd: fields.closed === true };
 }
 
-/** Records are those from `from` up to `next`, all of them: anything else would be a loss or a repeat that nobody sees. */
-function checkRun(records: readonly PicoRecord[], from: number, next: number): void {
-  const isRun = records.every(({ seq }, index) => seq === from + index) && next === from + records.length;
-  if (!isRun) throw malformed(`the page from ${from} on does not hold the records up to ${next} in order`);
+/** Checks that the page holds exactly the records from `from` up to `next`. Anything else would be a silent loss or duplicate. */
+function checkContiguous(records: readonly PicoRecord[], from: number, next: number): void {
+  const isContiguous = records.every(({ seq }, index) => seq === from + index) && next === from + records.length;
+  if (!isContiguous) throw malformed(`the page from ${from} on does not hold the records up to ${next} in order`);
 }

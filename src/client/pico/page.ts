@@ -3,14 +3,14 @@ import type { Page } from "../core/stream-handle.ts";
 import type { PicoRecord } from "./records.ts";
 
 export interface PicoPage extends Page<number> {
-  /** In order, without gaps. */
+  /** The records, in order and without gaps. */
   readonly records: readonly PicoRecord[];
 }
 
-/** Bounds of one page. The server sends at least one record, and no more than 4 MiB beyond that. */
+/** Size limits for one page. The server always returns the first record, and at most 4 MiB beyond it. */
 export interface PicoPageOptions {
-  /** @default unbounded */
+  /** Maximum number of records. @default unlimited */
   readonly recordsMax?: number;
-  /** Of keys, headers and bodies. @default the server's, 65536 unless set */
+  /** Maximum total size of keys, headers and bodies. @default the server's setting, normally 65536 */
   readonly bytesMax?: number;
 }

@@ -1,4 +1,4 @@
-/** Records of the Pico protocol, as a program gives and gets them. */
+/** Pico records as programs write and read them. */
 import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { decodePicoBinaryPage } from "../../protocol/codec/pico-binary-batch.ts";
@@ -12,14 +12,17 @@ export interface PicoHeaderInput {
   readonly value?: BytesInput | null;
 }
 
-/** A record to append: just its body, or with key and headers. At most 256 headers; order and repeats are kept. */
+/**
+ * A record to append: either a body alone, or an object with a key, headers and body. It may have up to 256 headers; their order
+ * and duplicates are preserved.
+ */
 export type PicoRecordInput =
   | BytesInput
   | {
-      /** @default null: no key; an empty key is another thing */
+      /** Null means no key, which differs from an empty key. @default null */
       readonly key?: BytesInput | null;
       readonly headers?: readonly PicoHeaderInput[];
-      /** @default null: a tombstone; an empty body is another thing */
+      /** Null makes the record a tombstone, which differs from an empty body. @default null */
       readonly body?: BytesInput | null;
     };
 
@@ -29,7 +32,7 @@ export interface PicoHeader {
 }
 
 /**
- * A record as it was read.
+ * A record read from a stream.
  *
  * @example
  * ```ts
@@ -43,28 +46,28 @@ export interface PicoHeader {
  */
 export class PicoRecord {
   constructor(
-    /** Position in the stream, from 0, without gaps. */
+    /** The record's position in the stream. Sequence numbers start at 0 and have no gaps. */
     readonly seq: number,
-    /** Server time of the append, milliseconds since 1970; never falls within a stream. */
+    /** The server's time of the append, in milliseconds since 1970. It never decreases within a stream. */
     readonly timestampMs: number,
     readonly key: Uint8Array | null,
     readonly headers: readonly PicoHeader[],
-    /** Null: a tombstone. */
+    /** The body, or null for a tombstone. */
     readonly body: Uint8Array | null,
   ) {}
 
-  /** The body as UTF-8, with U+FFFD for bytes that are none; empty for a tombstone. */
+  /** Decodes the body as UTF-8, replacing invalid bytes with U+FFFD. Returns an empty string for a tombstone. */
   text(): string {
     return new TextDecoder("utf-8", { ignoreBOM: true }).decode(this.body ?? new Uint8Array(0));
   }
 
-  /** The body as JSON. Throws `SyntaxError` for one that is none. */
+  /** Parses the body as JSON. Throws `SyntaxError` if it is invalid. */
   json(): unknown {
     return JSON.parse(this.text());
   }
 }
 
-/** Shares the memory of what it is made of: to be encoded at once. */
+/** The result shares memory with the input, so encode it immediately. */
 export function toNewRecord(input: PicoRecordInput): NewRecord {
   if (typeof input === "string" || input instanceof Uint8Array) return { key: null, headers: [], body: toNullable(input) };
   return {
@@ -79,31 +82,31 @@ function toNullable(input: BytesInput | null | undefined): Uint8Array | null {
   return typeof input === "string" ? utf8Encoder.encode(input) : input;
 }
 
-/** The records of a page in the binary format. Throws `malformed_answer`. */
+/** Decodes a page in the binary format. Throws `malformed_answer`. */
 export function readBinaryPage(body: Uint8Array): PicoRecord[] {
   let stored: StoredRecord[];
   try {
     stored = decodePicoBinaryPage(body);
   } catch (error) {
-    throw malformed("the answer is no page of records", error);
+    throw malformed("the response is not a valid page of records", error);
   }
   return stored.map(({ offset, timestampMs, key, headers, body: bytes }) => new PicoRecord(offset, timestampMs, key, headers, bytes));
 }
 
-/** The records of a page in the JSON format (Pico 7). Throws `malformed_answer`. */
+/** Decodes a page in the JSON format. Throws `malformed_answer`. */
 export function readJsonPage(text: string): PicoRecord[] {
   const items = parseJson(text);
-  if (!Array.isArray(items)) throw malformed("the event is no list of records");
+  if (!Array.isArray(items)) throw malformed("the event is not an array of records");
   return items.map(readJsonRecord);
 }
 
 function readJsonRecord(item: unknown): PicoRecord {
-  if (!isObject(item)) throw malformed("a record is no object");
+  if (!isObject(item)) throw malformed("a record is not a JSON object");
   const headers = item.headers ?? [];
-  if (!Array.isArray(headers)) throw malformed("the headers of a record are no list");
+  if (!Array.isArray(headers)) throw malformed("the headers of a record are not an array");
   return new PicoRecord(
-    readWhole(item, "seq"),
-    readWhole(item, "timestamp"),
+    readInteger(item, "seq"),
+    readInteger(item, "timestamp"),
     readBytes(item, "key"),
     headers.map(readJsonHeader),
     readBytes(item, "body"),
@@ -115,18 +118,18 @@ function readJsonHeader(item: unknown): PicoHeader {
   throw malformed("a header of a record has no name");
 }
 
-/** Text, or base64 beside it; null where there is neither. */
+/** Reads a field given as text, or as base64 in `<name>_b64`. Returns null if neither is present. */
 function readBytes(item: Readonly<Record<string, unknown>>, name: string): Uint8Array | null {
   const encoded = item[`${name}_b64`];
   if (typeof encoded === "string") return decodeBase64(encoded);
   const text = item[name] ?? null;
   if (text === null) return null;
   if (typeof text === "string") return utf8Encoder.encode(text);
-  throw malformed(`${name} of a record is no text`);
+  throw malformed(`${name} of a record is not a string`);
 }
 
-export function readWhole(item: Readonly<Record<string, unknown>>, name: string): number {
+export function readInteger(item: Readonly<Record<string, unknown>>, name: string): number {
   const value = item[name];
   if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;
-  throw malformed(`${name} is no whole number below 2^53`);
+  throw malformed(`${name} is not a non-negative integer below 2^53`);
 }

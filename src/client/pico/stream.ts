@@ -16,12 +16,12 @@ import type {
   StreamHandle,
   StreamState,
 } from "../core/stream-handle.ts";
-import { StreamLife } from "../core/stream-identity.ts";
+import { StreamIdentity } from "../core/stream-identity.ts";
 import { pathOf } from "../core/stream-path.ts";
 import { toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
-import { pageForHead, readFlag, readInstant, readNumber, readSeconds, requireNumber } from "../http/headers.ts";
-import type { HttpAnswer, Transport } from "../http/transport.ts";
+import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireNumber } from "../http/headers.ts";
+import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
 import { PicoLiveSource } from "./live-source.ts";
@@ -29,53 +29,58 @@ import type { PicoPage, PicoPageOptions } from "./page.ts";
 import { type PicoRecord, type PicoRecordInput, toNewRecord } from "./records.ts";
 
 export interface PicoStreamState extends StreamState<number> {
-  /** First sequence that can be read: what is below was trimmed. */
+  /** The first readable sequence number. Earlier records were trimmed. */
   readonly start: number;
 }
 
 export interface PicoCreateResult extends CreateResult<number>, PicoStreamState {}
 
 export interface PicoAppendOptions extends AppendOptions {
-  /** Appends only if this is the tail, records under way included; else `match_failed`, with the tail in its facts. */
+  /**
+   * Appends only if the tail, counting appends in flight, equals this value. Otherwise fails with `match_failed`, and `facts.tail`
+   * has the actual tail.
+   */
   readonly expectedTail?: number;
 }
 
 export interface PicoAppendResult extends AppendResult<number> {
-  /** Sequence of the first record written; null where none was: a repeat, or a close alone. */
+  /** The sequence number of the first record written, or null if none was (a duplicate, or a close without records). */
   readonly start: number | null;
-  /** Server time of the records, milliseconds since 1970; null as `start`. */
+  /** The server's timestamp for the records, in milliseconds since 1970. Null if `start` is null. */
   readonly timestampMs: number | null;
 }
 
 export interface PicoReadOptions extends PageReadOptions<number>, PicoPageOptions {}
 
-/** Event streams have pages of the server's size: the bounds count while catching up and for long polls. */
+/** The page size limits apply while catching up and to long polls. With `sse`, the server chooses the page size. */
 export interface PicoFollowOptions extends FollowOptions<number>, PicoPageOptions {}
 
-/** What a producer tells of a record that is durable. */
+/** A producer's acknowledgement of a durable record. */
 export interface PicoAck {
-  /** Sequence of the record; null where a repeated request was recognised, whose answer no longer tells. */
+  /** The record's sequence number. Null if the request was a duplicate, because the server does not report it again. */
   readonly seq: number | null;
-  /** Server time, milliseconds since 1970; null as `seq`. */
+  /** The server's timestamp, in milliseconds since 1970. Null if `seq` is null. */
   readonly timestampMs: number | null;
-  /** Sequence of the request that carried it. */
+  /** The producer sequence number of the request that carried the record. */
   readonly producerSeq: number;
 }
 
 export type PicoProducer = Producer<PicoRecordInput, PicoAppendResult, PicoAck>;
 
 /**
- * Made by `PicoClient.stream`. Every method rejects with `StreamError`: `not_found` where there is no stream, `gone`
- * where it was deleted while forks need it, `unavailable` and `transport` when the bounds of the retries are reached.
+ * A handle to one stream, returned by `PicoClient.stream`.
+ *
+ * Methods reject with `StreamError`: `not_found` if the stream does not exist, `gone` if it was deleted but forks still use it,
+ * and `unavailable` or `transport` once the retry limits are reached.
  */
 export class PicoStream implements StreamHandle<number, PicoPage> {
   readonly #transport: Transport;
   readonly #path: string;
 
-  /** Not for direct use: see `PicoClient.stream`. */
+  /** Use `PicoClient.stream` instead of calling this constructor. */
   constructor(
     transport: Transport,
-    /** Decoded, with its slash. */
+    /** The stream's name, with a leading slash and without percent-encoding. */
     readonly name: string,
   ) {
     this.#transport = transport;
@@ -83,9 +88,9 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
   }
 
   /**
-   * Creates the stream, or finds it as it would be created.
+   * Creates the stream. Also succeeds if it already exists with the same settings.
    *
-   * Errors: `conflict` where it exists with another content type, lifetime or closed flag; `bad_request`.
+   * Errors: `conflict` if it exists with a different content type, expiry or closed state; `bad_request` for invalid options.
    *
    * @example
    * ```ts
@@ -93,11 +98,11 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    *
    * const job = new PicoClient({ url: "http://127.0.0.1:4437" }).stream("/jobs/7");
    * const { isNew } = await job.create({ contentType: "text/plain", ttlSeconds: 86_400, body: "started" });
-   * console.log(isNew ? "created" : "was there");
+   * console.log(isNew ? "created" : "already existed");
    * ```
    */
   async create(options: CreateOptions = {}): Promise<PicoCreateResult> {
-    const answer = await this.#transport.request({
+    const response = await this.#transport.request({
       method: "PUT",
       path: this.#path,
       headers: {
@@ -110,24 +115,28 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
       isRepeatable: true,
       signal: options.signal,
     });
-    return { isNew: answer.status === 201, ...readOutcome(() => readState(answer)) };
+    return { isNew: response.status === 201, ...readOutcome(() => readState(response)) };
   }
 
-  /** Settings and ends of the stream. Does not renew a sliding lifetime. Error: `malformed_answer` behind a cache that makes GET of HEAD. */
+  /**
+   * Returns the stream's settings, start and tail, without renewing its TTL.
+   *
+   * Errors: `malformed_answer` if a cache converts HEAD to GET.
+   */
   async head(options: CallOptions = {}): Promise<PicoStreamState> {
-    const answer = await this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal: options.signal });
-    const state = readState(answer);
-    // Pages have none.
-    if (!answer.headers.has(NAMES.startSeq)) throw pageForHead();
+    const response = await this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal: options.signal });
+    const state = readState(response);
+    // A page never has this header.
+    if (!response.headers.has(NAMES.startSeq)) throw convertedHeadError();
     return state;
   }
 
   /**
-   * Appends one record, or a list of up to 10,000 as a whole: all or none, with consecutive sequences. Resolves when
-   * they are durable. Repeated after a lost answer only with a `producer` stamp; else that is `unknown_outcome`.
+   * Appends one record, or up to 10,000 atomically with consecutive sequence numbers. Resolves once they are durable. If the
+   * response is lost, the append is retried only if `producer` is set; otherwise it fails with `unknown_outcome`.
    *
-   * Errors: `closed`, `match_failed`, `payload_too_large`, `capacity_exceeded`, `unknown_outcome`; with a stamp
-   * `fenced`, `sequence_gap`, `bad_request` for a first sequence that is not 0.
+   * Errors: `closed`, `match_failed`, `payload_too_large`, `capacity_exceeded`, `unknown_outcome`. With `producer`, also `fenced`,
+   * `sequence_gap`, and `bad_request` if an epoch does not start at sequence 0.
    *
    * @example
    * ```ts
@@ -136,7 +145,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * const stream = new PicoClient({ url: "http://127.0.0.1:4437" }).stream("/receipts");
    * await stream.create();
    * const { next } = await stream.append([{ key: "o1", headers: [{ name: "kind", value: "paid" }], body: "12.50" }]);
-   * await stream.append("last word", { expectedTail: next, close: true });
+   * await stream.append("final record", { expectedTail: next, close: true });
    * ```
    */
   append(records: PicoRecordInput | readonly PicoRecordInput[], options: PicoAppendOptions = {}): Promise<PicoAppendResult> {
@@ -146,14 +155,17 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     return this.#post(bodies, options, options.producer !== undefined);
   }
 
-  /** Closes the stream for ever; its records stay. Closing a closed stream succeeds, except that a producer's new request is `closed`. */
+  /**
+   * Closes the stream permanently; its records stay readable. Closing it again succeeds, except that a new producer request fails
+   * with `closed`.
+   */
   close(options: CallOptions & { readonly producer?: ProducerStamp; readonly expectedTail?: number } = {}): Promise<PicoAppendResult> {
     return this.#post([], { ...options, close: true }, true);
   }
 
   /**
-   * A writer whose records are in the stream once and in order, whatever the network does; see `Producer`. Ends as
-   * `fenced` when another takes over its id, and as `sequence_gap` when the stream misses a request of its epoch.
+   * Creates a `Producer`, which writes each record exactly once and in order despite network failures. It fails with `fenced` if
+   * another writer takes over its id, and with `sequence_gap` if the stream lacks an earlier request of its epoch.
    */
   producer(options: ProducerOptions<PicoAppendResult>): PicoProducer {
     return new Producer(
@@ -175,21 +187,22 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
   }
 
   /**
-   * One page. Renews a sliding lifetime.
+   * Reads one page and renews the stream's TTL.
    *
-   * Errors: `offset_gone` where `from` was trimmed, with `start` in its facts; `bad_request` above the tail.
+   * Errors: `offset_gone` if `from` was trimmed (`facts.start` has the first readable record); `bad_request` if it is beyond the
+   * tail.
    */
   read(options: PicoReadOptions = {}): Promise<PicoPage> {
     return readOnePage(this.#transport, this.#source(options), options);
   }
 
   /**
-   * Pages up to the tail, then what comes, until the stream is closed and read to its end, `signal` aborts (rejects
-   * with its reason), or the loop is left. Each record comes once and in order, also over broken connections and
-   * restarts of the server. Empty pages come only to say that the tail, or the end, is reached.
+   * Yields pages up to the tail, then new ones as they arrive. Stops at the end of a closed stream, when you leave the loop, or
+   * when `signal` aborts (rejecting with its reason). Each record is delivered once and in order, even across broken connections
+   * and server restarts. An empty page only signals the tail or the end.
    *
-   * Errors: as `read`; `not_found` when the stream is deleted, `gone` when it is found to be made anew: while it catches
-   * up, behind each broken connection, and where a page is held for a second or longer.
+   * Errors: those of `read`; `not_found` if the stream is deleted; `gone` if it was recreated. The client checks for that while
+   * catching up, after a broken connection, and after you hold a page for a second or more.
    *
    * @example
    * ```ts
@@ -200,7 +213,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * let position = 0;
    * for await (const page of stream.follow({ from: position })) {
    *   for (const record of page.records) console.log(record.seq, record.text());
-   *   position = page.next; // keep it, to resume there after a restart
+   *   position = page.next; // save this to resume after a restart
    *   if (page.isUpToDate) break; // without this line it waits for more
    * }
    * ```
@@ -209,40 +222,40 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     return followPages(this.#transport, this.#source(options), options);
   }
 
-  /** `follow`, record by record. To resume later, go on at `record.seq + 1`. */
+  /** Like `follow`, but yields single records. To resume later, pass `record.seq + 1` as `from`. */
   async *records(options: PicoFollowOptions = {}): AsyncGenerator<PicoRecord, void, undefined> {
     for await (const page of this.follow(options)) yield* page.records;
   }
 
   /**
-   * Drops the records below a sequence, for ever. Resolves with the first one that can be read: `seq` is clamped to
-   * what there is, and a trim never goes back.
+   * Permanently removes the records before `seq`, and returns the first readable sequence number. `seq` is clamped to the stream's
+   * current range, so the trim point never moves backwards.
    */
   async trim(seq: number, options: CallOptions = {}): Promise<{ readonly start: number }> {
     const headers = { [NAMES.trimSeq]: String(seq) };
     const { signal } = options;
-    const answer = await this.#transport.request({ method: "POST", path: this.#path, headers, isRepeatable: true, signal });
-    return { start: readOutcome(() => requireNumber(answer.headers, NAMES.startSeq)) };
+    const response = await this.#transport.request({ method: "POST", path: this.#path, headers, isRepeatable: true, signal });
+    return { start: readOutcome(() => requireNumber(response.headers, NAMES.startSeq)) };
   }
 
-  /** Deletes the stream. False: there was none. After an attempt whose answer was lost, true: it is gone either way. */
+  /** Deletes the stream. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */
   delete(options: CallOptions = {}): Promise<boolean> {
     return deleteStream(this.#transport, this.#path, options.signal);
   }
 
   #source(options: PicoReadOptions | PicoFollowOptions): PicoLiveSource {
-    const life = new StreamLife(this.name, options.streamTag ?? null);
-    return new PicoLiveSource(this.#transport, this.#path, life, options);
+    const identity = new StreamIdentity(this.name, options.streamTag ?? null);
+    return new PicoLiveSource(this.#transport, this.#path, identity, options);
   }
 
   async #post(bodies: readonly Uint8Array[], options: PicoAppendOptions, isRepeatable: boolean): Promise<PicoAppendResult> {
-    const answer = await this.#transport.request({ ...this.#appendRequest(bodies, options), isRepeatable });
-    return readAppend(answer, bodies.length, options.producer);
+    const response = await this.#transport.request({ ...this.#appendRequest(bodies, options), isRepeatable });
+    return readAppend(response, bodies.length, options.producer);
   }
 
   async #attemptPost(bodies: readonly Uint8Array[], options: PicoAppendOptions): Promise<PicoAppendResult> {
-    const answer = await this.#transport.attempt({ ...this.#appendRequest(bodies, options), isRepeatable: true });
-    return readAppend(answer, bodies.length, options.producer);
+    const response = await this.#transport.attempt({ ...this.#appendRequest(bodies, options), isRepeatable: true });
+    return readAppend(response, bodies.length, options.producer);
   }
 
   #appendRequest(bodies: readonly Uint8Array[], { producer, close, expectedTail, signal }: PicoAppendOptions) {
@@ -267,7 +280,7 @@ function isList(records: PicoRecordInput | readonly PicoRecordInput[]): records 
   return Array.isArray(records);
 }
 
-function readState({ headers }: HttpAnswer): PicoStreamState {
+function readState({ headers }: HttpResponse): PicoStreamState {
   return {
     contentType: headers.get("content-type") ?? "application/octet-stream",
     start: readNumber(headers, NAMES.startSeq) ?? 0,
@@ -278,7 +291,7 @@ function readState({ headers }: HttpAnswer): PicoStreamState {
   };
 }
 
-function readAppend({ headers }: HttpAnswer, count: number, producer: ProducerStamp | undefined): PicoAppendResult {
+function readAppend({ headers }: HttpResponse, count: number, producer: ProducerStamp | undefined): PicoAppendResult {
   return readOutcome(() => {
     const start = readNumber(headers, NAMES.startSeq);
     return {

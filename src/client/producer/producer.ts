@@ -1,13 +1,13 @@
 /**
- * An idempotent, batching writer of one stream.
+ * An idempotent, batching writer for one stream.
  *
- * - Each request carries producer id, epoch and a sequence that rises by one, and one request is under way at a time.
- *   What has no answer is sent again as it was, under the same sequence, which the server takes once. So records are
- *   in the stream once and in order, whatever the network does.
- * - An idle producer sends at once (after `lingerMs`, if set); what comes while a request is under way is the next batch.
- * - What is queued or under way is bounded in bytes and records. Beyond that `write` and `append` wait.
- * - The first refusal, or an outage longer than the bounds of the retries, ends the producer: nothing behind a gap
- *   is ever sent. Everything not acknowledged, and each later call, is rejected with that error.
+ * - Each request carries the producer id, the epoch and an incrementing sequence number, and only one is in flight at a time. If
+ *   the response is lost, the same request is resent and the server deduplicates it. Records are therefore written exactly once
+ *   and in order.
+ * - An idle producer sends immediately (or after `lingerMs`). Records that arrive during a request form the next batch.
+ * - Queued and in-flight records are limited in bytes and count. At the limit, `write` and `append` wait.
+ * - The first rejection, or an outage that outlasts the retry limits, fails the producer, so nothing is ever sent after a gap. All
+ *   unacknowledged records and all later calls reject with that error.
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { BATCH_RECORDS_MAX, OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
@@ -19,78 +19,86 @@ import type { AppendResult, ProducerStamp } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 import { ProducerQueue, type QueuedRecord } from "./queue.ts";
 
-/** Records in a producer's queue. */
+/** Default capacity of a producer's queue, in records. */
 const PRODUCER_QUEUE_RECORDS = 10_000;
-/** Calls that wait for room in a producer's queue; beyond, they are refused. */
+/** Maximum number of calls waiting for space in the queue. Further calls are rejected. */
 const PRODUCER_CALLS_WAITING_MAX = 10_000;
 
 export interface ProducerOptions<Result extends TakenBatch = TakenBatch> {
-  /** Names the writer over its restarts: 1 to 1,024 bytes. Two that write at once need two ids. */
+  /** Identifies the writer across restarts: 1 to 1,024 bytes. Concurrent writers need different ids. */
   readonly id: string;
-  /** One more at each start of the same writer: a higher epoch fences all lower ones. @default 0; with `claim` or `isShared` drawn from the time */
+  /**
+   * Increment this each time the writer starts: a higher epoch fences all lower ones.
+   * @default 0; derived from the clock with `claim` or `isShared`
+   */
   readonly epoch?: number;
-  /** Sequence of the first request: 0 in a new epoch; to go on in an epoch, one more than its last. @default 0 */
+  /** The sequence number of the first request: 0 in a new epoch, or the last one plus 1 to resume an epoch. @default 0 */
   readonly firstSeq?: number;
   /**
-   * For writers that cannot store their epoch: begins with one that the time gives and, where the stream knows a higher one,
-   * takes the one above it in place of failing as `fenced`; only at the first request. Of two that do so at once the later
-   * one wins. @default false
+   * Chooses the epoch automatically, for writers that cannot store theirs. The producer starts with an epoch derived from the
+   * clock. If its first request is `fenced`, it takes the stream's epoch plus 1 instead of failing. If two writers claim an id
+   * concurrently, the later one wins.
+   * @default false
    */
   readonly claim?: boolean;
   /**
-   * Writers that do not know of each other may use this id at once: who is `fenced` takes the id over, also later than at
-   * the first request, unless a lost answer may have told that the batch is written. Leave `epoch` out: one that others
-   * may give too is not known to be this writer's before its first batch. For many short lives of writers, since a stream
-   * remembers each id for days and takes 10,000 of them. @default false
+   * Lets independent writers use this id concurrently. A writer that is `fenced` takes the id back at any request, unless a
+   * response was lost and its batch may have been written. Omit `epoch`: if others may use the same value, the writer cannot know
+   * that the epoch is its own until its first batch succeeds. Use this for many short-lived writers, because a stream remembers
+   * each id for days and holds at most 10,000.
+   * @default false
    */
   readonly isShared?: boolean;
-  /** How long a lone record waits for company, in milliseconds: larger batches against a later acknowledgement. @default 0 */
+  /** How long to wait for more records before sending, in milliseconds. Trades latency for larger batches. @default 0 */
   readonly lingerMs?: number;
-  /** A batch is sent when it is this large, and halved where it is refused for that; a larger record goes alone. In bytes. @default 1032192 */
+  /**
+   * Maximum batch size in bytes; a larger record is sent alone. Halved if the server rejects a batch as too large.
+   * @default 1032192
+   */
   readonly batchBytesMax?: number;
-  /** 1 to 10,000. @default 1000 */
+  /** Maximum records per batch, 1 to 10,000. @default 1000 */
   readonly batchRecordsMax?: number;
-  /** Records queued or under way: more memory against fewer waits. In bytes. @default 16777216 */
+  /** Maximum bytes queued or in flight. A higher value uses more memory but makes callers wait less. @default 16777216 */
   readonly queueBytesMax?: number;
-  /** @default 10000 */
+  /** Maximum records queued or in flight. @default 10000 */
   readonly queueRecordsMax?: number;
-  /** Bounds of one outage. @default those of the client */
+  /** Retry limits for each outage. @default the client's `retry` */
   readonly retry?: RetryOptions;
-  /** Told of each request that the stream took, and how many records it carried, in order. */
+  /** Called, in order, for each request that the stream accepted, with the number of records in it. */
   readonly onBatch?: (result: Result, count: number) => void;
-  /** Ends the producer at once; what is under way may have been written. */
+  /** Aborts the producer immediately. The batch in flight may still be written. */
   readonly signal?: AbortSignal;
 }
 
-/** What a producer asks of an answer. */
+/** The fields of an append result that a producer needs. */
 export type TakenBatch = Pick<AppendResult<unknown>, "isClosed" | "isDuplicate" | "producerSeq">;
 
-/** A protocol, as a producer needs it. */
+/** The protocol-specific operations that a producer uses. */
 export interface ProducerLink<Input, Result extends TakenBatch, Ack> {
-  /** A record as it goes into a batch. */
+  /** Encodes a record for a batch. */
   encode(input: Input): Uint8Array;
-  /** One attempt; `bodies` is empty for a close alone. */
+  /** Makes one attempt to send a batch. `bodies` is empty for a close without records. */
   send(bodies: readonly Uint8Array[], stamp: ProducerStamp, close: boolean, signal: AbortSignal | undefined): Promise<Result>;
-  /** What is told of the record at `index` of its batch. */
+  /** Builds the acknowledgement for the record at `index` in its batch. */
   ack(result: Result, stamp: ProducerStamp, index: number): Ack;
 }
 
-/** An epoch that is drawn is the time, in such parts of a millisecond. */
+/** A generated epoch is the current time, in units of 1/1024 ms. */
 const EPOCHS_PER_MS = 1024;
-/** Chance moves it by up to so much: writers that share an id must not meet in one, however many start at once. */
+/** Maximum jitter added to that time. Writers that share an id must not collide, however many start together. */
 const EPOCH_SPREAD_MS = 1;
 const SHARED_EPOCH_SPREAD_MS = 60_000;
-/** Writers that share an id draw their epochs from so many above the last one. */
+/** A writer with a shared id raises the epoch by a random step of at most this size. */
 const SHARED_EPOCH_STEP_MAX = 2 ** 26;
 
-interface Flusher {
+interface FlushWaiter {
   readonly settledCount: number;
   readonly resolve: () => void;
   readonly reject: (reason: unknown) => void;
 }
 
 /**
- * Made by `PicoStream.producer`, `DurableStream.producer` and `DurableStream.jsonProducer`.
+ * An idempotent, batching writer, created by `PicoStream.producer`, `DurableStream.producer` or `DurableStream.jsonProducer`.
  *
  * @example
  * ```ts
@@ -99,7 +107,7 @@ interface Flusher {
  * const stream = new PicoClient({ url: "http://127.0.0.1:4437" }).stream("/orders");
  * await stream.create();
  * const producer = stream.producer({ id: "shop-1", claim: true });
- * for (let order = 0; order < 1000; order++) await producer.write(`order ${order}`); // waits for room only
+ * for (let order = 0; order < 1000; order++) await producer.write(`order ${order}`); // waits only for space in the queue
  * const { seq } = await producer.append("last order"); // waits until it is durable
  * console.log(`durable up to ${seq}`);
  * await producer.close();
@@ -111,42 +119,44 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
   readonly #transport: Transport;
   readonly #options: ProducerOptions<Result>;
   readonly #queue: ProducerQueue<Ack>;
-  /** Smaller once a batch was too large for the server, or for what stands before it. */
+  /** Reduced after the server or a gateway rejects a batch as too large. */
   #batchBytesMax: number;
   readonly #batchRecordsMax: number;
   readonly #onAbort = () => this.#fail(this.#options.signal?.reason);
   #epoch: number;
   #nextSeq: number;
   #hasSent = false;
-  /** Nobody else writes under the epoch in use: what the stream took under it before is a repeat, be it by a gateway. */
+  /** True if no other writer uses the current epoch, so any duplicate is our own request, possibly resent by a gateway. */
   #isEpochOurs: boolean;
-  /** An attempt for the batch under way, be it another producer's, failed in a way that does not exclude that the stream has it. */
+  /** True if a failed attempt to send the current batch, possibly by a previous producer, may have been written. */
   #mayBeWritten = false;
-  /** In a row, without an acknowledgement. */
+  /** Number of epoch claims since the last acknowledgement. */
   #claims = 0;
   #isRunning = false;
-  #underWay: readonly QueuedRecord<Ack>[] = [];
-  /** Records that got or await a place, and those acknowledged, since the beginning. */
+  #inFlight: readonly QueuedRecord<Ack>[] = [];
+  /** Running totals of the records accepted from callers and of those acknowledged. */
   #acceptedCount = 0;
   #settledCount = 0;
-  #flushers: Flusher[] = [];
+  #flushWaiters: FlushWaiter[] = [];
   #endLinger: (() => void) | null = null;
   #failure: { readonly reason: unknown } | null = null;
   #isClosing = false;
-  /** The stream is to be closed with the last batch. */
+  /** True if the last batch must also close the stream. */
   #isStreamCloseDue = false;
   #closed: Promise<void> | null = null;
 
-  /** Not for direct use: the handle of a stream makes producers. */
+  /** Use the methods of a stream handle instead of calling this constructor. */
   constructor(transport: Transport, link: ProducerLink<Input, Result, Ack>, options: ProducerOptions<Result>) {
     checkOptions(options);
     this.id = options.id;
     this.#transport = transport;
     this.#link = link;
     this.#options = options;
-    const isDrawn = options.epoch === undefined && (options.claim === true || this.#isShared);
-    this.#epoch = isDrawn ? drawEpoch(transport.seams, this.#isShared ? SHARED_EPOCH_SPREAD_MS : EPOCH_SPREAD_MS) : (options.epoch ?? 0);
-    this.#isEpochOurs = isDrawn || options.firstSeq !== undefined;
+    const isGenerated = options.epoch === undefined && (options.claim === true || this.#isShared);
+    this.#epoch = isGenerated
+      ? generateEpoch(transport.seams, this.#isShared ? SHARED_EPOCH_SPREAD_MS : EPOCH_SPREAD_MS)
+      : (options.epoch ?? 0);
+    this.#isEpochOurs = isGenerated || options.firstSeq !== undefined;
     this.#nextSeq = options.firstSeq ?? 0;
     this.#batchBytesMax = options.batchBytesMax ?? PRODUCER_BATCH_BYTES;
     this.#batchRecordsMax = options.batchRecordsMax ?? PRODUCER_BATCH_RECORDS;
@@ -159,30 +169,30 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
   }
 
-  /** The epoch in use; with `claim` known only behind the first acknowledgement. */
+  /** The current epoch. With `claim`, it may change until the first acknowledgement. */
   get epoch(): number {
     return this.#epoch;
   }
 
-  /** Sequence of the next new request. */
+  /** The sequence number of the next new request. */
   get nextSeq(): number {
     return this.#nextSeq;
   }
 
-  /** Records handed over and not acknowledged. */
+  /** The number of records accepted but not yet acknowledged. */
   get pendingCount(): number {
     return this.#acceptedCount - this.#settledCount;
   }
 
   /**
-   * Hands a record over; resolves once it has its place in the queue, not when it is durable: see `flush`. Records are
-   * sent in the order of the calls. Rejects with what ended the producer, `producer_closed`, or `queue_full`.
+   * Queues a record. Resolves once it is queued, not when it is durable; use `flush` for that. Records are sent in call order.
+   * Rejects with `producer_closed`, `queue_full`, or the error that failed the producer.
    */
   async write(input: Input): Promise<void> {
     await this.#enqueue({ bytes: this.#encode(input), waiter: null });
   }
 
-  /** Hands a record over; resolves when it is durable. Rejects as `write` does, or with what became of its batch. */
+  /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
   async append(input: Input): Promise<Ack> {
     const bytes = this.#encode(input);
     return new Promise<Ack>((resolve, reject) => {
@@ -190,25 +200,25 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     });
   }
 
-  /** Resolves when everything handed over before is durable; rejects with what ended the producer. Cuts `lingerMs` short. */
+  /** Resolves once all earlier records are durable, without waiting for `lingerMs`. Rejects with the error that failed the producer. */
   flush(): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure.reason);
     if (this.#settledCount >= this.#acceptedCount) return Promise.resolve();
-    const flushed = new Promise<void>((resolve, reject) => this.#flushers.push({ settledCount: this.#acceptedCount, resolve, reject }));
+    const flushed = new Promise<void>((resolve, reject) => this.#flushWaiters.push({ settledCount: this.#acceptedCount, resolve, reject }));
     this.#endLinger?.();
     return flushed;
   }
 
   /**
-   * Takes no more records, and resolves when all are durable. With `closeStream` the last batch also closes the
-   * stream, in the same step and as safe to repeat. Later calls return what the first one did.
+   * Stops accepting records and resolves once all are durable. With `closeStream`, the last batch also closes the stream,
+   * atomically and idempotently. Later calls return the first call's result.
    */
   close({ closeStream = false }: { readonly closeStream?: boolean } = {}): Promise<void> {
     this.#closed ??= this.#finish(closeStream);
     return this.#closed;
   }
 
-  /** `close` without closing the stream, for `await using`. */
+  /** Calls `close` without closing the stream. Supports `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -218,7 +228,7 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     this.#isStreamCloseDue = closeStream;
     try {
       await this.flush();
-      // Nothing was left that the close could go with.
+      // No batch closed the stream, so send the close on its own.
       if (this.#isStreamCloseDue) await this.#sendBatch([], true);
     } catch (error) {
       this.#fail(error);
@@ -230,7 +240,7 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
 
   #encode(input: Input): Uint8Array {
     if (this.#failure !== null) throw this.#failure.reason;
-    if (this.#isClosing) throw new StreamError("producer_closed", `producer ${this.id} was closed and takes no more records`);
+    if (this.#isClosing) throw new StreamError("producer_closed", `producer ${this.id} was closed and accepts no more records`);
     return this.#link.encode(input);
   }
 
@@ -260,10 +270,10 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     }
   }
 
-  /** Lets a batch gather: at least until the caller's present turn is over. */
+  /** Waits for more records to join the batch, at least until the caller's synchronous code has finished. */
   async #linger(): Promise<void> {
     const { lingerMs = 0 } = this.#options;
-    if (lingerMs === 0 || this.#isBatchFull() || this.#flushers.length > 0) return;
+    if (lingerMs === 0 || this.#isBatchFull() || this.#flushWaiters.length > 0) return;
     await new Promise<void>((resolve) => {
       const timer = this.#transport.seams.clock.schedule(lingerMs, resolve);
       this.#endLinger = () => {
@@ -280,8 +290,8 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
   }
 
   async #sendBatch(batch: readonly QueuedRecord<Ack>[], close: boolean): Promise<void> {
-    this.#underWay = batch;
-    // The first one of a producer that goes on in an epoch may settle what another left open.
+    this.#inFlight = batch;
+    // When resuming an epoch, the first batch may repeat one whose outcome a previous producer never learned.
     this.#mayBeWritten = this.#options.firstSeq !== undefined && !this.#hasSent;
     const budget = this.#transport.budget(this.#options.retry);
     const bodies = batch.map(({ bytes }) => bytes);
@@ -289,22 +299,24 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
       const stamp = { id: this.id, epoch: this.#epoch, seq: this.#nextSeq };
       try {
         const result = await this.#link.send(bodies, stamp, close, this.#options.signal);
-        // A close alone is no duplicate to its answer; where the stream is open, the sequence was used for something else.
-        const isForeign = batch.length === 0 ? !result.isClosed : this.#isForeign(result, stamp, budget);
-        if (isForeign) {
+        // A close without records is never reported as a duplicate. If the stream is still open, another request used this sequence
+        // number.
+        const isFromOtherWriter = batch.length === 0 ? !result.isClosed : this.#isFromOtherWriter(result, stamp, budget);
+        if (isFromOtherWriter) {
           if (this.#isShared && !this.#mayBeWritten && this.#raiseEpoch(stamp.epoch)) continue;
-          // What the stream took last may be this very batch, repeated on its way by a browser or a gateway.
+          // The last request that the stream accepted may be this batch, resent in transit by a browser or gateway.
           const isLast = (result.producerSeq ?? stamp.seq) === stamp.seq;
-          throw usedBefore(stamp, batch.length > 0 && (isLast || this.#mayBeWritten));
+          throw sequenceReusedError(stamp, batch.length > 0 && (isLast || this.#mayBeWritten));
         }
         this.#settle(batch, result, stamp);
-        // A repeat is answered for what was taken first, which may have closed nothing: then the close goes alone.
+        // The result of a duplicate describes the original request, which may not have closed the stream. The close is then sent
+        // separately.
         if (result.isClosed) this.#isStreamCloseDue = false;
         return;
       } catch (error) {
         if (this.#claim(error)) continue;
         if (this.#halve(error, batch)) return;
-        // A server that is ended by force answers with 503 too, and an entry that it had begun may survive.
+        // A server that is forced to stop also returns 503, and a WAL entry that it had started to write may survive.
         this.#mayBeWritten ||= isStreamError(error) && (error.isOutcomeUnknown || (error.status ?? 0) >= 500);
         await budget.again(error, this.#options.signal);
       }
@@ -312,25 +324,29 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
   }
 
   /**
-   * The stream took this sequence before, and not from us: their records stand where ours should. A repeat is ours where the
-   * epoch is, or where an attempt without an answer may have been the first; not where the stream has passed the sequence.
+   * Returns true if another writer already used this sequence number, so its records are stored instead of ours. A duplicate is
+   * ours if we own the epoch or an attempt with a lost response may have been written, but never if the stream is past this
+   * sequence number.
    */
-  #isForeign(result: Result, { seq }: ProducerStamp, budget: RetryBudget): boolean {
+  #isFromOtherWriter(result: Result, { seq }: ProducerStamp, budget: RetryBudget): boolean {
     if (!result.isDuplicate) return false;
     const mayBeOurs = this.#isEpochOurs || (this.#isShared ? this.#mayBeWritten : budget.isOutcomeUnknown);
     return !mayBeOurs || (result.producerSeq ?? seq) > seq;
   }
 
-  /** Puts a batch back that was refused for its size: its records go in smaller ones, the first under the same sequence. */
+  /**
+   * Requeues a batch that was rejected as too large. Its records are resent in smaller batches, the first with the same sequence
+   * number.
+   */
   #halve(error: unknown, batch: readonly QueuedRecord<Ack>[]): boolean {
     if (!isStreamError(error, "payload_too_large") || batch.length < 2 || this.#mayBeWritten || this.#failure !== null) return false;
     this.#batchBytesMax = Math.ceil(batch.reduce((sum, { bytes }) => sum + bytes.length, 0) / 2);
-    this.#underWay = [];
+    this.#inFlight = [];
     this.#queue.putBack(batch);
     return true;
   }
 
-  /** Takes the epoch above the stream's; not if an attempt under a lower one may have been written. */
+  /** Moves to an epoch above the stream's, unless an attempt in a lower epoch may have been written. */
   #claim(error: unknown): boolean {
     if (!isStreamError(error, "fenced") || error.facts.producerEpoch === undefined) return false;
     if (this.#isShared && this.#mayBeWritten) throw error.with({}, { isOutcomeUnknown: true });
@@ -338,14 +354,17 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     return this.#raiseEpoch(error.facts.producerEpoch);
   }
 
-  /** Goes on in an epoch above this one, from sequence 0. Two that share an id must not come to the same one: chance keeps them apart. */
+  /**
+   * Continues from sequence 0 in an epoch higher than `above`. A random step keeps writers that share an id from choosing the same
+   * one.
+   */
   #raiseEpoch(above: number): boolean {
     if (this.#claims >= CLIENT_ATTEMPTS_MAX) return false;
     const step = this.#isShared ? 1 + Math.floor(this.#transport.seams.random.fraction() * SHARED_EPOCH_STEP_MAX) : 1;
     if (above + step > OFFSET_MAX) return false;
     this.#claims += 1;
     this.#epoch = above + step;
-    // Drawn by chance, too.
+    // Only a randomly chosen epoch can be assumed to be ours.
     this.#isEpochOurs = this.#isShared;
     this.#nextSeq = 0;
     return true;
@@ -356,9 +375,9 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
   }
 
   #settle(batch: readonly QueuedRecord<Ack>[], result: Result, stamp: ProducerStamp): void {
-    // Aborted meanwhile: its callers were told so.
+    // The producer was aborted during the request, and its callers have already been rejected.
     if (this.#failure !== null) return;
-    this.#underWay = [];
+    this.#inFlight = [];
     this.#hasSent = true;
     this.#isEpochOurs ||= !result.isDuplicate;
     this.#claims = 0;
@@ -366,8 +385,8 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     this.#settledCount += batch.length;
     for (const [index, { waiter }] of batch.entries()) waiter?.resolve(this.#link.ack(result, stamp, index));
     this.#queue.release(batch);
-    const flushed = this.#flushers.filter(({ settledCount }) => settledCount <= this.#settledCount);
-    this.#flushers = this.#flushers.filter(({ settledCount }) => settledCount > this.#settledCount);
+    const flushed = this.#flushWaiters.filter(({ settledCount }) => settledCount <= this.#settledCount);
+    this.#flushWaiters = this.#flushWaiters.filter(({ settledCount }) => settledCount > this.#settledCount);
     for (const { resolve } of flushed) resolve();
     this.#options.onBatch?.(result, batch.length);
   }
@@ -375,44 +394,44 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
   #fail(reason: unknown): void {
     if (this.#failure !== null) return;
     this.#failure = { reason };
-    for (const { waiter } of this.#underWay) waiter?.reject(reason);
+    for (const { waiter } of this.#inFlight) waiter?.reject(reason);
     this.#queue.fail(reason);
-    for (const { reject } of this.#flushers) reject(reason);
-    this.#flushers = [];
+    for (const { reject } of this.#flushWaiters) reject(reason);
+    this.#flushWaiters = [];
     this.#endLinger?.();
   }
 }
 
-/** Above those of starts more than the spread ago, unless the clock was set back. */
-function drawEpoch({ clock, random }: ClientSeams, spreadMs: number): number {
+/** Returns an epoch higher than any generated more than `spreadMs` ago, unless the clock was set back. */
+function generateEpoch({ clock, random }: ClientSeams, spreadMs: number): number {
   return Math.floor((clock.nowMs() + random.fraction() * spreadMs) * EPOCHS_PER_MS);
 }
 
-function usedBefore({ id, epoch, seq }: ProducerStamp, isOutcomeUnknown: boolean): StreamError {
+function sequenceReusedError({ id, epoch, seq }: ProducerStamp, isOutcomeUnknown: boolean): StreamError {
   const outcome = isOutcomeUnknown
-    ? "be it this very batch, repeated on its way: look whether its records are there before you send them again"
+    ? "possibly by this batch if it was resent in transit: check whether its records are stored before you resend them"
     : "so this request changed nothing";
-  const message = `the stream took sequence ${seq} of epoch ${epoch} from producer ${id} before, ${outcome}`;
-  return new StreamError("conflict", `${message}; raise the epoch at each start, and use an id for each writer`, { isOutcomeUnknown });
+  const message = `sequence ${seq} of epoch ${epoch} of producer ${id} was already used, ${outcome}`;
+  return new StreamError("conflict", `${message}; increase the epoch on each start, and give each writer its own id`, { isOutcomeUnknown });
 }
 
 function checkOptions(options: Omit<ProducerOptions, "onBatch">): void {
   const { id, epoch = 0, firstSeq = 0, lingerMs = 0 } = options;
   const size = utf8Encoder.encode(id).length;
-  if (size < 1 || size > PRODUCER_ID_BYTES_MAX) throw wrong("id", `a text of 1 to ${PRODUCER_ID_BYTES_MAX} bytes`);
-  if (!isWholeIn(epoch, 0, OFFSET_MAX)) throw wrong("epoch", "a whole number");
-  if (!isWholeIn(firstSeq, 0, OFFSET_MAX)) throw wrong("firstSeq", "a whole number");
-  if (!(lingerMs >= 0 && Number.isFinite(lingerMs))) throw wrong("lingerMs", "a number of milliseconds");
-  if (!isWholeIn(options.batchRecordsMax ?? 1, 1, BATCH_RECORDS_MAX)) throw wrong("batchRecordsMax", `1 to ${BATCH_RECORDS_MAX}`);
+  if (size < 1 || size > PRODUCER_ID_BYTES_MAX) throw invalidOption("id", `a string of 1 to ${PRODUCER_ID_BYTES_MAX} bytes`);
+  if (!isIntegerIn(epoch, 0, OFFSET_MAX)) throw invalidOption("epoch", "a whole number");
+  if (!isIntegerIn(firstSeq, 0, OFFSET_MAX)) throw invalidOption("firstSeq", "a whole number");
+  if (!(lingerMs >= 0 && Number.isFinite(lingerMs))) throw invalidOption("lingerMs", "a number of milliseconds");
+  if (!isIntegerIn(options.batchRecordsMax ?? 1, 1, BATCH_RECORDS_MAX)) throw invalidOption("batchRecordsMax", `1 to ${BATCH_RECORDS_MAX}`);
   for (const name of ["batchBytesMax", "queueBytesMax", "queueRecordsMax"] as const) {
-    if (!isWholeIn(options[name] ?? 1, 1, OFFSET_MAX)) throw wrong(name, "a whole number above 0");
+    if (!isIntegerIn(options[name] ?? 1, 1, OFFSET_MAX)) throw invalidOption(name, "a whole number above 0");
   }
 }
 
-function isWholeIn(value: number, min: number, max: number): boolean {
+function isIntegerIn(value: number, min: number, max: number): boolean {
   return Number.isSafeInteger(value) && value >= min && value <= max;
 }
 
-function wrong(option: string, wanted: string): StreamError {
-  return new StreamError("bad_request", `option ${option} of a producer must be ${wanted}`);
+function invalidOption(option: string, expected: string): StreamError {
+  return new StreamError("bad_request", `option ${option} of a producer must be ${expected}`);
 }

@@ -1,19 +1,19 @@
 /**
- * What a producer has still to send, in order, bounded in bytes and in records. Who comes when it is full waits, in
- * order; how many may wait is bounded too.
+ * A producer's FIFO queue of unsent records, limited in bytes and count. When it is full, callers wait in order; the number of
+ * waiting callers is limited too.
  */
 import { StreamError } from "../core/stream-error.ts";
 
 export interface QueuedRecord<Ack> {
   readonly bytes: Uint8Array;
-  /** Who waits for its acknowledgement; null: nobody. */
+  /** The caller waiting for this record's acknowledgement, if any. */
   readonly waiter: { resolve(ack: Ack): void; reject(reason: unknown): void } | null;
 }
 
 interface Waiting<Ack> {
   readonly record: QueuedRecord<Ack>;
-  readonly admit: () => void;
-  readonly refuse: (reason: unknown) => void;
+  readonly resolve: () => void;
+  readonly reject: (reason: unknown) => void;
 }
 
 export interface QueueLimits {
@@ -25,9 +25,9 @@ export interface QueueLimits {
 export class ProducerQueue<Ack> {
   readonly #limits: QueueLimits;
   #records: QueuedRecord<Ack>[] = [];
-  /** Index of the first record: those before it have left. */
+  /** Index of the first queued record. Earlier entries have been taken. */
   #first = 0;
-  /** Of all that was admitted and not released: what was taken counts until it is settled, so that the bound holds for all memory. */
+  /** Counts records from `add` until `release`. In-flight records are included so that the limit covers all memory. */
   #heldBytes = 0;
   #heldCount = 0;
   #waiting: Waiting<Ack>[] = [];
@@ -36,7 +36,7 @@ export class ProducerQueue<Ack> {
     this.#limits = limits;
   }
 
-  /** Records that `take` would find. */
+  /** The number of records available to `take`. */
   get count(): number {
     return this.#records.length - this.#first;
   }
@@ -45,25 +45,28 @@ export class ProducerQueue<Ack> {
     return this.#heldBytes;
   }
 
-  /** Calls that wait for room. */
+  /** The number of calls waiting for space. */
   get waitingCount(): number {
     return this.#waiting.length;
   }
 
   /**
-   * Resolves once the record has its place. One larger than the whole queue gets it when nothing else is held. Throws
-   * `queue_full` where too many calls wait already.
+   * Resolves once the record is queued. A record larger than the whole queue is accepted when nothing else is held. Throws
+   * `queue_full` if too many calls are already waiting.
    */
   add(record: QueuedRecord<Ack>): Promise<void> {
-    if (this.#waiting.length === 0 && this.#hasRoom(record)) {
+    if (this.#waiting.length === 0 && this.#hasCapacity(record)) {
       this.#push(record);
       return Promise.resolve();
     }
     const { waitingMax } = this.#limits;
     if (this.#waiting.length >= waitingMax) {
-      throw new StreamError("queue_full", `${waitingMax} calls wait for room in the producer's queue; await each before the next`);
+      throw new StreamError(
+        "queue_full",
+        `the producer's queue is full and ${waitingMax} calls are waiting; await each call before making the next`,
+      );
     }
-    return new Promise((admit, refuse) => this.#waiting.push({ record, admit, refuse }));
+    return new Promise((resolve, reject) => this.#waiting.push({ record, resolve, reject }));
   }
 
   /** Takes a batch from the front: at least one record, then as many as fit. */
@@ -83,27 +86,27 @@ export class ProducerQueue<Ack> {
     return batch;
   }
 
-  /** What was taken last is to be taken again. */
+  /** Returns the most recently taken batch to the front of the queue. */
   putBack(batch: readonly QueuedRecord<Ack>[]): void {
     this.#records = [...batch, ...this.#records.slice(this.#first)];
     this.#first = 0;
   }
 
-  /** A batch that was taken is settled, and makes room. */
+  /** Frees the capacity of an acknowledged batch and queues waiting records. */
   release(batch: readonly QueuedRecord<Ack>[]): void {
     for (const { bytes } of batch) this.#heldBytes -= bytes.length;
     this.#heldCount -= batch.length;
-    let admitted = 0;
-    for (const { record, admit } of this.#waiting) {
-      if (!this.#hasRoom(record)) break;
+    let queuedCount = 0;
+    for (const { record, resolve } of this.#waiting) {
+      if (!this.#hasCapacity(record)) break;
       this.#push(record);
-      admit();
-      admitted += 1;
+      resolve();
+      queuedCount += 1;
     }
-    this.#waiting.splice(0, admitted);
+    this.#waiting.splice(0, queuedCount);
   }
 
-  /** Refuses all that is queued or waits. */
+  /** Rejects all queued records and waiting calls. */
   fail(reason: unknown): void {
     const records = this.#records.slice(this.#first);
     const waiting = this.#waiting;
@@ -113,10 +116,10 @@ export class ProducerQueue<Ack> {
     this.#heldCount = 0;
     this.#waiting = [];
     for (const { waiter } of records) waiter?.reject(reason);
-    for (const { refuse } of waiting) refuse(reason);
+    for (const { reject } of waiting) reject(reason);
   }
 
-  #hasRoom({ bytes }: QueuedRecord<Ack>): boolean {
+  #hasCapacity({ bytes }: QueuedRecord<Ack>): boolean {
     if (this.#heldCount === 0) return true;
     return this.#heldBytes + bytes.length <= this.#limits.bytesMax && this.#heldCount < this.#limits.recordsMax;
   }

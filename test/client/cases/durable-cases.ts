@@ -1,10 +1,10 @@
 /** Durable Streams, without faults. */
 import { equal, isTrue } from "../../e2e/pico/expect.ts";
-import { type ClientCase, refusal, take } from "../client-suite.ts";
+import { type ClientCase, expectError, take } from "../client-suite.ts";
 
 export const durableCases: readonly ClientCase[] = [
   {
-    name: "durable: a create makes the stream once, with its settings, and finds it as it was made",
+    name: "durable: create stores the settings, is idempotent, and conflicts if they differ",
     async run({ durable, name }) {
       const expiresAt = new Date("2100-01-02T03:04:05Z");
       const stream = durable.stream(name);
@@ -15,14 +15,14 @@ export const durableCases: readonly ClientCase[] = [
         "created",
       );
       equal((await stream.create({ contentType: "text/plain", expiresAt })).isNew, false, "again");
-      const error = await refusal(stream.create({ contentType: "text/plain" }), "conflict");
-      equal([error.status, error.wireCode, error.isRetryable], [409, "conflict", false], "refusal");
+      const error = await expectError(stream.create({ contentType: "text/plain" }), "conflict");
+      equal([error.status, error.wireCode, error.isRetryable], [409, "conflict", false], "error");
       equal({ ...(await stream.head()) }.tail, first.tail, "head");
-      equal((await durable.stream(`${name}/ttl`).create({ ttlSeconds: 5, close: true })).ttlSeconds, 5, "lifetime");
+      equal((await durable.stream(`${name}/ttl`).create({ ttlSeconds: 5, close: true })).ttlSeconds, 5, "TTL");
     },
   },
   {
-    name: "durable: a fork has its source's records up to its offset, and a sub-offset beyond, bytes or values",
+    name: "durable: a fork contains its source's bytes or values up to its offset and sub-offset",
     async run({ durable, name }) {
       const source = durable.stream(`${name}/text`);
       await source.create({ contentType: "text/plain", ttlSeconds: 600 });
@@ -47,45 +47,45 @@ export const durableCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "durable: a stream that was made anew, and is longer, is gone to whoever goes on to read the former one",
+    name: "durable: resuming a read fails with gone if the stream was recreated and is longer",
     async run({ durable, name }) {
       const stream = durable.stream(name);
-      await stream.create({ body: "former" });
+      await stream.create({ body: "before" });
       const { next: from, streamTag } = await stream.read();
       const pages = stream.follow();
-      equal((await pages.next()).value?.text(), "former", "first page");
+      equal((await pages.next()).value?.text(), "before", "first page");
       await pages.return(undefined);
       await stream.append(" and more");
-      equal((await stream.read({ from, streamTag })).text(), " and more", "of the same life");
+      equal((await stream.read({ from, streamTag })).text(), " and more", "same incarnation");
       await stream.delete();
-      await stream.create({ body: "anew" });
+      await stream.create({ body: "next" });
       await stream.append(" and longer");
-      await refusal(stream.read({ from, streamTag }), "gone");
-      await refusal(take(stream.follow({ from, streamTag }), 1), "gone");
+      await expectError(stream.read({ from, streamTag }), "gone");
+      await expectError(take(stream.follow({ from, streamTag }), 1), "gone");
       equal((await stream.read({ from })).text(), " and longer", "without the tag");
     },
   },
   {
-    name: "durable: wrong forks are refused, and a deleted source of a living fork is gone",
+    name: "durable: invalid forks are rejected, and a deleted source that still has a fork is gone",
     async run({ durable, name }) {
       const source = durable.stream(`${name}/source`);
-      await refusal(durable.stream(`${name}/f`).create({ fork: { from: `${name}/none` } }), "not_found");
+      await expectError(durable.stream(`${name}/f`).create({ fork: { from: `${name}/none` } }), "not_found");
       await source.create({ contentType: "text/plain", body: "abc" });
       const wrongType = { contentType: "text/html", fork: { from: `${name}/source` } };
-      await refusal(durable.stream(`${name}/f`).create(wrongType), "conflict");
-      await refusal(durable.stream(`${name}/f`).create({ fork: { from: `${name}/source`, offset: "9".repeat(20) } }), "bad_request");
+      await expectError(durable.stream(`${name}/f`).create(wrongType), "conflict");
+      await expectError(durable.stream(`${name}/f`).create({ fork: { from: `${name}/source`, offset: "9".repeat(20) } }), "bad_request");
       await durable.stream(`${name}/f`).create({ fork: { from: `${name}/source` } });
       equal(await source.delete(), true, "delete");
-      const gone = await refusal(source.head(), "gone");
+      const gone = await expectError(source.head(), "gone");
       equal([gone.status, gone.wireCode], [410, "offset_gone"], "gone");
-      await refusal(source.append("x"), "gone");
-      await refusal(source.read(), "gone");
-      await refusal(source.create({ contentType: "text/plain" }), "conflict");
+      await expectError(source.append("x"), "gone");
+      await expectError(source.read(), "gone");
+      await expectError(source.create({ contentType: "text/plain" }), "conflict");
       equal((await durable.stream(`${name}/f`).read()).text(), "abc", "fork");
     },
   },
   {
-    name: "durable: appends go with the stream's type, which is asked for once",
+    name: "durable: appends send the stream's content type, which is fetched once",
     async run({ durable, name, proxy }) {
       const { DurableStreamsClient } = await import("../../../src/client/index.ts");
       await durable.stream(name).create({ contentType: "text/plain" });
@@ -98,14 +98,14 @@ export const durableCases: readonly ClientCase[] = [
         ["HEAD", "POST", "POST"],
         "requests",
       );
-      await refusal(durable.stream(name, { contentType: "text/html" }).append("c"), "conflict");
-      await refusal(stream.appendJson([1]), "unsupported");
-      await refusal(stream.append(""), "bad_request");
+      await expectError(durable.stream(name, { contentType: "text/html" }).append("c"), "conflict");
+      await expectError(stream.appendJson([1]), "unsupported");
+      await expectError(stream.append(""), "bad_request");
       equal((await stream.read()).text(), "ab", "text");
     },
   },
   {
-    name: "durable: JSON values are records of their own; what is no JSON is refused",
+    name: "durable: each JSON value is a record, and invalid JSON is rejected",
     async run({ durable, name }) {
       const stream = durable.stream(name, { contentType: "application/json" });
       await stream.create();
@@ -113,52 +113,52 @@ export const durableCases: readonly ClientCase[] = [
       await stream.append('{"b":[1]}');
       const page = await stream.read();
       equal(page.json(), [[1, 2], { a: "ü" }, { b: [1] }], "values");
-      await refusal(stream.append("{"), "bad_request");
-      await refusal(stream.appendJson([]), "bad_request");
-      await refusal(stream.appendJson([undefined]), "bad_request");
-      await refusal(stream.appendJson([1n]), "bad_request");
+      await expectError(stream.append("{"), "bad_request");
+      await expectError(stream.appendJson([]), "bad_request");
+      await expectError(stream.appendJson([undefined]), "bad_request");
+      await expectError(stream.appendJson([1n]), "bad_request");
       equal((await stream.read({ from: page.next })).json(), [], "nothing more");
     },
   },
   {
-    name: "durable: Stream-Seq must rise",
+    name: "durable: Stream-Seq must increase",
     async run({ durable, name }) {
       const stream = durable.stream(name);
       await stream.create();
       await stream.append("a", { streamSeq: "0002" });
-      const error = await refusal(stream.append("b", { streamSeq: "0002" }), "conflict");
+      const error = await expectError(stream.append("b", { streamSeq: "0002" }), "conflict");
       equal(error.isOutcomeUnknown, false, "certain");
       await stream.append("c", { streamSeq: "0003" });
       equal((await stream.read()).text(), "ac", "text");
     },
   },
   {
-    name: "durable: a closed stream refuses appends and names its tail; a close can be repeated",
+    name: "durable: a closed stream rejects appends and reports its tail; close is idempotent",
     async run({ durable, name }) {
       const stream = durable.stream(name);
       await stream.create();
       const { next, isClosed } = await stream.append("a", { close: true });
       equal(isClosed, true, "append and close");
-      const error = await refusal(stream.append("b"), "closed");
-      equal([error.facts, error.wireCode], [{ tail: next }, "closed"], "refusal");
+      const error = await expectError(stream.append("b"), "closed");
+      equal([error.facts, error.wireCode], [{ tail: next }, "closed"], "error");
       equal((await stream.close()).isClosed, true, "again");
       isTrue((await stream.read({ from: "tail" })).isEnd, "end");
     },
   },
   {
-    name: "durable: missing streams are not found, tokens that are none are refused",
+    name: "durable: a missing stream is not found, and an invalid token is rejected",
     async run({ durable, name }) {
       const stream = durable.stream(name);
       const calls = [stream.head(), stream.append("a"), stream.read(), stream.close()];
-      await Promise.all(calls.map((call) => refusal(call, "not_found")));
+      await Promise.all(calls.map((call) => expectError(call, "not_found")));
       equal(await stream.delete(), false, "delete");
       await stream.create();
-      await refusal(stream.read({ from: "x&y" }), "bad_request");
+      await expectError(stream.read({ from: "x&y" }), "bad_request");
       equal(await stream.delete(), true, "delete");
     },
   },
   {
-    name: "durable: what was trimmed over the other protocol is gone",
+    name: "durable: records trimmed over the Pico protocol are gone",
     async run({ pico, durable, name }) {
       const stream = durable.stream(name);
       await stream.create({ contentType: "text/plain" });
@@ -166,12 +166,12 @@ export const durableCases: readonly ClientCase[] = [
       await stream.append("b");
       await stream.append("c");
       await pico.stream(name).trim(2);
-      equal((await refusal(stream.read({ from: next }), "offset_gone")).status, 410, "status");
+      equal((await expectError(stream.read({ from: next }), "offset_gone")).status, 410, "status");
       equal((await stream.read()).text(), "c", "from the start");
     },
   },
   {
-    name: "both: one stream, two protocols, the same records",
+    name: "both: the two protocols read the same records from one stream",
     async run({ pico, durable, name }) {
       const records = pico.stream(name);
       await records.create({ contentType: "application/json" });

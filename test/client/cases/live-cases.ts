@@ -1,13 +1,13 @@
-/** Live reads of both protocols, by long poll and by event stream, on a server whose live answers last a second. */
+/** Live reads over both protocols, by long poll and by event stream. The server ends each live response after a second. */
 import { equal, isTrue } from "../../e2e/pico/expect.ts";
-import { all, type ClientCase, refusal, take } from "../client-suite.ts";
+import { all, type ClientCase, expectError, take } from "../client-suite.ts";
 
 const MODES = ["long-poll", "sse"] as const;
 
 function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
   return [
     {
-      name: `${live}, pico: what is there comes first, then what is appended, until the close`,
+      name: `${live}, pico: yields existing records, then new ones, until the stream is closed`,
       async run({ pico, name }) {
         const stream = pico.stream(name);
         await stream.create();
@@ -16,7 +16,7 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
         const reads = (async () => {
           for await (const page of stream.follow({ live, recordsMax: 2 })) {
             got.push(...page.records.map((record) => record.text()));
-            // Each further one is sent only when the one before has come.
+            // Append the next record only after the previous one has arrived.
             if (page.isUpToDate && got.length < 8) await stream.append(String(got.length), { close: got.length === 7 });
           }
         })();
@@ -25,7 +25,7 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
       },
     },
     {
-      name: `${live}, pico: a quiet stream outlives many live answers, and an empty page comes once`,
+      name: `${live}, pico: an idle stream yields one empty page across several live responses`,
       async run({ pico, name }) {
         const stream = pico.stream(name);
         await stream.create();
@@ -33,16 +33,16 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
         const reads = (async () => {
           for await (const page of stream.follow({ live, from: "tail" })) pages.push(page.records.length);
         })();
-        // Longer than two live answers of this server.
+        // Wait for more than two live responses.
         await new Promise((resolve) => setTimeout(resolve, 2500));
-        equal(pages, [0], "the tail is told once");
+        equal(pages, [0], "the tail is reported once");
         await stream.append("a", { close: true });
         await reads;
         equal(pages, [0, 1], "data, then the end");
       },
     },
     {
-      name: `${live}, pico: a close without data ends the iteration, a closed stream is read to its end`,
+      name: `${live}, pico: a close without data ends the iteration, and a closed stream is read to its end`,
       async run({ pico, name }) {
         const stream = pico.stream(name);
         await stream.create({ body: "a" });
@@ -79,14 +79,14 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
       async run({ pico, name }) {
         const stream = pico.stream(name);
         await stream.create();
-        const reads = refusal(all(stream.follow({ live })), "not_found");
+        const reads = expectError(all(stream.follow({ live })), "not_found");
         await take(stream.follow({ live }), 1);
         await stream.delete();
         await reads;
       },
     },
     {
-      name: `${live}, pico: a stream that was made anew, and is shorter, surfaces as bad_request`,
+      name: `${live}, pico: fails with bad_request if the stream was recreated and is shorter`,
       async run({ pico, name }) {
         const stream = pico.stream(name);
         await stream.create();
@@ -95,11 +95,11 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
         equal((await iterator.next()).value?.next, 2, "position");
         await stream.delete();
         await stream.create();
-        await refusal(iterator.next(), "bad_request");
+        await expectError(iterator.next(), "bad_request");
       },
     },
     {
-      name: `${live}: a stream that is made anew, and longer, while a page that was waited for is held surfaces as gone`,
+      name: `${live}: fails with gone if the stream is recreated and grows longer while a live page is held`,
       async run({ pico, durable, name }) {
         const names = [`${name}/pico`, `${name}/durable`] as const;
         const iterators = [
@@ -117,11 +117,11 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
           await pico.stream(one).append(["b", "c", "d"]);
         }
         await new Promise((resolve) => setTimeout(resolve, 1200));
-        for (const iterator of iterators) await refusal(iterator.next(), "gone");
+        for (const iterator of iterators) await expectError(iterator.next(), "gone");
       },
     },
     {
-      name: `${live}, durable: bytes come as they were appended, until the close`,
+      name: `${live}, durable: yields bytes unchanged until the stream is closed`,
       async run({ durable, name }) {
         const stream = durable.stream(name);
         await stream.create();
@@ -136,7 +136,7 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
       },
     },
     {
-      name: `${live}, durable: JSON values come one by one, arrays as arrays, until the close`,
+      name: `${live}, durable: yields JSON values, including arrays, until the stream is closed`,
       async run({ durable, name }) {
         const stream = durable.stream(name, { contentType: "application/json" });
         await stream.create();
@@ -150,7 +150,7 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
       },
     },
     {
-      name: `${live}, durable: texts come whole; an event stream shows their line ends as LF`,
+      name: `${live}, durable: yields complete text; an event stream converts line endings to LF`,
       async run({ durable, name }) {
         const stream = durable.stream(name, { contentType: "text/plain" });
         await stream.create();
@@ -165,7 +165,7 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
       },
     },
     {
-      name: `${live}, durable: an iteration goes on at a token that was kept`,
+      name: `${live}, durable: resumes from a saved token`,
       async run({ durable, name }) {
         const stream = durable.stream(name, { contentType: "application/json" });
         await stream.create();
@@ -187,7 +187,7 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
 export const liveCases: readonly ClientCase[] = [
   ...MODES.flatMap(cases),
   {
-    name: "live: one page can be waited for, for as long as the server lets a read wait",
+    name: "live: a read with wait returns new records, or an empty page at the server's timeout",
     async run({ pico, durable, name }) {
       const stream = pico.stream(name);
       await stream.create({ contentType: "text/plain" });
@@ -198,9 +198,9 @@ export const liveCases: readonly ClientCase[] = [
       equal(
         (await waiting).records.map((record) => record.text()),
         ["a"],
-        "what came",
+        "new records",
       );
-      await refusal(stream.read({ from: "tail", wait: true }), "bad_request");
+      await expectError(stream.read({ from: "tail", wait: true }), "bad_request");
       const other = durable.stream(name);
       const { next } = await other.read();
       const page = other.read({ from: next, wait: true });

@@ -1,11 +1,11 @@
 /** The Pico protocol, without faults. */
 import type { PicoRecord } from "../../../src/client/index.ts";
 import { equal, isTrue } from "../../e2e/pico/expect.ts";
-import { all, type ClientCase, refusal, take } from "../client-suite.ts";
+import { all, type ClientCase, expectError, take } from "../client-suite.ts";
 
 const bytes = (...values: number[]) => new Uint8Array(values);
 
-/** A record in plain values. */
+/** Converts a record to plain values for comparison. */
 const plain = ({ seq, key, headers, body }: PicoRecord) => ({
   seq,
   key: key === null ? null : [...key],
@@ -17,7 +17,7 @@ const texts = (records: readonly PicoRecord[]) => records.map((record) => record
 
 export const picoCases: readonly ClientCase[] = [
   {
-    name: "pico: a create makes the stream once, and finds it as it was made",
+    name: "pico: create is idempotent, and conflicts if the settings differ",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       const first = await stream.create({ contentType: "text/plain; charset=utf-8", ttlSeconds: 3600, body: "first" });
@@ -36,35 +36,35 @@ export const picoCases: readonly ClientCase[] = [
       );
       equal((await stream.create({ contentType: "text/plain", ttlSeconds: 3600, body: "again" })).isNew, false, "again");
       equal(texts((await stream.read()).records), ["first"], "records");
-      const error = await refusal(stream.create({ contentType: "text/html", ttlSeconds: 3600 }), "conflict");
-      equal([error.status, error.isRetryable, error.isOutcomeUnknown, error.wireCode], [409, false, false, "conflict"], "facts");
+      const error = await expectError(stream.create({ contentType: "text/html", ttlSeconds: 3600 }), "conflict");
+      equal([error.status, error.isRetryable, error.isOutcomeUnknown, error.wireCode], [409, false, false, "conflict"], "error details");
     },
   },
   {
-    name: "pico: a stream is created closed, with an expiry, and head tells all of it",
+    name: "pico: head reports a stream that was created closed and with an expiry",
     async run({ pico, name }) {
       const expiresAt = new Date("2100-01-02T03:04:05.678Z");
       const stream = pico.stream(name);
       await stream.create({ close: true, expiresAt, body: bytes(0, 255) });
       const state = { contentType: "application/octet-stream", start: 0, tail: 1, isClosed: true, ttlSeconds: null };
       equal({ ...(await stream.head()) }, { ...state, expiresAtMs: expiresAt.getTime() }, "head");
-      const closed = await refusal(stream.append("late"), "closed");
-      equal(closed.facts, { tail: 1 }, "facts");
-      await refusal(stream.create({ ttlSeconds: 1, expiresAt }), "bad_request");
+      const closed = await expectError(stream.append("late"), "closed");
+      equal(closed.facts, { tail: 1 }, "error details");
+      await expectError(stream.create({ ttlSeconds: 1, expiresAt }), "bad_request");
     },
   },
   {
-    name: "pico, durable: a lifetime above 2^53 seconds, which some write for ever, is no obstacle",
+    name: "pico, durable: a TTL above 2^53 seconds is accepted",
     async run({ pico, durable, name }) {
       const ttlSeconds = 2 ** 63;
       for (const stream of [pico.stream(`${name}/pico`), durable.stream(`${name}/durable`)]) {
         await stream.create({ ttlSeconds });
-        equal((await stream.head()).ttlSeconds, ttlSeconds, "lifetime");
+        equal((await stream.head()).ttlSeconds, ttlSeconds, "TTL");
       }
     },
   },
   {
-    name: "pico: records come back as they were appended: keys, headers, null and empty apart, any bytes",
+    name: "pico: keys, headers, binary data, and null and empty values survive a round trip",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -117,26 +117,26 @@ export const picoCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "pico: a conditional append succeeds at its tail only, and a refusal names the tail",
+    name: "pico: a conditional append succeeds only at the expected tail, and its error reports the actual tail",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
       const { next } = await stream.append("a", { expectedTail: 0 });
-      const error = await refusal(stream.append("b", { expectedTail: 0 }), "match_failed");
-      equal([error.status, error.facts], [412, { tail: next }], "refusal");
+      const error = await expectError(stream.append("b", { expectedTail: 0 }), "match_failed");
+      equal([error.status, error.facts], [412, { tail: next }], "error");
       const last = await stream.append(["b", "c"], { expectedTail: next, close: true });
       equal([last.start, last.next, last.isClosed], [1, 3, true], "append and close");
       equal(texts((await stream.read()).records), ["a", "b", "c"], "records");
-      await refusal(stream.append([]), "bad_request");
+      await expectError(stream.append([]), "bad_request");
     },
   },
   {
-    name: "pico: a close is for ever, and can be repeated",
+    name: "pico: close is permanent and idempotent",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
       await stream.append("a");
-      await refusal(stream.close({ expectedTail: 0 }), "match_failed");
+      await expectError(stream.close({ expectedTail: 0 }), "match_failed");
       equal((await stream.close({ expectedTail: 1 })).isClosed, true, "first");
       const again = await stream.close();
       equal([again.isClosed, again.next, again.start], [true, 1, null], "again");
@@ -145,7 +145,7 @@ export const picoCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "pico: pages are as small as asked, and begin at the start, the tail or a sequence",
+    name: "pico: pages respect their limits and begin at the start, the tail or a sequence number",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -156,27 +156,27 @@ export const picoCases: readonly ClientCase[] = [
       equal([texts(second.records), second.next], [["b"], 2], "bytes");
       const tail = await stream.read({ from: "tail" });
       equal([tail.records.length, tail.next, tail.isUpToDate], [0, 4, true], "tail");
-      await refusal(stream.read({ from: 5 }), "bad_request");
+      await expectError(stream.read({ from: 5 }), "bad_request");
       equal(texts(await all(stream.records({ live: "off", recordsMax: 1 }))), ["a", "b", "c", "d"], "page by page");
     },
   },
   {
-    name: "pico: what was trimmed is gone, the refusal says where to go on, and the start moves with the trim",
+    name: "pico: reading trimmed records fails with the new start, and a trim never moves backwards",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
       await stream.append(["a", "b", "c"]);
       equal(await stream.trim(2), { start: 2 }, "trim");
       equal(await stream.trim(1), { start: 2 }, "never back");
-      const error = await refusal(stream.read({ from: 1 }), "offset_gone");
-      equal([error.status, error.facts], [410, { start: 2 }], "refusal");
+      const error = await expectError(stream.read({ from: 1 }), "offset_gone");
+      equal([error.status, error.facts], [410, { start: 2 }], "error");
       equal(texts((await stream.read()).records), ["c"], "start");
-      await refusal(all(stream.follow({ from: 0, live: "sse" })), "offset_gone");
+      await expectError(all(stream.follow({ from: 0, live: "sse" })), "offset_gone");
       equal((await stream.head()).start, 2, "head");
     },
   },
   {
-    name: "pico: a stream that was made anew, and is longer, is gone to whoever goes on to read the former one",
+    name: "pico: resuming a read fails with gone if the stream was recreated and is longer",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -187,22 +187,22 @@ export const picoCases: readonly ClientCase[] = [
       await stream.delete();
       await stream.create();
       await stream.append(["x", "y", "z"]);
-      equal(first?.records[0]?.text(), "0", "of the former one");
-      const error = await refusal(pages.next(), "gone");
-      equal([error.isRetryable, error.status], [false, null], "facts");
-      await refusal(stream.read({ from, streamTag }), "gone");
-      await refusal(take(stream.follow({ from, streamTag }), 1), "gone");
-      equal((await stream.read({ from })).records.length, 2, "without the tag it is a position as any");
+      equal(first?.records[0]?.text(), "0", "from the previous incarnation");
+      const error = await expectError(pages.next(), "gone");
+      equal([error.isRetryable, error.status], [false, null], "error details");
+      await expectError(stream.read({ from, streamTag }), "gone");
+      await expectError(take(stream.follow({ from, streamTag }), 1), "gone");
+      equal((await stream.read({ from })).records.length, 2, "without the tag, the position is accepted");
     },
   },
   {
-    name: "pico: a deleted stream is not found, and a delete tells whether there was one",
+    name: "pico: a deleted stream is not found, and delete reports whether it existed",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
       equal([await stream.delete(), await stream.delete()], [true, false], "deletes");
       const calls = [stream.head(), stream.append("a"), stream.read(), stream.trim(0), all(stream.follow())];
-      const errors = await Promise.all(calls.map((call) => refusal(call, "not_found")));
+      const errors = await Promise.all(calls.map((call) => expectError(call, "not_found")));
       equal(
         errors.map(({ status }) => status),
         [404, 404, 404, 404, 404],
@@ -211,14 +211,14 @@ export const picoCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "pico: every name reaches its own stream, and what cannot be a name is refused before it is sent",
+    name: "pico: unusual names address distinct streams, and invalid names are rejected before sending",
     async run({ pico, name }) {
       const names = ["", "/", "//", "//a", "/ü ö", "/%61", "/a?b=c", "/a#b", "/.x", "/a%2Fb", "/+"].map((tail) => name + tail);
       for (const one of names) await pico.stream(one).create({ contentType: "text/plain", body: one });
       for (const one of names) equal(texts((await pico.stream(one).read()).records), [one], one);
       equal(pico.stream("a/b").name, "/a/b", "slash");
       for (const wrong of ["/", "", "/a/../b", "/.", "/a\n", `/${"x".repeat(1024)}`, "/\u{d800}"]) {
-        await refusal(
+        await expectError(
           Promise.resolve().then(() => pico.stream(wrong)),
           "bad_request",
         );
@@ -226,7 +226,7 @@ export const picoCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "pico: the list comes page by page, below a prefix, in byte order, with settings and ends",
+    name: "pico: list returns pages by prefix, in byte order, with settings, start and tail",
     async run({ pico, name }) {
       const names = ["/b", "/a", "/c/d", "/c"].map((tail) => name + tail);
       for (const one of names) await pico.stream(one).create({ contentType: "text/plain", ttlSeconds: 60 });
@@ -257,17 +257,17 @@ export const picoCases: readonly ClientCase[] = [
       );
       const page = await pico.listPage({ prefix: `${name}/`, pageSize: 3 });
       equal([page.items.length, page.next !== null], [3, true], "page");
-      await refusal(pico.listPage({ cursor: "!" }), "bad_request");
+      await expectError(pico.listPage({ cursor: "!" }), "bad_request");
     },
   },
   {
-    name: "pico: a handle of another protocol's listener says so",
+    name: "pico: using a Durable Streams listener by mistake gives a clear error",
     async run({ server, pico, name }) {
       await pico.stream(name).create();
       const { PicoClient } = await import("../../../src/client/index.ts");
       const wrong = new PicoClient({ url: server.durableStreamsUrl }).stream(name);
-      await refusal(wrong.head(), "malformed_answer");
-      const { message } = await refusal(wrong.read(), "bad_request");
+      await expectError(wrong.head(), "malformed_answer");
+      const { message } = await expectError(wrong.read(), "bad_request");
       equal(message.includes("Durable Streams listener"), true, message);
     },
   },

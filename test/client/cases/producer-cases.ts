@@ -1,4 +1,4 @@
-/** Producers of both protocols, without faults of the network. */
+/** Producers over both protocols. */
 import { globalSeams } from "../../../src/client/core/environment.ts";
 import {
   DurableStreamsClient,
@@ -10,14 +10,14 @@ import {
 } from "../../../src/client/index.ts";
 import { equal, isTrue } from "../../e2e/pico/expect.ts";
 import type { TestServer } from "../case-stage.ts";
-import { all, type ClientCase, refusal } from "../client-suite.ts";
+import { all, type ClientCase, expectError } from "../client-suite.ts";
 
-/** The stream as a program sees it that starts at that time. */
+/** Returns the stream as seen by a program whose clock reads `nowMs`. */
 function startAt({ picoUrl }: TestServer, name: string, nowMs: number, fetch = globalSeams.fetch): PicoStream {
   return new PicoClient({ url: picoUrl, seams: { fetch, clock: { ...globalSeams.clock, nowMs: () => nowMs } } }).stream(name);
 }
 
-/** As a gateway or a browser does whose connection to the server ends before the answer. */
+/** Sends every POST twice, like a gateway or browser whose connection breaks before the response. */
 const repeatPosts: Fetch = async (url, init) => {
   if (init.method === "POST") await (await globalSeams.fetch(url, init)).arrayBuffer();
   return globalSeams.fetch(url, init);
@@ -29,14 +29,14 @@ async function textsOf(stream: PicoStream): Promise<readonly (string | null)[]> 
 
 export const producerCases: readonly ClientCase[] = [
   {
-    name: "producer: writers that share an id take it from each other, and no record is lost or comes twice",
+    name: "producer: writers that share an id fence each other without losing or duplicating records",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
       const taken: number[] = [];
       const writers = ["a", "b", "c"].map((letter) => ({
         letter,
-        // The same epoch to begin with: a first request may find that sequence taken by another.
+        // All start in the same epoch, so a first request may find its sequence number already used.
         producer: stream.producer({ id: "shared", isShared: true, epoch: 0, batchRecordsMax: 3, onBatch: (_, count) => taken.push(count) }),
       }));
       await Promise.all(
@@ -58,12 +58,12 @@ export const producerCases: readonly ClientCase[] = [
       equal(
         taken.reduce((sum, count) => sum + count, 0),
         90,
-        "told",
+        "reported by onBatch",
       );
     },
   },
   {
-    name: "producer: one that shares its id does not take it back where a lost answer may have told that the batch is written",
+    name: "producer: a shared id is not reclaimed if a response was lost and the batch may be written",
     async run({ pico, name, proxy }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -74,15 +74,15 @@ export const producerCases: readonly ClientCase[] = [
       await writer.append("first");
       const lost = writer.append("second");
       while ((await stream.head()).tail < 2) await new Promise((resolve) => setTimeout(resolve, 5));
-      // Before the writer comes again, another takes the id over.
+      // Another writer takes over the id before the retry.
       await stream.producer({ id: "shared", isShared: true, epoch: 5 }).append("other");
-      const error = await refusal(lost, "fenced");
-      isTrue(error.isOutcomeUnknown, "it may be written, and is");
+      const error = await expectError(lost, "fenced");
+      isTrue(error.isOutcomeUnknown, "the outcome is unknown");
       equal((await stream.head()).tail, 3, "and not twice");
     },
   },
   {
-    name: "producer: one that shares its id writes nothing twice where each request is repeated on its way",
+    name: "producer: a shared id writes no duplicates if every request is resent in transit",
     async run({ server, name }) {
       const stream = new PicoClient({ url: server.picoUrl, seams: { fetch: repeatPosts } }).stream(name);
       await stream.create();
@@ -92,21 +92,21 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: a first batch that is repeated on its way, in an epoch that others may have used, may be written and is told so",
+    name: "producer: a first batch resent in transit has an unknown outcome if others may have used the epoch",
     async run({ server, name }) {
       const stream = new PicoClient({ url: server.picoUrl, seams: { fetch: repeatPosts } }).stream(name);
       await stream.create();
-      const error = await refusal(stream.producer({ id: "p", epoch: 5 }).append("a"), "conflict");
-      equal([error.isOutcomeUnknown, error.isRetryable], [true, false], "facts");
+      const error = await expectError(stream.producer({ id: "p", epoch: 5 }).append("a"), "conflict");
+      equal([error.isOutcomeUnknown, error.isRetryable], [true, false], "error details");
       equal(await textsOf(stream), ["a"], "records");
-      // Who can tell that the epoch is its own says so.
+      // `firstSeq` declares that the epoch belongs to this writer.
       const producer = stream.producer({ id: "p", epoch: 6, firstSeq: 0 });
       for (const text of ["b", "c"]) await producer.append(text);
       equal(await textsOf(stream), ["a", "b", "c"], "records of an epoch of its own");
     },
   },
   {
-    name: "producer: one that shares its id writes nothing twice where a later request is repeated on its way, whatever its epoch",
+    name: "producer: a shared id with an explicit epoch writes no duplicates if a later request is resent in transit",
     async run({ server, name }) {
       let posts = 0;
       const fetch: Fetch = async (url, init) => {
@@ -121,7 +121,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: messages are bodies of their own, on streams of any type",
+    name: "producer: messageProducer sends each write as its own request, on a stream of any type",
     async run({ durable, name }) {
       const json = durable.stream(`${name}/json`);
       await json.create({ contentType: "application/json" });
@@ -139,7 +139,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: records of one turn are one batch, each acknowledged with its sequence",
+    name: "producer: records queued synchronously form one batch, and each ack has its sequence number",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -165,7 +165,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: thousands of writes are in order, in batches within their bounds",
+    name: "producer: thousands of writes stay in order, in batches within the limits",
     async run({ pico, name, proxy }) {
       const seen = await proxy("pico", () => ({ kind: "pass" }));
       const stream = new PicoClient({ url: seen.url }).stream(name);
@@ -202,7 +202,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: a batch that is too large for the server, or for a gateway, goes in smaller ones",
+    name: "producer: a batch that is too large for the server or a gateway is split",
     async run({ durable, name, ownServer, proxy }) {
       const texts = Array.from({ length: 10_000 }, (_, index) => `line ${index} ${"x".repeat(index % 50)}`);
       const server = await ownServer(["--max-request-size", "65536"]);
@@ -218,7 +218,7 @@ export const producerCases: readonly ClientCase[] = [
         "each once and in order",
       );
       equal([(await stream.head()).isClosed, producer.nextSeq], [true, taken.length], "closed with the last; no sequence is left out");
-      // One that is too large by itself is refused, and only it and what is behind.
+      // A single oversized record fails, along with the records after it but not those before.
       const other = new PicoClient({ url: server.picoUrl }).stream(`${name}/large`);
       await other.create();
       const mixed = other.producer({ id: "p" });
@@ -228,14 +228,15 @@ export const producerCases: readonly ClientCase[] = [
         ["fulfilled", "rejected", "rejected"],
         "outcomes",
       );
-      await refusal(mixed.flush(), "payload_too_large");
-      // Half of what may be there as a whole would pass for all of it, and the other half come twice.
+      await expectError(mixed.flush(), "payload_too_large");
+      // A resumed batch may already be stored whole. If it were split, the first half would count as a duplicate and the second would
+      // be written twice.
       const settling = other.producer({ id: "q", firstSeq: 0 });
-      const halves = ["a", "b"].map((letter) => refusal(settling.append(letter.repeat(40_000)), "payload_too_large"));
+      const halves = ["a", "b"].map((letter) => expectError(settling.append(letter.repeat(40_000)), "payload_too_large"));
       await Promise.all(halves);
       equal((await other.head()).tail, 1, "nothing of it was sent");
 
-      // Unless told otherwise, gateways take 1 MiB: full batches fit, with all that is put around their records.
+      // Gateways accept 1 MiB by default. A full batch must fit, including its framing.
       const gateway = await proxy("durable", () => ({ kind: "pass" }));
       const json = new DurableStreamsClient({ url: gateway.url }).stream(name);
       await durable.stream(name).create({ contentType: "application/json" });
@@ -247,16 +248,16 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: writes that nobody awaits are bounded too, and are refused beyond",
+    name: "producer: unawaited writes fail with queue_full beyond the limit",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
       const producer = stream.producer({ id: "p", queueRecordsMax: 1000 });
       const outcomes = await Promise.allSettled(Array.from({ length: 11_002 }, (_, index) => producer.write(`${index}`)));
-      const refused = outcomes.filter((outcome) => outcome.status === "rejected");
-      equal(refused.length, 2, "1,000 are queued, 10,000 wait");
+      const rejected = outcomes.filter((outcome) => outcome.status === "rejected");
+      equal(rejected.length, 2, "1,000 are queued, 10,000 wait");
       isTrue(
-        refused.every(({ reason }) => reason instanceof StreamError && reason.code === "queue_full"),
+        rejected.every(({ reason }) => reason instanceof StreamError && reason.code === "queue_full"),
         "queue_full",
       );
       await producer.close();
@@ -264,7 +265,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: a record larger than batch and queue goes alone",
+    name: "producer: a record larger than the batch and queue limits is sent alone",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -279,7 +280,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: lone records wait for company as long as asked, and no longer than a flush",
+    name: "producer: lingerMs delays a batch until it is full, flushed or closed",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -290,7 +291,7 @@ export const producerCases: readonly ClientCase[] = [
       equal(
         (await Promise.all(first)).map(({ producerSeq }) => producerSeq),
         [0, 0, 0],
-        "a full batch goes at once",
+        "a full batch is sent immediately",
       );
       await producer.write("d");
       equal((await stream.head()).tail, 3, "waits");
@@ -302,7 +303,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: a higher epoch fences a lower one, whose writer ends with the epoch that it lost to",
+    name: "producer: a higher epoch fences a lower one, whose error reports the new epoch",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -310,15 +311,15 @@ export const producerCases: readonly ClientCase[] = [
       await old.append("a");
       await stream.producer({ id: "p", epoch: 3 }).append("b");
       const waiting = old.append("c");
-      const error = await refusal(waiting, "fenced");
-      equal([error.status, error.facts, error.wireCode, error.isRetryable], [403, { producerEpoch: 3 }, "fenced", false], "refusal");
-      const later = [old.write("d"), old.append("d"), old.flush(), old.close()].map((call) => refusal(call, "fenced"));
+      const error = await expectError(waiting, "fenced");
+      equal([error.status, error.facts, error.wireCode, error.isRetryable], [403, { producerEpoch: 3 }, "fenced", false], "error");
+      const later = [old.write("d"), old.append("d"), old.flush(), old.close()].map((call) => expectError(call, "fenced"));
       for (const same of await Promise.all(later)) isTrue(same === error, "the same");
       equal((await stream.head()).tail, 2, "nothing of it is there");
     },
   },
   {
-    name: "producer: with claim it takes the epoch above, without it fails",
+    name: "producer: claim moves above the stream's epoch, but only on the first request",
     async run({ pico, durable, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -326,19 +327,19 @@ export const producerCases: readonly ClientCase[] = [
       const claiming = stream.producer({ id: "p", claim: true });
       equal((await claiming.append("b")).seq, 1, "written");
       isTrue(claiming.epoch > 7 && claiming.nextSeq === 1, "epoch");
-      // As by a clock that was set back: what the stream knows is higher than what the writer would begin with.
+      // As if the clock had moved back: the stream's epoch is higher than the one that the writer generates.
       const high = 2 ** 52;
       await stream.producer({ id: "p", epoch: high }).append("c");
       const other = durable.stream(name).producer({ id: "p", claim: true });
       await other.append("d");
       equal([other.epoch, other.nextSeq], [high + 1, 1], "over the other protocol");
-      // A claim is for the start: a writer that is fenced later stays out.
-      await refusal(claiming.append("e"), "fenced");
+      // A writer that is fenced after its first request stays fenced.
+      await expectError(claiming.append("e"), "fenced");
       equal((await stream.head()).tail, 4, "records");
     },
   },
   {
-    name: "producer: with claim each start of the same writer writes",
+    name: "producer: with claim, each restart of a writer can write",
     async run({ server, name }) {
       const first = startAt(server, name, 1000);
       await first.create();
@@ -348,7 +349,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: with claim a start whose first request is lost on the way does not take the last start's for its own",
+    name: "producer: with claim, a retried first request is not mistaken for a duplicate from the previous run",
     async run({ server, name }) {
       const first = startAt(server, name, 1000);
       await first.create();
@@ -364,7 +365,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: with claim a start whose first request never left takes the epoch above, one whose answer is lost does not",
+    name: "producer: claim raises the epoch if the first request was never sent, but not if its response was lost",
     async run({ server, name }) {
       const high = 2 ** 52;
       const stream = startAt(server, name, 1000);
@@ -379,45 +380,45 @@ export const producerCases: readonly ClientCase[] = [
       await claiming.append("b");
       equal([claiming.epoch, await textsOf(stream)], [high + 1, ["a", "b"]], "epoch, records");
       const lost = failFirstPost(new Error("connection reset"));
-      const error = await refusal(startAt(server, name, 1000, lost).producer({ id: "p", claim: true }).append("c"), "fenced");
+      const error = await expectError(startAt(server, name, 1000, lost).producer({ id: "p", claim: true }).append("c"), "fenced");
       isTrue(error.isOutcomeUnknown, "it may be written");
     },
   },
   {
-    name: "producer: an epoch that was used before is refused, not taken for a repeat",
+    name: "producer: a reused epoch is rejected instead of being treated as a duplicate",
     async run({ pico, durable, name }) {
       const stream = pico.stream(name);
       await stream.create();
       await stream.producer({ id: "p" }).append("a");
-      const error = await refusal(stream.producer({ id: "p" }).append("b"), "conflict");
+      const error = await expectError(stream.producer({ id: "p" }).append("b"), "conflict");
       equal([error.isRetryable, error.isOutcomeUnknown], [false, true], "the stream may have taken that very batch");
-      await refusal(durable.stream(name).producer({ id: "p" }).append("b"), "conflict");
-      // To go on in an epoch is to say so.
+      await expectError(durable.stream(name).producer({ id: "p" }).append("b"), "conflict");
+      // Resuming an epoch requires `firstSeq`.
       const resumed = stream.producer({ id: "p", firstSeq: 1 });
       equal((await resumed.append("c")).seq, 1, "resumed");
-      const late = await refusal(stream.producer({ id: "p" }).append("b"), "conflict");
+      const late = await expectError(stream.producer({ id: "p" }).append("b"), "conflict");
       equal(late.isOutcomeUnknown, false, "the stream is past that sequence");
       equal((await stream.head()).tail, 2, "records");
     },
   },
   {
-    name: "producer: a gap in the sequence names what is missing",
+    name: "producer: a sequence gap reports the expected and received numbers",
     async run({ pico, durable, name }) {
       const stream = pico.stream(name);
       await stream.create();
       await stream.producer({ id: "p" }).append("a");
-      const error = await refusal(stream.producer({ id: "p", firstSeq: 4 }).append("b"), "sequence_gap");
+      const error = await expectError(stream.producer({ id: "p", firstSeq: 4 }).append("b"), "sequence_gap");
       equal([error.status, error.facts], [409, { expectedSeq: 1, receivedSeq: 4 }], "pico");
-      const other = await refusal(durable.stream(name).producer({ id: "p", firstSeq: 3 }).append("b"), "sequence_gap");
+      const other = await expectError(durable.stream(name).producer({ id: "p", firstSeq: 3 }).append("b"), "sequence_gap");
       equal([other.facts, other.wireCode], [{ expectedSeq: 1, receivedSeq: 3 }, "sequence_conflict"], "durable");
       const unknown = { producer: { id: "new", epoch: 0, seq: 2 } };
       const expected = { expectedSeq: 0, receivedSeq: 2 };
-      equal((await refusal(stream.append("x", unknown), "bad_request")).facts, expected, "an unknown producer over Pico");
-      equal((await refusal(durable.stream(name).append("x", unknown), "sequence_gap")).facts, expected, "and over Durable Streams");
+      equal((await expectError(stream.append("x", unknown), "bad_request")).facts, expected, "an unknown producer over Pico");
+      equal((await expectError(durable.stream(name).append("x", unknown), "sequence_gap")).facts, expected, "and over Durable Streams");
     },
   },
   {
-    name: "producer: a stamp of one's own makes a single append repeatable",
+    name: "producer: an explicit stamp makes a single append idempotent",
     async run({ pico, durable, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -434,7 +435,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: a close of the stream goes with the last batch, or alone",
+    name: "producer: closeStream is sent with the last batch, or alone if there is none",
     async run({ pico, durable, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -451,17 +452,17 @@ export const producerCases: readonly ClientCase[] = [
       isTrue(closing === empty.close(), "closed once");
       await closing;
       equal([empty.nextSeq, (await alone.head()).isClosed], [2, true], "alone");
-      await refusal(empty.write("b"), "producer_closed");
-      await refusal(alone.producer({ id: "q" }).append("b"), "closed");
+      await expectError(empty.write("b"), "producer_closed");
+      await expectError(alone.producer({ id: "q" }).append("b"), "closed");
     },
   },
   {
-    name: "producer: a close of the stream goes alone where its batch was there before",
+    name: "producer: closeStream is sent separately if the last batch was a duplicate",
     async run({ pico, durable, name }) {
       for (const stream of [pico.stream(`${name}/pico`), durable.stream(`${name}/durable`)]) {
         await stream.create();
         await stream.producer({ id: "p" }).append("a");
-        // As who settles an open outcome: the same records under the same sequence.
+        // Resolve an unknown outcome by resending the same records with the same sequence number.
         const settling = stream.producer({ id: "p", firstSeq: 0 });
         const written = settling.append("a");
         await settling.close({ closeStream: true });
@@ -472,21 +473,21 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: a close of the stream under a sequence that was used before is refused, not taken for a repeat",
+    name: "producer: closeStream with a reused sequence number is rejected instead of being treated as a duplicate",
     async run({ pico, durable, name }) {
       for (const stream of [pico.stream(`${name}/pico`), durable.stream(`${name}/durable`)]) {
         await stream.create();
         await stream.producer({ id: "p" }).append("a");
-        await refusal(stream.producer({ id: "p" }).close({ closeStream: true }), "conflict");
+        await expectError(stream.producer({ id: "p" }).close({ closeStream: true }), "conflict");
         equal((await stream.head()).isClosed, false, "open");
-        // Who shares the id takes the next epoch instead.
+        // A writer with a shared id moves to a higher epoch instead.
         await stream.producer({ id: "p", epoch: 0, isShared: true }).close({ closeStream: true });
         equal((await stream.head()).isClosed, true, "closed");
       }
     },
   },
   {
-    name: "producer: bytes are end to end, JSON values one by one, each kind of stream with its own producer",
+    name: "producer: producer concatenates bytes, jsonProducer keeps values apart, and each rejects the other stream type",
     async run({ durable, name }) {
       const text = durable.stream(`${name}/text`, { contentType: "text/plain" });
       await text.create();
@@ -494,40 +495,40 @@ export const producerCases: readonly ClientCase[] = [
       await Promise.all(["ab", "c", new Uint8Array([100])].map((record) => plain.write(record)));
       await plain.close();
       equal((await text.read()).text(), "abcd", "text");
-      await refusal(plain.append(""), "producer_closed");
-      await refusal(text.producer({ id: "q" }).append(""), "bad_request");
-      await refusal(text.jsonProducer({ id: "q" }).append({}), "unsupported");
+      await expectError(plain.append(""), "producer_closed");
+      await expectError(text.producer({ id: "q" }).append(""), "bad_request");
+      await expectError(text.jsonProducer({ id: "q" }).append({}), "unsupported");
 
       const json = durable.stream(`${name}/json`);
       await json.create({ contentType: "application/json" });
       const values = json.jsonProducer({ id: "p" });
       await Promise.all([[1, 2], "x", { a: null }].map((value) => values.write(value)));
-      await refusal(values.write(undefined), "bad_request");
+      await expectError(values.write(undefined), "bad_request");
       const { next } = await values.append(false);
       await values.close();
       equal((await json.read()).json(), [[1, 2], "x", { a: null }, false], "values");
       equal(next, (await json.head()).tail, "token");
-      await refusal(json.producer({ id: "q" }).append("1"), "unsupported");
+      await expectError(json.producer({ id: "q" }).append("1"), "unsupported");
     },
   },
   {
-    name: "producer: a refusal ends it; what was queued behind is not sent",
+    name: "producer: a rejection fails the producer, and later records are not sent",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       const producer = stream.producer({ id: "p", batchRecordsMax: 1, queueRecordsMax: 2 });
       const calls = [producer.append("a"), producer.write("b"), producer.append("c"), producer.flush()];
-      // The second had its place in the queue before the first was refused.
+      // The second record was queued before the first was rejected.
       const outcomes = await Promise.allSettled(calls);
       equal(
         outcomes.map(({ status }) => status),
         ["rejected", "fulfilled", "rejected", "rejected"],
         "outcomes",
       );
-      await refusal(producer.close(), "not_found");
+      await expectError(producer.close(), "not_found");
     },
   },
   {
-    name: "producer: a signal ends it at once, with its reason",
+    name: "producer: an abort fails the producer immediately with the signal's reason",
     async run({ pico, name }) {
       const stream = pico.stream(name);
       await stream.create();
@@ -545,7 +546,7 @@ export const producerCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "producer: wrong options are refused where it is made",
+    name: "producer: invalid options are rejected on creation",
     async run({ pico, name }) {
       const wrong: ProducerOptions[] = [
         { id: "" },
@@ -560,13 +561,13 @@ export const producerCases: readonly ClientCase[] = [
         { id: "p", queueRecordsMax: 0 },
       ];
       for (const options of wrong)
-        await refusal(
+        await expectError(
           Promise.resolve().then(() => pico.stream(name).producer(options)),
           "bad_request",
         );
-      // A text that no header holds.
+      // This id is not a valid header value.
       await pico.stream(name).create();
-      await refusal(pico.stream(name).producer({ id: "\u{1f600}" }).append("a"), "bad_request");
+      await expectError(pico.stream(name).producer({ id: "\u{1f600}" }).append("a"), "bad_request");
     },
   },
 ];

@@ -3,9 +3,9 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { PicoClient } from "../../../src/client/index.ts";
 
-test("a delete that Bun repeated by itself, in vain, was done by the first request", async () => {
+test("delete returns true if Bun's own retry is refused after the first request may have succeeded", async () => {
   const methods: string[] = [];
-  // Keeps connections. Goes away with its answer to the first DELETE; what is asked for later is gone.
+  // A keep-alive server that shuts down instead of responding to the first DELETE, and returns 404 to later ones.
   const server = createServer((socket) => {
     socket.on("data", (request) => {
       const method = request.toString("latin1").split(" ", 1)[0] ?? "";

@@ -24,5 +24,5 @@ test("a large page on a slow link does not time out", async () => {
 });
 
 test("a response that only trickles times out", async () => {
-  await expect(readSlowly(1)).rejects.toThrow("in time");
+  await expect(readSlowly(1)).rejects.toThrow("timed out");
 });

@@ -8,22 +8,22 @@ import { ManualClock, quiet } from "../../support/manual-clock.ts";
 
 const TOTAL_MS = 60_000;
 
-test("event streams that stood for their time and brought nothing end an outage: the next one has its own time", async () => {
+test("an event stream that stays open without data resets the retry budget for the next outage", async () => {
   const clock = new ManualClock();
   const seams = { clock, random: { fraction: () => 0.5 } };
   const budget = (options: RetryOptions = {}) => new RetryBudget({ totalMs: TOTAL_MS, ...options }, seams);
   const empty: Page<number> = { next: 0, isUpToDate: true, isEnd: false, streamTag: null };
-  let isRefused = false;
+  let isDown = false;
   let opened = 0;
-  const refuse = async () => {
-    if (isRefused) throw new StreamError("unavailable", "no node is there", { isRetryable: true });
+  const failIfDown = async () => {
+    if (isDown) throw new StreamError("unavailable", "no node is available", { isRetryable: true });
   };
   const source: LiveSource<number, Page<number>> = {
     isEmpty: () => true,
-    readPage: () => refuse().then(() => empty),
-    longPoll: () => Promise.reject(new Error("not asked for")),
+    readPage: () => failIfDown().then(() => empty),
+    longPoll: () => Promise.reject(new Error("unexpected long poll")),
     openEvents: async () => {
-      await refuse();
+      await failIfDown();
       opened += 1;
       const pages = [empty];
       const next = async () => pages.shift() ?? (await new Promise<null>((resolve) => void clock.schedule(55_000, () => resolve(null))));
@@ -37,9 +37,9 @@ test("event streams that stood for their time and brought nothing end an outage:
     end = error;
   });
   for (let outage = 0; outage < 3; outage++) {
-    isRefused = true;
+    isDown = true;
     await clock.advance(56_000);
-    isRefused = false;
+    isDown = false;
     await clock.advance(TOTAL_MS * 3);
     await quiet();
     expect([outage, end]).toEqual([outage, null]);

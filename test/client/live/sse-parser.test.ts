@@ -1,4 +1,4 @@
-/** Events from bytes, however the network cuts them. */
+/** Parsing of server-sent events, wherever the network splits the bytes. */
 import { expect, test } from "bun:test";
 import { isStreamError } from "../../../src/client/core/stream-error.ts";
 import { SseParser } from "../../../src/client/live/sse-parser.ts";
@@ -14,7 +14,7 @@ function parse(chunks: readonly Uint8Array[]): [name: string, data: string][] {
     .map(({ name, data }) => [name, new TextDecoder("utf-8", { ignoreBOM: true }).decode(data)]);
 }
 
-test("fields, comments and line ends are read as the standard says", () => {
+test("parses fields, comments and line endings as the standard specifies", () => {
   const text = ": hello\n\nevent: data\rid: 7\r\ndata:a\ndata: b\r\ndata\ndata:  c\n\nretry: 5\n\nevent: x\n\ndata:alone\n\ndata: cut";
   expect(parse([bytesOf(text)])).toEqual([
     ["data", "a\nb\n\n c"],
@@ -22,7 +22,7 @@ test("fields, comments and line ends are read as the standard says", () => {
   ]);
 });
 
-test("the same events come out wherever the bytes are cut", () => {
+test("parses the same events wherever the bytes are split", () => {
   const text = "event: data\r\ndata: ü\u{1f600}\rdata:b\r\n\r\n:c\r\revent: control\ndata: {}\n\n\r\ndata: x\r\n\r\n";
   const whole = bytesOf(text);
   const expected = parse([whole]);
@@ -33,7 +33,7 @@ test("the same events come out wherever the bytes are cut", () => {
   expect(parse(Array.from(whole, (_, at) => whole.subarray(at, at + 1)))).toEqual(expected);
 });
 
-test("what the server encodes comes back, with its line ends as LF, bytes that are no UTF-8 too", () => {
+test("round-trips the server's encoding, including invalid UTF-8, with line endings as LF", () => {
   const random = new SeededRandom(1);
   const alphabet = [0x0a, 0x0d, 0x20, 0x3a, 0x61, 0xff, 0xc3];
   for (let round = 0; round < 500; round++) {
@@ -50,7 +50,7 @@ test("what the server encodes comes back, with its line ends as LF, bytes that a
   }
 });
 
-test("an event beyond the limit is refused, in one line or in many", () => {
+test("rejects an oversized event, on one line or several", () => {
   for (const chunks of [["data: 123456789012"], ["data: 12345678", "9012"], ["data:12345\n", "data:12345\n\n"]]) {
     const parser = new SseParser(10);
     let thrown: unknown = null;
@@ -64,7 +64,7 @@ test("an event beyond the limit is refused, in one line or in many", () => {
   expect(new SseParser(10).push(bytesOf("data:12345\n\ndata:12345\n\n")).length).toBe(2);
 });
 
-test("an event of very many lines is read without anything made for each", () => {
+test("parses an event with very many lines without allocating for each", () => {
   const lines = 10_000;
   const wire = encodeSseEvent("data", null, new Uint8Array(lines).fill(0x0a));
   let views = 0;

@@ -1,13 +1,13 @@
-/** A clock whose pauses are over at once, for cases about how long a client would wait. Time-outs never come. */
+/** A clock that records retry delays and ends them immediately. Request timeouts never fire. */
 
 import { globalSeams } from "../../src/client/core/environment.ts";
 import type { ClientClock, ClientSeams, Fetch } from "../../src/client/index.ts";
 
-/** Longer ones are time-outs of requests, not pauses. */
+/** Longer delays are request timeouts. */
 const PAUSE_MS_MAX = 40_000;
 
-export class ImpatientClock implements ClientClock {
-  /** Pauses that were asked for, in milliseconds. */
+export class InstantClock implements ClientClock {
+  /** The requested delays, in milliseconds. */
   readonly pauses: number[] = [];
   #nowMs = 1_760_000_000_000;
 
@@ -35,7 +35,7 @@ export class ImpatientClock implements ClientClock {
   }
 }
 
-/** Seams with that clock, chance that always gives the longest pause, and the network as it is or as given. */
-export function impatientSeams(clock: ImpatientClock, fetch: Fetch = globalSeams.fetch): ClientSeams {
+/** Client dependencies with this clock, jitter that always gives the longest delay, and the given `fetch`. */
+export function instantSeams(clock: InstantClock, fetch: Fetch = globalSeams.fetch): ClientSeams {
   return { clock, fetch, random: { fraction: () => 1 } };
 }
