@@ -1,6 +1,6 @@
-/** Charts of the last ten minutes, or of the time since the node started. Colours come from the style sheet, and follow a change of theme. */
+/** Charts of the last ten minutes, or since the node started. Colours come from the stylesheet and follow the theme. */
 import { element, setText } from "./dom.js";
-import { NOTHING } from "./format.js";
+import { NO_VALUE } from "./format.js";
 
 /** Loaded before the modules are (`index.html`). */
 const { uPlot } = globalThis;
@@ -11,23 +11,23 @@ const BINARY_STEPS = Array.from({ length: 44 }, (_, power) => 2 ** power);
 const cursors = uPlot.sync("activity");
 const shown = new Set();
 
-/** Draws all charts anew, in the colours that hold now. */
+/** Redraws all charts in the current theme's colours. */
 export function repaintCharts() {
   for (const plot of shown) plot.redraw(false, true);
 }
 
 /**
- * A chart with its title and figures. `series`: `{ label, color, value(sample) }`, where the colour is the name of a CSS
- * variable and a value is null where there is none. `format` makes the figures; bytes
- * have steps that are powers of two (`isBinary`). Returns `{ node, show(samples, nowMs, startedAtMs) }`.
+ * Creates a chart with a title and current values. Each of `series` is `{ label, color, value(sample) }`: `color` names a CSS
+ * variable, and `value` returns null for a gap. `format` formats values. `isBinary` puts the ticks at powers of two, for bytes.
+ * Returns `{ node, show(samples, nowMs, startedAtMs) }`.
  */
 export function makeChart({ title, series, format, isBinary = false, signal }) {
-  const figures = series.map(({ label, color }) => {
-    const figure = element("output", { class: "chart-figure" }, NOTHING);
+  const readouts = series.map(({ label, color }) => {
+    const readout = element("output", { class: "chart-figure" }, NO_VALUE);
     const swatch = element("span", { class: "swatch", "data-color": color, "aria-hidden": "true" });
-    return { figure, node: element("span", { class: "chart-key" }, swatch, label, figure) };
+    return { readout, node: element("span", { class: "chart-key" }, swatch, label, readout) };
   });
-  const place = element("div", { class: "chart-canvas", role: "img", "aria-label": title });
+  const container = element("div", { class: "chart-canvas", role: "img", "aria-label": title });
   const node = element(
     "section",
     { class: "panel chart" },
@@ -38,34 +38,34 @@ export function makeChart({ title, series, format, isBinary = false, signal }) {
       element(
         "div",
         { class: "chart-keys" },
-        figures.map((each) => each.node),
+        readouts.map((each) => each.node),
       ),
     ),
-    place,
+    container,
   );
   let data = null;
-  const showFigures = (at) => {
-    for (const [index, { figure }] of figures.entries()) {
-      setText(figure, data === null || at < 0 ? NOTHING : format(data[index + 1][at]));
+  const showReadouts = (at) => {
+    for (const [index, { readout }] of readouts.entries()) {
+      setText(readout, data === null || at < 0 ? NO_VALUE : format(data[index + 1][at]));
     }
   };
   let plot = null;
   const show = (samples, nowMs, startedAtMs) => {
     data = [samples.map(({ atMs }) => atMs / 1000), ...series.map(({ value }) => samples.map(value))];
-    plot ??= openPlot(place, { series, format, isBinary, showFigures, last: () => data[0].length - 1, signal });
+    plot ??= openPlot(container, { series, format, isBinary, showReadouts, last: () => data[0].length - 1, signal });
     plot.nowSeconds = nowMs / 1000;
     plot.spanSeconds = Math.min(SPAN_SECONDS_MAX, Math.max(SPAN_SECONDS_MIN, (nowMs - startedAtMs) / 1000));
     plot.setData(data);
-    if (plot.cursor.idx === null || plot.cursor.left < 0) showFigures(data[0].length - 1);
-    place.setAttribute("aria-label", `${title}: ${figures.map(({ node: key }) => key.textContent).join(", ")}`);
+    if (plot.cursor.idx === null || plot.cursor.left < 0) showReadouts(data[0].length - 1);
+    container.setAttribute("aria-label", `${title}: ${readouts.map(({ node: key }) => key.textContent).join(", ")}`);
   };
   return { node, show };
 }
 
-function openPlot(place, { series, format, isBinary, showFigures, last, signal }) {
+function openPlot(container, { series, format, isBinary, showReadouts, last, signal }) {
   const plot = new uPlot(
     {
-      width: Math.max(place.clientWidth, 200),
+      width: Math.max(container.clientWidth, 200),
       height: HEIGHT,
       legend: { show: false },
       cursor: { sync: { key: cursors.key }, drag: { x: false, y: false }, points: { size: 7 } },
@@ -84,16 +84,16 @@ function openPlot(place, { series, format, isBinary, showFigures, last, signal }
         }),
       ],
       series: [{}, ...series.map(({ color }) => line(color))],
-      hooks: { setCursor: [(self) => showFigures(self.cursor.idx ?? last())] },
+      hooks: { setCursor: [(self) => showReadouts(self.cursor.idx ?? last())] },
     },
     [[], ...series.map(() => [])],
-    place,
+    container,
   );
   shown.add(plot);
   const resizing = new ResizeObserver(() => {
-    if (place.clientWidth > 0) plot.setSize({ width: place.clientWidth, height: HEIGHT });
+    if (container.clientWidth > 0) plot.setSize({ width: container.clientWidth, height: HEIGHT });
   });
-  resizing.observe(place);
+  resizing.observe(container);
   signal.addEventListener(
     "abort",
     () => {
@@ -121,7 +121,7 @@ function line(color) {
   return { stroke: () => colorOf(color), fill: () => `${colorOf(color)}1f`, width: 1.5, points: { show: false } };
 }
 
-/** The value of a CSS variable as `#rrggbb`; the canvas does not know `light-dark()`. */
+/** Resolves a CSS variable to `#rrggbb`, because the canvas does not support `light-dark()`. */
 function colorOf(variable) {
   const probe = element("span", { class: "color-probe", "data-color": variable });
   document.body.append(probe);

@@ -1,6 +1,6 @@
 /** The form that creates a stream. */
 import { openDialog, showToast } from "./dialogs.js";
-import { element, field, freshId } from "./dom.js";
+import { element, field, uniqueId } from "./dom.js";
 import { streamHref } from "./routes.js";
 import { createStream } from "./streams-api.js";
 
@@ -23,7 +23,7 @@ export function openCreateDialog(prefix, navigate) {
     placeholder: "/orders/eu",
   });
   name.value = prefix;
-  const listId = freshId("types");
+  const listId = uniqueId("types");
   const type = element("input", { type: "text", class: "mono", list: listId, autocomplete: "off", spellcheck: "false" });
   type.value = TYPES[0];
   const types = element(
@@ -34,30 +34,25 @@ export function openCreateDialog(prefix, navigate) {
   const ttl = element("input", { type: "number", min: "1", step: "1", inputmode: "numeric", placeholder: "unlimited" });
   const unit = element(
     "select",
-    { "aria-label": "Unit of the lifetime" },
+    { "aria-label": "TTL unit" },
     UNITS.map(([seconds, label]) => element("option", { value: seconds }, label)),
   );
-  const full = () => (name.value.startsWith("/") ? name.value : `/${name.value}`);
+  const fullName = () => (name.value.startsWith("/") ? name.value : `/${name.value}`);
   openDialog({
     title: "Create a stream",
     content: [
-      field("Name", name, "Begins with a slash; further slashes make folders"),
-      field("Content type", type, "Of all its records; JSON streams are shown as JSON"),
+      field("Name", name, "Starts with a slash; use more slashes to group streams"),
+      field("Content type", type, "Applies to all records; JSON streams are displayed as JSON"),
       types,
-      element(
-        "div",
-        { class: "field-pair" },
-        field("Lifetime", ttl, "The stream goes away when it was neither read nor written for so long"),
-        unit,
-      ),
+      element("div", { class: "field-pair" }, field("TTL", ttl, "The stream expires after this long without a read or write"), unit),
     ],
     submitLabel: "Create",
-    isReady: () => full() !== "/" && ttl.validity.valid,
+    isReady: () => fullName() !== "/" && ttl.validity.valid,
     submit: async () => {
       const ttlSeconds = ttl.value === "" ? "" : String(Number(ttl.value) * Number(unit.value));
-      const isNew = await createStream({ name: full(), contentType: type.value.trim(), ttlSeconds });
-      showToast(isNew ? `Created ${full()}` : `${full()} was there already, with these settings`);
-      navigate(streamHref(full()));
+      const isNew = await createStream({ name: fullName(), contentType: type.value.trim(), ttlSeconds });
+      showToast(isNew ? `Created ${fullName()}` : `${fullName()} already exists with these settings`);
+      navigate(streamHref(fullName()));
     },
   });
   name.focus();

@@ -1,24 +1,21 @@
-/** Dialogs and short messages. Escape closes a dialog, and the focus goes back to where it was. */
-import { element, field, freshId } from "./dom.js";
-import { wordsOf } from "./requests.js";
+/** Dialogs and toasts. Escape closes a dialog and restores the previous focus. */
+import { element, field, uniqueId } from "./dom.js";
+import { errorMessage } from "./requests.js";
 
 const TOAST_MS = 6000;
 const TOASTS_MAX = 4;
 
 export function showToast(text) {
-  const place = document.getElementById("toasts");
+  const container = document.getElementById("toasts");
   const toast = element("p", { class: "toast" }, text);
-  place.append(toast);
-  while (place.children.length > TOASTS_MAX) place.firstElementChild.remove();
+  container.append(toast);
+  while (container.children.length > TOASTS_MAX) container.firstElementChild.remove();
   setTimeout(() => toast.remove(), TOAST_MS);
 }
 
-/**
- * A form on top of the page. `submit` does the work and may throw: its words are shown and the form stays.
- * `isReady` says whether the button may be pressed.
- */
+/** Opens a modal form. If `submit` throws, the form stays open and shows the error. `isReady` enables the submit button. */
 export function openDialog({ title, content, submitLabel, isDanger = false, isReady = () => true, submit }) {
-  const titleId = freshId("title");
+  const titleId = uniqueId("title");
   const problem = element("p", { class: "form-problem", role: "alert" });
   const action = element("button", { type: "submit", class: isDanger ? "danger" : "primary" }, submitLabel);
   const cancel = element("button", { type: "button", onclick: () => dialog.close() }, "Cancel");
@@ -32,37 +29,37 @@ export function openDialog({ title, content, submitLabel, isDanger = false, isRe
   );
   const dialog = element("dialog", { "aria-labelledby": titleId }, form);
   let isSending = false;
-  const judge = () => {
+  const updateButton = () => {
     action.disabled = isSending || !isReady();
   };
-  form.addEventListener("input", judge);
+  form.addEventListener("input", updateButton);
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     if (action.disabled) return;
     isSending = true;
-    judge();
+    updateButton();
     problem.textContent = "";
     try {
       await submit();
       dialog.close();
     } catch (error) {
-      problem.textContent = wordsOf(error);
+      problem.textContent = errorMessage(error);
       isSending = false;
-      judge();
+      updateButton();
     }
   });
-  // A click beside the box closes it; one inside has another target.
+  // Close on a click outside the box. A click inside has a different target.
   dialog.addEventListener("click", (event) => {
     if (event.target === dialog) dialog.close();
   });
   dialog.addEventListener("close", () => dialog.remove(), { once: true });
-  judge();
+  updateButton();
   document.body.append(dialog);
   dialog.showModal();
   return dialog;
 }
 
-/** A dialog whose button works only once the stream's name has been typed, letter for letter. */
+/** Opens a confirmation dialog whose button is enabled only after the user types the stream's exact name. */
 export function confirmByName({ title, name, consequence, fields = [], submitLabel, isReady = () => true, submit }) {
   const typed = element("input", { type: "text", autocomplete: "off", autocapitalize: "off", spellcheck: "false", class: "mono" });
   const content = [

@@ -1,14 +1,14 @@
 /**
- * Building the page. Whatever comes from the server (names, records, content types, error texts) enters the
- * page as text nodes and attribute values made here, never as markup.
+ * DOM helpers. Everything from the server (names, records, content types, errors) enters the page through here as text nodes and
+ * attribute values, never as markup.
  */
 
-/** Attributes that a browser would run or style by; handlers are functions, styles are classes. */
-const REFUSED = /^(style|srcdoc|on.*)$/i;
+/** Attributes that could inject script or styles. Use listener functions and classes instead. */
+const FORBIDDEN_ATTRIBUTES = /^(style|srcdoc|on.*)$/i;
 
 /**
- * `element("button", { class: "primary", onclick: run }, "Run")`. A function under `on…` becomes a listener,
- * `true` an empty attribute; `false`, `null` and `undefined` leave it out. Children that are null or false are skipped.
+ * Creates an element, as in `element("button", { class: "primary", onclick: run }, "Run")`. A function under `on…` becomes a
+ * listener and `true` an empty attribute. Attributes and children that are `false`, `null` or `undefined` are skipped.
  */
 export function element(tag, attributes = {}, ...children) {
   const node = document.createElement(tag);
@@ -22,13 +22,13 @@ export function element(tag, attributes = {}, ...children) {
 }
 
 function setAttribute(node, name, value) {
-  if (REFUSED.test(name)) throw new Error(`attribute ${name} is never set`);
-  // Links lead within this page or this listener; `javascript:` and other hosts cannot be reached.
-  if (name === "href" && !/^(#|\/(?![\\/])|docs$)/.test(value)) throw new Error(`a link leads elsewhere: ${value}`);
+  if (FORBIDDEN_ATTRIBUTES.test(name)) throw new Error(`attribute ${name} is not allowed`);
+  // Links must stay on this page or listener, which excludes `javascript:` and other hosts.
+  if (name === "href" && !/^(#|\/(?![\\/])|docs$)/.test(value)) throw new Error(`link target is not allowed: ${value}`);
   node.setAttribute(name, value);
 }
 
-/** Writes only what changed, so that a selection in unchanged text survives. */
+/** Sets the text only if it changed, so that the user's selection survives. */
 export function setText(node, text) {
   if (node.textContent !== text) node.textContent = text;
 }
@@ -37,36 +37,36 @@ export function setState(node, state) {
   if (node.dataset.state !== state) node.dataset.state = state;
 }
 
-/** Makes the children anew when `value` is another one than before; true if it did. */
+/** Rebuilds the children if `value` changed since the last call. Returns true if it did. */
 export function renderWhenChanged(node, value, makeChildren) {
   const key = JSON.stringify(value);
   if (node.renderedKey === key) return false;
   node.renderedKey = key;
-  // A link that has the focus keeps it in its new form.
-  const held = node.contains(document.activeElement) ? document.activeElement.getAttribute("href") : null;
+  // Restore the focus if it was on a link that is being replaced.
+  const focusedHref = node.contains(document.activeElement) ? document.activeElement.getAttribute("href") : null;
   node.replaceChildren(...makeChildren());
-  if (held !== null) node.querySelector(`a[href="${CSS.escape(held)}"]`)?.focus({ preventScroll: true });
+  if (focusedHref !== null) node.querySelector(`a[href="${CSS.escape(focusedHref)}"]`)?.focus({ preventScroll: true });
   return true;
 }
 
 let lastId = 0;
 
-export function freshId(word) {
+export function uniqueId(prefix) {
   lastId += 1;
-  return `${word}-${lastId}`;
+  return `${prefix}-${lastId}`;
 }
 
-/** A labelled control; the hint is read along with it. */
+/** Creates a labelled control. Screen readers read the hint with it. */
 export function field(label, control, hint = null) {
-  control.id ||= freshId("field");
+  control.id ||= uniqueId("field");
   const note = hint === null ? null : element("span", { class: "hint", id: `${control.id}-hint` }, hint);
   if (note !== null) control.setAttribute("aria-describedby", note.id);
   return element("div", { class: "field" }, element("label", { for: control.id }, label), control, note);
 }
 
-/** A row of choices of which one holds. `onChange` gets the value. */
+/** Creates a group of radio buttons. `onChange` receives the selected value. */
 export function choiceRow(legend, choices, chosen, onChange) {
-  const group = freshId("choice");
+  const group = uniqueId("choice");
   const options = choices.map(([value, label]) => {
     const input = element("input", { type: "radio", name: group, value, onchange: () => onChange(value) });
     input.checked = value === chosen;

@@ -1,14 +1,11 @@
-/**
- * Server-sent events out of a streamed answer. `EventSource` would hide what a refusal says, and come back by
- * rules of its own.
- */
+/** Parses server-sent events from a `fetch` response. `EventSource` would hide error responses and reconnect by its own rules. */
 
-/** A larger event ends the stream; the largest record fits, as base64. */
+/** A larger event fails the stream. The largest record fits, even as base64. */
 const EVENT_CHARS_MAX = 64 * 1024 * 1024;
-/** Comments come every 15 s: silence this long is a broken connection. */
+/** The server sends a comment every 15 s, so a longer silence means that the connection is broken. */
 const SILENCE_MS_MAX = 40_000;
 
-/** Yields `{ event, data }` until the answer ends; throws if it breaks or is silent. */
+/** Yields `{ event, data }` until the response ends. Throws if the connection breaks or is silent. */
 export async function* readEvents(response, abort) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let timer = null;
@@ -20,7 +17,7 @@ export async function* readEvents(response, abort) {
       const { value, done } = await reader.read();
       clearTimeout(timer);
       if (done) return;
-      // Only a piece that ends an event has the whole looked through: a large event comes in thousands of them.
+      // Scan the buffer only when a chunk ends an event, because a large event arrives in thousands of chunks.
       const isEnd = value.includes("\n\n") || (endsInLine && value.startsWith("\n"));
       endsInLine = value.endsWith("\n");
       rest += value;
@@ -31,17 +28,17 @@ export async function* readEvents(response, abort) {
         if (event !== null) yield event;
         end = rest.indexOf("\n\n");
       }
-      if (rest.length > EVENT_CHARS_MAX) throw new Error("an event is larger than this page takes");
+      if (rest.length > EVENT_CHARS_MAX) throw new Error("an event is too large for this page");
     }
   } finally {
     clearTimeout(timer);
     reader.cancel().catch(() => {
-      // The connection is gone already.
+      // The connection is already closed.
     });
   }
 }
 
-/** Null for a block of comments. The server ends lines with LF. */
+/** Returns null for a block without data, such as a comment. The server ends lines with LF. */
 function parseEvent(block) {
   let event = "message";
   const data = [];

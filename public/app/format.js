@@ -1,18 +1,18 @@
-/** Numbers, sizes and times as people read them; one form for each, everywhere. */
+/** Formats numbers, sizes and times consistently across the dashboard. */
 
-const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const integer = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const clockTime = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
 const dayAndTime = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "medium" });
 
-export const NOTHING = "–";
+export const NO_VALUE = "–";
 
 export function formatCount(value) {
-  return isNumber(value) ? whole.format(value) : NOTHING;
+  return isNumber(value) ? integer.format(value) : NO_VALUE;
 }
 
 /** At most four characters and a letter: `950`, `1.25k`, `18.3M`. */
 export function formatCompact(value) {
-  if (!isNumber(value)) return NOTHING;
+  if (!isNumber(value)) return NO_VALUE;
   const units = ["", "k", "M", "G", "T"];
   let at = 0;
   let rest = Math.abs(value);
@@ -24,7 +24,7 @@ export function formatCompact(value) {
 }
 
 export function formatBytes(value) {
-  if (!isNumber(value)) return NOTHING;
+  if (!isNumber(value)) return NO_VALUE;
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   let at = 0;
   let rest = value;
@@ -35,40 +35,40 @@ export function formatBytes(value) {
   return `${threeDigits(rest)} ${units[at]}`;
 }
 
-/** A latency or another span, from microseconds to days. */
-export function formatSpan(ms) {
-  if (!isNumber(ms)) return NOTHING;
+/** Formats a duration, from microseconds to days. */
+export function formatDuration(ms) {
+  if (!isNumber(ms)) return NO_VALUE;
   if (ms === 0) return "0 ms";
   if (ms < 1) return `${threeDigits(ms * 1000)} µs`;
   if (ms < 999.5) return `${threeDigits(ms)} ms`;
   const seconds = ms / 1000;
   if (seconds < 59.95) return `${threeDigits(seconds)} s`;
-  return longSpan(Math.round(seconds));
+  return longDuration(Math.round(seconds));
 }
 
-/** `just now`, `12 s ago`, `3 min ago`: whole seconds, since the eye follows it while it counts. */
+/** `just now`, `12 s ago`, `3 min ago`. Uses integer seconds, which are easier to read while they count up. */
 export function formatAge(ms) {
-  if (!isNumber(ms)) return NOTHING;
+  if (!isNumber(ms)) return NO_VALUE;
   const seconds = Math.max(0, Math.round(ms / 1000));
   if (seconds < 1) return "just now";
-  return `${seconds < 60 ? `${seconds} s` : longSpan(seconds)} ago`;
+  return `${seconds < 60 ? `${seconds} s` : longDuration(seconds)} ago`;
 }
 
-/** A lifetime in seconds, which may be beyond what numbers hold exactly. */
-export function formatLifetime(seconds) {
+/** Formats a TTL in seconds, which may exceed the safe integer range. */
+export function formatTtl(seconds) {
   const value = Number(seconds);
-  return value < 60 ? `${value} s` : longSpan(value);
+  return value < 60 ? `${value} s` : longDuration(value);
 }
 
 export function formatClock(ms) {
-  return isNumber(ms) && ms > 0 ? clockTime.format(ms) : NOTHING;
+  return isNumber(ms) && ms > 0 ? clockTime.format(ms) : NO_VALUE;
 }
 
 export function formatInstant(ms) {
-  return isNumber(ms) && ms > 0 ? dayAndTime.format(ms) : NOTHING;
+  return isNumber(ms) && ms > 0 ? dayAndTime.format(ms) : NO_VALUE;
 }
 
-/** The clock time of what was on the day of `nowMs`, and the day with it of anything else. */
+/** Formats only the time if it is on the same day as `nowMs`, and otherwise the date too. */
 export function formatMoment(ms, nowMs) {
   return new Date(ms).toDateString() === new Date(nowMs).toDateString() ? formatClock(ms) : formatInstant(ms);
 }
@@ -80,11 +80,11 @@ export function formatPercent(share) {
 }
 
 /** `1 record`, `2 records`. */
-export function formatNumberOf(count, word) {
-  return `${formatCount(count)} ${word}${count === 1 ? "" : "s"}`;
+export function formatNumberOf(count, noun) {
+  return `${formatCount(count)} ${noun}${count === 1 ? "" : "s"}`;
 }
 
-function longSpan(seconds) {
+function longDuration(seconds) {
   const parts = [
     [Math.floor(seconds / 86_400), "d"],
     [Math.floor((seconds % 86_400) / 3600), "h"],
@@ -97,7 +97,7 @@ function longSpan(seconds) {
 }
 
 function threeDigits(value) {
-  if (value >= 99.95 || Number.isInteger(value)) return whole.format(value);
+  if (value >= 99.95 || Number.isInteger(value)) return integer.format(value);
   // `1.5`, not `1.50`.
   return String(Number(value.toFixed(value >= 9.995 ? 1 : 2)));
 }

@@ -1,12 +1,11 @@
 /**
- * Places for long-lived connections. A browser opens six to a host over HTTP/1.1, for all tabs together, so
- * seven event streams would silence every tab. At most three are held here, counted over the tabs by locks of the
- * browser; whoever gets none asks in short requests. Where there are no locks (a page that was not loaded
- * from this machine or over TLS), all do.
+ * Limits long-lived connections across tabs. Over HTTP/1.1 all tabs share six connections per host, so too many event streams
+ * would block every tab. Web Locks allow at most three; other live tails poll. If Web Locks are unavailable (the page was loaded
+ * neither from this machine nor over TLS), all of them poll.
  */
 const SLOTS = ["pico-live-1", "pico-live-2", "pico-live-3"];
 
-/** A function that gives the place back, or null if none is free. */
+/** Returns a function that releases the slot, or null if no slot is free. */
 export async function takeLiveSlot() {
   if (navigator.locks === undefined) return null;
   for (const slot of SLOTS) {

@@ -1,34 +1,33 @@
 /**
- * Follows a stream: every record from a position on, each once and in order, over restarts of the node, while
- * the page is seen. A hidden page holds no connection, and goes on where it was. One that gets none of the few
- * long-lived connections asks once a second.
+ * Follows a stream from an offset while the page is visible, delivering each record once and in order across node restarts. A
+ * hidden page holds no connection and later resumes where it stopped. If no long-lived connection slot is free, it polls once a
+ * second.
  *
- * Invariant: `next` is the offset behind the last record that was handed on; nothing else moves it, except a
- * gap, which is told.
+ * Invariant: `next` is the offset after the last delivered record. Only a gap also moves it, and gaps are reported.
  */
-import { pause, pauseAfter } from "./back-off.js";
+import { backoffMs, pause } from "./backoff.js";
 import { readEvents } from "./event-stream.js";
 import { takeLiveSlot } from "./live-slots.js";
-import { Refused, refusal, send, wordsOf } from "./requests.js";
+import { errorMessage, RequestError, responseError, send } from "./requests.js";
 import { headOfStream, readRecords, streamPath } from "./streams-api.js";
 
 const POLL_MS = 1000;
 const PAGE_RECORDS = 500;
 const PAGE_BYTES = 512 * 1024;
-/** An event stream lasts about a minute. One that ends sooner than this is followed by a pause. */
+/** The server ends an event stream after about a minute. If one ends within `QUICK_END_MS`, wait before reconnecting. */
 const EVENTS_TIMEOUT_MS = 10 * 60_000;
 const QUICK_END_MS = 500;
 
 export class LiveTail {
   #run = null;
   #failures = 0;
-  /** `start` was called; the page may still be hidden. */
+  /** True after `start`, even while the page is hidden. */
   #isWanted = false;
 
   /**
-   * `onRecords(records)` gets what is new; `onGap(from, to)` what is missing: it goes on at `to`, which is
-   * below `from` where the stream was made anew;
-   * `onState(state, words)` one of `events`, `polling`, `waiting`, `paused`, `hidden`, `closed`, `gone`.
+   * - `onRecords(records)` receives new records.
+   * - `onGap(from, to)` reports a jump to `to`, which is below `from` if the stream was recreated.
+   * - `onState(state, detail)` reports `events`, `polling`, `waiting`, `paused`, `hidden`, `closed` or `gone`.
    */
   constructor({ name, from, onRecords, onGap, onState, signal }) {
     this.name = name;
@@ -76,7 +75,7 @@ export class LiveTail {
     }
   }
 
-  /** One answer: an event stream to its end, or a page and a pause. */
+  /** Makes one request: reads an event stream to its end, or polls one page. */
   async #once(signal) {
     const release = await takeLiveSlot();
     try {
@@ -94,31 +93,31 @@ export class LiveTail {
     const path = `${streamPath(this.name)}?seq=${this.next}&live=sse`;
     const signal = AbortSignal.any([outer, abort.signal]);
     const response = await send(path, { signal, timeoutMs: EVENTS_TIMEOUT_MS });
-    if (!response.ok) throw refusal(response, await response.text());
-    let heard = false;
+    if (!response.ok) throw responseError(response, await response.text());
+    let hasEvents = false;
     for await (const { event, data } of readEvents(response, abort)) {
       if (outer.aborted) return;
-      heard = true;
+      hasEvents = true;
       this.#succeeded("events");
       const value = JSON.parse(data);
-      if (event === "data") this.#take(value, outer);
+      if (event === "data") this.#deliver(value, outer);
       else if (event === "control" && value.closed === true) this.stop("closed");
     }
-    // The head of a stream whose position is above the tail ends without an event: a page says why.
-    if (!heard && !outer.aborted) await this.#poll(outer);
-    // A node that stops ends each at once.
+    // If the offset is beyond the tail, the event stream ends without an event. A plain read reports why.
+    if (!hasEvents && !outer.aborted) await this.#poll(outer);
+    // A stopping node ends every event stream immediately.
     else if (performance.now() - startedAtMs < QUICK_END_MS) await pause(POLL_MS, outer);
   }
 
   async #poll(signal) {
     const page = await readRecords({ name: this.name, from: this.next, count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
     this.#succeeded("polling");
-    this.#take(page.records, signal);
+    this.#deliver(page.records, signal);
     if (page.isUpToDate && page.isClosed) this.stop("closed");
     else if (page.isUpToDate) await pause(POLL_MS, signal);
   }
 
-  #take(records, signal) {
+  #deliver(records, signal) {
     if (signal.aborted) return;
     const fresh = records.filter(({ seq }) => seq >= this.next);
     if (fresh.length === 0) return;
@@ -132,26 +131,26 @@ export class LiveTail {
   }
 
   async #recover(error, signal) {
-    if (error instanceof Refused && error.status === 404) return this.stop("gone");
-    if (error instanceof Refused && error.status === 410 && error.headers.has("pico-start-seq")) {
+    if (error instanceof RequestError && error.status === 404) return this.stop("gone");
+    if (error instanceof RequestError && error.status === 410 && error.headers.has("pico-start-seq")) {
       return this.#skipTo(Number(error.headers.get("pico-start-seq")));
     }
-    if (error instanceof Refused && error.status === 400 && (await this.#isMadeAnew(signal))) return;
+    if (error instanceof RequestError && error.status === 400 && (await this.#restartIfRecreated(signal))) return;
     if (signal.aborted) return;
     this.#failures += 1;
-    this.onState("waiting", wordsOf(error));
-    await pause(pauseAfter(this.#failures), signal);
+    this.onState("waiting", errorMessage(error));
+    await pause(backoffMs(this.#failures), signal);
   }
 
-  /** A position above the tail: the stream was deleted and created again. Begins with the new one. */
-  async #isMadeAnew(signal) {
+  /** If the offset is beyond the tail, the stream was recreated: skips to the start of the new one and returns true. */
+  async #restartIfRecreated(signal) {
     try {
       const { startOffset, nextOffset } = await headOfStream(this.name, signal);
       if (signal.aborted || nextOffset >= this.next) return false;
       this.#skipTo(startOffset);
       return true;
     } catch {
-      // The next try says what is wrong.
+      // The next attempt reports the error.
       return false;
     }
   }

@@ -1,4 +1,4 @@
-/** Starts the page: routes, the bar with the node's state, the theme, and keys that work everywhere. */
+/** The dashboard's entry point: routing, the status bar, the theme and global keyboard shortcuts. */
 import { repaintCharts } from "./charts.js";
 import { element } from "./dom.js";
 import { NodeFeed } from "./node-feed.js";
@@ -14,7 +14,7 @@ const PAGES = { overview: showOverview, streams: showStreams, stream: showStream
 
 const main = document.getElementById("main");
 const feed = new NodeFeed();
-/** The page that is shown: `{ key, abort, update }`. */
+/** The current page: `{ key, abort, update }`. */
 let current = null;
 let isFirst = true;
 
@@ -24,14 +24,14 @@ feed.start();
 window.addEventListener("popstate", showRoute);
 window.addEventListener("hashchange", showRoute);
 document.addEventListener("keydown", focusSearchOnSlash);
-// The target of the skip link is no address of ours.
+// The skip link's target is not a route, so do not navigate to it.
 document.querySelector(".skip-link").addEventListener("click", (event) => {
   event.preventDefault();
   main.focus();
 });
 showRoute();
 
-/** Goes to an address of this page. `state` is kept with it in the history of the tab. */
+/** Navigates within the dashboard. `state` is stored in the history entry. */
 function navigate(href, { replace = false, state = null } = {}) {
   if (replace) history.replaceState(state, "", href);
   else history.pushState(state, "", href);
@@ -56,7 +56,7 @@ function showRoute() {
   current = { key, abort, update };
   document.title = title === "" ? "PicoMQ" : `${title} · PicoMQ`;
   window.scrollTo(0, 0);
-  // A reader hears where it is; the first page leaves the focus to the browser.
+  // Focus the heading so that screen readers announce the new page. On first load, leave the focus to the browser.
   if (!isFirst) root.querySelector("h1")?.focus({ preventScroll: true });
   isFirst = false;
 }
@@ -69,7 +69,7 @@ function markNavigation({ page }) {
   }
 }
 
-/** `/` is for the search, wherever one is; not while a person writes. */
+/** `/` focuses the stream search from any page, unless the user is typing. */
 function focusSearchOnSlash(event) {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey) return;
   if (document.querySelector("dialog[open]") !== null) return;

@@ -1,13 +1,12 @@
 /**
- * What the node says of itself, asked every two seconds while the page is seen: `/ready` always, the rest while
- * somebody shows it. Hidden pages ask nothing. A node that does not answer is asked again with back-off; what it
- * last said stays, and is marked as old.
+ * Polls the node's status every two seconds while the page is visible: always `/ready`, and the other endpoints while a page needs
+ * them. If the node does not respond, polling backs off and the last data is kept and marked as stale.
  */
-import { pauseAfter } from "./back-off.js";
-import { sendForJson, wordsOf } from "./requests.js";
+import { backoffMs } from "./backoff.js";
+import { errorMessage, sendForJson } from "./requests.js";
 
 export const POLL_MS = 2000;
-/** As much as the node keeps. */
+/** The length of the history that the node keeps. */
 const ACTIVITY_MS = 10 * 60_000;
 const SAMPLES_MAX = 400;
 
@@ -17,15 +16,15 @@ export class NodeFeed {
   ready = null;
   cluster = null;
   nodes = null;
-  /** With those that `nodes` leaves out. */
+  /** The total number of nodes, including those omitted from `nodes`. */
   nodeCount = 0;
-  /** The last answer of `/admin/activity`, with `samples` of the last ten minutes, oldest first. */
+  /** The last response from `/admin/activity`, with `samples` for the last ten minutes, oldest first. */
   activity = null;
-  /** Clock of this browser, of the last answer. */
+  /** When the last response arrived, by the browser's clock. */
   lastDataAtMs = null;
-  /** When the node is asked again, while it is away. */
+  /** When the next retry is due, while the node is unreachable. */
   retryAtMs = null;
-  /** The last thing that went wrong: `{ atMs, text }`; null once all is well again. */
+  /** The last error as `{ atMs, text }`, or null after a successful poll. */
   problem = null;
 
   #listeners = new Set();
@@ -48,7 +47,7 @@ export class NodeFeed {
     signal.addEventListener("abort", () => this.#listeners.delete(listener), { once: true });
   }
 
-  /** As `listen`, for those who show more than whether the node is ready. */
+  /** Like `listen`, but also polls the cluster, node and activity endpoints. */
   listenToAll(listener, signal) {
     this.#detailed += 1;
     signal.addEventListener("abort", () => (this.#detailed -= 1), { once: true });
@@ -56,58 +55,58 @@ export class NodeFeed {
     this.refresh();
   }
 
-  /** Asks at once. */
+  /** Polls immediately. */
   refresh() {
     if (document.hidden) return;
     clearTimeout(this.#timer);
     this.#round?.abort();
     const round = new AbortController();
     this.#round = round;
-    this.#ask(round.signal).then(
+    this.#poll(round.signal).then(
       () => this.#succeeded(round),
       (error) => this.#failed(round, error),
     );
   }
 
-  /** Clock of the node now; its ages are told by it, since clocks differ. */
+  /** The node's current time. Ages are computed from it because the browser's clock may differ. */
   get nodeNowMs() {
     if (this.activity === null) return Date.now();
     return this.activity.nowMs + (performance.now() - this.activity.receivedAtMs);
   }
 
-  async #ask(signal) {
-    // The one answer that decides whether the node is there.
+  async #poll(signal) {
+    // Only this response decides whether the node is reachable.
     const ready = sendForJson("/ready", { signal, accepted: [503] });
-    const others = this.#detailed > 0 ? this.#askAll(signal) : Promise.resolve(null);
+    const others = this.#detailed > 0 ? this.#pollDetails(signal) : Promise.resolve(null);
     this.ready = (await ready).value;
     const problem = await others;
     if (signal.aborted) return;
     this.problem = problem === null ? null : { atMs: Date.now(), text: problem };
   }
 
-  /** Each may fail alone; resolves with the words of the first that did, or null. */
-  async #askAll(signal) {
+  /** Polls the detail endpoints independently. Returns the first failure's message, or null. */
+  async #pollDetails(signal) {
     const last = this.activity?.samples.at(-1)?.atMs ?? 0;
-    const parts = [
+    const endpoints = [
       ["/admin/cluster", (value) => (this.cluster = value)],
       ["/admin/nodes", (value) => ({ nodes: this.nodes, nodeCount: this.nodeCount } = value)],
       [`/admin/activity?since=${last}`, (value) => this.#takeActivity(value)],
     ];
     const outcomes = await Promise.allSettled(
-      parts.map(async ([path, take]) => {
+      endpoints.map(async ([path, take]) => {
         const { value } = await sendForJson(path, { signal });
         if (!signal.aborted) take(value);
       }),
     );
     const failed = outcomes.findIndex(({ status }) => status === "rejected");
-    return failed < 0 ? null : `${parts[failed][0].split("?")[0]}: ${wordsOf(outcomes[failed].reason)}`;
+    return failed < 0 ? null : `${endpoints[failed][0].split("?")[0]}: ${errorMessage(outcomes[failed].reason)}`;
   }
 
   #takeActivity(value) {
-    const isSameLife = this.activity?.startedAtMs === value.startedAtMs;
+    const isSameIncarnation = this.activity?.startedAtMs === value.startedAtMs;
     const last = this.activity?.samples.at(-1)?.atMs ?? 0;
-    // Another start is another history. A node whose clock was set back dates all samples anew, and sends them all.
-    const known = isSameLife && last <= value.nowMs ? this.activity.samples : [];
+    // A restart begins a new history. If the node's clock moved back, it re-dates all samples and sends them again.
+    const known = isSameIncarnation && last <= value.nowMs ? this.activity.samples : [];
     const newest = known.at(-1)?.atMs ?? 0;
     const samples = [...known, ...value.samples.filter(({ atMs }) => atMs > newest)]
       .filter(({ atMs }) => atMs > value.nowMs - ACTIVITY_MS)
@@ -127,10 +126,10 @@ export class NodeFeed {
   #failed(round, error) {
     if (round.signal.aborted) return;
     this.#failures += 1;
-    // A proxy in front of a node that is away answers too, with an error of its own.
+    // An error response also counts as stale: it may come from a proxy in front of an unreachable node.
     this.link = "stale";
-    this.problem = { atMs: Date.now(), text: wordsOf(error) };
-    const pauseMs = pauseAfter(this.#failures);
+    this.problem = { atMs: Date.now(), text: errorMessage(error) };
+    const pauseMs = backoffMs(this.#failures);
     this.retryAtMs = Date.now() + pauseMs;
     this.#next(pauseMs);
   }

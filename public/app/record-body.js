@@ -1,7 +1,4 @@
-/**
- * Bodies of records as people read them: text, indented JSON, or hex. All of it is plain text; what is shown
- * of a large body is bounded, and says so.
- */
+/** Formats record bodies as text, indented JSON or hex. The output is always plain text. Large bodies are truncated, with a note. */
 
 export const BODY_MODES = [
   ["text", "Text"],
@@ -9,14 +6,14 @@ export const BODY_MODES = [
   ["hex", "Hex"],
 ];
 
-/** Of one body, this much is laid out. */
+/** How much of one body is displayed. */
 const SHOWN_CHARS_MAX = 32_768;
 const SHOWN_BYTES_MAX = 4096;
 const PREVIEW_CHARS_MAX = 240;
 
 const encoder = new TextEncoder();
 
-/** How a stream's records are best shown at first. */
+/** Returns the default display mode for a content type. */
 export function modeFor(contentType) {
   if (isJsonType(contentType)) return "json";
   return "text";
@@ -26,28 +23,28 @@ export function isJsonType(contentType) {
   return /^application\/([\w.-]+\+)?json\b/i.test(contentType.trim());
 }
 
-/** Bytes of a value that the wire gives as text or as base64. */
+/** Returns the size in bytes of a body that was sent as text or base64. */
 export function sizeOf(record) {
   if (typeof record.body === "string") return encoder.encode(record.body).length;
   if (typeof record.body_b64 === "string") return base64Size(record.body_b64);
   return 0;
 }
 
-/** One line for the list. */
+/** Returns a one-line preview of the body. */
 export function previewOf(record) {
   if (typeof record.body === "string") return record.body.slice(0, PREVIEW_CHARS_MAX).replace(/\s+/g, " ");
   if (typeof record.body_b64 === "string") return hexOf(bytesOf(record).subarray(0, 48));
   return "no body";
 }
 
-/** The body laid out, and what is to be said about it: `{ text, note, isHex }`. */
-export function layOut(record, mode) {
+/** Formats a body for display. Returns `{ text, note, isHex }`. */
+export function formatBody(record, mode) {
   if (record.body === null || (record.body === undefined && record.body_b64 === undefined)) {
     return { text: "", note: "This record has no body (null).", isHex: false };
   }
-  if (mode === "hex") return layOutHex(record);
+  if (mode === "hex") return formatHex(record);
   if (typeof record.body !== "string") {
-    const { text, note } = layOutHex(record);
+    const { text, note } = formatHex(record);
     return { text, note: joinNotes("The body is not UTF-8 text.", note), isHex: true };
   }
   const indented = mode === "json" ? indentJson(record.body) : record.body;
@@ -58,7 +55,7 @@ export function layOut(record, mode) {
   return { text: text.slice(0, SHOWN_CHARS_MAX), note: joinNotes(note, cut), isHex: false };
 }
 
-function layOutHex(record) {
+function formatHex(record) {
   const bytes = bytesOf(record);
   const lines = [];
   for (let at = 0; at < Math.min(bytes.length, SHOWN_BYTES_MAX); at += 16) {
@@ -67,14 +64,14 @@ function layOutHex(record) {
     lines.push(`${at.toString(16).padStart(8, "0")}  ${hexOf(line).padEnd(48)} ${text}`);
   }
   const size = sizeOf(record);
-  const isCut = size > SHOWN_BYTES_MAX;
-  const note = isCut ? `The first ${SHOWN_BYTES_MAX.toLocaleString("en")} of ${size.toLocaleString("en")} bytes are shown.` : null;
+  const isTruncated = size > SHOWN_BYTES_MAX;
+  const note = isTruncated ? `The first ${SHOWN_BYTES_MAX.toLocaleString("en")} of ${size.toLocaleString("en")} bytes are shown.` : null;
   return { text: lines.join("\n"), note, isHex: true };
 }
 
 /**
- * The same JSON text over several lines, or null where it is none. Numbers, escapes and the order of members
- * stay as they were written: parsing and printing would round large numbers.
+ * Indents JSON text, or returns null if it is invalid. Works on tokens so that numbers, escapes and key order stay as written:
+ * parsing and printing would round large numbers.
  */
 export function indentJson(text) {
   try {
@@ -84,7 +81,7 @@ export function indentJson(text) {
   }
   let out = "";
   let depth = 0;
-  // Whether the token before opened an object or a list: an empty one stays on its line.
+  // True if the previous token opened an object or array. An empty one stays on one line.
   let opened = false;
   const newLine = () => `\n${"  ".repeat(depth)}`;
   for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g)) {

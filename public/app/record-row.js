@@ -1,16 +1,16 @@
-/** One record in a list: a line that opens to its key, headers and body. */
+/** One row of a record list, which expands to show the key, headers and body. */
 import { element } from "./dom.js";
 import { formatBytes, formatClock, formatInstant } from "./format.js";
-import { layOut, previewOf, sizeOf } from "./record-body.js";
+import { formatBody, previewOf, sizeOf } from "./record-body.js";
 import { streamHref } from "./routes.js";
 import { streamPath } from "./streams-api.js";
 
-/** Of a larger body a row keeps the beginning only, where `isLean` asks for it. */
-const KEPT_CHARS_MAX = 64 * 1024;
+/** With `truncate`, a row retains only this much of its body. */
+const RETAINED_CHARS_MAX = 64 * 1024;
 
-export function recordRow(record, { name, mode, isOpen = false, isLean = false }) {
+export function recordRow(record, { name, mode, isOpen = false, truncate = false }) {
   const size = sizeOf(record);
-  const kept = isLean ? lean(record) : record;
+  const retained = truncate ? truncateBody(record) : record;
   const body = element("div", { class: "record-body" });
   const row = element(
     "details",
@@ -21,17 +21,17 @@ export function recordRow(record, { name, mode, isOpen = false, isLean = false }
       element("span", { class: "record-offset" }, String(record.seq)),
       element("time", { class: "record-time", title: formatInstant(record.timestamp) }, formatClock(record.timestamp)),
       element("span", { class: "record-key", title: "key" }, keyOf(record) ?? ""),
-      element("span", { class: "record-preview" }, previewOf(kept)),
+      element("span", { class: "record-preview" }, previewOf(retained)),
       element("span", { class: "record-size" }, formatBytes(size)),
     ),
     body,
   );
   row.showAs = (newMode) => {
     row.mode = newMode;
-    if (row.open) fillBody(body, kept, { name, mode: newMode, size });
+    if (row.open) fillBody(body, retained, { name, mode: newMode, size });
   };
   row.mode = mode;
-  // Laid out when it is opened: most never are.
+  // Format the body only when the row is expanded, because most rows never are.
   row.addEventListener("toggle", () => row.showAs(row.mode));
   if (isOpen) {
     row.open = true;
@@ -40,20 +40,22 @@ export function recordRow(record, { name, mode, isOpen = false, isLean = false }
   return row;
 }
 
-function fillBody(place, record, { name, mode, size }) {
-  const { text, note, isHex } = layOut(record, mode);
-  const facts = [
+function fillBody(container, record, { name, mode, size }) {
+  const { text, note, isHex } = formatBody(record, mode);
+  const fields = [
     ["Offset", element("a", { href: streamHref(name, { from: record.seq }) }, String(record.seq))],
     ["Time", formatInstant(record.timestamp)],
     ["Size", formatBytes(size)],
     keyOf(record) === null ? null : ["Key", keyOf(record)],
     ...(record.headers ?? []).map((header) => [header.name, headerValue(header)]),
   ];
-  place.replaceChildren(
+  container.replaceChildren(
     element(
       "dl",
       { class: "record-facts" },
-      facts.filter((fact) => fact !== null).map(([term, value]) => element("div", {}, element("dt", {}, term), element("dd", {}, value))),
+      fields
+        .filter((entry) => entry !== null)
+        .map(([term, value]) => element("div", {}, element("dt", {}, term), element("dd", {}, value))),
     ),
     element("pre", { class: isHex ? "record-text hex" : "record-text", tabindex: "0", "aria-label": `Body of record ${record.seq}` }, text),
     element(
@@ -75,14 +77,14 @@ function headerValue(header) {
   return typeof header.value_b64 === "string" ? `base64 ${header.value_b64}` : "null";
 }
 
-/** A slice alone would be a view that keeps the whole text in memory. */
+/** Copies the start of a string. A plain slice would keep the whole string in memory. */
 function copyOfStart(text) {
-  return new TextDecoder("utf-8", { ignoreBOM: true }).decode(new TextEncoder().encode(text.slice(0, KEPT_CHARS_MAX)));
+  return new TextDecoder("utf-8", { ignoreBOM: true }).decode(new TextEncoder().encode(text.slice(0, RETAINED_CHARS_MAX)));
 }
 
-function lean(record) {
-  if (typeof record.body === "string" && record.body.length > KEPT_CHARS_MAX) return { ...record, body: copyOfStart(record.body) };
-  if (typeof record.body_b64 === "string" && record.body_b64.length > KEPT_CHARS_MAX) {
+function truncateBody(record) {
+  if (typeof record.body === "string" && record.body.length > RETAINED_CHARS_MAX) return { ...record, body: copyOfStart(record.body) };
+  if (typeof record.body_b64 === "string" && record.body_b64.length > RETAINED_CHARS_MAX) {
     return { ...record, body_b64: copyOfStart(record.body_b64) };
   }
   return record;

@@ -1,17 +1,14 @@
-/**
- * Requests to the listener that this page came from, and to no other. Each is short and has a deadline:
- * a browser opens six connections to a host, for all its tabs together.
- */
+/** Requests to the listener that served this page, and no other. Each has a timeout, because all tabs share six connections per host. */
 
 const TIMEOUT_MS = 8000;
-/** Of an answer that refuses, this much is shown. */
+/** How much of an error response is shown. */
 const ERROR_TEXT_MAX = 600;
 
-/** The node did not answer: no connection, or not in time. */
-export class Unreachable extends Error {}
+/** The connection failed or the request timed out. */
+export class UnreachableError extends Error {}
 
-/** The node refused. `message` is in its own words. */
-export class Refused extends Error {
+/** The node returned an error. `message` is the server's message. */
+export class RequestError extends Error {
   constructor(message, status, code, headers) {
     super(message);
     this.status = status;
@@ -20,7 +17,7 @@ export class Refused extends Error {
   }
 }
 
-/** The answer to a request; throws `Unreachable`, or whatever the signal was aborted with. */
+/** Sends a request and returns the response. Throws `UnreachableError`, or the signal's abort reason. */
 export async function send(path, { method = "GET", headers = {}, body, signal, timeoutMs = TIMEOUT_MS } = {}) {
   const deadline = AbortSignal.timeout(timeoutMs);
   const signals = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
@@ -32,13 +29,13 @@ export async function send(path, { method = "GET", headers = {}, body, signal, t
   }
 }
 
-/** As `send`, for answers of JSON; throws `Refused` unless the status is a good one or among `accepted`. */
+/** Like `send`, but parses the body as JSON. Throws `RequestError` unless the status is 2xx or in `accepted`. */
 export async function sendForJson(path, options = {}) {
   const { response, text } = await sendForText(path, options);
   try {
     return { value: JSON.parse(text), headers: response.headers, status: response.status };
   } catch {
-    throw new Refused(`the answer to ${path} is not JSON`, response.status, null, response.headers);
+    throw new RequestError(`the response from ${path} is not JSON`, response.status, null, response.headers);
   }
 }
 
@@ -51,12 +48,12 @@ export async function sendForText(path, options = {}) {
     if (options.signal?.aborted) throw error;
     throw unreachable(error.name === "TimeoutError", options.timeoutMs ?? TIMEOUT_MS, error);
   }
-  if (!response.ok && !options.accepted?.includes(response.status)) throw refusal(response, text);
+  if (!response.ok && !options.accepted?.includes(response.status)) throw responseError(response, text);
   return { response, text };
 }
 
-/** The server's own words, from the forms of its listeners; a status where it said nothing. */
-export function refusal(response, text) {
+/** Builds a `RequestError` from a JSON or plain-text error response, or from the status if the body is empty. */
+export function responseError(response, text) {
   let code = null;
   let message = text.trim();
   try {
@@ -66,25 +63,25 @@ export function refusal(response, text) {
       code = value.error;
     }
   } catch {
-    // Not every answer is JSON; its text then speaks for itself.
+    // The body is not JSON, so use it as the message.
   }
-  if (message === "") message = defaultWords(response.status);
-  return new Refused(message.slice(0, ERROR_TEXT_MAX), response.status, code, response.headers);
+  if (message === "") message = defaultMessage(response.status);
+  return new RequestError(message.slice(0, ERROR_TEXT_MAX), response.status, code, response.headers);
 }
 
-function defaultWords(status) {
+function defaultMessage(status) {
   if (status === 404) return "not found";
-  return `the node answered ${status} without a word`;
+  return `the node returned status ${status} with no message`;
 }
 
-function unreachable(isLate, timeoutMs, cause) {
-  return new Unreachable(isLate ? `no answer within ${timeoutMs / 1000} s` : "the node does not answer", { cause });
+function unreachable(isTimeout, timeoutMs, cause) {
+  return new UnreachableError(isTimeout ? `no response within ${timeoutMs / 1000} s` : "the node is not responding", { cause });
 }
 
-/** What to show of any error. */
-export function wordsOf(error) {
-  if (!(error instanceof Refused)) return error.message;
-  // The stream listener has codes beside its sentences, the operators' listener sentences only.
+/** Formats any error for display. */
+export function errorMessage(error) {
+  if (!(error instanceof RequestError)) return error.message;
+  // Stream errors have a code and a message. Admin errors have only a message.
   const code = error.code === null || error.code === error.message ? "" : ` ${error.code}`;
   return `${error.message} (${error.status}${code})`;
 }

@@ -1,20 +1,20 @@
 /**
- * Addresses of the pages, all behind `#`, so that each can be shared and the browser's back button works:
+ * The dashboard's routes. They are in the URL fragment, so links can be shared and the back button works:
  *
  *   #/                                      overview
  *   #/streams?prefix=/a&cursor=…            list of streams
- *   #/streams/orders/1?view=live&from=100   one stream; its name as on the wire, each segment percent-encoded
+ *   #/streams/orders/1?view=live&from=100   one stream; each segment of its name is percent-encoded
  */
 
 export const STREAM_VIEWS = ["records", "live", "append", "details"];
 
-/** The request path of a stream's name; the server decodes each segment once. Throws for what a browser would fold into another name. */
+/** Encodes a stream name as a request path. Throws for `.` and `..` segments, which a browser would resolve to another name. */
 export function encodeName(name) {
-  if (isFolded(name)) throw new Error(`no stream is called ${name}: a name has no segment . or ..`);
+  if (hasDotSegment(name)) throw new Error(`invalid stream name ${name}: a segment cannot be . or ..`);
   return name.split("/").map(encodeURIComponent).join("/");
 }
 
-const isFolded = (name) => name.split("/").some((segment) => segment === "." || segment === "..");
+const hasDotSegment = (name) => name.split("/").some((segment) => segment === "." || segment === "..");
 
 export function streamHref(name, parameters = {}) {
   return `#/streams${encodeName(name)}${encodeQuery(parameters)}`;
@@ -29,7 +29,7 @@ function encodeQuery(parameters) {
   return given.length === 0 ? "" : `?${new URLSearchParams(given)}`;
 }
 
-/** What an address stands for; `page` is `unknown` where it stands for nothing. */
+/** Parses a URL fragment. `page` is `unknown` if no route matches. */
 export function parseRoute(hash) {
   const [path, query = ""] = splitOnce(hash.replace(/^#/, "") || "/", "?");
   const parameters = new URLSearchParams(query);
@@ -45,7 +45,7 @@ export function parseRoute(hash) {
   return { page: "stream", name, view: STREAM_VIEWS.includes(view) ? view : "records", from: parseOffset(from) };
 }
 
-/** An offset as a person writes it, or null. */
+/** Parses an offset entered by the user. Returns null if it is invalid. */
 export function parseOffset(text) {
   return text !== null && /^\d{1,15}$/.test(text.trim()) ? Number(text) : null;
 }
@@ -53,7 +53,7 @@ export function parseOffset(text) {
 function decodeName(path) {
   try {
     const name = decodeURIComponent(path);
-    return isFolded(name) ? null : name;
+    return hasDotSegment(name) ? null : name;
   } catch {
     return null;
   }

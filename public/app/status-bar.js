@@ -1,6 +1,6 @@
 /**
- * What every page says of the node: the pill above, the bar below. Both are always there, so that nothing
- * moves when the node goes away; the page itself is then dimmed.
+ * The node's status on every page: the pill at the top and the bar at the bottom. Both are always present, so the layout does not
+ * shift when the node becomes unreachable; the page is dimmed instead.
  */
 import { setState, setText } from "./dom.js";
 import { formatAge, formatBytes, formatClock, formatNumberOf } from "./format.js";
@@ -8,12 +8,12 @@ import { POLL_MS } from "./node-feed.js";
 
 const NEVER = new AbortController().signal;
 
-/** What a recovery does, in the order in which it does it. */
+/** Labels for the steps of a recovery, in order. */
 const RECOVERY_STEPS = {
-  survey: "it checks the log",
-  replay: "it replays the log",
-  upload: "it uploads what it replayed",
-  end: "it ends its earlier life",
+  survey: "checking the log",
+  replay: "replaying the log",
+  upload: "uploading replayed records",
+  end: "ending its previous registration",
 };
 
 export function wireStatusBar(feed) {
@@ -24,32 +24,32 @@ export function wireStatusBar(feed) {
   };
   feed.listen(show, NEVER);
   document.getElementById("status-retry").addEventListener("click", () => feed.refresh());
-  // Ages go on while no answer comes.
+  // Keep the displayed ages current while the node is unreachable.
   setInterval(() => {
     if (!document.hidden && feed.link === "stale") show();
   }, 1000);
 }
 
-/** The state of the node in a few words: `{ state, short, long }`. */
+/** Describes the node's state as `{ state, short, long }`. */
 export function nodeState(feed) {
   const { link, ready, lastDataAtMs } = feed;
   if (link === "stale") {
     const since = lastDataAtMs === null ? "" : ` since ${formatClock(lastDataAtMs)}`;
-    return { state: "bad", short: "Unreachable", long: `The node has not answered${since}` };
+    return { state: "bad", short: "Unreachable", long: `The node has not responded${since}` };
   }
-  if (ready === null) return { state: "quiet", short: "Connecting", long: "Waiting for the first answer" };
+  if (ready === null) return { state: "quiet", short: "Connecting", long: "Waiting for the first response" };
   if (ready.ready && ready.stalled) {
-    const long = "This node takes no appends: its write-ahead log is stalled or full; reads go on while the database answers";
+    const long = "This node is rejecting appends: its write-ahead log is stalled or full. Reads continue while the database responds";
     return { state: "bad", short: "Stalled", long };
   }
   if (ready.ready) return { state: "good", short: "Ready", long: "This node is ready" };
-  // One that is still opening does not serve yet.
+  // A node that is still opening is not serving either, but it is not stopping.
   if (ready.phase === "stopping" || (!ready.serving && ready.phase !== "opening"))
     return { state: "warn", short: "Stopping", long: "This node is stopping" };
-  return { state: "warn", short: "Not ready", long: `This node is ${phaseWords(ready)}` };
+  return { state: "warn", short: "Not ready", long: `This node is ${phaseText(ready)}` };
 }
 
-function phaseWords({ phase, recovery }) {
+function phaseText({ phase, recovery }) {
   if (recovery === null || recovery === undefined || phase !== "recovering") return phase ?? "starting";
   const { step, segments, bytes } = recovery;
   return `recovering: ${RECOVERY_STEPS[step] ?? step}, ${formatNumberOf(segments, "segment")} and ${formatBytes(bytes)} so far`;
@@ -66,21 +66,21 @@ function showPill(feed) {
 function showBar(feed) {
   const { link, lastDataAtMs, retryAtMs, problem } = feed;
   const isStale = link === "stale";
-  setText(document.getElementById("status-update"), updateWords(link, lastDataAtMs));
+  setText(document.getElementById("status-update"), updateText(link, lastDataAtMs));
   setText(
     document.getElementById("status-error"),
-    problem === null ? "" : `${formatClock(problem.atMs)} ${problem.text}${retryWords(retryAtMs)}`,
+    problem === null ? "" : `${formatClock(problem.atMs)} ${problem.text}${retryText(retryAtMs)}`,
   );
   document.getElementById("status-retry").hidden = !isStale;
 }
 
-function updateWords(link, lastDataAtMs) {
-  if (lastDataAtMs === null) return link === "stale" ? "No data yet" : "Waiting for the first answer of the node";
-  if (link === "stale") return `Data of ${formatClock(lastDataAtMs)}, ${formatAge(Date.now() - lastDataAtMs)}`;
+function updateText(link, lastDataAtMs) {
+  if (lastDataAtMs === null) return link === "stale" ? "No data yet" : "Waiting for the node's first response";
+  if (link === "stale") return `Data from ${formatClock(lastDataAtMs)}, ${formatAge(Date.now() - lastDataAtMs)}`;
   return `Updated ${formatClock(lastDataAtMs)}, every ${POLL_MS / 1000} s`;
 }
 
-function retryWords(retryAtMs) {
+function retryText(retryAtMs) {
   if (retryAtMs === null) return "";
-  return `; asked again in ${Math.max(0, Math.ceil((retryAtMs - Date.now()) / 1000))} s`;
+  return `; retrying in ${Math.max(0, Math.ceil((retryAtMs - Date.now()) / 1000))} s`;
 }

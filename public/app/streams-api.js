@@ -1,25 +1,25 @@
-/** The Pico protocol, as this page uses it, under `/pico` of the listener that the page came from. */
+/** The dashboard's Pico protocol calls, served under `/pico` on the admin listener. */
 
-import { Refused, sendForJson, sendForText } from "./requests.js";
+import { RequestError, sendForJson, sendForText } from "./requests.js";
 import { encodeName } from "./routes.js";
 
 const BATCH_TYPE = "application/vnd.picomq.batch+json";
-/** Writes wait for a disk, and may carry much. */
+/** Writes get a longer timeout because they wait for durability and may be large. */
 const WRITE_TIMEOUT_MS = 30_000;
 const PRODUCER_IDS = 64;
-/** Chance fills the parts of a millisecond: two that append at once must not have the same epoch. */
+/** The fraction of a millisecond is random, so that concurrent appends get different epochs. */
 const EPOCHS_PER_MS = 1024;
 
 export const streamPath = (name) => `/pico${encodeName(name)}`;
 
-/** One page of names: `{ items, next? }`. */
+/** Returns one page of streams as `{ items, next? }`. */
 export async function listStreams({ prefix, cursor, limit, signal }) {
   const query = new URLSearchParams({ prefix: prefix === "" ? "/" : prefix, limit: String(limit) });
   if (cursor !== "") query.set("cursor", cursor);
   return (await sendForJson(`/pico/?${query}`, { signal })).value;
 }
 
-/** Resolves with false where the very stream was there already. */
+/** Returns false if the stream already existed with the same settings. */
 export async function createStream({ name, contentType, ttlSeconds }) {
   const headers = {};
   if (contentType !== "") headers["content-type"] = contentType;
@@ -28,7 +28,7 @@ export async function createStream({ name, contentType, ttlSeconds }) {
   return response.status === 201;
 }
 
-/** What a HEAD says; reading it renews no lifetime. */
+/** Returns the stream's state without renewing its TTL. */
 export async function headOfStream(name, signal) {
   const { response } = await sendForText(streamPath(name), { method: "HEAD", signal });
   const { headers } = response;
@@ -42,7 +42,7 @@ export async function headOfStream(name, signal) {
   };
 }
 
-/** A page of records: `{ records, next, isUpToDate, isClosed }`. */
+/** Returns a page of records as `{ records, next, isUpToDate, isClosed }`. */
 export async function readRecords({ name, from, count, bytes, signal }) {
   const query = new URLSearchParams({ seq: String(from), count: String(count), bytes: String(bytes) });
   const { value, headers } = await sendForJson(`${streamPath(name)}?${query}`, { signal, timeoutMs: WRITE_TIMEOUT_MS });
@@ -55,9 +55,9 @@ export async function readRecords({ name, from, count, bytes, signal }) {
 }
 
 /**
- * Appends all or none; resolves with the offset of the first, or null where it is not told. A browser sends a request again
- * by itself when its connection breaks before the answer: as a producer's it is taken once. Appends share a few producer ids,
- * since a stream remembers each for days, and each append has an epoch of its own, which the time gives.
+ * Appends records atomically. Returns the first record's offset, or null if the server does not report it. It writes as a producer
+ * because a browser resends a request whose connection breaks before the response. A stream remembers each producer id for days,
+ * so appends share a few ids, and each uses its own epoch derived from the clock.
  */
 export async function appendRecords(name, records) {
   const id = `dashboard-${Math.floor(Math.random() * PRODUCER_IDS)}`;
@@ -73,8 +73,8 @@ export async function appendRecords(name, records) {
   try {
     return await appendIn(epoch);
   } catch (error) {
-    // The last one with this id had a clock that is ahead of ours.
-    if (!(error instanceof Refused && error.code === "fenced")) throw error;
+    // The previous writer with this id had a clock ahead of ours.
+    if (!(error instanceof RequestError && error.code === "fenced")) throw error;
     return appendIn(Number(error.headers.get("pico-producer-epoch")) + 1 + Math.floor(Math.random() * EPOCHS_PER_MS));
   }
 }
@@ -83,7 +83,7 @@ export async function closeStream(name) {
   await sendForText(streamPath(name), { method: "POST", headers: { "pico-closed": "true" }, body: "", timeoutMs: WRITE_TIMEOUT_MS });
 }
 
-/** Resolves with the first offset that is left. */
+/** Returns the first remaining offset. */
 export async function trimStream(name, offset) {
   const headers = { "pico-trim-seq": String(offset) };
   const { response } = await sendForText(streamPath(name), { method: "POST", headers, body: "", timeoutMs: WRITE_TIMEOUT_MS });
@@ -94,12 +94,12 @@ export async function deleteStream(name) {
   await sendForText(streamPath(name), { method: "DELETE", timeoutMs: WRITE_TIMEOUT_MS });
 }
 
-/** What the node knows of the stream beside the protocol; null where it does not know the name. */
+/** Returns the stream's details from the admin API, or null if the stream does not exist. */
 export async function inspectStream(name, signal) {
   try {
     return (await sendForJson(`/admin/streams${encodeName(name)}`, { signal })).value;
   } catch (error) {
-    if (error instanceof Refused && error.status === 404) return null;
+    if (error instanceof RequestError && error.status === 404) return null;
     throw error;
   }
 }

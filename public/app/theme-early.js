@@ -1,7 +1,7 @@
-/** Puts the theme that the person chose on the page before anything is painted. `theme.js` has the choice itself. */
+/** Applies the saved theme before the first paint. `theme.js` handles changing it. */
 try {
   const chosen = localStorage.getItem("pico-theme");
   if (chosen === "light" || chosen === "dark") document.documentElement.dataset.theme = chosen;
 } catch {
-  // Storage may be forbidden; then the system's theme stays.
+  // Storage may be blocked. The system theme then applies.
 }

@@ -1,12 +1,9 @@
-/**
- * Light, dark, or as the system says. The choice is kept in this browser; without one, the page follows the
- * system and changes with it.
- */
+/** The light, dark or system theme. The choice is saved in the browser; by default the page follows the system. */
 const KEY = "pico-theme";
 const CHOICES = ["system", "light", "dark"];
 const SYMBOLS = { system: "◐", light: "☀", dark: "☾" };
 
-/** Calls `onChange` whenever colours change, whatever changed them. */
+/** Sets up the theme button. Calls `onChange` whenever the user or the system changes the colours. */
 export function wireThemeToggle(button, onChange) {
   const show = () => {
     const choice = currentChoice();
@@ -34,6 +31,6 @@ function choose(choice) {
     if (choice === "system") localStorage.removeItem(KEY);
     else localStorage.setItem(KEY, choice);
   } catch {
-    // Storage may be forbidden; the choice then lasts as long as the page.
+    // Storage may be blocked. The choice then lasts until the page is reloaded.
   }
 }

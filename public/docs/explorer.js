@@ -1,4 +1,4 @@
-// Shows /openapi.json with Swagger UI. Everything comes from this listener, and "Try it out" asks it alone.
+// Shows /openapi.json with Swagger UI. All files come from this listener, and "Try it out" calls no other.
 
 import { wireThemeToggle } from "../app/theme.js";
 
@@ -21,13 +21,13 @@ SwaggerUIBundle({
   plugins: [tryOnlyThisListener],
 });
 
-// Paths with servers of their own are those of other listeners, which the page's policy does not let it ask.
+// Paths with their own `servers` belong to other listeners, which the Content-Security-Policy blocks.
 function tryOnlyThisListener() {
   const allowTryItOutFor = () => (state, path) => state.getIn(["json", "paths", path, "servers"]) === undefined;
   return { statePlugins: { spec: { wrapSelectors: { allowTryItOutFor } } } };
 }
 
-// Swagger UI knows no colour scheme of the system, only this class.
+// Swagger UI ignores the system's colour scheme and uses only this class.
 function showTheme() {
   const isDark = root.dataset.theme === undefined ? matchMedia("(prefers-color-scheme: dark)").matches : root.dataset.theme === "dark";
   root.classList.toggle("dark-mode", isDark);

@@ -1,4 +1,4 @@
-/** Events out of an answer, wherever the network cuts it. */
+/** Parsing of server-sent events, wherever the network splits the response. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { utf8Encoder } from "../../src/lib/bytes.ts";
@@ -12,17 +12,17 @@ const EVENTS = [
   { event: "message", data: "last" },
 ];
 
-async function read(pieces: readonly Uint8Array[]): Promise<unknown[]> {
+async function read(chunks: readonly Uint8Array[]): Promise<unknown[]> {
   const body = new ReadableStream<Uint8Array>({
     start(controller) {
-      for (const piece of pieces) controller.enqueue(piece);
+      for (const chunk of chunks) controller.enqueue(chunk);
       controller.close();
     },
   });
   return Array.fromAsync(readEvents(new Response(body), new AbortController()));
 }
 
-test("events are the same wherever the answer is cut in two, and byte by byte", async () => {
+test("parses the same events when the response is split at any position or into single bytes", async () => {
   const bytes = utf8Encoder.encode(TEXT);
   for (let at = 0; at <= bytes.length; at++) expect(await read([bytes.slice(0, at), bytes.slice(at)])).toEqual(EVENTS);
   expect(await read(Array.from(bytes, (byte) => Uint8Array.of(byte)))).toEqual(EVENTS);

@@ -1,4 +1,4 @@
-/** What the dashboard keeps of a node's activity from one answer to the next. */
+/** How the dashboard merges a node's activity from one poll to the next. */
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 
@@ -7,8 +7,8 @@ const { NodeFeed } = await import(join(import.meta.dir, "../../public/app/node-f
 const HOUR_MS = 3_600_000;
 const STARTED_AT_MS = 10 * HOUR_MS;
 
-/** As much of a browser's document as the feed knows: whether the page is seen, and who is told. */
-class SeenDocument extends EventTarget {
+/** The part of `document` that the feed uses: visibility and its event. */
+class FakeDocument extends EventTarget {
   hidden = false;
 
   hide(): void {
@@ -17,17 +17,17 @@ class SeenDocument extends EventTarget {
   }
 }
 
-const seen = new SeenDocument();
+const fakeDocument = new FakeDocument();
 const fetching = spyOn(globalThis, "fetch");
 
 afterEach(() => {
-  seen.hide();
+  fakeDocument.hide();
   fetching.mockRestore();
   Reflect.deleteProperty(globalThis, "document");
 });
 
-test("a node whose clock is set back is shown by the samples that it dates anew", async () => {
-  Reflect.set(globalThis, "document", seen);
+test("replaces the samples when the node's clock moves back", async () => {
+  Reflect.set(globalThis, "document", fakeDocument);
   let nowMs = STARTED_AT_MS + HOUR_MS;
   const activity = () => ({ startedAtMs: STARTED_AT_MS, nowMs, samples: [{ atMs: nowMs - 2000 }, { atMs: nowMs }] });
   fetching.mockImplementation(
@@ -36,14 +36,14 @@ test("a node whose clock is set back is shown by the samples that it dates anew"
     }),
   );
   const feed = new NodeFeed();
-  const answered = () => new Promise<void>((resolve) => feed.listen(resolve, new AbortController().signal));
+  const nextPoll = () => new Promise<void>((resolve) => feed.listen(resolve, new AbortController().signal));
   feed.start();
   feed.listenToAll(() => {}, new AbortController().signal);
-  await answered();
+  await nextPoll();
   expect(feed.activity.samples).toEqual(activity().samples);
 
   nowMs -= HOUR_MS / 2;
   feed.refresh();
-  await answered();
+  await nextPoll();
   expect(feed.activity.samples).toEqual(activity().samples);
 });

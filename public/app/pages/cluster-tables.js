@@ -1,31 +1,31 @@
-/** What the overview shows of a cluster: its nodes, streams on their way, and the last failovers and moves. */
+/** The overview's cluster tables: nodes, pending transfers, and recent failovers and moves. */
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatAge, formatBytes, formatCount, formatInstant, formatNumberOf, formatSpan, NOTHING } from "../format.js";
+import { formatAge, formatBytes, formatCount, formatDuration, formatInstant, formatNumberOf, NO_VALUE } from "../format.js";
 import { tablePanel } from "./overview-tables.js";
 
-/** Requests are not sent to a node that has been silent for so long. */
-const SILENT_MS = 2000;
+/** Requests are not sent to a node that has missed heartbeats for this long. */
+const UNRESPONSIVE_MS = 2000;
 
-const FIGURES = ["Heartbeat", "Epoch", "Slots", "Streams", "Coming", "In use", "Not uploaded"];
+const STAT_COLUMNS = ["Heartbeat", "Epoch", "Slots", "Streams", "Incoming", "In use", "Not uploaded"];
 
 export function makeNodes() {
   const body = element("tbody");
-  const panel = tablePanel("Nodes", ["Id", "Address", "State", ...FIGURES], body, "nodes-table");
-  const leftOut = element("p", { class: "empty-line", hidden: true });
-  panel.node.append(leftOut);
+  const panel = tablePanel("Nodes", ["Id", "Address", "State", ...STAT_COLUMNS], body, "nodes-table");
+  const omittedNote = element("p", { class: "empty-line", hidden: true });
+  panel.node.append(omittedNote);
   const show = ({ nodes, nodeCount }) => {
     if (nodes === null) return;
-    const rows = nodes.map((node) => [node, stateOf(node), heartbeatWords(node)]);
+    const rows = nodes.map((node) => [node, stateOf(node), heartbeatText(node)]);
     const shown = rows.map(([{ heartbeatAgeMs, appliedIndex, ...rest }, state, heartbeat]) => [rest, state, heartbeat]);
     renderWhenChanged(body, shown, () => rows.map(nodeRow));
     panel.showEmpty(nodes.length === 0 ? "No node is registered yet." : null);
-    leftOut.hidden = nodeCount <= nodes.length;
-    setText(leftOut, `and ${formatNumberOf(nodeCount - nodes.length, "more node")}`);
+    omittedNote.hidden = nodeCount <= nodes.length;
+    setText(omittedNote, `and ${formatNumberOf(nodeCount - nodes.length, "more node")}`);
   };
   return { node: panel.node, show };
 }
 
-function nodeRow([node, { state, words }, heartbeat]) {
+function nodeRow([node, { state, label }, heartbeat]) {
   const numbers = [
     heartbeat,
     String(node.nodeEpoch),
@@ -44,27 +44,27 @@ function nodeRow([node, { state, words }, heartbeat]) {
       String(node.nodeId),
       node.local ? element("span", { class: "tag" }, "this node") : null,
     ),
-    element("td", { class: "mono", "data-cell": "address" }, node.advertisedAddress ?? NOTHING),
-    element("td", { "data-cell": "state" }, element("span", { class: "tag", "data-state": state }, words)),
-    numbers.map((text, at) => element("td", { class: "number", "data-label": FIGURES[at] }, text)),
+    element("td", { class: "mono", "data-cell": "address" }, node.advertisedAddress ?? NO_VALUE),
+    element("td", { "data-cell": "state" }, element("span", { class: "tag", "data-state": state }, label)),
+    numbers.map((text, at) => element("td", { class: "number", "data-label": STAT_COLUMNS[at] }, text)),
   );
 }
 
-/** How a node stands, in one word or a few. */
+/** Returns a node's status colour and label. */
 export function stateOf({ state, heartbeatAgeMs, recoveringNode, slots, openingCount }) {
-  if (state === "fenced") return { state: "bad", words: "being recovered" };
-  if (state !== "live") return { state: "quiet", words: state };
-  if (heartbeatAgeMs !== null && heartbeatAgeMs >= SILENT_MS) return { state: "warn", words: "silent" };
-  if (recoveringNode !== null) return { state: "warn", words: `recovers node ${recoveringNode}` };
-  if (slots > 0) return { state: "good", words: "live" };
-  // Who stops it before it is drained leaves its streams to be taken over.
-  return { state: "warn", words: openingCount === 0 ? "drained" : "draining" };
+  if (state === "fenced") return { state: "bad", label: "being recovered" };
+  if (state !== "live") return { state: "quiet", label: state };
+  if (heartbeatAgeMs !== null && heartbeatAgeMs >= UNRESPONSIVE_MS) return { state: "warn", label: "unresponsive" };
+  if (recoveringNode !== null) return { state: "warn", label: `recovering node ${recoveringNode}` };
+  if (slots > 0) return { state: "good", label: "live" };
+  // If the node is stopped before it is drained, its remaining streams need a takeover.
+  return { state: "warn", label: openingCount === 0 ? "drained" : "draining" };
 }
 
-/** Heartbeats come each second: a younger one says no more than that. */
-function heartbeatWords({ heartbeatAgeMs }) {
-  if (heartbeatAgeMs === null) return NOTHING;
-  return heartbeatAgeMs < SILENT_MS ? "just now" : formatAge(heartbeatAgeMs);
+/** Heartbeats are sent every second, so a more precise age would mean nothing. */
+function heartbeatText({ heartbeatAgeMs }) {
+  if (heartbeatAgeMs === null) return NO_VALUE;
+  return heartbeatAgeMs < UNRESPONSIVE_MS ? "just now" : formatAge(heartbeatAgeMs);
 }
 
 export function makeTransfers() {
@@ -78,7 +78,7 @@ export function makeTransfers() {
         element(
           "tr",
           {},
-          [streamId, fromNode ?? NOTHING, toNode].map((value) => element("td", { class: "number" }, String(value))),
+          [streamId, fromNode ?? NO_VALUE, toNode].map((value) => element("td", { class: "number" }, String(value))),
         ),
       ),
     );
@@ -89,17 +89,17 @@ export function makeTransfers() {
 
 export function makeHistory() {
   const body = element("tbody");
-  const panel = tablePanel("Last failovers and moves", ["When", "What"], body);
+  const panel = tablePanel("Recent failovers and moves", ["Time", "Event"], body);
   const show = ({ cluster }) => {
     if (cluster === null) return;
     const events = historyOf(cluster);
     renderWhenChanged(body, events, () =>
-      events.map(({ atMs, words, state }) =>
+      events.map(({ atMs, label, state }) =>
         element(
           "tr",
           {},
           element("td", { class: "number" }, formatInstant(atMs)),
-          element("td", {}, element("span", { class: "dot", "data-state": state, role: "img", "aria-label": state }), words),
+          element("td", {}, element("span", { class: "dot", "data-state": state, role: "img", "aria-label": state }), label),
         ),
       ),
     );
@@ -108,28 +108,30 @@ export function makeHistory() {
   return { node: panel.node, show };
 }
 
-/** Failovers and moves in one list, the newest first. */
+/** Merges failovers and moves into one list, newest first. */
 export function historyOf({ failovers, moves }) {
   const events = [
     ...failovers.map((event) => ({
       atMs: event.fencedAtMs,
-      words: failoverWords(event),
+      label: failoverText(event),
       state: event.recoveredAtMs === null ? "bad" : "good",
     })),
     ...moves.map(({ fromNode, toNode, streamCount, lastAtMs }) => ({
       atMs: lastAtMs,
-      words: `${formatNumberOf(streamCount, "stream")} moved from node ${fromNode} to node ${toNode}`,
+      label: `${formatNumberOf(streamCount, "stream")} moved from node ${fromNode} to node ${toNode}`,
       state: "quiet",
     })),
   ];
   return events.sort((left, right) => right.atMs - left.atMs);
 }
 
-function failoverWords({ nodeId, streamCount, fencedByNode, fencedAtMs, recoveredAtMs, heirNode }) {
+function failoverText({ nodeId, streamCount, fencedByNode, fencedAtMs, recoveredAtMs, heirNode }) {
   const isRestart = fencedByNode === nodeId;
-  const what = isRestart ? `Node ${nodeId} was restarted after a crash` : `Node ${nodeId} was silent, and fenced by node ${fencedByNode}`;
+  const cause = isRestart
+    ? `Node ${nodeId} was restarted after a crash`
+    : `Node ${nodeId} stopped responding and was fenced by node ${fencedByNode}`;
   const streams = formatNumberOf(streamCount, "stream");
-  if (recoveredAtMs === null) return `${what}; ${streams} being recovered`;
+  if (recoveredAtMs === null) return `${cause}; ${streams} being recovered`;
   const by = heirNode === null ? "" : ` by node ${heirNode}`;
-  return `${what}; ${streams} recovered${by} in ${formatSpan(Math.max(0, recoveredAtMs - fencedAtMs))}`;
+  return `${cause}; ${streams} recovered${by} in ${formatDuration(Math.max(0, recoveredAtMs - fencedAtMs))}`;
 }

@@ -1,4 +1,4 @@
-/** The first commands for an empty node, with its own address, to be copied. */
+/** Example commands for an empty node, with the node's own address. */
 import { showToast } from "../dialogs.js";
 import { element } from "../dom.js";
 
@@ -14,7 +14,7 @@ export function makeCurlHelp({ cluster }) {
   return element("div", { class: "command-box" }, code, copy);
 }
 
-/** Where a page may not write the clipboard, the text is selected for the person to copy. */
+/** Copies the text. If clipboard access is denied, selects it so that the user can copy it. */
 async function copyText(text, node) {
   try {
     await navigator.clipboard.writeText(text);

@@ -1,11 +1,11 @@
-/** What the node knows of a stream beside its records: ownership, producers, forks, data objects. */
+/** The Details tab: a stream's owner, producers, forks and data objects. */
 import { element, renderWhenChanged } from "../dom.js";
-import { formatBytes, formatCount, formatInstant, NOTHING } from "../format.js";
+import { formatBytes, formatCount, formatInstant, NO_VALUE } from "../format.js";
 import { streamHref } from "../routes.js";
 
-export function showDetailsView(place, { name, stream, signal }) {
+export function showDetailsView(container, { name, stream, signal }) {
   const grid = element("div", { class: "detail-grid" });
-  place.append(grid);
+  container.append(grid);
   const show = () => {
     const { inspection, inspectionProblem } = stream;
     const makePanels = () => (inspection === null ? [waiting(inspectionProblem)] : panels(name, inspection));
@@ -19,36 +19,41 @@ function waiting(problem) {
   return panel("Details", element("p", { class: "empty-line" }, problem ?? "Waiting for the node"));
 }
 
-function panels(name, known) {
-  return [panel("Stream", facts(streamFacts(known))), panel("Forks", forkTree(name, known)), producers(known), objects(known)];
+function panels(name, inspection) {
+  return [
+    panel("Stream", definitionList(streamProperties(inspection))),
+    panel("Forks", forkTree(name, inspection)),
+    producers(inspection),
+    objects(inspection),
+  ];
 }
 
-function streamFacts(known) {
-  const { serving, pendingTransfer, deadlineMs, expiresAtMs } = known;
+function streamProperties(inspection) {
+  const { serving, pendingTransfer, deadlineMs, expiresAtMs } = inspection;
   return [
-    ["Stream id", String(known.streamId)],
-    ["Created", formatInstant(known.createdAtMs)],
-    ["Served by", `node ${known.ownerNodeId}${known.ownerLocal ? ", this one" : ""}`],
-    ["State", `${known.state}, epoch ${known.epoch}`],
-    ["In data objects", `up to offset ${formatCount(known.endOffset)}`],
-    ["Live readers", serving === null ? NOTHING : formatCount(serving.liveReads)],
-    ["Expires", expiry(deadlineMs ?? expiresAtMs, known.ttlSeconds)],
+    ["Stream id", String(inspection.streamId)],
+    ["Created", formatInstant(inspection.createdAtMs)],
+    ["Served by", `node ${inspection.ownerNodeId}${inspection.ownerLocal ? " (this node)" : ""}`],
+    ["State", `${inspection.state}, epoch ${inspection.epoch}`],
+    ["In data objects", `up to offset ${formatCount(inspection.endOffset)}`],
+    ["Live readers", serving === null ? NO_VALUE : formatCount(serving.liveReads)],
+    ["Expires", expiry(deadlineMs ?? expiresAtMs, inspection.ttlSeconds)],
     ["Transfer", pendingTransfer === null ? "none pending" : `to node ${pendingTransfer.toNode}`],
   ];
 }
 
 function expiry(atMs, ttlSeconds) {
   if (atMs === null) return "never";
-  return ttlSeconds === null ? formatInstant(atMs) : `${formatInstant(atMs)}, unless it is used before`;
+  return ttlSeconds === null ? formatInstant(atMs) : `${formatInstant(atMs)}, unless used before then`;
 }
 
-/** The source above, the stream, its forks below. */
+/** Shows the fork source, this stream and its forks as a tree. */
 function forkTree(name, { fork, forks }) {
-  if (fork === null && forks.count === 0) return element("p", { class: "empty-line" }, "It is no fork, and has none.");
+  if (fork === null && forks.count === 0) return element("p", { class: "empty-line" }, "This stream is not a fork and has no forks.");
   const own = element("li", {}, element("strong", {}, name));
-  if (forks.count > 0) own.append(element("ul", {}, forks.items.map(forkItem), leftOut(forks)));
+  if (forks.count > 0) own.append(element("ul", {}, forks.items.map(forkItem), omittedNote(forks)));
   if (fork === null) return element("ul", { class: "fork-tree" }, own);
-  const source = fork.name === null ? "a stream that is no longer kept" : element("a", { href: streamHref(fork.name) }, fork.name);
+  const source = fork.name === null ? "a stream that no longer exists" : element("a", { href: streamHref(fork.name) }, fork.name);
   return element(
     "ul",
     { class: "fork-tree" },
@@ -61,25 +66,25 @@ function forkItem({ name, offset, deleted }) {
   return element("li", {}, link, ` from offset ${formatCount(offset)}${deleted ? ", deleted" : ""}`);
 }
 
-function leftOut({ count, items }) {
+function omittedNote({ count, items }) {
   return count > items.length ? element("li", { class: "hint" }, `and ${formatCount(count - items.length)} more`) : null;
 }
 
 function producers({ serving }) {
   if (serving === null)
-    return panel("Producers", element("p", { class: "empty-line" }, "Known once the stream is in use on this node."), "wide");
+    return panel("Producers", element("p", { class: "empty-line" }, "Shown once the stream is in use on this node."), "wide");
   const { count, items } = serving.producers;
   if (count === 0) return panel("Producers", element("p", { class: "empty-line" }, "No idempotent producer has written to it."), "wide");
   const rows = items.map(({ id, epoch, lastSeq, lastUsedMs }) => [id, epoch, lastSeq, formatInstant(lastUsedMs)]);
-  const cut = count > items.length ? element("p", { class: "hint" }, `The first ${items.length} of ${formatCount(count)}.`) : "";
-  return panel("Producers", [table("Producers", ["Id", "Epoch", "Last sequence", "Last append"], rows), cut], "wide");
+  const truncationNote = count > items.length ? element("p", { class: "hint" }, `The first ${items.length} of ${formatCount(count)}.`) : "";
+  return panel("Producers", [table("Producers", ["Id", "Epoch", "Last sequence", "Last append"], rows), truncationNote], "wide");
 }
 
 function objects({ objects: { coveringCount, isComplete, items } }) {
   if (items.length === 0) {
     return panel(
       "Data objects",
-      element("p", { class: "empty-line" }, "No object holds its records yet; the write-ahead log does."),
+      element("p", { class: "empty-line" }, "No data objects yet. Records start in the write-ahead log."),
       "wide",
     );
   }
@@ -91,15 +96,17 @@ function objects({ objects: { coveringCount, isComplete, items } }) {
       : `${formatCount(startOffset)} to ${endOffset === null ? "further objects" : formatCount(endOffset)}`,
     formatBytes(bytes),
   ]);
-  const cut = isComplete ? "" : element("p", { class: "hint" }, `The newest of ${formatCount(coveringCount)} that may hold it.`);
-  return panel("Data objects", [table("Data objects", ["Object", "Level", "Offsets", "Size of the object"], rows), cut], "wide");
+  const truncationNote = isComplete
+    ? ""
+    : element("p", { class: "hint" }, `The newest of ${formatCount(coveringCount)} objects that may contain this stream.`);
+  return panel("Data objects", [table("Data objects", ["Object", "Level", "Offsets", "Object size"], rows), truncationNote], "wide");
 }
 
 function panel(title, content, width = null) {
   return element("section", { class: width === null ? "panel" : `panel ${width}` }, element("h2", {}, title), content);
 }
 
-function facts(rows) {
+function definitionList(rows) {
   return element(
     "dl",
     { class: "facts" },

@@ -1,4 +1,4 @@
-/** Records as they come. The page keeps the last few hundred; what scrolls out is still in the stream. */
+/** The Live tail tab. It keeps the last few hundred records on the page; older ones remain in the stream. */
 import { choiceRow, element, setState, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { LiveTail } from "../live-tail.js";
@@ -7,23 +7,23 @@ import { recordRow } from "../record-row.js";
 import { streamHref } from "../routes.js";
 
 const ROWS_MAX = 400;
-/** Shown from before now, so that the view is not empty. */
+/** How many existing records to show at first, so that the view is not empty. */
 const RECORDS_BEFORE = 20;
-/** A reader at most this far from the end follows it. */
+/** The view auto-scrolls while the user is within this distance of the bottom. */
 const NEAR_END_PX = 60;
 
 const STATES = {
   connecting: ["quiet", "Connecting"],
   events: ["good", "Live"],
-  polling: ["good", "Live, asking once a second: the few lasting connections of this browser are in use"],
-  waiting: ["bad", "Interrupted, trying again"],
+  polling: ["good", "Live, polling once a second: this browser has no streaming connection available"],
+  waiting: ["bad", "Interrupted, retrying"],
   paused: ["quiet", "Paused"],
-  hidden: ["quiet", "Resting while hidden"],
-  closed: ["quiet", "The stream is closed; this is its end"],
-  gone: ["bad", "The stream is gone"],
+  hidden: ["quiet", "Paused while hidden"],
+  closed: ["quiet", "The stream is closed; no more records will arrive"],
+  gone: ["bad", "The stream no longer exists"],
 };
 
-export async function showLiveView(place, { name, stream, signal }) {
+export async function showLiveView(container, { name, stream, signal }) {
   const state = element("span", { class: "live-state", role: "status" });
   const toggle = element("button", { type: "button", disabled: true }, "Pause");
   const clear = element("button", { type: "button", onclick: () => list.replaceChildren() }, "Clear");
@@ -34,8 +34,8 @@ export async function showLiveView(place, { name, stream, signal }) {
     { class: "live-scroller", tabindex: "0", role: "log", "aria-live": "off", "aria-label": "Live records" },
     list,
   );
-  const count = element("p", { class: "list-status" }, "No record has come yet");
-  place.append(
+  const count = element("p", { class: "list-status" }, "No records yet");
+  container.append(
     element(
       "div",
       { class: "view-bar" },
@@ -47,17 +47,17 @@ export async function showLiveView(place, { name, stream, signal }) {
     element("div", { class: "panel table-panel" }, scroller),
     element("div", { class: "list-foot" }, count),
   );
-  const showState = (key, words) => {
+  const showState = (key, detail) => {
     const [kind, text] = STATES[key];
-    setState(place, kind);
-    setText(state, words === "" ? text : `${text}: ${words}`);
-    place.dataset.live = key;
-    toggle.textContent = key === "paused" ? "Go on" : "Pause";
+    setState(container, kind);
+    setText(state, detail === "" ? text : `${text}: ${detail}`);
+    container.dataset.live = key;
+    toggle.textContent = key === "paused" ? "Resume" : "Pause";
     toggle.disabled = key === "closed" || key === "gone";
   };
   showState("connecting", "");
 
-  const head = await stream.headOnceKnown();
+  const head = await stream.waitForHead();
   if (signal.aborted) return;
   let mode = modeFor(head.contentType);
   modes.replaceChildren(
@@ -66,7 +66,7 @@ export async function showLiveView(place, { name, stream, signal }) {
       for (const row of list.querySelectorAll(".record")) row.showAs(chosen);
     }),
   );
-  const rows = makeRows({ list, scroller, count, makeRow: (record) => recordRow(record, { name, mode, isLean: true }), signal });
+  const rows = makeRows({ list, scroller, count, makeRow: (record) => recordRow(record, { name, mode, truncate: true }), signal });
   const tail = new LiveTail({
     name,
     from: Math.max(head.startOffset, head.nextOffset - RECORDS_BEFORE),
@@ -75,7 +75,7 @@ export async function showLiveView(place, { name, stream, signal }) {
     onState: showState,
     signal,
   });
-  toggle.addEventListener("click", () => (place.dataset.live === "paused" ? tail.start() : tail.stop()));
+  toggle.addEventListener("click", () => (container.dataset.live === "paused" ? tail.start() : tail.stop()));
   tail.start();
 }
 
@@ -84,12 +84,12 @@ function gapRow(name, from, to) {
   return element(
     "p",
     { class: "gap-row" },
-    isNew ? "The stream was deleted and created anew; " : `Offsets ${formatCount(from)} to ${formatCount(to - 1)} were trimmed away; `,
-    element("a", { href: streamHref(name, { from: to }) }, `it goes on at ${formatCount(to)}`),
+    isNew ? "The stream was deleted and recreated; " : `Offsets ${formatCount(from)} to ${formatCount(to - 1)} were trimmed; `,
+    element("a", { href: streamHref(name, { from: to }) }, `continuing at ${formatCount(to)}`),
   );
 }
 
-/** Adds rows once a frame, however fast records come, and keeps the last of them. */
+/** Adds rows once per animation frame, however fast records arrive, and keeps only the newest. */
 function makeRows({ list, scroller, count, makeRow, signal }) {
   let waiting = [];
   let frame = 0;
@@ -102,7 +102,7 @@ function makeRows({ list, scroller, count, makeRow, signal }) {
     waiting = [];
     while (list.children.length > ROWS_MAX) list.firstElementChild.remove();
     if (isFollowing) scroller.scrollTop = scroller.scrollHeight;
-    setText(count, `${formatNumberOf(total, "record")} since this view was opened; the last ${ROWS_MAX} stay`);
+    setText(count, `${formatNumberOf(total, "record")} since this view was opened; showing at most the last ${ROWS_MAX}`);
   };
   const push = (items) => {
     waiting = [...waiting, ...items].slice(-ROWS_MAX);

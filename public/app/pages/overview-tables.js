@@ -1,15 +1,15 @@
-/** Tables of the overview: background loops and errors. Each is made anew only when it changed. */
+/** The overview's tables of background loops and errors. Each is rebuilt only when its data changes. */
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatAge, formatCount, formatInstant, formatMoment, formatSpan } from "../format.js";
+import { formatAge, formatCount, formatDuration, formatInstant, formatMoment } from "../format.js";
 
-/** A loop is late when it has not succeeded for this many of its intervals, and at least this long. */
+/** A loop is late if it has not succeeded for this many intervals, and for at least `LATE_MS_MIN`. */
 const LATE_INTERVALS = 3;
 const LATE_MS_MIN = 10_000;
 const ERRORS_SHOWN = 20;
 
 export function makeLoops() {
   const body = element("tbody");
-  const panel = tablePanel("Background loops", ["Loop", "Every", "Last success", "Failures"], body);
+  const panel = tablePanel("Background loops", ["Loop", "Interval", "Last success", "Failures"], body);
   const show = (feed) => {
     if (feed.activity === null) return;
     const now = feed.nodeNowMs;
@@ -25,12 +25,12 @@ export function makeLoops() {
   return { node: panel.node, show };
 }
 
-function loopRow([loop, { state, words }, age, failure]) {
+function loopRow([loop, { state, label }, age, failure]) {
   return element(
     "tr",
     {},
-    element("th", { scope: "row", class: "number" }, dot(state, words), loop.name.replaceAll("_", " ")),
-    element("td", { class: "number" }, loop.intervalMs > 0 ? formatSpan(loop.intervalMs) : "when needed"),
+    element("th", { scope: "row", class: "number" }, dot(state, label), loop.name.replaceAll("_", " ")),
+    element("td", { class: "number" }, loop.intervalMs > 0 ? formatDuration(loop.intervalMs) : "on demand"),
     element("td", { class: "number" }, age),
     element(
       "td",
@@ -43,10 +43,10 @@ function loopRow([loop, { state, words }, age, failure]) {
 
 function loopState({ intervalMs, lastSuccessAtMs, lastFailureAtMs }, now) {
   if (lastFailureAtMs !== null && (lastSuccessAtMs === null || lastFailureAtMs > lastSuccessAtMs))
-    return { state: "bad", words: "failing" };
-  if (lastSuccessAtMs === null) return { state: "quiet", words: "not run yet" };
+    return { state: "bad", label: "failing" };
+  if (lastSuccessAtMs === null) return { state: "quiet", label: "not run yet" };
   const isLate = intervalMs > 0 && now - lastSuccessAtMs > Math.max(LATE_MS_MIN, LATE_INTERVALS * intervalMs);
-  return isLate ? { state: "warn", words: "late" } : { state: "good", words: "well" };
+  return isLate ? { state: "warn", label: "late" } : { state: "good", label: "healthy" };
 }
 
 export function makeErrors() {
@@ -59,7 +59,7 @@ export function makeErrors() {
     const errors = newest.map((error) => [error, formatMoment(error.atMs, nodeNowMs)]);
     renderWhenChanged(list, errors, () => errors.map(errorItem));
     empty.hidden = errors.length > 0;
-    setText(empty, "None since the start.");
+    setText(empty, "None since startup.");
   };
   return { node, show };
 }
@@ -75,7 +75,7 @@ function errorItem([{ atMs, level, message, count }, moment]) {
   );
 }
 
-/** A table under a heading; `showEmpty` puts a sentence in its place. */
+/** Creates a panel with a heading and a table. `showEmpty` replaces the table with a message. */
 export function tablePanel(title, columns, body, className = null) {
   const head = element(
     "thead",
@@ -94,16 +94,16 @@ export function tablePanel(title, columns, body, className = null) {
   const empty = element("p", { class: "empty-line" }, "Waiting for the node");
   scroller.hidden = true;
   const node = element("section", { class: "panel" }, element("h2", {}, title), scroller, empty);
-  const showEmpty = (words) => {
-    scroller.hidden = words !== null;
-    empty.hidden = words === null;
-    if (words !== null) setText(empty, words);
+  const showEmpty = (label) => {
+    scroller.hidden = label !== null;
+    empty.hidden = label === null;
+    if (label !== null) setText(empty, label);
   };
   return { node, showEmpty };
 }
 
-function dot(state, words) {
-  return element("span", { class: "dot", "data-state": state, role: "img", "aria-label": words, title: words });
+function dot(state, label) {
+  return element("span", { class: "dot", "data-state": state, role: "img", "aria-label": label, title: label });
 }
 
 function ageOf(atMs, now) {

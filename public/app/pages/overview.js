@@ -1,4 +1,4 @@
-/** The first page: is the node well, how much flows, what is it made of. */
+/** The overview page: the node's health, traffic and components. */
 import { makeChart } from "../charts.js";
 import { element, renderWhenChanged, setState, setText } from "../dom.js";
 import {
@@ -6,13 +6,13 @@ import {
   formatBytes,
   formatCompact,
   formatCount,
+  formatDuration,
   formatInstant,
   formatNumberOf,
   formatPercent,
-  formatSpan,
-  NOTHING,
+  NO_VALUE,
 } from "../format.js";
-import { scrubWords } from "../scrub-words.js";
+import { scrubSummary } from "../scrub-summary.js";
 import { nodeState } from "../status-bar.js";
 import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
 import { makeErrors, makeLoops } from "./overview-tables.js";
@@ -21,7 +21,7 @@ export function showOverview(root, _route, { feed, signal }) {
   const headline = element("p", { class: "headline" });
   const subline = element("p", { class: "subline" });
   const health = makeTiles(HEALTH);
-  const facts = makeTiles(FACTS);
+  const stats = makeTiles(STATS);
   const charts = makeCharts(signal);
   const tables = {
     loops: makeLoops(),
@@ -37,10 +37,10 @@ export function showOverview(root, _route, { feed, signal }) {
     element("section", { class: "tiles", "aria-label": "Health" }, health.nodes),
     element(
       "section",
-      { class: "charts", "aria-label": "Traffic of the last ten minutes" },
+      { class: "charts", "aria-label": "Traffic in the last ten minutes" },
       charts.map(({ node }) => node),
     ),
-    element("section", { class: "tiles small-tiles fact-tiles", "aria-label": "Facts" }, facts.nodes),
+    element("section", { class: "tiles small-tiles fact-tiles", "aria-label": "Statistics" }, stats.nodes),
     element(
       "div",
       { class: "panels" },
@@ -57,7 +57,7 @@ export function showOverview(root, _route, { feed, signal }) {
     setText(headline, long);
     setText(subline, sublineOf(feed));
     health.show(feed);
-    facts.show(feed);
+    stats.show(feed);
     if (feed.activity !== null && feed.link !== "stale")
       for (const chart of charts) chart.show(feed.activity.samples, feed.nodeNowMs, feed.activity.startedAtMs);
     for (const table of Object.values(tables)) table.show(feed);
@@ -68,21 +68,21 @@ export function showOverview(root, _route, { feed, signal }) {
 }
 
 function sublineOf({ cluster, activity, nodeNowMs }) {
-  const words = [];
-  if (cluster !== null) words.push(`Cluster ${cluster.clusterId}, node ${cluster.nodeId}`);
-  if (activity !== null) words.push(`started ${formatAge(nodeNowMs - activity.startedAtMs)}`);
-  return words.join(" · ");
+  const parts = [];
+  if (cluster !== null) parts.push(`Cluster ${cluster.clusterId}, node ${cluster.nodeId}`);
+  if (activity !== null) parts.push(`started ${formatAge(nodeNowMs - activity.startedAtMs)}`);
+  return parts.join(" · ");
 }
 
-/** Each: what it is called, and `{ value, note, share?, state? }` of the feed; null while nothing is known. */
+/** Each tile is a label and a function of the feed that returns `{ value, note, share?, state? }`, or null before data arrives. */
 const HEALTH = [
   [
     "Write-ahead log",
     ({ activity }) => {
       if (activity === null) return null;
       const { walBytes, walBytesMax, isStalled } = activity.backlog;
-      const tile = filled(walBytes, walBytesMax);
-      return isStalled ? { ...tile, state: "bad", note: "stalled: appends are refused" } : tile;
+      const tile = usageTile(walBytes, walBytesMax);
+      return isStalled ? { ...tile, state: "bad", note: "stalled: appends are rejected" } : tile;
     },
   ],
   [
@@ -90,8 +90,8 @@ const HEALTH = [
     ({ activity }) => {
       if (activity === null) return null;
       const { unuploadedBytes, walBytesMax, oldestAgeMs } = activity.backlog;
-      const tile = filled(unuploadedBytes, walBytesMax);
-      return oldestAgeMs === null ? tile : { ...tile, note: `${tile.note}, oldest ${formatSpan(oldestAgeMs)}` };
+      const tile = usageTile(unuploadedBytes, walBytesMax);
+      return oldestAgeMs === null ? tile : { ...tile, note: `${tile.note}, oldest ${formatDuration(oldestAgeMs)}` };
     },
   ],
   [
@@ -105,20 +105,20 @@ const HEALTH = [
     },
   ],
   [
-    "Refused or failed",
+    "Rejected or failed",
     ({ activity }) => {
       if (activity === null) return null;
-      const refused = sumOf(activity.samples, "refused");
+      const rejected = sumOf(activity.samples, "refused");
       const failed = sumOf(activity.samples, "failed");
       const note =
-        refused + failed === 0 ? "in the last 10 min" : `${formatCount(refused)} refused, ${formatCount(failed)} failed in 10 min`;
-      return { value: formatCount(refused + failed), note, state: failed > 0 ? "bad" : refused > 0 ? "warn" : "good" };
+        rejected + failed === 0 ? "in the last 10 min" : `${formatCount(rejected)} rejected, ${formatCount(failed)} failed in 10 min`;
+      return { value: formatCount(rejected + failed), note, state: failed > 0 ? "bad" : rejected > 0 ? "warn" : "good" };
     },
   ],
 ];
 
-function filled(bytes, bytesMax) {
-  if (bytesMax === 0) return { value: formatBytes(bytes), note: "the node does not append yet" };
+function usageTile(bytes, bytesMax) {
+  if (bytesMax === 0) return { value: formatBytes(bytes), note: "not accepting appends yet" };
   const share = bytes / bytesMax;
   const state = share >= 0.9 ? "bad" : share >= 0.7 ? "warn" : "good";
   return { value: formatBytes(bytes), note: `${formatPercent(share)} of ${formatBytes(bytesMax)}`, share, state };
@@ -128,14 +128,14 @@ function sumOf(samples, member) {
   return samples.reduce((sum, sample) => sum + sample[member], 0);
 }
 
-/** The cards that every version has, then what only this one knows. */
-const FACTS = [
+/** The small tiles: cluster-wide values first, then this node's own. */
+const STATS = [
   ["Cluster", ({ cluster }) => cluster && { value: cluster.clusterId, note: "cluster id" }],
   ["Node", ({ cluster }) => cluster && { value: String(cluster.nodeId), note: "node id" }],
   ["Applied index", ({ cluster }) => cluster && { value: formatCount(cluster.appliedIndex), note: "of the command log" }],
   ["Streams", ({ cluster, activity }) => cluster && { value: formatCount(cluster.streamCount), note: openNote(activity) }],
   ["Objects", ({ cluster }) => cluster && { value: formatCount(cluster.objectCount), note: objectNote(cluster) }],
-  ["Maintenance", ({ cluster }) => cluster && { value: leaseWord(cluster.leaseHolder), note: "lease of this node" }],
+  ["Maintenance", ({ cluster }) => cluster && { value: leaseRole(cluster.leaseHolder), note: "this node's lease role" }],
   [
     "Live readers",
     ({ activity }) =>
@@ -156,14 +156,14 @@ function openNote(activity) {
 function loopDelay(samples) {
   const worst = Math.max(0, ...samples.map(({ eventLoopDelayMs }) => eventLoopDelayMs));
   return {
-    value: formatSpan(samples.at(-1)?.eventLoopDelayMs),
-    note: `at most ${formatSpan(worst)}`,
+    value: formatDuration(samples.at(-1)?.eventLoopDelayMs),
+    note: `at most ${formatDuration(worst)}`,
     state: samples.at(-1)?.eventLoopDelayMs > 500 ? "warn" : "quiet",
   };
 }
 
 function cacheTile({ bytes, hits, misses }) {
-  const share = hits + misses === 0 ? "not asked yet" : `${formatPercent(hits / (hits + misses))} found there`;
+  const share = hits + misses === 0 ? "no lookups yet" : `${formatPercent(hits / (hits + misses))} hit rate`;
   return { value: formatBytes(bytes), note: share };
 }
 
@@ -172,14 +172,14 @@ function objectNote({ levels }) {
   return `${formatBytes(bytes)} stored`;
 }
 
-function leaseWord(isHolder) {
-  if (isHolder === null) return NOTHING;
+function leaseRole(isHolder) {
+  if (isHolder === null) return NO_VALUE;
   return isHolder ? "Holder" : "Standby";
 }
 
 function makeTiles(definitions) {
   const tiles = definitions.map(([label, read]) => {
-    const value = element("p", { class: "tile-value" }, NOTHING);
+    const value = element("p", { class: "tile-value" }, NO_VALUE);
     const note = element("p", { class: "tile-note" }, "\u00a0");
     const meter = element("div", { class: "meter", role: "meter", "aria-label": label, "aria-valuemin": "0", "aria-valuemax": "100" });
     meter.hidden = true;
@@ -195,7 +195,7 @@ function makeTiles(definitions) {
       if (now.share === undefined) return;
       const percent = Math.min(100, Math.round(now.share * 1000) / 10);
       meter.setAttribute("aria-valuenow", String(percent));
-      // A bar that is not empty is seen.
+      // Give a non-zero value a visible minimum width.
       meter.style.setProperty("--share", `${now.share > 0 ? Math.max(percent, 0.6) : 0}%`);
     };
     return { node, show };
@@ -213,7 +213,7 @@ function makeCharts(signal) {
   const pair = (title, members, format, isBinary = false) =>
     makeChart({
       title,
-      format: (value) => (value === null || value === undefined ? NOTHING : format(value)),
+      format: (value) => (value === null || value === undefined ? NO_VALUE : format(value)),
       series: members.map(([label, color, value]) => ({ label, color, value })),
       isBinary,
       signal,
@@ -225,7 +225,7 @@ function makeCharts(signal) {
         ["p50", "--series-p50", (sample) => sample[`${kind}P50Ms`]],
         ["p99", "--series-p99", (sample) => sample[`${kind}P99Ms`]],
       ],
-      formatSpan,
+      formatDuration,
     );
   return [
     pair(
@@ -250,7 +250,7 @@ function makeCharts(signal) {
   ];
 }
 
-/** Facts that are not for the tiles. */
+/** The panel for details that have no tile. */
 function makeThisNode() {
   const list = element("dl", { class: "facts" });
   const node = element("section", { class: "panel" }, element("h2", {}, "This node"), list);
@@ -261,36 +261,36 @@ function makeThisNode() {
       ["Stream listener", cluster.advertisedAddress],
       ["Node epoch", String(cluster.nodeEpoch)],
       ["Registered", cluster.registered ? "yes" : "no"],
-      ["Objects to remove", removalWords(cluster.gc)],
+      ["Objects to delete", gcText(cluster.gc)],
       [
         "Last snapshot",
-        snapshot.taken === 0 ? "none since the start" : `${formatInstant(snapshot.lastAtMs)}, ${formatBytes(snapshot.lastBytes)}`,
+        snapshot.taken === 0 ? "none since startup" : `${formatInstant(snapshot.lastAtMs)}, ${formatBytes(snapshot.lastBytes)}`,
       ],
-      ["Last scrub", scrubWords(cluster.scrub)],
-      ["Uploads", uploadWords(activity)],
-      ["Block cache", activity === null ? NOTHING : blockCacheWords(activity.caches.block)],
+      ["Last scrub", scrubSummary(cluster.scrub)],
+      ["Uploads", uploadText(activity)],
+      ["Block cache", activity === null ? NO_VALUE : blockCacheText(activity.caches.block)],
     ];
     renderWhenChanged(list, rows, () => rows.map(([term, value]) => element("div", {}, element("dt", {}, term), element("dd", {}, value))));
   };
   return { node, show };
 }
 
-function removalWords({ backlog, heldUntilMs, refused, refusedSegments, refusedSinceMs, lastRefusal }) {
-  const waiting = `${formatCount(backlog)}${heldUntilMs === null ? "" : `, held back until ${formatInstant(heldUntilMs)}`}`;
-  const segments = refusedSegments === 0 ? "" : `; the store refuses to delete ${formatNumberOf(refusedSegments, "log segment")}`;
+function gcText({ backlog, heldUntilMs, refused, refusedSegments, refusedSinceMs, lastRefusal }) {
+  const waiting = `${formatCount(backlog)}${heldUntilMs === null ? "" : `, on hold until ${formatInstant(heldUntilMs)}`}`;
+  const segments = refusedSegments === 0 ? "" : `; failed to delete ${formatNumberOf(refusedSegments, "WAL segment")}`;
   if (lastRefusal === null) return `${waiting}${segments}`;
   const { code, key } = lastRefusal;
-  const objects = `${formatCount(refused)} refused by the store since ${formatInstant(refusedSinceMs)}, last ${key}: ${code}`;
+  const objects = `${formatCount(refused)} rejected by the store since ${formatInstant(refusedSinceMs)}, last ${key}: ${code}`;
   return `${waiting}, ${objects}${segments}`;
 }
 
-function uploadWords(activity) {
-  if (activity === null) return NOTHING;
+function uploadText(activity) {
+  if (activity === null) return NO_VALUE;
   const { count, bytes, failures } = activity.uploads;
   const failed = failures > 0 ? `, ${formatNumberOf(failures, "failure")}` : "";
-  return count === 0 ? `none since the start${failed}` : `${formatNumberOf(count, "upload")}, ${formatBytes(bytes)}${failed}`;
+  return count === 0 ? `none since startup${failed}` : `${formatNumberOf(count, "upload")}, ${formatBytes(bytes)}${failed}`;
 }
 
-function blockCacheWords({ bytes, bytesMax }) {
+function blockCacheText({ bytes, bytesMax }) {
   return `${formatBytes(bytes)} of ${formatBytes(bytesMax)}`;
 }

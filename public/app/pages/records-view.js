@@ -1,16 +1,16 @@
-/** Records, a page at a time from any offset. Without one: the last page. */
+/** The Records tab: one page at a time from any offset, by default the last page. */
 import { choiceRow, element, field, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordRow } from "../record-row.js";
-import { Refused, wordsOf } from "../requests.js";
+import { errorMessage, RequestError } from "../requests.js";
 import { parseOffset, streamHref } from "../routes.js";
 import { readRecords } from "../streams-api.js";
 
 const PAGE_RECORDS = 50;
 const PAGE_BYTES = 1024 * 1024;
 
-export async function showRecordsView(place, { name, from, stream, signal, navigate }) {
+export async function showRecordsView(container, { name, from, stream, signal, navigate }) {
   const offset = element("input", { type: "text", inputmode: "numeric", class: "offset-input", autocomplete: "off" });
   const status = element("p", { class: "list-status", role: "status" }, "Reading…");
   const list = element("div", { class: "records" });
@@ -20,11 +20,11 @@ export async function showRecordsView(place, { name, from, stream, signal, navig
   const goForm = element("form", { class: "go-form" }, field("From offset", offset), element("button", { type: "submit" }, "Go"));
   let mode = "text";
   let page = null;
-  let isAsking = false;
-  let isRefused = false;
+  let isLoading = false;
+  let isRejected = false;
 
   const modes = element("div");
-  place.append(
+  container.append(
     element("div", { class: "view-bar" }, goForm, modes, expand),
     element("div", { class: "panel table-panel" }, list, empty),
     element("div", { class: "list-foot" }, status, pager.node),
@@ -32,7 +32,7 @@ export async function showRecordsView(place, { name, from, stream, signal, navig
   goForm.addEventListener("submit", (event) => {
     event.preventDefault();
     const wanted = parseOffset(offset.value);
-    if (wanted === null) setText(status, `"${offset.value}" is no offset: a whole number from 0`);
+    if (wanted === null) setText(status, `Invalid offset "${offset.value}": enter a whole number, 0 or greater`);
     else navigate(streamHref(name, { from: wanted }));
   });
   expand.addEventListener("click", () => {
@@ -41,7 +41,7 @@ export async function showRecordsView(place, { name, from, stream, signal, navig
     expand.textContent = isOpening ? "Collapse all" : "Expand all";
   });
 
-  const head = await stream.headOnceKnown();
+  const head = await stream.waitForHead();
   if (signal.aborted) return;
   mode = modeFor(head.contentType);
   modes.replaceChildren(
@@ -58,10 +58,10 @@ export async function showRecordsView(place, { name, from, stream, signal, navig
     const isEmpty = page.records.length === 0;
     empty.hidden = !isEmpty;
     expand.disabled = isEmpty;
-    if (isEmpty) empty.replaceChildren(...emptyWords(name, stream.head));
-    showFoot();
+    if (isEmpty) empty.replaceChildren(...emptyState(name, stream.head));
+    showFooter();
   };
-  const showFoot = () => {
+  const showFooter = () => {
     const { startOffset, nextOffset } = stream.head;
     const newer = nextOffset - page.next;
     const range = page.records.length === 0 ? "No records here" : `${formatCount(page.records[0].seq)} to ${formatCount(page.next - 1)}`;
@@ -69,7 +69,7 @@ export async function showRecordsView(place, { name, from, stream, signal, navig
     pager.show({ start, next: page.next, startOffset, nextOffset });
   };
   const load = async () => {
-    isAsking = true;
+    isLoading = true;
     try {
       page = await readRecords({ name, from: start, count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
       delete status.dataset.state;
@@ -77,35 +77,35 @@ export async function showRecordsView(place, { name, from, stream, signal, navig
     } catch (error) {
       if (!signal.aborted) showProblem(error);
     }
-    isAsking = false;
+    isLoading = false;
   };
   const showProblem = (error) => {
     status.dataset.state = "bad";
-    setText(status, wordsOf(error));
+    setText(status, errorMessage(error));
     pager.show({ start, next: start, startOffset: stream.head.startOffset, nextOffset: stream.head.nextOffset });
-    const code = error instanceof Refused ? error.status : 0;
-    isRefused = code >= 400 && code < 500 && code !== 429;
+    const code = error instanceof RequestError ? error.status : 0;
+    isRejected = code >= 400 && code < 500 && code !== 429;
     empty.hidden = false;
     empty.replaceChildren(
-      element("h2", {}, code === 400 || code === 410 ? "No records at this offset" : "The records could not be read"),
+      element("h2", {}, code === 400 || code === 410 ? "No records at this offset" : "Failed to load records"),
       element("p", {}, error.message),
     );
   };
-  // Who was away, or had no room, is asked again once the stream answers; a refusal of the request itself stays.
+  // Retry a transient failure once the stream responds again. Do not retry a request that was rejected as invalid.
   stream.listen(() => {
-    if (page !== null) showFoot();
-    else if (!isAsking && !isRefused && stream.problem === null) void load();
+    if (page !== null) showFooter();
+    else if (!isLoading && !isRejected && stream.problem === null) void load();
   }, signal);
   await load();
 }
 
-function emptyWords(name, { nextOffset, isClosed }) {
+function emptyState(name, { nextOffset, isClosed }) {
   if (nextOffset > 0)
     return [element("h2", {}, "No records here"), element("p", {}, "The stream ends at this offset, or was trimmed up to it.")];
   if (isClosed) return [element("h2", {}, "Empty and closed"), element("p", {}, "This stream was closed before anything was appended.")];
   return [
     element("h2", {}, "No records yet"),
-    element("p", {}, "Append the first one, or watch for what comes."),
+    element("p", {}, "Append the first one, or watch for new records."),
     element(
       "p",
       {},

@@ -1,24 +1,24 @@
-/** One stream: its figures, and a view of its records, its live tail, an append, or what the node knows of it. */
+/** The page for one stream: its stats and the Records, Live tail, Append and Details tabs. */
 import { openCreateDialog } from "../create-dialog.js";
 import { element, renderWhenChanged, setState, setText } from "../dom.js";
-import { formatCount, formatLifetime, NOTHING } from "../format.js";
-import { Refused, wordsOf } from "../requests.js";
+import { formatCount, formatTtl, NO_VALUE } from "../format.js";
+import { errorMessage, RequestError } from "../requests.js";
 import { STREAM_VIEWS, streamHref, streamsHref } from "../routes.js";
 import { headOfStream, inspectStream } from "../streams-api.js";
 import { showAppendView } from "./append-view.js";
 import { showDetailsView } from "./details-view.js";
 import { showLiveView } from "./live-view.js";
 import { showRecordsView } from "./records-view.js";
-import { openCloseDialog, openDeleteDialog, openTrimDialog } from "./stream-acts.js";
+import { openCloseDialog, openDeleteDialog, openTrimDialog } from "./stream-actions.js";
 
 const VIEWS = { records: showRecordsView, live: showLiveView, append: showAppendView, details: showDetailsView };
 const LABELS = { records: "Records", live: "Live tail", append: "Append", details: "Details" };
-/** What the node knows beside the protocol may cost a read of the store: it is asked less often. */
+/** An inspection may read the object store, so it runs only on every third poll. */
 const INSPECT_EVERY = 3;
 
 export function showStream(root, route, { feed, signal, navigate }) {
   const stream = new StreamFeed(route.name);
-  const parts = makeParts(route.name, stream, navigate);
+  const parts = makeLayout(route.name, stream, navigate);
   root.append(parts.head, parts.missing, parts.present);
 
   let viewAbort = null;
@@ -32,17 +32,17 @@ export function showStream(root, route, { feed, signal, navigate }) {
     shown = wanted;
     viewAbort?.abort();
     viewAbort = new AbortController();
-    const place = element("div", { class: "view" });
-    parts.view.replaceChildren(place);
-    VIEWS[view](place, { name: route.name, from, stream, signal: viewAbort.signal, navigate });
+    const container = element("div", { class: "view" });
+    parts.view.replaceChildren(container);
+    VIEWS[view](container, { name: route.name, from, stream, signal: viewAbort.signal, navigate });
   };
   signal.addEventListener("abort", () => {
     viewAbort?.abort();
     stream.stop();
   });
   stream.onChange = () => parts.show(stream);
-  stream.onMadeAnew = () => {
-    // A live tail that has not ended goes on in the new one by itself, and says so.
+  stream.onRecreated = () => {
+    // A running live tail switches to the new stream by itself and shows a notice.
     const { live } = parts.view.firstElementChild.dataset;
     if (live === undefined || live === "gone" || live === "closed") showView(shown);
   };
@@ -54,25 +54,25 @@ export function showStream(root, route, { feed, signal, navigate }) {
   return { title: route.name, update };
 }
 
-/** What is known of the stream, read anew with each beat of the node's feed. */
+/** The stream's state, refreshed on each poll of the node feed. */
 class StreamFeed {
-  /** Null until the first answer. */
+  /** Null until the first response. */
   head = null;
   inspection = null;
-  /** The node answered that there is no such stream. */
+  /** True if the node reported that the stream does not exist. */
   isMissing = false;
-  /** Why there is no newer head, and no newer inspection. */
+  /** The errors from the last HEAD request and the last inspection, if they failed. */
   problem = null;
   inspectionProblem = null;
   onChange = () => {};
-  /** Another stream has the name; `head` is of that one. */
-  onMadeAnew = () => {};
-  /** Of the last inspection that found one. */
+  /** Called when the stream was recreated. `head` already describes the new stream. */
+  onRecreated = () => {};
+  /** The stream id from the last inspection that found the stream. */
   #streamId = null;
   #listeners = new Set();
-  /** Rounds without an inspection until the next one. */
-  #restsLeft = 0;
-  #asking = new Set();
+  /** Polls to skip before the next inspection. */
+  #pollsToSkip = 0;
+  #inFlight = new Set();
   #abort = new AbortController();
   #known = Promise.withResolvers();
 
@@ -80,8 +80,8 @@ class StreamFeed {
     this.name = name;
   }
 
-  /** The newest head, once there is one. */
-  async headOnceKnown() {
+  /** Waits for the first HEAD response, then returns the latest one. */
+  async waitForHead() {
     await this.#known.promise;
     return this.head;
   }
@@ -95,26 +95,26 @@ class StreamFeed {
     this.#abort.abort();
   }
 
-  /** Each is asked by itself: one may be refused, or hang, while the other is answered. */
+  /** Requests the head and the inspection independently, because either may fail or hang alone. */
   async refresh() {
-    const asked = [this.#ask("problem", (signal) => this.#readHead(signal))];
-    if (this.#restsLeft > 0) this.#restsLeft -= 1;
-    else asked.push(this.#ask("inspectionProblem", (signal) => this.#inspect(signal)));
-    await Promise.all(asked);
+    const requests = [this.#request("problem", (signal) => this.#readHead(signal))];
+    if (this.#pollsToSkip > 0) this.#pollsToSkip -= 1;
+    else requests.push(this.#request("inspectionProblem", (signal) => this.#inspect(signal)));
+    await Promise.all(requests);
   }
 
-  /** Asks, unless it is doing so; what went wrong is kept in the member `problem`. */
-  async #ask(problem, read) {
+  /** Runs `read` unless it is already in flight. Stores its error in the field named by `problem`. */
+  async #request(problem, read) {
     const { signal } = this.#abort;
-    if (this.#asking.has(problem) || document.hidden || signal.aborted) return;
-    this.#asking.add(problem);
+    if (this.#inFlight.has(problem) || document.hidden || signal.aborted) return;
+    this.#inFlight.add(problem);
     try {
       await read(signal);
       this[problem] = null;
     } catch (error) {
-      this[problem] = wordsOf(error);
+      this[problem] = errorMessage(error);
     }
-    this.#asking.delete(problem);
+    this.#inFlight.delete(problem);
     if (signal.aborted) return;
     this.onChange();
     for (const listener of this.#listeners) listener();
@@ -126,39 +126,39 @@ class StreamFeed {
       this.isMissing = false;
       this.#known.resolve();
     } catch (error) {
-      this.isMissing = error instanceof Refused && error.status === 404;
-      // One that is made anew under the name is another stream.
+      this.isMissing = error instanceof RequestError && error.status === 404;
+      // A stream recreated under this name would be a different stream.
       if (this.isMissing) {
         this.inspection = null;
-        this.#restsLeft = 0;
+        this.#pollsToSkip = 0;
       }
       throw error;
     }
   }
 
   async #inspect(signal) {
-    this.#restsLeft = INSPECT_EVERY - 1;
+    this.#pollsToSkip = INSPECT_EVERY - 1;
     this.inspection = await inspectStream(this.name, signal);
     const streamId = this.inspection?.streamId ?? this.#streamId;
-    const isAnother = this.#streamId !== null && streamId !== this.#streamId;
-    // The head may have been read before it was made.
-    if (isAnother) await this.#readHead(signal);
+    const isRecreated = this.#streamId !== null && streamId !== this.#streamId;
+    // The head may have been read before the stream was recreated.
+    if (isRecreated) await this.#readHead(signal);
     this.#streamId = streamId;
-    if (isAnother) this.onMadeAnew();
+    if (isRecreated) this.onRecreated();
   }
 
-  /** Reads everything anew, after an act. */
+  /** Refreshes both the head and the inspection, after a user action. */
   refreshAll() {
-    this.#restsLeft = 0;
+    this.#pollsToSkip = 0;
     return this.refresh();
   }
 }
 
-function makeParts(name, stream, navigate) {
+function makeLayout(name, stream, navigate) {
   const tags = element("p", { class: "tags" });
   const tiles = element("div", { class: "tiles small-tiles stream-tiles" });
   const problem = element("p", { class: "form-problem", role: "alert" });
-  const acts = {
+  const actions = {
     close: element("button", { type: "button", onclick: () => openCloseDialog(name, stream) }, "Close"),
     trim: element("button", { type: "button", onclick: () => openTrimDialog(name, stream) }, "Trim"),
     delete: element("button", { type: "button", class: "danger-quiet", onclick: () => openDeleteDialog(name, navigate) }, "Delete"),
@@ -169,11 +169,11 @@ function makeParts(name, stream, navigate) {
     element(
       "div",
       { class: "stream-title" },
-      element("nav", { class: "crumbs", "aria-label": "Folder" }, folderLinks(name)),
+      element("nav", { class: "crumbs", "aria-label": "Path" }, pathLinks(name)),
       element("h1", { tabindex: "-1", class: "mono" }, name),
       tags,
     ),
-    element("div", { class: "acts" }, Object.values(acts)),
+    element("div", { class: "acts" }, Object.values(actions)),
   );
   const tabs = element("nav", { class: "tabs", "aria-label": "Views of this stream" });
   const view = element("div");
@@ -181,7 +181,7 @@ function makeParts(name, stream, navigate) {
   const missing = element(
     "div",
     { class: "panel empty", hidden: true },
-    element("h2", {}, "There is no such stream"),
+    element("h2", {}, "Stream not found"),
     element("p", {}, "It was never created, was deleted, or has expired."),
     element("button", { type: "button", onclick: () => openCreateDialog(name, navigate) }, "Create it"),
     element("a", { href: streamsHref() }, "All streams"),
@@ -189,19 +189,19 @@ function makeParts(name, stream, navigate) {
   const show = ({ head: known, inspection, isMissing, problem: headProblem, inspectionProblem }) => {
     present.hidden = isMissing;
     missing.hidden = !isMissing;
-    for (const act of Object.values(acts)) act.disabled = known === null || isMissing;
-    acts.close.disabled ||= known?.isClosed === true;
+    for (const button of Object.values(actions)) button.disabled = known === null || isMissing;
+    actions.close.disabled ||= known?.isClosed === true;
     setText(problem, isMissing ? "" : (headProblem ?? inspectionProblem ?? ""));
     if (isMissing) return;
     if (known !== null) renderWhenChanged(tags, known, () => headTags(known));
-    renderWhenChanged(tiles, [known, inspection], () => figures(known, inspection));
+    renderWhenChanged(tiles, [known, inspection], () => statTiles(known, inspection));
   };
-  for (const act of Object.values(acts)) act.disabled = true;
-  tiles.append(...figures(null, null));
+  for (const button of Object.values(actions)) button.disabled = true;
+  tiles.append(...statTiles(null, null));
   return { head, tabs, view, present, missing, show };
 }
 
-function folderLinks(name) {
+function pathLinks(name) {
   const parts = name.split("/").slice(1, -1);
   const links = [element("a", { href: streamsHref() }, "Streams")];
   for (const [index, part] of parts.entries()) {
@@ -216,7 +216,7 @@ function folderLinks(name) {
 
 function headTags({ isClosed, contentType, ttlSeconds, expiresAt }) {
   const lifetime =
-    ttlSeconds !== null ? `expires ${formatLifetime(ttlSeconds)} after its last use` : expiresAt !== null ? `expires ${expiresAt}` : null;
+    ttlSeconds !== null ? `expires ${formatTtl(ttlSeconds)} after its last use` : expiresAt !== null ? `expires ${expiresAt}` : null;
   return [
     element("span", { class: "tag", "data-state": isClosed ? "quiet" : "good" }, isClosed ? "closed" : "open"),
     element("span", { class: "tag mono" }, contentType === "" ? "no content type" : contentType),
@@ -224,12 +224,12 @@ function headTags({ isClosed, contentType, ttlSeconds, expiresAt }) {
   ].filter((tag) => tag !== null);
 }
 
-function figures(head, inspection) {
+function statTiles(head, inspection) {
   const rows = [
-    ["Records", head === null ? NOTHING : formatCount(head.nextOffset - head.startOffset)],
-    ["First offset", head === null ? NOTHING : formatCount(head.startOffset)],
-    ["Next offset", head === null ? NOTHING : formatCount(head.nextOffset)],
-    ["Objects", inspection === null ? NOTHING : objectCount(inspection.objects)],
+    ["Records", head === null ? NO_VALUE : formatCount(head.nextOffset - head.startOffset)],
+    ["First offset", head === null ? NO_VALUE : formatCount(head.startOffset)],
+    ["Next offset", head === null ? NO_VALUE : formatCount(head.nextOffset)],
+    ["Objects", inspection === null ? NO_VALUE : objectCount(inspection.objects)],
     ["Producers", formatCount(inspection?.serving?.producers.count)],
   ];
   return rows.map(([label, value]) =>
@@ -237,7 +237,7 @@ function figures(head, inspection) {
   );
 }
 
-/** The node tells the newest ones only. */
+/** The node returns only the newest objects, so the count may be a lower bound. */
 export function objectCount({ isComplete, items }) {
   return `${formatCount(items.length)}${isComplete ? "" : "+"}`;
 }

@@ -1,19 +1,18 @@
 /**
- * The streams, in byte order of their names, a page at a time: the server lists from a prefix and a cursor, so a
- * million names cost as little as ten. The prefix and the cursor are in the address; the way back from a page
- * is kept with it in the tab's history.
+ * The stream list, in byte order, one page at a time. The server lists from a prefix and a cursor, so a million names cost as
+ * little as ten. The prefix and cursor are in the URL; the cursors of earlier pages are in the history entry.
  */
 import { openCreateDialog } from "../create-dialog.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatCount, formatLifetime, NOTHING } from "../format.js";
-import { wordsOf } from "../requests.js";
+import { formatCount, formatTtl, NO_VALUE } from "../format.js";
+import { errorMessage } from "../requests.js";
 import { streamHref, streamsHref } from "../routes.js";
 import { listStreams } from "../streams-api.js";
 import { makeCurlHelp } from "./curl-help.js";
 
 const PAGE_NAMES = 100;
-const TYPING_MS = 200;
-/** Cursors on the way back; whoever went further begins anew. */
+const DEBOUNCE_MS = 200;
+/** How many earlier cursors are kept for Previous. To go back further, the user starts from the first page. */
 const TRAIL_MAX = 200;
 const REFRESH_MS = 10_000;
 
@@ -47,7 +46,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
       element(
         "tr",
         {},
-        ["Name", "Content type", "Records", "Lifetime", "State"].map((column) => element("th", { scope: "col" }, column)),
+        ["Name", "Content type", "Records", "Expiry", "State"].map((column) => element("th", { scope: "col" }, column)),
       ),
     ),
     body,
@@ -68,15 +67,15 @@ export function showStreams(root, route, { feed, signal, navigate }) {
   );
 
   let current = route;
-  let asked = new AbortController();
+  let pending = new AbortController();
   let typing = null;
   let timer = null;
 
   const load = async () => {
-    asked.abort();
+    pending.abort();
     clearTimeout(timer);
     const request = new AbortController();
-    asked = request;
+    pending = request;
     panel.dataset.loading = "true";
     try {
       const page = await listStreams({ ...current, limit: PAGE_NAMES, signal: request.signal });
@@ -85,7 +84,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
     } catch (error) {
       if (request.signal.aborted) return;
       status.dataset.state = "bad";
-      setText(status, `The list could not be read: ${wordsOf(error)}`);
+      setText(status, `Failed to load the list: ${errorMessage(error)}`);
     }
     delete panel.dataset.loading;
     if (!document.hidden) timer = setTimeout(load, REFRESH_MS);
@@ -98,7 +97,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
     empty.hidden = !isEmpty;
     if (isEmpty) renderWhenChanged(empty, [current, feed.cluster?.advertisedAddress], () => emptyState(current, feed, navigate));
     delete status.dataset.state;
-    setText(status, isEmpty ? "" : listWords(items, current, next));
+    setText(status, isEmpty ? "" : listText(items, current, next));
     pager.show({ current, next: next ?? null, trail: trailNow(), navigate });
   };
 
@@ -111,15 +110,15 @@ export function showStreams(root, route, { feed, signal, navigate }) {
 
   search.addEventListener("input", () => {
     clearTimeout(typing);
-    typing = setTimeout(() => navigate(streamsHref({ prefix: asPrefix(search.value) }), { replace: true }), TYPING_MS);
+    typing = setTimeout(() => navigate(streamsHref({ prefix: asPrefix(search.value) }), { replace: true }), DEBOUNCE_MS);
   });
   document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(timer) : load()), { signal });
   signal.addEventListener("abort", () => {
-    asked.abort();
+    pending.abort();
     clearTimeout(timer);
     clearTimeout(typing);
   });
-  // The addresses in the examples are known once the node has said them.
+  // The example commands need the node's address, which arrives with the feed.
   feed.listenToAll(() => {
     if (!empty.hidden) renderWhenChanged(empty, [current, feed.cluster?.advertisedAddress], () => emptyState(current, feed, navigate));
   }, signal);
@@ -128,7 +127,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
   return { title: "Streams", update };
 }
 
-/** All names begin with a slash; people leave it out. */
+/** Adds the leading slash, which users often omit. */
 function asPrefix(text) {
   const trimmed = text.trim();
   return trimmed === "" || trimmed.startsWith("/") ? trimmed : `/${trimmed}`;
@@ -136,9 +135,8 @@ function asPrefix(text) {
 
 function streamRow(item) {
   const { name, content_type: contentType, closed, ttl, expires_at: expiresAt, start_seq: start, next_seq: next } = item;
-  const records = start === undefined || next === undefined ? NOTHING : formatCount(next - start);
-  const lifetime =
-    ttl !== undefined ? `${formatLifetime(ttl)} after last use` : expiresAt !== undefined ? `until ${expiresAt}` : "unlimited";
+  const records = start === undefined || next === undefined ? NO_VALUE : formatCount(next - start);
+  const lifetime = ttl !== undefined ? `${formatTtl(ttl)} after last use` : expiresAt !== undefined ? `until ${expiresAt}` : "unlimited";
   return element(
     "tr",
     {},
@@ -148,8 +146,8 @@ function streamRow(item) {
       "td",
       {
         class: "number",
-        "data-cell": records === NOTHING ? "unknown" : "records",
-        title: records === NOTHING ? "known once the stream is used" : null,
+        "data-cell": records === NO_VALUE ? "unknown" : "records",
+        title: records === NO_VALUE ? "shown once the stream is in use" : null,
       },
       records,
     ),
@@ -162,7 +160,7 @@ function streamRow(item) {
   );
 }
 
-/** `/a/b` leads back by `/` and `/a/`. */
+/** Builds breadcrumbs: `/a/b` links to `/` and `/a/`. */
 function crumbLinks(prefix) {
   const parts = prefix.split("/").slice(1, -1);
   if (prefix === "" || prefix === "/") return [];
@@ -177,9 +175,9 @@ function crumbLinks(prefix) {
   return links;
 }
 
-function listWords(items, { prefix, cursor }, next) {
-  const isWhole = cursor === "" && next === undefined;
-  const count = isWhole ? formatCount(items.length) : `${formatCount(items.length)} on this page`;
+function listText(items, { prefix, cursor }, next) {
+  const isOnlyPage = cursor === "" && next === undefined;
+  const count = isOnlyPage ? formatCount(items.length) : `${formatCount(items.length)} on this page`;
   return prefix === "" ? `Streams: ${count}` : `Streams that begin with ${prefix}: ${count}`;
 }
 
@@ -211,8 +209,8 @@ function emptyState({ prefix, cursor }, feed, navigate) {
   const create = element("button", { type: "button", onclick: () => openCreateDialog(prefix, navigate) }, "Create one here");
   if (cursor !== "") {
     return [
-      element("h2", {}, "Nothing behind this page"),
-      element("p", {}, "The streams that stood here are gone."),
+      element("h2", {}, "No more streams"),
+      element("p", {}, "The streams on this page no longer exist."),
       element("a", { href: streamsHref({ prefix }) }, "First page"),
     ];
   }
@@ -225,7 +223,7 @@ function emptyState({ prefix, cursor }, feed, navigate) {
   }
   return [
     element("h2", {}, "No streams yet"),
-    element("p", {}, "A stream is an append-only sequence of records at a URL. Make the first one:"),
+    element("p", {}, "A stream is an append-only sequence of records at a URL. Create the first one:"),
     makeCurlHelp(feed),
     create,
   ];

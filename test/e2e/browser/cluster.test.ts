@@ -1,4 +1,4 @@
-/** The dashboard of one node while another takes a stream, is killed, and comes back. */
+/** One node's dashboard while another node receives a stream, is killed, and restarts. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import { TestNode } from "../cluster/test-node.ts";
@@ -14,25 +14,25 @@ describeInBrowser("several nodes", () => {
 
   beforeAll(async () => {
     other = await TestNode.create();
-    dashboard = await Dashboard.start({ flags: placesOf(1) });
-    await other.start(...placesOf(2));
+    dashboard = await Dashboard.start({ flags: flagsOf(1) });
+    await other.start(...flagsOf(2));
   }, TEST_MS_MAX);
 
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
     await other[Symbol.asyncDispose]();
-    expect(dashboard.sightings).toEqual({ foreignRequests: [], complaints: [] });
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
   }, TEST_MS_MAX);
 
-  /** One database and one store for both. */
-  function placesOf(nodeId: number): string[] {
+  /** Returns the flags that give both nodes the same database and object store. */
+  function flagsOf(nodeId: number): string[] {
     const at = (path: string) => join(other.folder, path);
     const stores = ["--storage", `1@file://${at("objects")}`, "--wal", `2@file://${at(`wal-${nodeId}`)}`];
     return ["--node-id", String(nodeId), "--meta-url", `sqlite:${at("meta.db")}`, ...stores];
   }
 
   test(
-    "nodes, a move and a failover are told as they happen",
+    "shows nodes, a move and a failover as they happen",
     async () => {
       const page = await dashboard.open("");
       const nodes = page.locator("section", { has: page.getByRole("heading", { name: "Nodes", exact: true }) });
@@ -40,17 +40,17 @@ describeInBrowser("several nodes", () => {
       await second.getByText("live", { exact: true }).waitFor();
       await second.getByText("just now").waitFor();
       await page.getByText("None since this node started.").waitFor();
-      // On a phone nothing of a node is beside the page.
+      // The node table does not overflow on a phone.
       await page.setViewportSize({ width: 390, height: 844 });
       expect(await nodes.locator(".table-scroll").evaluate(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)).toBe(0);
 
       await createStream(dashboard.picoUrl, "/moves", { "content-type": "text/plain" });
       await append(dashboard.picoUrl, "/moves", "kept");
-      const order = { method: "POST", headers: { "content-type": "application/json" }, body: '{"stream":"/moves","toNode":2}' };
-      expect((await fetch(`${dashboard.adminUrl}/admin/transfer`, order)).status).toBe(202);
+      const request = { method: "POST", headers: { "content-type": "application/json" }, body: '{"stream":"/moves","toNode":2}' };
+      expect((await fetch(`${dashboard.adminUrl}/admin/transfer`, request)).status).toBe(202);
       await page.getByText("1 stream moved from node 1 to node 2").waitFor();
 
-      // Its page shows it, and acts on it, wherever it is.
+      // The stream's page can read and append although another node owns the stream.
       const stream = await dashboard.open("#/streams/moves");
       await stream.locator(".record-preview").getByText("kept", { exact: true }).waitFor();
       await stream.getByRole("link", { name: "Append" }).click();
@@ -62,8 +62,8 @@ describeInBrowser("several nodes", () => {
       await stream.close();
 
       await other.process.kill();
-      await second.getByText("silent").waitFor();
-      await other.start(...placesOf(2));
+      await second.getByText("unresponsive").waitFor();
+      await other.start(...flagsOf(2));
       await page.getByText(/^Node 2 was restarted after a crash; 1 stream recovered by node 2 in \d/).waitFor();
       await second.getByText("live", { exact: true }).waitFor();
       expect(await (await fetch(`${dashboard.picoUrl}/moves?format=raw`)).text()).toBe("kept and added to");

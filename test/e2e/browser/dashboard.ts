@@ -1,6 +1,6 @@
 /**
- * A served node and pages of a real browser on its dashboard. Every page is watched: what it asks for, what the
- * browser complains of, and whether anything that people stored was run. `close` tells what was seen.
+ * A running node and real browser pages on its dashboard. Each page is monitored for cross-origin requests, browser errors and
+ * execution of stored data; `violations` collects the first two.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,48 +10,48 @@ import { launchChromium } from "../../support/chromium.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { EXECUTABLE, freePorts, type NodeOptions, NodeProcess, type Ports } from "../cluster/node-process.ts";
 
-/** For a crowded machine: what a test waits for, unless it says otherwise. */
+/** The default timeout for waits, generous enough for a busy machine. */
 const WAIT_MS_MAX = 20_000;
 
-/** What the pages did that no page of ours may do. */
-export interface Sightings {
-  /** Requests to another origin than the node's admin listener. */
-  readonly foreignRequests: string[];
+/** Forbidden behaviour observed on the pages. */
+export interface Violations {
+  /** Requests to any origin other than the node's admin listener. */
+  readonly crossOriginRequests: string[];
   /** Violations of the content security policy, uncaught errors, dialogs. */
-  readonly complaints: string[];
+  readonly errors: string[];
 }
 
-/** The name under which an injected script would leave its mark. */
+/** The global variable that an injected script would set. */
 export const CANARY = "picoCanary";
-/** What each hostile text tries: markup that closes an attribute, and script that runs at once. */
+/** An XSS payload that breaks out of an attribute and runs a script. */
 export const HOSTILE = `"><img src=x onerror="window.${CANARY}=1"><script>window.${CANARY}=1</script>`;
 
 export class Dashboard implements AsyncDisposable {
-  readonly sightings: Sightings = { foreignRequests: [], complaints: [] };
+  readonly violations: Violations = { crossOriginRequests: [], errors: [] };
   readonly #options: NodeOptions;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #contexts: BrowserContext[] = [];
   #node: NodeProcess;
 
   private constructor(
     readonly ports: Ports,
     readonly browser: Browser,
-    folder: string,
+    directory: string,
     options: NodeOptions,
     node: NodeProcess,
   ) {
-    this.#folder = folder;
+    this.#directory = directory;
     this.#options = options;
     this.#node = node;
   }
 
   static async start(given: Pick<NodeOptions, "flags" | "environment"> = {}): Promise<Dashboard> {
-    const folder = mkdtempSync(join(tmpdir(), "pico-dashboard-"));
+    const directory = mkdtempSync(join(tmpdir(), "pico-dashboard-"));
     const ports = await freePorts();
     const browser = await launchChromium();
-    if (browser === null) throw new Error("no Chromium is there");
-    const options = { program: EXECUTABLE, dataDirectory: join(folder, "data"), ports, logPath: join(folder, "log"), ...given };
-    return new Dashboard(ports, browser, folder, options, await NodeProcess.start(options));
+    if (browser === null) throw new Error("Chromium is not installed");
+    const options = { program: EXECUTABLE, dataDirectory: join(directory, "data"), ports, logPath: join(directory, "log"), ...given };
+    return new Dashboard(ports, browser, directory, options, await NodeProcess.start(options));
   }
 
   get adminUrl(): string {
@@ -70,7 +70,7 @@ export class Dashboard implements AsyncDisposable {
     return this.#node;
   }
 
-  /** A browser session of its own, with nothing stored yet. */
+  /** Creates a fresh browser session with empty storage. */
   async newContext(options: BrowserContextOptions = {}): Promise<BrowserContext> {
     const context = await this.browser.newContext({ viewport: { width: 1280, height: 860 }, ...options });
     context.setDefaultTimeout(WAIT_MS_MAX);
@@ -81,7 +81,7 @@ export class Dashboard implements AsyncDisposable {
     return context;
   }
 
-  /** A watched page at `#…`. */
+  /** Opens a monitored page at `#…`. */
   async open(hash: string, context?: BrowserContext): Promise<Page> {
     const page = await (context ?? (await this.newContext())).newPage();
     this.#watch(page);
@@ -89,7 +89,7 @@ export class Dashboard implements AsyncDisposable {
     return page;
   }
 
-  /** `kill -9`; the page is told by nobody. */
+  /** Kills the node with SIGKILL, without notifying the page. */
   async kill(): Promise<void> {
     await this.#node.kill();
   }
@@ -99,7 +99,7 @@ export class Dashboard implements AsyncDisposable {
     this.#node = await NodeProcess.start(this.#options);
   }
 
-  /** Whether anything of a hostile text came to life on the page. */
+  /** Returns true if any part of an XSS payload became markup or ran. */
   async hasRun(page: Page): Promise<boolean> {
     return page.evaluate(`"${CANARY}" in globalThis || document.querySelector("img, [onerror], body script") !== null`);
   }
@@ -108,28 +108,28 @@ export class Dashboard implements AsyncDisposable {
     for (const context of this.#contexts) await context.close();
     await this.browser.close();
     if (!this.#node.hasExited) await this.#node.stop();
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
   #watch(page: Page): void {
-    const { foreignRequests, complaints } = this.sightings;
+    const { crossOriginRequests, errors } = this.violations;
     page.on("request", (request) => {
-      if (new URL(request.url()).origin !== this.adminUrl) foreignRequests.push(request.url());
+      if (new URL(request.url()).origin !== this.adminUrl) crossOriginRequests.push(request.url());
     });
-    page.on("websocket", (socket) => foreignRequests.push(socket.url()));
-    page.on("pageerror", (error) => complaints.push(String(error.stack ?? error)));
+    page.on("websocket", (socket) => crossOriginRequests.push(socket.url()));
+    page.on("pageerror", (error) => errors.push(String(error.stack ?? error)));
     page.on("dialog", (dialog) => {
-      complaints.push(`dialog: ${dialog.message()}`);
+      errors.push(`dialog: ${dialog.message()}`);
       void dialog.dismiss();
     });
     page.on("console", (message) => {
-      // A node that is away, or refuses, is reported by the browser as well; that is not the page's doing.
-      if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) complaints.push(message.text());
+      // The browser also logs failed requests. Those are not the page's fault.
+      if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) errors.push(message.text());
     });
   }
 }
 
-/** Waits until an expression holds in the page. The page's policy forbids what Playwright would wait with. */
+/** Waits until an expression is true in the page. The Content-Security-Policy blocks Playwright's `waitForFunction`. */
 export async function until(page: Page, expression: string): Promise<void> {
   await eventually(expression, () => page.evaluate<boolean>(expression), WAIT_MS_MAX);
 }

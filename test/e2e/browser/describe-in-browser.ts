@@ -2,12 +2,12 @@ import { describe, test } from "bun:test";
 import { existsSync } from "node:fs";
 import { CHROMIUM_PATH } from "../../support/chromium.ts";
 
-/** As `describe`, for tests that need the browser: they are skipped without one, but never where `CI` is set. */
+/** Like `describe`, for tests that need Chromium. Without it they are skipped, or fail when `CI` is set. */
 export function describeInBrowser(name: string, define: () => void): void {
   const isMissing = !existsSync(CHROMIUM_PATH);
   const reason = `no Chromium at ${CHROMIUM_PATH}: apt-get install chromium, or PICO_TEST_CHROMIUM=PATH`;
   if (isMissing && process.env.CI !== undefined) {
-    test(`${name}: a Chromium is there`, () => {
+    test(`${name}: Chromium is installed`, () => {
       throw new Error(reason);
     });
     return;

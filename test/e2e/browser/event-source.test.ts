@@ -72,7 +72,7 @@ describeInBrowser("EventSource", () => {
     ["pico", "seq=now"],
     ["durableStreams", "offset=-1"],
     ["durableStreams", "offset=now"],
-  ] as const)("%s with %s: the browser alone resumes where it was, and stops at the end", async (listener, position) => {
+  ] as const)("%s with %s: the browser resumes by itself and stops at the end of the stream", async (listener, position) => {
     const name = `/${listener}/${position}`;
     const append = (body: string, headers = {}) => fetch(node.pico + name, { method: "POST", body: Buffer.from(body, "latin1"), headers });
     await fetch(node.pico + name, { method: "PUT", headers: { "content-type": "text/plain" } });

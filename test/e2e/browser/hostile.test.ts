@@ -1,4 +1,4 @@
-/** Texts that people store try to become script: names, records, keys, headers, content types, errors. Nothing of it may run. */
+/** XSS payloads in names, records, keys, headers, content types and errors must never run. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { encodeStreamPath } from "../../../src/protocol/wire/stream-name.ts";
@@ -8,9 +8,9 @@ import { append, createStream } from "./streams.ts";
 
 const TEST_MS_MAX = 90_000;
 const NAME = `/hostile/${HOSTILE}`;
-/** What a header may hold of it. */
+/** A variant of the payload that is valid in a header. */
 const CONTENT_TYPE = `text/html; x="><img src=x onerror=window.picoCanary=1>`;
-/** Names that are altered by whoever decodes them twice, folds them, or forgets to encode them. */
+/** Names that change if they are decoded twice, normalized, or not encoded. */
 const ODD_NAMES = [
   "/a%2fb",
   "/a%2Fb%2F..%2Fc",
@@ -24,7 +24,7 @@ const ODD_NAMES = [
   "/__proto__",
 ];
 
-describeInBrowser("hostile texts", () => {
+describeInBrowser("XSS payloads", () => {
   let dashboard: Dashboard;
 
   beforeAll(async () => {
@@ -47,16 +47,16 @@ describeInBrowser("hostile texts", () => {
 
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
-    expect(dashboard.sightings).toEqual({ foreignRequests: [], complaints: [] });
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
   }, TEST_MS_MAX);
 
-  /** The text stands on the page as text, and nothing came of it. */
+  /** Checks that the text is displayed literally and that nothing ran. */
   async function expectAsText(page: Page, text: string): Promise<void> {
     await page.getByText(text, { exact: false }).first().waitFor();
     expect(await dashboard.hasRun(page)).toBe(false);
   }
 
-  test("a hostile text that is made markup is noticed", async () => {
+  test("the check detects injected markup", async () => {
     const page = await dashboard.open("");
     expect(await dashboard.hasRun(page)).toBe(false);
     await page.evaluate('document.body.append(document.createElement("img"))');
@@ -65,7 +65,7 @@ describeInBrowser("hostile texts", () => {
   });
 
   test(
-    "in the list, the title, the records, the live tail and the details it is text",
+    "are shown as text in the list, title, records, live tail and details",
     async () => {
       const page = await dashboard.open("#/streams");
       await expectAsText(page, NAME);
@@ -87,7 +87,7 @@ describeInBrowser("hostile texts", () => {
       await page.goto(`${dashboard.adminUrl}/#/streams?prefix=${encodeURIComponent(`/nothing/${HOSTILE}/x`)}`);
       await expectAsText(page, `No stream begins with /nothing/${HOSTILE}/x`);
       await page.goto(`${dashboard.adminUrl}/#/${HOSTILE}`);
-      await page.getByText("There is nothing here").waitFor();
+      await page.getByText("Page not found").waitFor();
       expect(await dashboard.hasRun(page)).toBe(false);
       await page.close();
     },
@@ -95,7 +95,7 @@ describeInBrowser("hostile texts", () => {
   );
 
   test(
-    "in dialogs, messages and what the server says of an error it is text",
+    "are shown as text in dialogs, toasts and server errors",
     async () => {
       const page = await dashboard.open(`#/streams${encodeStreamPath(NAME)}`);
       await page.getByRole("button", { name: "Delete" }).click();
@@ -106,7 +106,7 @@ describeInBrowser("hostile texts", () => {
       await page.getByLabel("Name", { exact: true }).fill(NAME);
       await page.getByLabel("Content type").fill("image/png");
       await page.getByRole("button", { name: "Create", exact: true }).click();
-      // The server's own words name the stored type.
+      // The server's message includes the stored content type.
       await page.getByRole("alert").getByText("409 conflict").waitFor();
       expect(await page.getByRole("alert").textContent()).toContain("text/html");
       expect(await dashboard.hasRun(page)).toBe(false);
@@ -119,31 +119,31 @@ describeInBrowser("hostile texts", () => {
   );
 
   test(
-    "whatever a node says of itself is text: ids, addresses, phases, loops, errors",
+    "are shown as text in a node's ids, addresses, phases, loops and errors",
     async () => {
       const page = await dashboard.open("#/x");
-      const edits: Record<string, (answer: Record<string, unknown>) => void> = {
-        "/ready": (answer) => Object.assign(answer, { ready: false, phase: `recovering ${HOSTILE}`, recovery: null }),
-        "/admin/cluster": (answer) => {
+      const edits: Record<string, (body: Record<string, unknown>) => void> = {
+        "/ready": (body) => Object.assign(body, { ready: false, phase: `recovering ${HOSTILE}`, recovery: null }),
+        "/admin/cluster": (body) => {
           const lastRefusal = { code: HOSTILE, key: HOSTILE, message: HOSTILE };
-          const gc = { ...(answer.gc as object), refused: 1, refusedSegments: 1, refusedSinceMs: 1, lastRefusal };
-          Object.assign(answer, { clusterId: HOSTILE, advertisedAddress: HOSTILE, gc });
+          const gc = { ...(body.gc as object), refused: 1, refusedSegments: 1, refusedSinceMs: 1, lastRefusal };
+          Object.assign(body, { clusterId: HOSTILE, advertisedAddress: HOSTILE, gc });
         },
         "/admin/nodes": ({ nodes }) => Object.assign((nodes as object[])[0] ?? {}, { advertisedAddress: HOSTILE, state: HOSTILE }),
-        "/admin/activity": (answer) => {
+        "/admin/activity": (body) => {
           const loop = { name: HOSTILE, intervalMs: 1, lastSuccessAtMs: null, lastFailureAtMs: 1, lastError: HOSTILE, failures: 1 };
-          Object.assign(answer, { loops: [loop], errors: [{ atMs: 1, level: HOSTILE, message: `message ${HOSTILE}`, count: 2 }] });
+          Object.assign(body, { loops: [loop], errors: [{ atMs: 1, level: HOSTILE, message: `message ${HOSTILE}`, count: 2 }] });
         },
       };
-      // The answers are the node's own, but for these members: no node can be brought to say this.
+      // Inject the payload into real responses, because a node cannot be made to return it in these fields.
       for (const [path, edit] of Object.entries(edits)) {
         await page.route(
           (url) => url.pathname === path,
           async (route) => {
-            const answer = await route.fetch();
-            const value = await answer.json();
+            const response = await route.fetch();
+            const value = await response.json();
             edit(value);
-            await route.fulfill({ response: answer, json: value });
+            await route.fulfill({ response, json: value });
           },
         );
       }
@@ -157,7 +157,7 @@ describeInBrowser("hostile texts", () => {
   );
 
   test(
-    "each odd name leads from the list to its own records, and its address can be loaded anew",
+    "each unusual name links to its own records, and its URL survives a reload",
     async () => {
       const page = await dashboard.open("#/streams");
       for (const name of ODD_NAMES) {
@@ -169,7 +169,7 @@ describeInBrowser("hostile texts", () => {
         await page.locator(".record").waitFor();
         expect(await page.locator(".record-preview").textContent()).toBe(JSON.stringify({ name }));
         await page.getByRole("link", { name: "Details" }).click();
-        await page.getByText("It is no fork, and has none.").waitFor();
+        await page.getByText("This stream is not a fork and has no forks.").waitFor();
         await page.goto(`${dashboard.adminUrl}/#/streams`);
       }
       await page.close();

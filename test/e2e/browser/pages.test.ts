@@ -34,14 +34,14 @@ describeInBrowser("pages", () => {
 
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
-    expect(dashboard.sightings).toEqual({ foreignRequests: [], complaints: [] });
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
   }, TEST_MS_MAX);
 
   const textOf = (page: Page, selector: string) => page.locator(selector).first().textContent();
   const tile = (page: Page, label: string) => page.locator(".tile", { has: page.getByRole("heading", { name: label, exact: true }) });
 
   test(
-    "the overview says that the node is well, what flows and what it is made of",
+    "the overview shows the node's health, traffic and components",
     async () => {
       const page = await dashboard.open("");
       await page.getByText("This node is ready").waitFor();
@@ -54,11 +54,11 @@ describeInBrowser("pages", () => {
       await page.getByRole("row").filter({ hasText: "this node" }).waitFor();
       await page.getByRole("rowheader", { name: "upload" }).waitFor();
       const scrub = page.locator(".facts div", { hasText: "Last scrub" });
-      await scrub.getByText("none by this node since its start").waitFor();
+      await scrub.getByText("none since this node started").waitFor();
       expect((await fetch(`${dashboard.adminUrl}/admin/scrub`, { method: "POST" })).status).toBe(202);
-      await scrub.getByText(/: sound$/).waitFor();
-      // A sample comes every two seconds; in one with appends and reads all figures beside the charts are numbers.
-      await eventually("figures beside the charts", async () => {
+      await scrub.getByText(/: healthy$/).waitFor();
+      // A sample arrives every two seconds. Once one has both appends and reads, every chart shows numbers.
+      await eventually("values on all charts", async () => {
         await appendMany(dashboard.picoUrl, "/orders/eu", 50, (index) => `{"more":${index}}`);
         await (await fetch(`${dashboard.picoUrl}/orders/eu`)).text();
         return !(await page.locator(".chart-figure").allTextContents()).includes("–");
@@ -71,14 +71,14 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "the overview says how many nodes it leaves out",
+    "the overview shows how many nodes it omits",
     async () => {
       const page = await dashboard.open("");
       await page.getByRole("row").filter({ hasText: "this node" }).waitFor();
       expect(await page.getByText("more node").isVisible()).toBe(false);
       await page.route("**/admin/nodes", async (route) => {
-        const answer = await route.fetch();
-        await route.fulfill({ json: { ...(await answer.json()), nodeCount: 31 } });
+        const response = await route.fetch();
+        await route.fulfill({ json: { ...(await response.json()), nodeCount: 31 } });
       });
       await page.getByText("and 30 more nodes").waitFor();
       await page.unrouteAll({ behavior: "wait" });
@@ -88,43 +88,43 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "the overview says until when an operator holds removal back, and no more once it is released",
+    "the overview shows when a GC hold ends, until it is released",
     async () => {
-      const order = async (body: object) => {
+      const postGc = async (body: object) => {
         const init = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
-        const answer = await fetch(`${dashboard.adminUrl}/admin/gc`, init);
-        expect(answer.status).toBe(200);
-        return (await answer.json()) as { heldUntilMs: number };
+        const response = await fetch(`${dashboard.adminUrl}/admin/gc`, init);
+        expect(response.status).toBe(200);
+        return (await response.json()) as { heldUntilMs: number };
       };
       const page = await dashboard.open("");
-      const removal = page.locator(".facts div", { hasText: "Objects to remove" }).locator("dd");
-      const { heldUntilMs } = await order({ holdSeconds: 3600 });
+      const gcRow = page.locator(".facts div", { hasText: "Objects to delete" }).locator("dd");
+      const { heldUntilMs } = await postGc({ holdSeconds: 3600 });
       const end = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "medium" }).format(heldUntilMs);
-      await removal.getByText(`held back until ${end}`).waitFor();
-      await order({ release: true });
-      await removal.getByText(/^\d+$/).waitFor();
+      await gcRow.getByText(`on hold until ${end}`).waitFor();
+      await postGc({ release: true });
+      await gcRow.getByText(/^\d+$/).waitFor();
       await page.close();
     },
     TEST_MS_MAX,
   );
 
   test(
-    "the overview says of which day an error and the failure of a loop are, unless they are of today",
+    "the overview shows the date of errors and loop failures unless they happened today",
     async () => {
       const page = await dashboard.open("#/x");
-      // Far from midnight, by the clock of the node.
+      // Set the node's clock to noon, far from a change of date.
       const nowMs = new Date().setHours(12, 0, 0, 0);
       const dayOf = (atMs: number) => new Intl.DateTimeFormat("en-GB", { dateStyle: "medium" }).format(atMs);
       const oldMs = nowMs - 3 * 86_400_000;
       await page.route("**/admin/activity?*", async (route) => {
-        const answer = await (await route.fetch()).json();
-        const [loop] = answer.loops;
+        const activity = await (await route.fetch()).json();
+        const [loop] = activity.loops;
         const errors = [
           { atMs: nowMs, level: "warn", message: "a new one", count: 1 },
           { atMs: oldMs, level: "error", message: "an old one", count: 1 },
         ];
         const loops = [{ ...loop, lastFailureAtMs: oldMs, lastError: "failed long ago", failures: 1 }];
-        await route.fulfill({ json: { ...answer, nowMs, loops, errors } });
+        await route.fulfill({ json: { ...activity, nowMs, loops, errors } });
       });
       await page.goto(`${dashboard.adminUrl}/#/`);
       await page.locator(".errors li", { hasText: "an old one" }).getByText(dayOf(oldMs)).waitFor();
@@ -137,7 +137,7 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "streams are listed by prefix, and one leads to its records; the back button leads back",
+    "lists streams by prefix, opens one, and returns with the back button",
     async () => {
       const page = await dashboard.open("#/streams");
       await page.getByRole("link", { name: "/orders/eu" }).waitFor();
@@ -165,7 +165,7 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "records are paged from any offset, and the address of a page can be shared",
+    "pages through records from any offset, with a shareable URL",
     async () => {
       const page = await dashboard.open("#/streams/orders/eu?from=100");
       await page.locator('[data-offset="100"]').waitFor();
@@ -189,19 +189,20 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "records that could not be read at first are shown once they can be, without a click",
+    "retries a failed read of records automatically",
     async () => {
       const page = await dashboard.open("#/x");
-      let isAway = true;
+      let isUnavailable = true;
       await page.route(
         ({ pathname, searchParams }) => pathname === "/pico/logs/app" && searchParams.has("seq"),
-        (route) => (isAway ? route.fulfill({ status: 503, json: { error: "unavailable", message: "taken over" } }) : route.continue()),
+        (route) =>
+          isUnavailable ? route.fulfill({ status: 503, json: { error: "unavailable", message: "taken over" } }) : route.continue(),
       );
       await page.goto(`${dashboard.adminUrl}/#/streams/logs/app`);
-      await page.getByRole("heading", { name: "The records could not be read" }).waitFor();
-      isAway = false;
+      await page.getByRole("heading", { name: "Failed to load records" }).waitFor();
+      isUnavailable = false;
       await page.locator(".record").waitFor();
-      expect(await page.getByText("could not be read").isVisible()).toBe(false);
+      expect(await page.getByText("Failed to load").isVisible()).toBe(false);
       expect(await page.locator(".list-status").textContent()).toBe("0 to 0, the end");
       await page.unrouteAll({ behavior: "wait" });
       await page.close();
@@ -210,7 +211,7 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "a view that is opened later begins with the newest records, not with those of the page's first moment",
+    "a tab opened later starts at the current tail, not the tail at page load",
     async () => {
       await createStream(dashboard.picoUrl, "/growing", { "content-type": "text/plain" });
       await appendMany(dashboard.picoUrl, "/growing", 1, () => "early");
@@ -234,7 +235,7 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "a body is shown as JSON without a change to its numbers, as text, and as hex",
+    "shows a body as text, as hex, and as JSON with its numbers unchanged",
     async () => {
       const page = await dashboard.open("#/streams/orders/eu?from=3");
       await page.locator('[data-offset="3"] summary').click();
@@ -253,7 +254,7 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "the details name producers, forks and the source of a fork",
+    "the details show producers, forks and a fork's source",
     async () => {
       const page = await dashboard.open("#/streams/logs/app?view=details");
       await page.getByRole("cell", { name: "worker-1" }).waitFor();
@@ -268,13 +269,13 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "the details are there while the stream itself does not answer, and its figures while the inspection hangs",
+    "shows the details while the stream is unavailable, and the stats while the inspection hangs",
     async () => {
       const page = await dashboard.open("#/x");
       const isHead = (route: Route) => route.request().method() === "HEAD";
       await page.route("**/pico/orders/eu", (route) => (isHead(route) ? route.fulfill({ status: 503 }) : route.continue()));
       await page.goto(`${dashboard.adminUrl}/#/streams/orders/eu?view=details`);
-      await page.getByText(/^node \d+, this one$/).waitFor();
+      await page.getByText(/^node \d+ \(this node\)$/).waitFor();
       await page.getByRole("alert").getByText("503").waitFor();
       expect(await tile(page, "Next offset").locator(".tile-value").textContent()).toBe("–");
 
@@ -298,34 +299,34 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "a stream with a lifetime says so, and one that does not exist offers to be created",
+    "shows a stream's TTL, and a not-found page for a missing stream or route",
     async () => {
       const page = await dashboard.open("#/streams/orders/us");
       await page.getByText("expires 1 d after its last use").waitFor();
-      await page.goto(`${dashboard.adminUrl}/#/streams/nobody/knows`);
-      await page.getByText("There is no such stream").waitFor();
+      await page.goto(`${dashboard.adminUrl}/#/streams/does/not/exist`);
+      await page.getByText("Stream not found").waitFor();
       await page.goto(`${dashboard.adminUrl}/#/streams/bad%zz`);
-      await page.getByText("There is nothing here").waitFor();
+      await page.getByText("Page not found").waitFor();
       await page.close();
     },
     TEST_MS_MAX,
   );
 
   test(
-    "a chosen theme is kept, also over a reload",
+    "the chosen theme persists across a reload",
     async () => {
       const context = await dashboard.newContext({ colorScheme: "light" });
       const page = await dashboard.open("", context);
-      const ground = () => page.evaluate("getComputedStyle(document.documentElement).backgroundColor");
-      const light = await ground();
+      const background = () => page.evaluate("getComputedStyle(document.documentElement).backgroundColor");
+      const light = await background();
       await page.getByRole("button", { name: /^Theme: system/ }).click();
       await page.getByRole("button", { name: /^Theme: light/ }).click();
-      const dark = await ground();
+      const dark = await background();
       expect(dark).not.toBe(light);
       await page.reload();
-      expect(await ground()).toBe(dark);
+      expect(await background()).toBe(dark);
       await page.getByRole("button", { name: /^Theme: dark/ }).click();
-      expect(await ground()).toBe(light);
+      expect(await background()).toBe(light);
       await context.close();
     },
     TEST_MS_MAX,

@@ -1,4 +1,4 @@
-/** A page whose own name was made to resolve to this machine (DNS rebinding): what its browser lets it send, and that it reads nothing. */
+/** DNS rebinding: a page whose host name resolves to this machine must not be able to read or change anything. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Browser } from "playwright-core";
 import { launchChromium } from "../../support/chromium.ts";
@@ -8,17 +8,17 @@ import { append, createStream } from "./streams.ts";
 
 const TEST_MS_MAX = 90_000;
 const HOST = "rebound.example";
-/** Chromium's own guard is off: the node must not count on it, since other browsers have none. */
+/** Chromium's own protection is disabled. The node must not rely on it, because other browsers lack it. */
 const FLAGS = [`--host-resolver-rules=MAP ${HOST} 127.0.0.1`, "--disable-features=LocalNetworkAccessChecks"];
 
-describeInBrowser("a page that rebinds its name", () => {
+describeInBrowser("DNS rebinding", () => {
   let dashboard: Dashboard;
   let browser: Browser;
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
     const launched = await launchChromium(FLAGS);
-    if (launched === null) throw new Error("no Chromium is there");
+    if (launched === null) throw new Error("Chromium is not installed");
     browser = launched;
     await createStream(dashboard.picoUrl, "/private");
     await append(dashboard.picoUrl, "/private", "a secret");
@@ -29,31 +29,31 @@ describeInBrowser("a page that rebinds its name", () => {
     await dashboard[Symbol.asyncDispose]();
   }, TEST_MS_MAX);
 
-  /** What requests of a page at `origin` to its own origin are answered. */
+  /** Returns the statuses of same-origin requests sent by a page at `origin`. */
   async function statuses(origin: string, calls: readonly (readonly [string, string])[]): Promise<number[]> {
     const page = await browser.newPage();
-    // The page comes from where the name led before.
+    // Simulate a page that was loaded before the name was rebound.
     await page.route(`${origin}/page`, (route) => route.fulfill({ contentType: "text/html", body: "<title>page</title>" }));
     await page.goto(`${origin}/page`);
-    const ask = async (words: readonly (readonly [string, string])[]) => {
-      const answers: number[] = [];
-      for (const [method, path] of words) answers.push((await fetch(path, { method, referrerPolicy: "no-referrer" })).status);
-      return answers;
+    const send = async (requests: readonly (readonly [string, string])[]) => {
+      const results: number[] = [];
+      for (const [method, path] of requests) results.push((await fetch(path, { method, referrerPolicy: "no-referrer" })).status);
+      return results;
     };
-    const answers = await page.evaluate(ask, calls);
+    const results = await page.evaluate(send, calls);
     await page.close();
-    return answers;
+    return results;
   }
 
   test(
-    "it reads nothing and changes nothing, on any listener; under a loopback name the same requests are answered",
+    "every listener rejects requests to a rebound name, and accepts them for localhost",
     async () => {
       const { admin, pico, durableStreams } = dashboard.ports;
       const reads = ["/admin/cluster", "/admin/activity", "/metrics", "/openapi.json", "/pico", "/pico/private?format=raw"];
-      const ofAdmin = reads.map((path) => ["GET", path] as const);
-      expect(await statuses(`http://localhost:${admin}`, ofAdmin)).toEqual(ofAdmin.map(() => 200));
-      expect(await statuses(`http://${HOST}:${admin}`, [...ofAdmin, ["DELETE", "/pico/private"]])).toEqual(
-        [...ofAdmin, null].map(() => 403),
+      const adminCalls = reads.map((path) => ["GET", path] as const);
+      expect(await statuses(`http://localhost:${admin}`, adminCalls)).toEqual(adminCalls.map(() => 200));
+      expect(await statuses(`http://${HOST}:${admin}`, [...adminCalls, ["DELETE", "/pico/private"]])).toEqual(
+        [...adminCalls, null].map(() => 403),
       );
       for (const port of [pico, durableStreams]) {
         expect(await statuses(`http://localhost:${port}`, [["GET", "/private"]])).toEqual([200]);

@@ -1,4 +1,4 @@
-/** A node that goes away under an open page, and comes back: the page says so, and its live tail misses and doubles nothing. */
+/** A node dies and restarts while a page is open. The page reports it, and its live tail neither misses nor repeats a record. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
 import { Dashboard, until } from "./dashboard.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
@@ -6,7 +6,7 @@ import { append, createStream } from "./streams.ts";
 
 const TEST_MS_MAX = 120_000;
 
-describeInBrowser("a node that dies and comes back", () => {
+describeInBrowser("a node that dies and restarts", () => {
   let dashboard: Dashboard;
 
   beforeAll(async () => {
@@ -14,14 +14,14 @@ describeInBrowser("a node that dies and comes back", () => {
     await createStream(dashboard.picoUrl, "/tail", { "content-type": "text/plain" });
   }, TEST_MS_MAX);
 
-  // A test that fails while the node is away is the only one that fails.
+  // Restart the node if the previous test failed while it was down, so that the failure does not spread.
   beforeEach(async () => {
     if (dashboard.node.hasExited) await dashboard.restart();
   }, TEST_MS_MAX);
 
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
-    expect(dashboard.sightings).toEqual({ foreignRequests: [], complaints: [] });
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
   }, TEST_MS_MAX);
 
   async function appendRange(from: number, to: number): Promise<void> {
@@ -29,7 +29,7 @@ describeInBrowser("a node that dies and comes back", () => {
   }
 
   test(
-    "kill -9: data is marked as old with its time, pages are dimmed; after the restart both go on, and the live tail with each record once",
+    "after kill -9, pages are dimmed and marked stale; after a restart they recover and the live tail shows each record once",
     async () => {
       const overview = await dashboard.open("");
       const live = await dashboard.open("#/streams/tail?view=live");
@@ -46,14 +46,14 @@ describeInBrowser("a node that dies and comes back", () => {
       await dashboard.kill();
       for (const page of [overview, live]) {
         await page.getByText("Unreachable").waitFor();
-        expect(await page.locator("#status-update").textContent()).toMatch(/^Data of \d\d:\d\d:\d\d, .+ ago$/);
-        expect(await page.locator("#status-error").textContent()).toMatch(/the node does not answer; asked again in \d+ s/);
+        expect(await page.locator("#status-update").textContent()).toMatch(/^Data from \d\d:\d\d:\d\d, .+ ago$/);
+        expect(await page.locator("#status-error").textContent()).toMatch(/the node is not responding; retrying in \d+ s/);
         await until(page, "Number(getComputedStyle(document.querySelector('.page')).opacity) < 1");
       }
-      await overview.getByText(/The node has not answered since/).waitFor();
-      // What was known stays to be read.
+      await overview.getByText(/The node has not responded since/).waitFor();
+      // The records already shown remain visible.
       expect(await lines()).toHaveLength(20);
-      await live.getByText("Interrupted, trying again").waitFor();
+      await live.getByText("Interrupted, retrying").waitFor();
 
       await dashboard.restart();
       await appendRange(20, 60);
@@ -70,7 +70,7 @@ describeInBrowser("a node that dies and comes back", () => {
         .getByRole("button", { name: "Try now" })
         .click({ force: true, timeout: 500 })
         .catch(() => {
-          // It came back by itself meanwhile, and the button went away.
+          // The page already reconnected, which hides the button.
         });
       await expectLines(70);
       await live.close();
@@ -80,7 +80,7 @@ describeInBrowser("a node that dies and comes back", () => {
   );
 
   test(
-    "a node whose proxy answers for it is away too: what is shown is marked as old",
+    "an error response from a proxy marks the node as unreachable",
     async () => {
       const page = await dashboard.open("");
       await page.getByText("This node is ready").waitFor();
@@ -95,25 +95,25 @@ describeInBrowser("a node that dies and comes back", () => {
   );
 
   test(
-    "a live tail says so when its stream is closed, and when it is deleted",
+    "a live tail reports when its stream is closed or deleted",
     async () => {
       await createStream(dashboard.picoUrl, "/ends", { "content-type": "text/plain" });
       const page = await dashboard.open("#/streams/ends?view=live");
       await page.getByText("Live", { exact: true }).waitFor();
       await append(dashboard.picoUrl, "/ends", "last", { "pico-closed": "true" });
-      await page.getByText("The stream is closed; this is its end").waitFor();
+      await page.getByText("The stream is closed; no more records will arrive").waitFor();
       expect(await page.locator(".record-preview").allTextContents()).toEqual(["last"]);
       await page.goto(`${dashboard.adminUrl}/#/streams/tail?view=live`);
       await page.getByText("Live", { exact: true }).waitFor();
       expect((await fetch(`${dashboard.picoUrl}/tail`, { method: "DELETE" })).status).toBe(204);
-      await page.getByText("There is no such stream").waitFor();
+      await page.getByText("Stream not found").waitFor();
       await page.close();
     },
     TEST_MS_MAX,
   );
 
   test(
-    "records that are trimmed while a live tail is paused are a gap that it tells",
+    "records trimmed while a live tail is paused appear as a gap",
     async () => {
       const { picoUrl } = dashboard;
       await createStream(picoUrl, "/trimmed", { "content-type": "text/plain" });
@@ -124,8 +124,8 @@ describeInBrowser("a node that dies and comes back", () => {
       await append(picoUrl, "/trimmed", "never seen");
       await append(picoUrl, "/trimmed", "seen");
       expect((await fetch(`${picoUrl}/trimmed`, { method: "POST", headers: { "pico-trim-seq": "2" } })).status).toBe(200);
-      await page.getByRole("button", { name: "Go on" }).click();
-      await page.getByText("Offsets 1 to 1 were trimmed away").waitFor();
+      await page.getByRole("button", { name: "Resume" }).click();
+      await page.getByText("Offsets 1 to 1 were trimmed").waitFor();
       await page.locator('[data-offset="2"]').waitFor();
       expect(await page.locator(".record-preview").allTextContents()).toEqual(["kept by the page", "seen"]);
       await page.close();
@@ -134,7 +134,7 @@ describeInBrowser("a node that dies and comes back", () => {
   );
 
   test(
-    "a stream that is deleted and made anew while a live tail is paused begins anew, and the page says so",
+    "a live tail restarts, with a notice, if the stream was recreated while it was paused",
     async () => {
       const { picoUrl } = dashboard;
       await createStream(picoUrl, "/again", { "content-type": "text/plain" });
@@ -145,8 +145,8 @@ describeInBrowser("a node that dies and comes back", () => {
       expect((await fetch(`${picoUrl}/again`, { method: "DELETE" })).status).toBe(204);
       await createStream(picoUrl, "/again", { "content-type": "text/plain" });
       await append(picoUrl, "/again", "new");
-      await page.getByRole("button", { name: "Go on" }).click();
-      await page.getByText("The stream was deleted and created anew").waitFor();
+      await page.getByRole("button", { name: "Resume" }).click();
+      await page.getByText("The stream was deleted and recreated").waitFor();
       await until(page, 'document.querySelectorAll(".record").length === 4');
       expect(await page.locator(".record-preview").allTextContents()).toEqual(["a", "b", "c", "new"]);
       await page.close();

@@ -1,7 +1,7 @@
 /**
- * Runs the browser tests with the network cut off: in a network namespace that has a loopback and nothing else. Where
- * the system does not allow that (no root, no `unshare`), they run as they are: each page's requests are judged anyway.
- * Without a Chromium nothing is run and the reason is printed, except where `CI` is set: there it is a failure.
+ * Runs the browser tests offline, in a network namespace that has only loopback. If that is not possible (no root or no
+ * `unshare`), they run without it; every page's requests are checked either way. If Chromium is missing, the tests are skipped
+ * with a message, or fail when `CI` is set.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,18 +11,18 @@ import { CHROMIUM_PATH, closeWithoutChromium } from "../../support/chromium.ts";
 import { closeSuite } from "../../support/test-report.ts";
 
 const root = join(import.meta.dir, "../../..");
-const CUT_OFF = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
+const ISOLATE_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
 
 process.exit(await main());
 
 async function main(): Promise<number> {
   if (!existsSync(CHROMIUM_PATH)) return closeWithoutChromium();
-  const isCutOff = await succeeds([...CUT_OFF, "true"]);
-  console.log(isCutOff ? "the network is cut off" : "the network could not be cut off; requests are judged one by one");
-  const folder = mkdtempSync(join(tmpdir(), "pico-browser-"));
-  const reportPath = join(folder, "report.xml");
+  const isIsolated = await succeeds([...ISOLATE_NETWORK, "true"]);
+  console.log(isIsolated ? "the network is cut off" : "the network could not be cut off; requests are still checked individually");
+  const directory = mkdtempSync(join(tmpdir(), "pico-browser-"));
+  const reportPath = join(directory, "report.xml");
   try {
-    const words = [
+    const command = [
       process.execPath,
       "test",
       "--timeout=120000",
@@ -30,7 +30,7 @@ async function main(): Promise<number> {
       `--reporter-outfile=${reportPath}`,
       "test/e2e/browser",
     ];
-    const child = Bun.spawn([...(isCutOff ? CUT_OFF : []), ...words, ...process.argv.slice(2)], {
+    const child = Bun.spawn([...(isIsolated ? ISOLATE_NETWORK : []), ...command, ...process.argv.slice(2)], {
       cwd: root,
       stdio: ["ignore", "inherit", "inherit"],
     });
@@ -40,7 +40,7 @@ async function main(): Promise<number> {
     const { passed, failed, skipped } = counts;
     return closeSuite(passed, exitCode !== 0 && failed === 0 ? 1 : failed, skipped);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
@@ -48,7 +48,7 @@ async function succeeds(command: readonly string[]): Promise<boolean> {
   try {
     return (await Bun.spawn([...command], { stdio: ["ignore", "ignore", "ignore"] }).exited) === 0;
   } catch {
-    // The program is not there.
+    // The program is not installed.
     return false;
   }
 }

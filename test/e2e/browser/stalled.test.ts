@@ -1,4 +1,4 @@
-/** A node whose store takes no writes: every page says so, and the overview why; then that it is over. */
+/** When the object store rejects writes, every page shows the stall, the overview explains it, and both recover afterwards. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { FAKE_BUCKET, FakeS3 } from "../../support/fake-s3.ts";
 import { Dashboard } from "./dashboard.ts";
@@ -6,7 +6,7 @@ import { describeInBrowser } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
 const TEST_MS_MAX = 90_000;
-const AWAY = { status: 503, body: "<Error><Code>SlowDown</Code><Message>away</Message></Error>" };
+const SLOW_DOWN = { status: 503, body: "<Error><Code>SlowDown</Code><Message>away</Message></Error>" };
 
 describeInBrowser("a node whose WAL is stalled", () => {
   let store: FakeS3;
@@ -14,7 +14,7 @@ describeInBrowser("a node whose WAL is stalled", () => {
 
   beforeAll(async () => {
     store = await FakeS3.start();
-    // Who may not read the rules of a bucket is admitted.
+    // A node starts even if it is not allowed to read the bucket's settings.
     const denied = { status: 403, body: "<Error><Code>AccessDenied</Code><Message>no</Message></Error>" };
     store.plan(({ query }) => query.has("versioning") || query.has("lifecycle"), { kind: "answer", answer: denied }, 2);
     dashboard = await Dashboard.start({
@@ -27,27 +27,27 @@ describeInBrowser("a node whose WAL is stalled", () => {
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
     await store.stop();
-    expect(dashboard.sightings).toEqual({ foreignRequests: [], complaints: [] });
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
   }, TEST_MS_MAX);
 
   test(
-    "pill and headline say that it takes no appends, though it is ready, until it does again",
+    "the pill and headline show a stall while /ready returns 200, and clear when writes resume",
     async () => {
       const overview = await dashboard.open("");
       const streams = await dashboard.open("#/streams");
-      const pillOf = (words: string) =>
-        Promise.all([overview, streams].map((page) => page.locator("#status-pill").getByText(words, { exact: true }).waitFor()));
+      const pillOf = (label: string) =>
+        Promise.all([overview, streams].map((page) => page.locator("#status-pill").getByText(label, { exact: true }).waitFor()));
       await pillOf("Ready");
 
       store.plan(
         ({ method, key }) => method === "PUT" && key.includes("/wal/"),
-        { kind: "answer", answer: AWAY },
+        { kind: "answer", answer: SLOW_DOWN },
         Number.POSITIVE_INFINITY,
       );
       const waiting = fetch(`${dashboard.picoUrl}/s`, { method: "POST", body: "waits" });
       await pillOf("Stalled");
-      await overview.getByText(/^This node takes no appends: .+; reads go on while the database answers$/).waitFor();
-      await overview.locator(".tile", { hasText: "Write-ahead log" }).getByText("stalled: appends are refused").waitFor();
+      await overview.getByText(/^This node is rejecting appends: .+\. Reads continue while the database responds$/).waitFor();
+      await overview.locator(".tile", { hasText: "Write-ahead log" }).getByText("stalled: appends are rejected").waitFor();
       expect((await fetch(`${dashboard.adminUrl}/ready`)).status).toBe(200);
 
       store.forget();

@@ -1,15 +1,15 @@
-/** Streams for the pages to show, made through the Pico listener. */
+/** Creates test streams through the Pico listener. */
 import { encodeStreamPath } from "../../../src/protocol/wire/stream-name.ts";
 
-/** Requests under way at once, for many names. */
+/** Number of concurrent requests when creating many streams. */
 const IN_FLIGHT = 64;
 
 export async function createStream(picoUrl: string, name: string, headers: Record<string, string> = {}): Promise<void> {
-  const answer = await fetch(picoUrl + encodeStreamPath(name), {
+  const response = await fetch(picoUrl + encodeStreamPath(name), {
     method: "PUT",
     headers: { "content-type": "application/json", ...headers },
   });
-  if (answer.status !== 201) throw new Error(`create ${name}: ${answer.status} ${await answer.text()}`);
+  if (response.status !== 201) throw new Error(`create ${name}: ${response.status} ${await response.text()}`);
 }
 
 export async function createStreams(picoUrl: string, names: readonly string[]): Promise<void> {
@@ -21,8 +21,8 @@ export async function createStreams(picoUrl: string, names: readonly string[]): 
 }
 
 export async function append(picoUrl: string, name: string, body: string, headers: Record<string, string> = {}): Promise<void> {
-  const answer = await fetch(picoUrl + encodeStreamPath(name), { method: "POST", body, headers });
-  if (!answer.ok) throw new Error(`append to ${name}: ${answer.status} ${await answer.text()}`);
+  const response = await fetch(picoUrl + encodeStreamPath(name), { method: "POST", body, headers });
+  if (!response.ok) throw new Error(`append to ${name}: ${response.status} ${await response.text()}`);
 }
 
 /** Appends `count` records in one request; `bodyOf` makes each. */

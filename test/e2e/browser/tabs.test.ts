@@ -1,4 +1,4 @@
-/** Many tabs of one browser share six connections to the node: all load, all stay live, and hidden ones ask nothing. */
+/** All tabs of a browser share six connections to the node. Every tab must load and stay live, and hidden tabs send no requests. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { eventually } from "../cluster/eventually.ts";
@@ -19,16 +19,16 @@ describeInBrowser("tabs", () => {
 
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
-    expect(dashboard.sightings).toEqual({ foreignRequests: [], complaints: [] });
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
   }, TEST_MS_MAX);
 
-  /** Lasting connections that the node sees. */
+  /** Returns the number of event streams open on the node. */
   async function eventStreams(): Promise<number> {
-    const answer = await fetch(`${dashboard.adminUrl}/admin/activity`);
-    return ((await answer.json()) as { readers: { sse: number } }).readers.sse;
+    const response = await fetch(`${dashboard.adminUrl}/admin/activity`);
+    return ((await response.json()) as { readers: { sse: number } }).readers.sse;
   }
 
-  /** What a browser does to a page whose tab is left or chosen; headless ones show every page. */
+  /** Simulates hiding or showing a tab. A headless browser treats every page as visible. */
   async function setHidden(page: Page, isHidden: boolean): Promise<void> {
     await page.evaluate(`
       Object.defineProperty(document, "hidden", { configurable: true, get: () => ${isHidden} });
@@ -37,7 +37,7 @@ describeInBrowser("tabs", () => {
   }
 
   test(
-    "eight tabs that follow a stream at once all load, stay live and get every record; at most three hold a connection",
+    "eight live tails all load and receive every record, with at most three event streams",
     async () => {
       const context = await dashboard.newContext();
       const pages = await Promise.all(Array.from({ length: TABS }, () => dashboard.open("#/streams/shared?view=live", context)));
@@ -51,7 +51,7 @@ describeInBrowser("tabs", () => {
         expect(await page.locator("#status-pill").textContent()).toBe("Ready");
       }
       await eventually("3 event streams", async () => (await eventStreams()) === 3);
-      // Another page loads as well, and a request that waits for nobody is answered.
+      // Connections are still available for another page.
       const ninth = await dashboard.open("", context);
       await ninth.getByText("This node is ready").waitFor();
       await context.close();
@@ -61,24 +61,24 @@ describeInBrowser("tabs", () => {
   );
 
   test(
-    "a hidden tab holds no connection and asks nothing; shown again it goes on where it was",
+    "a hidden tab holds no connection, sends no requests, and resumes when shown",
     async () => {
       const page = await dashboard.open("#/streams/shared?view=live");
       await until(page, 'document.querySelectorAll(".record").length >= 20');
       const before = await page.locator(".record").count();
       await eventually("1 event streams", async () => (await eventStreams()) === 1);
       await setHidden(page, true);
-      await page.getByText("Resting while hidden").waitFor();
+      await page.getByText("Paused while hidden").waitFor();
       await eventually("0 event streams", async () => (await eventStreams()) === 0);
-      const asked: string[] = [];
-      page.on("request", (request) => asked.push(request.url()));
+      const requested: string[] = [];
+      page.on("request", (request) => requested.push(request.url()));
       for (let index = 30; index < 60; index++) await append(dashboard.picoUrl, "/shared", `record ${index}`);
-      // Two beats of another page's feed: time in which a page that is seen would have asked.
+      // Wait for two polls by another page. A visible page would have sent a request in that time.
       const other = await dashboard.open("");
-      const beats: string[] = [];
-      other.on("request", (request) => beats.push(request.url()));
-      await eventually("two beats", async () => beats.filter((url) => url.endsWith("/ready")).length > 1);
-      expect(asked).toEqual([]);
+      const polls: string[] = [];
+      other.on("request", (request) => polls.push(request.url()));
+      await eventually("two polls", async () => polls.filter((url) => url.endsWith("/ready")).length > 1);
+      expect(requested).toEqual([]);
       await setHidden(page, false);
       await until(page, `document.querySelectorAll(".record").length >= ${before + 30}`);
       const offsets = await page.locator(".record-offset").allTextContents();
@@ -90,7 +90,7 @@ describeInBrowser("tabs", () => {
   );
 
   test(
-    "a tail that gets thousands of records keeps some hundreds of rows, the last of them",
+    "a live tail keeps only the last 400 of thousands of records",
     async () => {
       await createStream(dashboard.picoUrl, "/busy", { "content-type": "text/plain" });
       const page = await dashboard.open("#/streams/busy?view=live");

@@ -1,4 +1,4 @@
-/** What a person changes through the dashboard: create, append, close, trim, delete; and how a refusal is told. */
+/** Actions in the dashboard (create, append, close, trim, delete) and how their errors are shown. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
@@ -9,7 +9,7 @@ import { append, createStream } from "./streams.ts";
 
 const TEST_MS_MAX = 90_000;
 
-describeInBrowser("acts", () => {
+describeInBrowser("actions", () => {
   let dashboard: Dashboard;
 
   beforeAll(async () => {
@@ -18,14 +18,14 @@ describeInBrowser("acts", () => {
 
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
-    expect(dashboard.sightings).toEqual({ foreignRequests: [], complaints: [] });
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
   }, TEST_MS_MAX);
 
   const head = (name: string) => fetch(dashboard.picoUrl + name, { method: "HEAD" });
   const deleteStream = (name: string) => fetch(dashboard.picoUrl + name, { method: "DELETE" });
 
   test(
-    "an empty node says what to do next, with its own address; a stream is created by the form",
+    "an empty node shows example commands with its address, and the form creates a stream",
     async () => {
       const page = await dashboard.open("#/streams");
       await page.getByText("No streams yet").waitFor();
@@ -33,8 +33,8 @@ describeInBrowser("acts", () => {
       await page.getByRole("button", { name: "Create one here" }).click();
       await page.getByLabel("Name", { exact: true }).fill("made/here");
       await page.getByLabel("Content type").fill("application/json");
-      await page.getByLabel("Lifetime", { exact: true }).fill("2");
-      await page.getByLabel("Unit of the lifetime").selectOption("hours");
+      await page.getByLabel("TTL", { exact: true }).fill("2");
+      await page.getByLabel("TTL unit").selectOption("hours");
       await page.getByRole("button", { name: "Create", exact: true }).click();
       await page.getByRole("heading", { name: "/made/here" }).waitFor();
       const { headers } = await head("/made/here");
@@ -45,7 +45,7 @@ describeInBrowser("acts", () => {
   );
 
   test(
-    "a record is appended with its key, and a JSON stream takes JSON only",
+    "appends a record with a key, and accepts only JSON for a JSON stream",
     async () => {
       const page = await dashboard.open("#/streams/made/here?view=append");
       await page.getByLabel("Body").fill("{not json");
@@ -56,7 +56,7 @@ describeInBrowser("acts", () => {
       await page.getByLabel("Key (optional)").fill("schlüssel");
       await page.getByRole("button", { name: "Append", exact: true }).click();
       await page.getByRole("link", { name: "offset 0" }).waitFor();
-      await page.getByText("One a line", { exact: true }).click();
+      await page.getByText("One per line", { exact: true }).click();
       await page.getByLabel("Body").fill("1\n\n2\n3");
       await page.getByRole("button", { name: "Append", exact: true }).click();
       await page.getByRole("link", { name: "offset 1" }).waitFor();
@@ -73,7 +73,7 @@ describeInBrowser("acts", () => {
   );
 
   test(
-    "an append that takes long cannot be sent a second time meanwhile",
+    "the button stays disabled while an append is in flight",
     async () => {
       await createStream(dashboard.picoUrl, "/slow", { "content-type": "text/plain" });
       const page = await dashboard.open("#/streams/slow?view=append");
@@ -85,8 +85,8 @@ describeInBrowser("acts", () => {
       await page.getByLabel("Body").fill("once");
       const button = page.getByRole("button", { name: "Append", exact: true });
       await button.click();
-      // The figures of the stream are read anew meanwhile, which judges the button.
-      for (let beat = 0; beat < 2; beat++) {
+      // Wait for two refreshes of the stream's state, each of which updates the button.
+      for (let poll = 0; poll < 2; poll++) {
         const isHead = (response: Response) => response.request().method() === "HEAD" && response.url().endsWith("/pico/slow");
         await page.waitForResponse(isHead);
       }
@@ -104,10 +104,10 @@ describeInBrowser("acts", () => {
   );
 
   test(
-    "an append that the browser repeats by itself, as its connection broke before the answer, is there once",
+    "an append that the browser resends after a broken connection is stored once",
     async () => {
       await createStream(dashboard.picoUrl, "/repeated", { "content-type": "text/plain" });
-      // Connections are kept. Each POST is passed on; the first one's ends in place of the answer.
+      // A keep-alive relay that forwards every POST but closes the connection instead of returning the first response.
       let posts = 0;
       const relay = createServer((client) => {
         const server = connect(dashboard.ports.admin, "127.0.0.1");
@@ -116,7 +116,7 @@ describeInBrowser("acts", () => {
           if (request.toString("latin1").startsWith("POST ")) isLost = ++posts === 1;
           server.write(request);
         });
-        server.on("data", (answer) => (isLost ? client.destroy() : client.write(answer)));
+        server.on("data", (response) => (isLost ? client.destroy() : client.write(response)));
         for (const [socket, other] of [[client, server] as const, [server, client] as const]) {
           socket.on("error", () => undefined);
           socket.on("close", () => other.destroy());
@@ -131,7 +131,7 @@ describeInBrowser("acts", () => {
       await page.getByText("1 record durable").waitFor();
       expect(posts).toBe(2);
       expect((await head("/repeated")).headers.get("pico-next-seq")).toBe("1");
-      // Another one follows, with the same producer id and a clock that is behind.
+      // Append again with the same producer id and an earlier clock.
       await page.evaluate("{ const { now } = Date; Date.now = () => now() - 3600_000 }");
       await page.getByLabel("Body").fill("again");
       await page.getByRole("button", { name: "Append", exact: true }).click();
@@ -145,7 +145,7 @@ describeInBrowser("acts", () => {
   );
 
   test(
-    "trim, close and delete want the name, letter for letter; then they do it",
+    "trim, close and delete run only after the exact stream name is typed",
     async () => {
       const page = await dashboard.open("#/streams/made/here");
       await page.getByRole("button", { name: "Trim" }).click();
@@ -163,7 +163,7 @@ describeInBrowser("acts", () => {
 
       await page.getByRole("button", { name: "Close" }).click();
       await page.getByLabel("Type the name").fill("/made/here");
-      await page.getByRole("button", { name: "Close for ever" }).click();
+      await page.getByRole("button", { name: "Close permanently" }).click();
       await page.getByText("Closed /made/here").waitFor();
       expect((await head("/made/here")).headers.get("pico-closed")).toBe("true");
       await page.getByText("closed", { exact: true }).waitFor();
@@ -181,7 +181,7 @@ describeInBrowser("acts", () => {
   );
 
   test(
-    "a refusal stays in the form in the server's own words, and nothing is lost",
+    "a form shows the server's error and keeps its input",
     async () => {
       await createStream(dashboard.picoUrl, "/taken", { "content-type": "text/plain" });
       const page = await dashboard.open("#/streams");
@@ -194,7 +194,7 @@ describeInBrowser("acts", () => {
       await page.getByRole("button", { name: "Create", exact: true }).click();
       await page.getByRole("alert").getByText("400 bad_request").waitFor();
 
-      // Closed by somebody else while the form was open.
+      // Another client closes the stream while the form is open.
       await page.goto(`${dashboard.adminUrl}/#/streams/taken?view=append`);
       await page.getByLabel("Body").fill("too late");
       const button = page.getByRole("button", { name: "Append", exact: true });
@@ -212,32 +212,32 @@ describeInBrowser("acts", () => {
   );
 
   test(
-    "a stream that is made anew under its name shows nothing of the one before",
+    "a recreated stream shows nothing from its previous incarnation",
     async () => {
       const { picoUrl } = dashboard;
-      await createStream(picoUrl, "/anew", { "content-type": "text/plain" });
-      await append(picoUrl, "/anew", "of the first");
-      const page = await dashboard.open("#/streams/anew");
-      const live = await dashboard.open("#/streams/anew?view=live");
+      await createStream(picoUrl, "/recreated", { "content-type": "text/plain" });
+      await append(picoUrl, "/recreated", "of the first");
+      const page = await dashboard.open("#/streams/recreated");
+      const live = await dashboard.open("#/streams/recreated?view=live");
       for (const each of [page, live]) await each.locator(".record-preview").getByText("of the first").waitFor();
-      expect((await deleteStream("/anew")).status).toBe(204);
-      for (const each of [page, live]) await each.getByText("There is no such stream").waitFor();
+      expect((await deleteStream("/recreated")).status).toBe(204);
+      for (const each of [page, live]) await each.getByText("Stream not found").waitFor();
       await page.getByRole("button", { name: "Create it" }).click();
       await page.getByRole("button", { name: "Create", exact: true }).click();
       await page.getByText("No records yet").waitFor();
       expect(await page.locator(".record").count()).toBe(0);
       await page.getByRole("link", { name: "Append", exact: true }).click();
       await page.getByText("This is a JSON stream").waitFor();
-      await append(picoUrl, "/anew", '"of the second"');
+      await append(picoUrl, "/recreated", '"of the second"');
       await live.locator(".record-preview").getByText("of the second").waitFor();
       expect(await live.locator(".record").count()).toBe(1);
       await live.close();
 
-      // Also where the page did not notice that there was none.
+      // The same holds if the page never saw the stream missing.
       await page.getByRole("link", { name: "Records", exact: true }).click();
       await page.locator(".record-preview").getByText("of the second").waitFor();
-      expect((await deleteStream("/anew")).status).toBe(204);
-      await createStream(picoUrl, "/anew");
+      expect((await deleteStream("/recreated")).status).toBe(204);
+      await createStream(picoUrl, "/recreated");
       await page.getByText("No records yet").waitFor();
       expect(await page.locator(".record").count()).toBe(0);
       await page.close();

@@ -1,4 +1,4 @@
-/** How the dashboard is used: by keyboard alone, on a phone's width, and with very many names. */
+/** The dashboard works by keyboard, on a phone, and with very many streams. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { Dashboard, until } from "./dashboard.ts";
@@ -7,10 +7,10 @@ import { append, appendMany, createStream, createStreams } from "./streams.ts";
 
 const TEST_MS_MAX = 120_000;
 const NAMES = 20_000;
-/** Of a phone; nothing may need more. */
+/** The width of a phone. No page may need more. */
 const NARROW_PX = 360;
 
-describeInBrowser("use", () => {
+describeInBrowser("usability", () => {
   let dashboard: Dashboard;
 
   beforeAll(async () => {
@@ -28,11 +28,11 @@ describeInBrowser("use", () => {
 
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
-    expect(dashboard.sightings).toEqual({ foreignRequests: [], complaints: [] });
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
   }, TEST_MS_MAX);
 
   test(
-    "a list of 20,000 names loads a page at a time, forth and back, and the page stays small",
+    "pages forwards and backwards through 20,000 streams without growing the DOM",
     async () => {
       const page = await dashboard.open("#/streams?prefix=/many/");
       const limits = new Set<string | null>();
@@ -72,12 +72,12 @@ describeInBrowser("use", () => {
     TEST_MS_MAX,
   );
 
-  /** What has the focus, by role or tag and name. */
+  /** Returns the label or text of the focused element. */
   const focused = (page: Page) =>
     page.evaluate<string>("(document.activeElement.getAttribute('aria-label') ?? document.activeElement.textContent).trim()");
 
   test(
-    "by keyboard alone: skip link, search, a stream, its records, a view, a dialog and out of it",
+    "the skip link, search, records, tabs and dialogs all work by keyboard",
     async () => {
       const page = await dashboard.open("#/streams");
       await page.getByRole("link", { name: "/keys" }).waitFor();
@@ -115,13 +115,13 @@ describeInBrowser("use", () => {
   );
 
   test(
-    "at the width of a phone no page scrolls sideways",
+    "no page scrolls horizontally at the width of a phone",
     async () => {
       const context = await dashboard.newContext({ viewport: { width: NARROW_PX, height: 740 } });
       const page = await dashboard.open("", context);
       const long = `#/streams/${"verylongname".repeat(60)}`;
       const hashes = ["#/", "#/streams", "#/streams?prefix=/nothing", "#/streams/keys", "#/streams/keys?view=live"];
-      hashes.push("#/streams/keys?view=append", "#/streams/keys?view=details", long, `${long}?view=details`, "#/streams/nobody", "#/x");
+      hashes.push("#/streams/keys?view=append", "#/streams/keys?view=details", long, `${long}?view=details`, "#/streams/missing", "#/x");
       for (const hash of hashes) {
         await page.goto(`${dashboard.adminUrl}/${hash}`);
         await page.locator("h1").waitFor();
@@ -131,8 +131,8 @@ describeInBrowser("use", () => {
           await page.getByRole("button", { name: "Expand all" }).click();
           await page.locator(".record-text").last().waitFor();
         }
-        const wide = await page.evaluate<number>("document.documentElement.scrollWidth");
-        expect({ hash, wide }).toEqual({ hash, wide: NARROW_PX });
+        const width = await page.evaluate<number>("document.documentElement.scrollWidth");
+        expect({ hash, width }).toEqual({ hash, width: NARROW_PX });
       }
       await page.goto(`${dashboard.adminUrl}/${long}`);
       await page.getByRole("button", { name: "Delete" }).click();

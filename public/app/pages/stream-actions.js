@@ -1,4 +1,4 @@
-/** What cannot be taken back: close, trim and delete. Each wants the stream's name, typed. */
+/** Dialogs for the irreversible actions: close, trim and delete. Each requires typing the stream's name. */
 import { confirmByName, showToast } from "../dialogs.js";
 import { element, field } from "../dom.js";
 import { formatCount } from "../format.js";
@@ -9,8 +9,8 @@ export function openCloseDialog(name, stream) {
   confirmByName({
     title: "Close this stream",
     name,
-    consequence: "Nothing can be appended to it any more. Its records stay readable. A closed stream is never opened again.",
-    submitLabel: "Close for ever",
+    consequence: "No more records can be appended. Existing records stay readable. A closed stream cannot be reopened.",
+    submitLabel: "Close permanently",
     submit: async () => {
       await closeStream(name);
       showToast(`Closed ${name}`);
@@ -26,7 +26,7 @@ export function openTrimDialog(name, stream) {
   confirmByName({
     title: "Trim this stream",
     name,
-    consequence: "All records below an offset go away for ever.",
+    consequence: "All records before this offset are permanently deleted.",
     fields: [
       field(
         "First offset to keep",
@@ -48,8 +48,8 @@ export function openDeleteDialog(name, navigate) {
   confirmByName({
     title: "Delete this stream",
     name,
-    consequence: "The stream and all its records go away for ever. Its name is free at once.",
-    submitLabel: "Delete for ever",
+    consequence: "The stream and all its records are permanently deleted. Its name can be reused immediately.",
+    submitLabel: "Delete permanently",
     submit: async () => {
       await deleteStream(name);
       showToast(`Deleted ${name}`);
