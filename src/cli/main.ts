@@ -1,37 +1,37 @@
-/** Entry of the executable: joins the command line to the process. */
+/** The executable's entry point: connects the CLI to the real process. */
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
 import { fileDescriptorDestination } from "../lib/telemetry/log.ts";
 import { type StartNode, startNode } from "../node/node.ts";
-import { failureLine } from "./framework/format-error.ts";
-import { LineQueue } from "./framework/log-buffer.ts";
+import { formatError } from "./framework/format-error.ts";
+import { LogBuffer } from "./framework/log-buffer.ts";
 import { standardInput, standardOutput } from "./framework/standard-streams.ts";
 import { runProgram } from "./program.ts";
 
-/** Where lines go: a command waits for whoever reads them. */
+/** Client commands write directly, and block if the reader is slow. */
 let errors = fileDescriptorDestination(2);
 let output = fileDescriptorDestination(1);
-/** Where they wait instead once a server starts. */
-let queue: LineQueue | null = null;
+/** Buffers both outputs once a server starts. */
+let logBuffer: LogBuffer | null = null;
 
 const startServer: StartNode = (settings, log, stopping) => {
-  queue = new LineQueue(systemClock, (lines) => log.warn("lines of the log were dropped: nobody took them", { lines }));
-  errors = queue.to(standardOutput(2, systemClock));
-  output = queue.to(standardOutput(1, systemClock));
+  logBuffer = new LogBuffer(systemClock, (lines) => log.warn("log lines dropped: the output was not being read", { lines }));
+  errors = logBuffer.to(standardOutput(2, systemClock));
+  output = logBuffer.to(standardOutput(1, systemClock));
   return startNode(settings, log, stopping);
 };
 
-/** A rejection that nobody handles leaves the state of the node unknown; the next start recovers. */
+/** An unhandled error leaves the node in an unknown state, so exit. The next start recovers. */
 for (const event of ["unhandledRejection", "uncaughtException"] as const) {
   process.on(event, (error: unknown) => {
-    errors.write(`${failureLine(error)}\n`);
+    errors.write(`${formatError(error)}\n`);
     if (error instanceof Error && error.stack !== undefined) errors.write(`${error.stack}\n`);
-    queue?.writeLast();
+    logBuffer?.writeLast();
     process.exit(1);
   });
 }
 
-// Not awaited: bytecode, which halves the time of a start, is made only for a program without a top-level await.
+// Not awaited: a top-level await would prevent compiling to bytecode, which halves the startup time.
 void runProgram(process.argv.slice(2), {
   environment: process.env,
   workingDirectory: process.cwd(),
@@ -46,9 +46,9 @@ void runProgram(process.argv.slice(2), {
   onStopSignal: (listener) => {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => listener(signal));
   },
-  exitAtOnce: (code) => process.exit(code),
+  exitImmediately: (code) => process.exit(code),
   startNode: startServer,
 }).then(async (exitCode) => {
-  await queue?.whenWritten();
+  await logBuffer?.whenWritten();
   process.exit(exitCode);
 });

@@ -1,6 +1,6 @@
 /**
- * The command line of `pico`: which commands there are, and which exit code an end has: 0 for success, 2 for a wrong
- * command line or setting, 1 for any other failure, with one line on stderr.
+ * The `pico` program: its commands and exit codes. It exits with 0 on success, 2 for an invalid command line or setting, and 1 for
+ * any other failure. A failure prints one line on stderr.
  */
 import { Argument, Command, CommanderError, type Help } from "commander";
 import { hidePostgresUrl } from "../config/postgres-uri.ts";
@@ -14,7 +14,7 @@ import type { CommandDefinition } from "./framework/command-definition.ts";
 import type { CommandGroup } from "./framework/command-group.ts";
 import { type FlagDefinition, toOption, variablesOf } from "./framework/flag-definition.ts";
 import { type Environment, FlagValues } from "./framework/flag-values.ts";
-import { failureLine } from "./framework/format-error.ts";
+import { formatError } from "./framework/format-error.ts";
 import { OutputClosed, type ProgramProcess } from "./framework/program-process.ts";
 import { hasColors, paint } from "./framework/terminal-colors.ts";
 import { BACKUP_COMMAND } from "./server/backup.ts";
@@ -34,7 +34,7 @@ import { PROGRAM_COMMIT, PROGRAM_VERSION } from "./version.ts";
 const EXIT_CODE_FAILURE = 1;
 const EXIT_CODE_USAGE = 2;
 
-/** As the help lists them. */
+/** In help order. */
 const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   SERVE_COMMAND,
   CREATE_COMMAND,
@@ -52,24 +52,24 @@ const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   DOCTOR_COMMAND,
 ];
 
-/** One command line on its way. */
+/** The state of one invocation. */
 interface ProgramRun {
   readonly self: ProgramProcess;
-  /** Help and version, as far as they were asked for: written at the end, where a failure is one of the program. */
-  told: string;
+  /** Requested help or version text. It is written at the end, where a write error is handled like any other failure. */
+  helpText: string;
   exitCode: number;
 }
 
-/** Runs one command line (without the program's own name); resolves with the exit code. */
+/** Runs one command line, without the program name. Resolves with the exit code. */
 export async function runProgram(words: readonly string[], self: ProgramProcess): Promise<number> {
-  const run: ProgramRun = { self, told: "", exitCode: 0 };
+  const run: ProgramRun = { self, helpText: "", exitCode: 0 };
   try {
     await parse(createProgram(run), words, run);
-    if (run.told !== "") await self.output.write(utf8Encoder.encode(run.told));
+    if (run.helpText !== "") await self.output.write(utf8Encoder.encode(run.helpText));
     return run.exitCode;
   } catch (error) {
     if (error instanceof OutputClosed) return 0;
-    const line = failureLine(error);
+    const line = formatError(error);
     const isColored = hasColors(self.environment, self.isErrorsTerminal);
     self.errors.write(`${line.replace(/^pico:/, (name) => paint("red", name, isColored))}\n`);
     return exitCodeOf(error);
@@ -81,7 +81,7 @@ async function parse(program: Command, words: readonly string[], run: ProgramRun
     await program.parseAsync(words, { from: "user" });
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
-    // Already told by the program itself: help, version, or one line about the usage.
+    // commander has already printed the help, the version or a usage error.
     run.exitCode = error.exitCode === 0 ? 0 : EXIT_CODE_USAGE;
   }
 }
@@ -92,7 +92,7 @@ function createProgram(run: ProgramRun): Command {
     .usage("COMMAND [FLAGS]")
     .version(`pico ${PROGRAM_VERSION} (${PROGRAM_COMMIT})`, "-V, --version", "print version and commit")
     .helpOption("-h, --help", "print help")
-    .helpCommand("help [COMMAND]", "print the help of a command")
+    .helpCommand("help [COMMAND]", "print help for a command")
     .exitOverride();
   configure(program, run, "pico");
   for (const definition of GLOBAL_FLAGS) program.addOption(toOption(definition));
@@ -100,7 +100,7 @@ function createProgram(run: ProgramRun): Command {
     if ("commands" in definition) addGroup(program, definition, run);
     else addCommand(program, definition, definition.isClient ? GLOBAL_FLAGS : [], run);
   }
-  program.addHelpText("after", "\npico COMMAND --help tells more, with examples.");
+  program.addHelpText("after", "\nRun pico COMMAND --help for details and examples.");
   return program;
 }
 
@@ -112,14 +112,14 @@ function addGroup(program: Command, group: CommandGroup, run: ProgramRun): void 
     .description([summary, ...description].join("\n\n"))
     .usage("[FLAGS] COMMAND [FLAGS]")
     .helpOption("-h, --help", "print this help")
-    .helpCommand("help [COMMAND]", "print the help of a command");
+    .helpCommand("help [COMMAND]", "print help for a command");
   configure(command, run, `pico ${name}`);
   for (const flag of flags) command.addOption(toOption(flag));
   for (const definition of commands) addCommand(command, definition, flags, run);
-  command.addHelpText("after", `\npico ${name} COMMAND --help tells more, with examples.`);
+  command.addHelpText("after", `\nRun pico ${name} COMMAND --help for details and examples.`);
 }
 
-/** `shared`: flags that may stand before the command too, and that its help shows. */
+/** `shared` holds the flags that are also accepted before the command. Its help lists them as global options. */
 function addCommand(parent: Command, definition: CommandDefinition, shared: readonly FlagDefinition[], run: ProgramRun): void {
   const { self } = run;
   const { name, summary, description, operands, flags, examples } = definition;
@@ -145,27 +145,27 @@ function addCommand(parent: Command, definition: CommandDefinition, shared: read
   });
 }
 
-/** The program first. */
+/** Returns the ancestors, starting with the root. */
 function ancestorsOf({ parent }: Command): readonly Command[] {
   return parent === null ? [] : [...ancestorsOf(parent), parent];
 }
 
-/** The words that lead to a command: `pico admin nodes`. */
+/** Returns the full name of a command, such as `pico admin nodes`. */
 function pathOf(command: Command): string {
   return [...ancestorsOf(command), command].map((one) => one.name()).join(" ");
 }
 
-/** Where texts go and how they look. `path`: the words that lead to the command. */
+/** Sets up a command's output and help style. `path` is its full name. */
 function configure(command: Command, run: ProgramRun, path: string): void {
   const { self } = run;
   command
     .configureOutput({
       writeOut: (text) => {
-        run.told += text;
+        run.helpText += text;
       },
       writeErr: (text) => self.errors.write(text),
       outputError: (text, write) =>
-        write(`${usageLine(text.startsWith("error: too many") ? surplus(command, path) : text, `${path} --help`)}\n`),
+        write(`${usageLine(text.startsWith("error: too many") ? describeExtraArgument(command, path) : text, `${path} --help`)}\n`),
       getOutHasColors: () => hasColors(self.environment, self.isOutputTerminal),
       getErrHasColors: () => hasColors(self.environment, self.isErrorsTerminal),
     })
@@ -174,11 +174,15 @@ function configure(command: Command, run: ProgramRun, path: string): void {
 
 function helpStyle(self: ProgramProcess): Partial<Help> {
   const isColored = hasColors(self.environment, self.isOutputTerminal || self.isErrorsTerminal);
-  return { styleTitle: (title) => paint("bold", title, isColored) };
+  return {
+    styleTitle: (title) => paint("bold", title, isColored),
+    // A long list of choices would leave the descriptions too little width to wrap, so such a flag lists them in its description.
+    optionTerm: ({ flags }) => flags.replace(/<[^>]{20,}>/, "<NAME>"),
+  };
 }
 
 function exampleText(examples: CommandDefinition["examples"], isColored: boolean): string {
-  const lines = examples.map(({ line, does }) => `  # ${does}\n  ${line}`);
+  const lines = examples.map(({ line, description }) => `  # ${description}\n  ${line}`);
   return [paint("bold", "Examples:", isColored), ...lines].join("\n");
 }
 
@@ -193,31 +197,31 @@ function givenFlags(command: Command, definitions: readonly FlagDefinition[]): M
   return given;
 }
 
-/** The part of the environment that stands for flags of a command. */
+/** Returns the environment variables that belong to the given flags. */
 function pickVariables(definitions: readonly FlagDefinition[], environment: Environment): Environment {
   const names = definitions.flatMap(variablesOf);
   return Object.fromEntries(names.map((name) => [name, environment[name]]));
 }
 
-/** The first word behind the operands of a command: commander would tell how many there are, not which. */
-function surplus({ registeredArguments: wanted, args }: Command, path: string): string {
-  const operands = wanted.map((argument) => argument.name()).join(" ") || "no word without a flag";
-  return `${JSON.stringify(hidePostgresUrl(args[wanted.length] ?? ""))} is too many: ${path} takes ${operands}`;
+/** Names the first extra argument. commander's own message only gives the count. */
+function describeExtraArgument({ registeredArguments: wanted, args }: Command, path: string): string {
+  const operands = wanted.map((argument) => argument.name()).join(" ") || "no arguments";
+  return `unexpected argument ${JSON.stringify(hidePostgresUrl(args[wanted.length] ?? ""))}: ${path} takes ${operands}`;
 }
 
-/** commander's own words about a wrong command line, as one line with the way to the help. */
+/** Formats a usage error from commander as one line that points to the help. */
 function usageLine(text: string, help: string): string {
   const what = text
     .trim()
     .replace(/^error: /, "")
     .replace(/\.$/, "")
     .replace(/\s*\n\s*/g, " ")
-    // The word that it quotes may be the URL of a database, whose flag is misspelled.
+    // If a flag is misspelled, the quoted argument may be a database URL with a password.
     .replace(/'[^']*postgres(?:ql)?:.*'/is, (quoted) => `${hidePostgresUrl(quoted)}'`);
   return `pico: ${what}; see ${help}`;
 }
 
-/** Places that cannot be used are failures of the start, other wrong values are wrong usage. */
+/** An unusable location is a startup failure. Any other invalid setting is a usage error. */
 function exitCodeOf(error: unknown): number {
   if (!isPicoError(error, "settings")) return EXIT_CODE_FAILURE;
   return error instanceof PicoError && error.facts.isStartup === true ? EXIT_CODE_FAILURE : EXIT_CODE_USAGE;

@@ -1,4 +1,4 @@
-/** A process of the command line in a test's hands, with the real time. */
+/** An in-memory `ProgramProcess` for tests. It uses the real clock. */
 import type { Environment } from "../../src/cli/framework/flag-values.ts";
 import type { DataInput, ProgramProcess } from "../../src/cli/framework/program-process.ts";
 import { utf8Decoder, utf8Encoder } from "../../src/lib/bytes.ts";
@@ -8,7 +8,7 @@ import { SeededRandom } from "../support/seeded-random.ts";
 
 export interface FakeProcessOptions {
   readonly environment?: Environment;
-  /** Whole of stdin. */
+  /** The entire contents of stdin. */
   readonly input?: string;
   readonly isInputTerminal?: boolean;
   readonly isOutputTerminal?: boolean;
@@ -26,7 +26,7 @@ export class FakeProcess implements ProgramProcess {
   readonly isErrorsTerminal: boolean;
   readonly input: DataInput;
   readonly output = { write: async (bytes: Uint8Array) => void this.print(utf8Decoder.decode(bytes), "") };
-  readonly errors = { write: (text: string) => this.#hear(text) };
+  readonly errors = { write: (text: string) => this.#addError(text) };
 
   constructor(options: FakeProcessOptions = {}) {
     this.environment = options.environment ?? {};
@@ -47,16 +47,16 @@ export class FakeProcess implements ProgramProcess {
   }
 
   readonly startNode: StartNode = async () => {
-    throw new Error("no test of a client starts a node");
+    throw new Error("a client command must not start a node");
   };
 
   print(line: string, end = "\n"): void {
     this.outputText += line + end;
   }
   onStopSignal(): void {}
-  exitAtOnce(): void {}
+  exitImmediately(): void {}
 
-  #hear(text: string): void {
+  #addError(text: string): void {
     this.errorText += text;
   }
 }

@@ -1,4 +1,4 @@
-/** What a person is told: help of each command, the nearest match, colours, completions that know every command. */
+/** Tests the help, typo suggestions, colours and shell completion. */
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,7 +22,7 @@ test("the help lists every command", async () => {
   expect(await run("help")).toMatchObject({ exitCode: 0, output });
 });
 
-/** As they are typed; a group has examples with its commands. */
+/** The commands that have their own examples: every command except the groups. */
 const LEAVES = [...COMMANDS.filter((name) => name !== "admin"), ...ADMIN_COMMANDS.map((name) => `admin ${name}`)];
 
 test("the help of a group lists its commands and flags", async () => {
@@ -34,7 +34,7 @@ test("the help of a group lists its commands and flags", async () => {
   expect((await run("admin help nodes")).output).toBe((await run("admin nodes --help")).output);
 });
 
-test.each(LEAVES)("%s --help shows its flags and an example that begins with it, as pico help does", async (name) => {
+test.each(LEAVES)("%s --help shows its flags and an example, and matches pico help", async (name) => {
   const { exitCode, output, errors } = await run(`${name} --help`);
   expect({ exitCode, errors }).toEqual({ exitCode: 0, errors: "" });
   const examples = output.split("Examples:\n")[1] ?? "";
@@ -44,21 +44,37 @@ test.each(LEAVES)("%s --help shows its flags and an example that begins with it,
   else expect((await run(`help ${name}`)).output).toBe(output);
 });
 
-test("the help of a flag without an effect says so", async () => {
+test("serve --help groups its flags by subject, with the common ones first", async () => {
+  const { output } = await run("serve --help");
+  const sections = output.split("\n\n").filter((section) => /^ {2}-/m.test(section));
+  expect(sections.map((section) => section.split("\n")[0])).toEqual([
+    "Options:",
+    "Storage:",
+    "Network:",
+    "Access control:",
+    "Cluster:",
+    "Requests:",
+    "Caches and uploads:",
+    "Maintenance and shutdown:",
+  ]);
+  expect(sections[0]).toMatch(/^Options:\n {2}--data-dir .*\n {2}--listen /s);
+});
+
+test("the help says that --backlog is ignored", async () => {
   const { output } = await run("serve --help");
   expect(output.replace(/\s+/g, " ")).toMatch(/--backlog <NUMBER> accepted but ignored: the system/);
 });
 
-test("a word too many is named, with what the command takes", async () => {
+test("an extra argument is named, along with the arguments that the command takes", async () => {
   for (const [words, line] of [
-    ["serve # x", 'pico: "#" is too many: pico serve takes no word without a flag; see pico serve --help\n'],
-    ["append /a b c", 'pico: "b" is too many: pico append takes STREAM; see pico append --help\n'],
+    ["serve # x", 'pico: unexpected argument "#": pico serve takes no arguments; see pico serve --help\n'],
+    ["append /a b c", 'pico: unexpected argument "b": pico append takes STREAM; see pico append --help\n'],
   ] as const) {
     expect(await run(words)).toMatchObject({ exitCode: 2, errors: line });
   }
 });
 
-test("a word that is nearly a command or a flag is answered with the nearest one", async () => {
+test("a misspelled command or flag suggests the closest match", async () => {
   for (const [words, nearest, help] of [
     ["tial x", "tail", "pico --help"],
     ["apend x", "append", "pico --help"],
@@ -77,7 +93,7 @@ test("a word that is nearly a command or a flag is answered with the nearest one
   }
 });
 
-test("colours are for terminals, and for those who did not refuse them", async () => {
+test("colours appear only on a terminal, unless NO_COLOR or TERM=dumb is set", async () => {
   const terminal = { isOutputTerminal: true, isErrorsTerminal: true };
   const words = "--endpoint http://127.0.0.1:1 head /x";
   expect((await run(words, terminal)).errors).toStartWith("\u001b[31mpico:\u001b[39m transport: ");
@@ -89,7 +105,7 @@ test("colours are for terminals, and for those who did not refuse them", async (
   expect((await run(words, { ...terminal, environment: { NO_COLOR: "" } })).errors).toContain("\u001b[31m");
 });
 
-/** Lines of the input, and what may follow each. */
+/** Partial command lines and their expected completions. */
 const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico ", [...COMMANDS, "help"]],
   ["pico ta", ["tail"]],
@@ -105,25 +121,25 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico admin nodes --admin", ["--admin-endpoint"]],
 ];
 
-/** Runs `script` behind the shell's completion, in a folder that goes with it; resolves with its lines. */
+/** Runs the script from `prepare` in `shell`, with the completion script in a temporary directory. Returns its output lines. */
 async function inShell(shell: string, prepare: (completion: string) => string): Promise<string[]> {
-  const folder = mkdtempSync(join(tmpdir(), "pico-completion-"));
+  const directory = mkdtempSync(join(tmpdir(), "pico-completion-"));
   try {
-    const completion = join(folder, "completion");
+    const completion = join(directory, "completion");
     writeFileSync(completion, (await run(`completion ${shell}`)).output);
     const child = Bun.spawn([shell, "-c", prepare(completion)], {
-      env: { PATH: process.env.PATH ?? "", HOME: folder, TERM: "dumb" },
+      env: { PATH: process.env.PATH ?? "", HOME: directory, TERM: "dumb" },
       stdio: ["ignore", "pipe", "pipe"],
     });
     const [output, errors] = await Promise.all([child.stdout.text(), child.stderr.text()]);
     expect(errors).toBe("");
     return output.split("\n").slice(0, -1);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
-test("bash completes commands, flags and their words", async () => {
+test("bash completes commands, flags and flag values", async () => {
   const calls = COMPLETIONS.map(
     ([line]) =>
       `complete_words ${line
@@ -144,18 +160,18 @@ test("bash completes commands, flags and their words", async () => {
   ]);
 });
 
-const isFishThere = Bun.which("fish") !== null || process.env.CI !== undefined;
-if (!isFishThere) console.log("the completion of fish is not tried: install fish");
-test.skipIf(!isFishThere)("fish completes the same", async () => {
+const hasFish = Bun.which("fish") !== null || process.env.CI !== undefined;
+if (!hasFish) console.log("skipping the fish completion test: install fish");
+test.skipIf(!hasFish)("fish completes commands, flags and flag values", async () => {
   const calls = COMPLETIONS.map(([line]) => `echo (complete -C '${line}' | string replace -r '\\t.*' '' | string join ' ')`);
   const lines = await inShell("fish", (completion) => `source ${completion}\n${calls.join("\n")}`);
   expect(lines.map((line) => line.split(" ").filter(Boolean).sort())).toEqual(COMPLETIONS.map(([, words]) => [...words].sort()));
 });
 
-const isZshThere = Bun.which("zsh") !== null || process.env.CI !== undefined;
-if (!isZshThere) console.log("the completion of zsh is not tried: install zsh");
-test.skipIf(!isZshThere)("zsh completes the same", async () => {
-  // What the completion offers is heard at the builtins that it ends in, with the words before the cursor set as zsh sets them.
+const hasZsh = Bun.which("zsh") !== null || process.env.CI !== undefined;
+if (!hasZsh) console.log("skipping the zsh completion test: install zsh");
+test.skipIf(!hasZsh)("zsh completes commands, flags and flag values", async () => {
+  // Stub the completion builtins to capture the candidates, and set the words before the cursor as zsh does.
   const calls = COMPLETIONS.map(
     ([line]) =>
       `offer ${line

@@ -9,16 +9,16 @@ import { PicoError } from "../../src/lib/errors.ts";
 import type { RunningNode, StartNode } from "../../src/node/node.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 
-/** Resolves behind everything that is ready to run. */
+/** Resolves after all pending callbacks have run. */
 const turnOfTheLoop = () => new Promise((resolve) => setImmediate(resolve));
 const never = new Promise<never>(() => {});
 const addresses = { pico: "127.0.0.1:4437", durableStreams: "127.0.0.1:4438", admin: "127.0.0.1:9090" };
 
-function nodeThat(parts: Partial<RunningNode> = {}): RunningNode {
-  return { addresses, stop: async () => {}, stopped: never, ...parts };
+function nodeThat(overrides: Partial<RunningNode> = {}): RunningNode {
+  return { addresses, stop: async () => {}, stopped: never, ...overrides };
 }
 
-/** A process whose signals, clock and streams are in the test's hands. */
+/** A process whose signals, clock and streams the test controls. */
 class FakeProcess implements ProgramProcess {
   readonly printed: string[] = [];
   errorText = "";
@@ -70,7 +70,7 @@ class FakeProcess implements ProgramProcess {
   onStopSignal(listener: (signal: string) => void): void {
     this.#listener = listener;
   }
-  exitAtOnce(exitCode: number): void {
+  exitImmediately(exitCode: number): void {
     this.exits.push(exitCode);
   }
   signal(name: string): void {
@@ -78,7 +78,7 @@ class FakeProcess implements ProgramProcess {
   }
 }
 
-test("a node that is up says where it listens, and a signal stops it with exit code 0", async () => {
+test("serve prints its addresses, and a signal stops it with exit code 0", async () => {
   const reasons: string[] = [];
   const self = new FakeProcess(async () => nodeThat({ stop: async (reason) => void reasons.push(reason) }));
   const ended = runProgram(["serve"], self);
@@ -95,7 +95,7 @@ test("a node that is up says where it listens, and a signal stops it with exit c
   expect(self.errorText).toBe("");
 });
 
-test("a node whose write-ahead log another process has is told the flags that name another", async () => {
+test("a locked write-ahead log suggests --data-dir and --wal", async () => {
   const path = "/home/me/data/wal/~lock";
   const self = new FakeProcess(async () => {
     throw new PicoError("locked", `process 7 holds ${path}`, { path, holder: 7 });
@@ -104,15 +104,15 @@ test("a node whose write-ahead log another process has is told the flags that na
   expect(self.errorText).toMatch(/process 7 .*--data-dir.*--wal/);
 });
 
-test("a node whose folder cannot be made is sent to the doctor", async () => {
+test("a storage failure at startup suggests pico doctor", async () => {
   const self = new FakeProcess(async () => {
     throw new PicoError("storage_failed", "lock failed at /proc/wal: ENOENT");
   });
   expect(await runProgram(["serve"], self)).toBe(1);
-  expect(self.errorText).toMatch(/ENOENT; pico doctor /);
+  expect(self.errorText).toMatch(/ENOENT; run pico doctor /);
 });
 
-test("advertised addresses are printed as given, and absent listeners not at all", async () => {
+test("advertised addresses are printed as given, and disabled listeners are omitted", async () => {
   const self = new FakeProcess(async () => nodeThat({ addresses: { pico: null, durableStreams: "127.0.0.1:4437", admin: null } }));
   const ended = runProgram(["--protocol", "ds", "serve", "--http-address=https://ds.example.com", "--no-admin"], self);
   await turnOfTheLoop();
@@ -121,7 +121,7 @@ test("advertised addresses are printed as given, and absent listeners not at all
   expect(await ended).toBe(0);
 });
 
-test("copies of a signal change nothing, a second one ends the process at once", async () => {
+test("duplicate signals within 100 ms are ignored, and a later one exits immediately", async () => {
   const self = new FakeProcess(async () => nodeThat({ stop: () => never }));
   void runProgram(["serve"], self);
   await turnOfTheLoop();
@@ -134,7 +134,7 @@ test("copies of a signal change nothing, a second one ends the process at once",
   expect(self.exits).toEqual([130]);
 });
 
-test("a signal during the start stops the node once it is up, or ends the process after the stop time-out", async () => {
+test("a signal during startup sets the stop timeout, and stops the node once it is up", async () => {
   let finishStart = (_: RunningNode): void => {};
   const self = new FakeProcess(() => new Promise((resolve) => (finishStart = resolve)));
   const ended = runProgram(["serve", "--stop-timeout-sec", "7"], self);
@@ -148,7 +148,7 @@ test("a signal during the start stops the node once it is up, or ends the proces
   expect(self.printed).toEqual(["shutting down"]);
 });
 
-test("a signal during the start cuts it short", async () => {
+test("a signal during startup aborts it", async () => {
   const self = new FakeProcess(
     (_settings, _log, stopping) => new Promise((_, reject) => stopping.addEventListener("abort", () => reject(new Error("cut short")))),
   );
@@ -159,7 +159,7 @@ test("a signal during the start cuts it short", async () => {
   expect(self.printed).toEqual(["shutting down"]);
 });
 
-test("a node that cannot start, fails or cannot stop ends with exit code 1 and one line", async () => {
+test("a failure to start, run or stop exits with 1 and prints one line", async () => {
   const failure = new PicoError("locked", "directory /d is locked\nby process 1");
   const failing: readonly StartNode[] = [
     async () => {
@@ -179,7 +179,7 @@ test("a node that cannot start, fails or cannot stop ends with exit code 1 and o
   expect(await ended).toBe(1);
 });
 
-test("a wrong command line is told in one line with exit code 2, and starts nothing", async () => {
+test("an invalid command line prints one line, exits with 2 and starts nothing", async () => {
   const wrong = [
     ["serve", "--slots", "-1"],
     ["serve", "--kafka-listen=127.0.0.1:1"],
@@ -201,7 +201,7 @@ test("a wrong command line is told in one line with exit code 2, and starts noth
   }
 });
 
-test("a place that cannot be used is a failure of the start: exit code 1", async () => {
+test("an unusable location or address is a startup failure, with exit code 1", async () => {
   for (const words of [["--meta-url", "mysql://h"], ["--storage", "x"], ["--wal=1@s3://b"], ["--listen", "0.0.0.0:1"]]) {
     const self = new FakeProcess(async () => nodeThat());
     expect([words, await runProgram(["serve", ...words], self)]).toEqual([words, 1]);
@@ -210,7 +210,7 @@ test("a place that cannot be used is a failure of the start: exit code 1", async
   }
 });
 
-test("a value that begins with a dash may follow its flag as a word, and a global flag may stand on either side", async () => {
+test("a flag value may start with a dash, and global flags work before or after the command", async () => {
   for (const words of [
     ["--protocol", "ds", "serve", "--storage", "-2@mem://d"],
     ["serve", "--storage=-2@mem://d", "--protocol=ds"],
@@ -224,7 +224,7 @@ test("a value that begins with a dash may follow its flag as a word, and a globa
   }
 });
 
-test("help and version go to stdout with exit code 0, no command is wrong usage", async () => {
+test("help and version go to stdout with exit code 0, and a missing command exits with 2", async () => {
   const version = new FakeProcess(async () => nodeThat());
   expect(await runProgram(["--version"], version)).toBe(0);
   expect(version.printed.join()).toMatch(/^pico \d+\.\d+\.\d+ \(.+\)\n$/);
@@ -236,22 +236,22 @@ test("help and version go to stdout with exit code 0, no command is wrong usage"
   expect(none.printed).toEqual([]);
 });
 
-test("help that cannot be written is a failure, and one that nobody reads is none", async () => {
+test("a write error while printing help exits with 1, and a closed pipe with 0", async () => {
   for (const words of [["--help"], ["help", "serve"], ["admin", "nodes", "--help"], ["--version"], ["completion", "bash"]]) {
     const full = new FakeProcess(() => never);
     full.output.write = async () => {
-      throw new Error("the output cannot be written: ENOSPC");
+      throw new Error("failed to write the output: ENOSPC");
     };
-    expect([words, await runProgram(words, full), full.errorText]).toEqual([words, 1, "pico: the output cannot be written: ENOSPC\n"]);
+    expect([words, await runProgram(words, full), full.errorText]).toEqual([words, 1, "pico: failed to write the output: ENOSPC\n"]);
     const closed = new FakeProcess(() => never);
     closed.output.write = async () => {
-      throw new OutputClosed("nobody reads the output any more");
+      throw new OutputClosed("the output was closed");
     };
     expect([words, await runProgram(words, closed), closed.errorText]).toEqual([words, 0, ""]);
   }
 });
 
-test("the log goes to stderr in the form and from the level asked for", async () => {
+test("the log goes to stderr with the requested format and level", async () => {
   const self = new FakeProcess(async (_, log) => {
     log.debug("hidden");
     log.warn("seen");

@@ -1,4 +1,4 @@
-/** The walk of the command line's page, run word for word, and the page's tables against the program. */
+/** Runs the walkthrough in docs/cli.md verbatim, and checks the page's tables against the program. */
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -9,12 +9,12 @@ const root = dirname(dirname(import.meta.dir));
 const page = readFileSync(join(root, "docs/cli.md"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
-test("the walk prints what the page says", async () => {
-  await using folder = await makeTemporaryFolder();
-  const node = await serveNode(join(folder.path, "data"));
+test("the walkthrough prints what the page shows", async () => {
+  await using directory = await makeTemporaryFolder();
+  const node = await serveNode(join(directory.path, "data"));
   const walk = /^```sh\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";
-  // Its commands go to the ports that the node has.
-  const pico = join(folder.path, "pico");
+  // A wrapper points each command at the node's ports.
+  const pico = join(directory.path, "pico");
   const program = `"${process.execPath}" "${join(root, "src/cli/main.ts")}" "$@"`;
   writeFileSync(
     pico,
@@ -22,8 +22,8 @@ test("the walk prints what the page says", async () => {
   );
   chmodSync(pico, 0o755);
   const shell = Bun.spawn(["bash", "-c", `exec 2>&1\n${walk}`], {
-    cwd: folder.path,
-    env: { PATH: `${folder.path}:${process.env.PATH ?? ""}`, HOME: folder.path },
+    cwd: directory.path,
+    env: { PATH: `${directory.path}:${process.env.PATH ?? ""}`, HOME: directory.path },
     stdio: ["ignore", "pipe", "inherit"],
   });
   const output = await shell.stdout.text();
@@ -48,7 +48,7 @@ test("the page names every command, and every flag of the stream commands", asyn
     if (["serve", "backup", "restore", "doctor"].includes(command)) continue;
     const help = (await runCommand([...command.split(" "), "--help"])).output.split("Global Options:")[0] ?? "";
     for (const [, flag = ""] of help.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)) {
-      // The flags of a group have rows of their own.
+      // The flags of a command group have their own rows.
       const isThere = row?.includes(`\`${flag}`) || (command === "admin" && rows.some((one) => one.startsWith(`| \`${flag}`)));
       if (flag !== "--help") expect([command, flag, isThere]).toEqual([command, flag, true]);
     }

@@ -1,4 +1,4 @@
-/** `pico admin`: what operators ask a node through its admin listener. */
+/** `pico admin`: operator commands that call a node's admin API. */
 
 import type { CommandGroup } from "../framework/command-group.ts";
 import { ADMIN_CLUSTER_COMMAND } from "./cluster.ts";
@@ -13,9 +13,9 @@ import { ADMIN_TRANSFER_COMMAND } from "./transfer.ts";
 
 export const ADMIN_GROUP: CommandGroup = {
   name: "admin",
-  summary: "look after a cluster",
+  summary: "inspect and manage a cluster",
   description: [
-    "Asks a node through its admin listener. A refusal is told as the listener tells it: pico: 404 Not Found: there is no stream /x.",
+    "Calls a node's admin API. Errors are printed with their HTTP status, for example: pico: 404 Not Found: there is no stream /x.",
   ],
   flags: ADMIN_FLAGS,
   commands: [

@@ -1,6 +1,6 @@
 /**
- * The admin API of a node as the command line asks it: one attempt a call, within a time and a size, behind at most
- * a few redirects. An answer that is not what the API description promises is a failure, never a guess.
+ * The CLI's client for the admin API. Each call makes one attempt, with limits on time, size and redirects. A response that does
+ * not match its schema is an error.
  */
 import { STATUS_CODES } from "node:http";
 import type { Static, TSchema } from "@sinclair/typebox";
@@ -19,24 +19,24 @@ import { PicoError } from "../../lib/errors.ts";
 import { shorten } from "../../protocol/wire/quote-input.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
-import { describeFailure, isRefusedConnection } from "../framework/format-error.ts";
+import { describeError, isRefusedConnection } from "../framework/format-error.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
 import { type AdminSettings, readAdminSettings } from "./flags.ts";
 
-/** As of ES2026; the types do not have it yet. */
+/** ES2026 APIs that the type definitions do not have yet. */
 const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
 const parseWithSource = JSON.parse as (
   text: string,
   revive: (key: string, value: unknown, context: { source?: string }) => unknown,
 ) => unknown;
 
-/** A call that failed; `message` is what a person reads. */
-export class AdminFailure extends Error {
-  override readonly name = "AdminFailure";
+/** A failed admin call. `message` is shown to the user. */
+export class AdminError extends Error {
+  override readonly name = "AdminError";
 
   constructor(
     message: string,
-    /** HTTP status; null where no node answered. */
+    /** The HTTP status, or null if there was no response. */
     readonly status: number | null,
     cause: unknown,
   ) {
@@ -44,9 +44,9 @@ export class AdminFailure extends Error {
   }
 }
 
-export interface AdminReply<Answer> {
-  readonly answer: Answer;
-  /** The whole answer, members that this program does not know included, with two spaces of indent and a line end. */
+export interface AdminReply<Body> {
+  readonly body: Body;
+  /** Returns the whole response, including unknown fields, indented by two spaces and ending in a newline. */
   toJson(): string;
 }
 
@@ -60,7 +60,7 @@ export class AdminClient {
     this.#transport = new Transport(token === null ? options : { ...options, token }, toStreamError);
   }
 
-  /** Of the node that the flags of a command name. Throws `settings`. */
+  /** Returns a client for the node that the flags select. Throws `settings`. */
   static of(values: FlagValues): AdminClient {
     return new AdminClient(readAdminSettings(values));
   }
@@ -73,7 +73,7 @@ export class AdminClient {
     return this.#call(NodesAnswer, { method: "GET", path: "/admin/nodes" });
   }
 
-  /** Throws `settings` for what cannot be a name. */
+  /** Throws `settings` for an invalid stream name. */
   stream(name: string): Promise<AdminReply<Static<typeof StreamAnswer>>> {
     return this.#call(StreamAnswer, { method: "GET", path: `/admin/streams${streamPath(name)}` });
   }
@@ -82,21 +82,21 @@ export class AdminClient {
     return this.#call(ScrubAnswer, { method: "GET", path: "/admin/scrub" });
   }
 
-  /** Rejects with status 409 while one is under way. */
-  startScrub(order: Static<typeof ScrubOrder>): Promise<AdminReply<Static<typeof ScrubAnswer>>> {
-    return this.#call(ScrubAnswer, { method: "POST", path: "/admin/scrub", ...jsonBody(order) }, "scrub --show");
+  /** Rejects with status 409 if a scrub is already running. */
+  startScrub(request: Static<typeof ScrubOrder>): Promise<AdminReply<Static<typeof ScrubAnswer>>> {
+    return this.#call(ScrubAnswer, { method: "POST", path: "/admin/scrub", ...jsonBody(request) }, "scrub --show");
   }
 
-  holdRemoval(order: Static<typeof GcOrder>): Promise<AdminReply<Static<typeof GcAnswer>>> {
-    return this.#call(GcAnswer, { method: "POST", path: "/admin/gc", ...jsonBody(order) }, "gc status");
+  setGcHold(request: Static<typeof GcOrder>): Promise<AdminReply<Static<typeof GcAnswer>>> {
+    return this.#call(GcAnswer, { method: "POST", path: "/admin/gc", ...jsonBody(request) }, "gc status");
   }
 
-  /** Asking again is answered alike. */
-  transfer(order: Static<typeof TransferOrder>): Promise<AdminReply<Static<typeof TransferAnswer>>> {
-    const stream = checkedName(order.stream);
+  /** Idempotent: repeating the request returns the same response. */
+  transfer(request: Static<typeof TransferOrder>): Promise<AdminReply<Static<typeof TransferAnswer>>> {
+    const stream = checkedName(request.stream);
     return this.#call(
       TransferAnswer,
-      { method: "POST", path: "/admin/transfer", ...jsonBody({ ...order, stream }) },
+      { method: "POST", path: "/admin/transfer", ...jsonBody({ ...request, stream }) },
       `stream ${shellQuote(stream)}`,
     );
   }
@@ -121,18 +121,18 @@ export class AdminClient {
       return readReply(schema, utf8Decoder.decode(body));
     } catch (error) {
       if (!isStreamError(error)) throw error;
-      if (error.status !== null) throw new AdminFailure(this.#describeRefusal(error.status, error.message), error.status, error);
-      throw new AdminFailure(`${describeFailure(error)}${this.#advise(error, check)}`, null, error);
+      if (error.status !== null) throw new AdminError(this.#describeErrorResponse(error.status, error.message), error.status, error);
+      throw new AdminError(`${describeError(error)}${this.#advise(error, check)}`, null, error);
     }
   }
 
   #advise(error: StreamError, check: string | null): string {
-    if (isRefusedConnection(error)) return "; start a node with pico serve, or name its admin listener with --admin-endpoint";
+    if (isRefusedConnection(error)) return "; start a node with pico serve, or select another node with --admin-endpoint";
     if (check === null || !error.isOutcomeUnknown) return "";
     return `; it may have taken effect, check with: pico admin ${check} --admin-endpoint ${shellQuote(this.#endpoint)}`;
   }
 
-  #describeRefusal(status: number, message: string): string {
+  #describeErrorResponse(status: number, message: string): string {
     const what = message === "" ? `no reason given; is there an admin listener at ${this.#endpoint}?` : message;
     return `${status} ${STATUS_CODES[status] ?? ""}: ${what}`.replace(" :", ":");
   }
@@ -161,7 +161,7 @@ function toStreamError({ status, text }: Refusal): StreamError {
   return new StreamError(codeByStatus(status), readMessage(text), { status });
 }
 
-/** The sentence of an error; a stream listener has it beside a code. Empty where there is none, as in answers of proxies. */
+/** Extracts the message from an admin or stream error body. Returns "" if there is none, as in a proxy's error page. */
 function readMessage(text: string): string {
   try {
     const body: unknown = JSON.parse(text);
@@ -174,22 +174,24 @@ function readMessage(text: string): string {
 }
 
 function readReply<Schema extends TSchema>(schema: Schema, text: string): AdminReply<Static<Schema>> {
-  let answer: unknown;
+  let body: unknown;
   try {
-    answer = JSON.parse(text);
+    body = JSON.parse(text);
   } catch (error) {
-    throw new StreamError("malformed_answer", "the answer is no JSON; is that the admin listener of a node?", { cause: error });
+    throw new StreamError("malformed_answer", "the response is not JSON; check that --admin-endpoint is a node's admin listener", {
+      cause: error,
+    });
   }
   const compiled = TypeCompiler.Compile(schema);
-  if (!compiled.Check(answer)) {
-    const first = compiled.Errors(answer).First();
+  if (!compiled.Check(body)) {
+    const first = compiled.Errors(body).First();
     const where = first === undefined ? "" : `: ${first.path || "/"} is ${shorten(String(JSON.stringify(first.value)))}, ${first.message}`;
-    throw new StreamError("malformed_answer", `the answer is not of this version of the admin API${where}`);
+    throw new StreamError("malformed_answer", `the response does not match this version of the admin API${where}`);
   }
-  return { answer, toJson: () => `${JSON.stringify(parseWithSource(text, keepDigits), null, 2)}\n` };
+  return { body, toJson: () => `${JSON.stringify(parseWithSource(text, keepDigits), null, 2)}\n` };
 }
 
-/** A number keeps all its digits, also where it is larger than those of JavaScript. */
+/** A JSON reviver that preserves every digit of numbers outside the safe integer range. */
 function keepDigits(_: string, value: unknown, { source }: { source?: string }): unknown {
   return typeof value === "number" && !Number.isSafeInteger(value) && source !== undefined ? rawJSON(source) : value;
 }

@@ -3,37 +3,37 @@ import type { ClusterAnswer } from "../../admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { AdminClient } from "./client.ts";
-import { describeHold, printReply, textOr } from "./output.ts";
+import { describeHold, printReply, textOrDash } from "./output.ts";
 
 export const ADMIN_CLUSTER_COMMAND: CommandDefinition = {
   name: "cluster",
-  summary: "print the cluster as the node sees it",
+  summary: "show the cluster's status",
   description: [
-    "Prints cluster, node and registration; streams, data objects, those that wait for their removal from the store, whether the node runs maintenance, and until when an operator holds removal back; " +
-      "and a line for each stream on its way to another node.",
-    "With --long a line, too, for each of the last failovers and moves of streams since the node started.",
+    "Prints the cluster as one node sees it. The first line identifies the cluster and the node. The second counts streams, data " +
+      "objects and objects awaiting garbage collection (GC), and shows whether this node holds the maintenance lease and whether GC is " +
+      "on hold. One line follows for each stream that is being transferred.",
   ],
   operands: [],
-  flags: [defineCallFlag("--long", null, "the last failovers and moves, too", null)],
+  flags: [defineCallFlag("--long", null, "also show recent failovers and stream moves since the node started", null)],
   isClient: false,
   examples: [
-    { line: "pico admin cluster", does: "of the node on this machine" },
-    { line: "pico admin cluster --json", does: "all that the node tells" },
+    { line: "pico admin cluster", description: "query the node on this machine" },
+    { line: "pico admin cluster --json", description: "print the full response" },
   ],
   async run(call) {
     const isLong = call.values.isOn("--long");
-    await printReply(call, await AdminClient.of(call.values).cluster(), (answer) =>
-      isLong ? [...describe(answer), ...describeHistory(answer)] : describe(answer),
+    await printReply(call, await AdminClient.of(call.values).cluster(), (body) =>
+      isLong ? [...describe(body), ...describeHistory(body)] : describe(body),
     );
     return 0;
   },
 };
 
-function describe(answer: typeof ClusterAnswer.static): readonly string[] {
-  const { clusterId, nodeId, nodeEpoch, advertisedAddress, registered, appliedIndex, pendingTransfers, gc } = answer;
+function describe(body: typeof ClusterAnswer.static): readonly string[] {
+  const { clusterId, nodeId, nodeEpoch, advertisedAddress, registered, appliedIndex, pendingTransfers, gc } = body;
   return [
-    `cluster=${clusterId} node=${nodeId} epoch=${nodeEpoch} address=${textOr(advertisedAddress)} registered=${registered} appliedIndex=${appliedIndex}`,
-    `streams=${answer.streamCount} objects=${answer.objectCount} gcBacklog=${gc.backlog} leaseHolder=${answer.leaseHolder} held=${describeHold(gc.heldUntilMs)}`,
+    `cluster=${clusterId} node=${nodeId} epoch=${nodeEpoch} address=${textOrDash(advertisedAddress)} registered=${registered} appliedIndex=${appliedIndex}`,
+    `streams=${body.streamCount} objects=${body.objectCount} gcBacklog=${gc.backlog} leaseHolder=${body.leaseHolder} held=${describeHold(gc.heldUntilMs)}`,
     ...pendingTransfers.map(({ streamId, fromNode, toNode }) => `transfer stream=${streamId} from=${fromNode} to=${toNode}`),
   ];
 }

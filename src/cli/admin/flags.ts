@@ -1,4 +1,4 @@
-/** Flags of the commands that talk to an admin listener, and the settings that they stand for. */
+/** The flags shared by the admin commands, and their parsed settings. */
 import { PicoError } from "../../lib/errors.ts";
 import { parseEndpoint, readToken } from "../connection/client-flags.ts";
 import { defineCallFlag, defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
@@ -9,8 +9,8 @@ const TOKEN_VARIABLES = ["PICO_ADMIN_TOKEN", "PICO_TOKEN"];
 
 export const ADMIN_FLAGS: readonly FlagDefinition[] = [
   defineFlag("--admin-endpoint", "URL", "address of the node's admin listener", ENDPOINT_DEFAULT),
-  { ...defineFlag("--token", "TOKEN", "sent to the node as bearer token", null), variables: TOKEN_VARIABLES },
-  defineCallFlag("--json", null, "print the node's answer as it is, in JSON", null),
+  { ...defineFlag("--token", "TOKEN", "bearer token to send with each request", null), variables: TOKEN_VARIABLES },
+  defineCallFlag("--json", null, "print the node's JSON response", null),
 ];
 
 export interface AdminSettings {
@@ -21,9 +21,9 @@ export interface AdminSettings {
 /** Throws `settings`. */
 export function readAdminSettings(values: FlagValues): AdminSettings {
   const given = values.text("--admin-endpoint");
-  // It may stand before every command, and would have no effect here.
+  // --endpoint is a global flag, so the parser accepts it, but it would have no effect here.
   if (given === null && values.isGiven("--endpoint")) {
-    throw new PicoError("settings", "--endpoint names a stream listener; name the node's admin listener with --admin-endpoint", {
+    throw new PicoError("settings", "--endpoint does not apply to admin commands; use --admin-endpoint", {
       flag: "--endpoint",
     });
   }

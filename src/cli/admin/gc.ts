@@ -1,29 +1,32 @@
-/** `pico admin gc`: what waits to leave the object store, and holding it back while somebody copies the store. */
+/** `pico admin gc`: shows the garbage collection backlog, and pauses GC while the object store is being copied. */
 import { REMOVAL_HOLD_SECONDS_MAX } from "../../lib/limits.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { type FlagValues, refuseValue } from "../framework/flag-values.ts";
+import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { AdminClient } from "./client.ts";
 import { describeHold, printReply } from "./output.ts";
 
-const REMOVAL_HOLD_SECONDS_DEFAULT = 3600;
+const GC_HOLD_SECONDS_DEFAULT = 3600;
 
 const SECONDS_BY_UNIT: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 24 * 3600 };
 
 export const ADMIN_GC_COMMAND: CommandDefinition = {
   name: "gc",
-  summary: "hold back what leaves the object store, during a backup",
+  summary: "show, pause or resume garbage collection",
   description: [
-    "hold: no node of the cluster deletes anything from the store, the write-ahead log included, until the time is over or release ends it. So a copy of the bucket, however long it takes, finds all that its database names. " +
-      "A second hold replaces the first. status: what waits to be deleted, and until when it is held back.",
+    "hold stops every node from deleting anything in the object store, including WAL segments, until the hold expires or is released. " +
+      "A copy of the bucket made during a hold therefore contains every object that its metadata refers to. A new hold replaces the " +
+      "current one.",
+    "release ends the hold, and exits with 1 if it had already expired. status shows how many objects await deletion, and when the " +
+      "hold expires.",
   ],
-  operands: [{ name: "ACTION", help: "status, hold or release", words: ["status", "hold", "release"] }],
-  flags: [defineCallFlag("--for", "TIME", "with hold: how long, at most 7d; a number with s, m, h or d", "1h")],
+  operands: [{ name: "ACTION", help: "what to do", words: ["status", "hold", "release"] }],
+  flags: [defineCallFlag("--for", "TIME", "duration of a hold, such as 90s, 30m or 6h; at most 7d", "1h")],
   isClient: false,
   examples: [
-    { line: "pico admin gc hold --for 6h", does: "begin a backup" },
-    { line: "pico admin gc release", does: "end it" },
-    { line: "pico admin gc status", does: "what waits" },
+    { line: "pico admin gc hold --for 6h", description: "pause garbage collection before a backup" },
+    { line: "pico admin gc release", description: "resume it afterwards" },
+    { line: "pico admin gc status", description: "show the backlog and the current hold" },
   ],
   run: gc,
 };
@@ -39,19 +42,19 @@ async function gc(call: CommandCall): Promise<number> {
     return 0;
   }
   const isRelease = operands[0] === "release";
-  const wasHeld = isRelease && (await client.cluster()).answer.gc.heldUntilMs !== null;
-  const reply = await client.holdRemoval(isRelease ? { release: true } : { holdSeconds });
+  const wasHeld = isRelease && (await client.cluster()).body.gc.heldUntilMs !== null;
+  const reply = await client.setGcHold(isRelease ? { release: true } : { holdSeconds });
   await printReply(call, reply, ({ heldUntilMs }) => [`held=${describeHold(heldUntilMs)}`]);
   if (!isRelease || wasHeld) return 0;
-  call.self.errors.write("pico: nothing was held back any more: if a backup ends here, copy the store again under a longer hold\n");
+  call.self.errors.write("pico: no GC hold was active; if a backup relied on one, repeat the backup with a longer hold\n");
   return 1;
 }
 
 function readSeconds(values: FlagValues): number {
   const given = values.text("--for");
-  if (given === null) return REMOVAL_HOLD_SECONDS_DEFAULT;
+  if (given === null) return GC_HOLD_SECONDS_DEFAULT;
   const [, count = "", unit = ""] = /^(\d{1,9})([smhd])$/.exec(given.text) ?? [];
   const seconds = Number(count) * (SECONDS_BY_UNIT[unit] ?? 0);
   if (seconds >= 1 && seconds <= REMOVAL_HOLD_SECONDS_MAX) return seconds;
-  throw refuseValue(given, "is no time from 1s to 7d; write a whole number with s, m, h or d behind it, like 90m");
+  throw invalidFlagValue(given, "is not a duration from 1s to 7d; use an integer followed by s, m, h or d, such as 90m");
 }

@@ -1,4 +1,4 @@
 /** Limits and defaults of `cli/admin/`. */
 
-/** Between two looks of the command line at work that it follows. */
-export const ADMIN_FOLLOW_MS = 250;
+/** How often the CLI polls a scrub or transfer that it is waiting for. */
+export const ADMIN_POLL_MS = 250;

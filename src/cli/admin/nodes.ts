@@ -5,29 +5,29 @@ import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { AdminClient } from "./client.ts";
-import { printReply, textOr } from "./output.ts";
+import { printReply, textOrDash } from "./output.ts";
 
 export const ADMIN_NODES_COMMAND: CommandDefinition = {
   name: "nodes",
-  summary: "print the nodes of the cluster",
+  summary: "list the nodes of the cluster",
   description: [
-    "Prints a line a node, by node id: its registration, where clients reach it, its weight, and how many streams it owns and was assigned. " +
-      "Says on stderr which nodes do not run, when none that runs takes streams, and when there are more.",
-    "With --long a second line for each: its state, how long it has not been heard of, streams in use, bytes not uploaded, how far it has applied the command log, and whom it recovers.",
+    "Prints one line per node, ordered by id: its epoch, advertised address and slots, the number of streams it owns (opening), and " +
+      "the number being transferred to it (placed). Notes on stderr report nodes that are not running, a cluster in which no running " +
+      "node accepts streams, and a truncated list.",
+    "--long adds a second line per node: its state, heartbeat age, streams in use, bytes not yet uploaded, applied command log index, " +
+      "and the node it is recovering, if any.",
   ],
   operands: [],
-  flags: [defineCallFlag("--long", null, "heartbeats and load, too", null)],
+  flags: [defineCallFlag("--long", null, "also show heartbeats and load", null)],
   isClient: false,
-  examples: [
-    { line: "pico admin nodes", does: "node=1 epoch=1760000000000 address=http://127.0.0.1:4437 slots=1 opening=1 placed=0 (this node)" },
-  ],
+  examples: [{ line: "pico admin nodes", description: "list the nodes and their stream counts" }],
   async run(call) {
     const reply = await AdminClient.of(call.values).nodes();
     const isLong = call.values.isOn("--long");
     await printReply(call, reply, ({ nodes }) =>
       nodes.flatMap((node) => (isLong ? [describe(node), describeLoad(node)] : [describe(node)])),
     );
-    for (const note of notesOn(reply.answer)) call.self.errors.write(`pico: ${note}\n`);
+    for (const note of notesOn(reply.body)) call.self.errors.write(`pico: ${note}\n`);
     return 0;
   },
 };
@@ -36,11 +36,11 @@ type Node = (typeof NodesAnswer.static)["nodes"][number];
 
 function describe(node: Node): string {
   const { nodeId, nodeEpoch, advertisedAddress, slots, openingCount, placedCount, local } = node;
-  const line = `node=${nodeId} epoch=${nodeEpoch} address=${textOr(advertisedAddress)} slots=${slots} opening=${openingCount} placed=${placedCount}`;
+  const line = `node=${nodeId} epoch=${nodeEpoch} address=${textOrDash(advertisedAddress)} slots=${slots} opening=${openingCount} placed=${placedCount}`;
   return local ? `${line} (this node)` : line;
 }
 
-/** What the lines do not show: scripts rely on their form, in which a dead node looks like an idle one. */
+/** Returns the notes for stderr. A dead node looks like an idle one on stdout, whose format scripts rely on. */
 function notesOn({ nodes, nodeCount }: typeof NodesAnswer.static): readonly string[] {
   const notes = nodes.flatMap((node) => noteOn(node) ?? []);
   if (nodeCount > nodes.length) return [...notes, `there are ${formatCount(nodeCount - nodes.length, "more node")}`];

@@ -1,29 +1,29 @@
-/** How a command below `pico admin` prints what the node answered. */
+/** Output formatting for the admin commands. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
 import type { AdminReply } from "./client.ts";
 
-/** With `--json` the answer itself, else the lines that are made of it. */
-export async function printReply<Answer>(
+/** Prints the response as JSON with `--json`, and as the lines from `toLines` otherwise. */
+export async function printReply<Body>(
   { values, self }: CommandCall,
-  reply: AdminReply<Answer>,
-  toLines: (answer: Answer) => readonly string[],
+  reply: AdminReply<Body>,
+  toLines: (body: Body) => readonly string[],
 ): Promise<void> {
   const text = values.isOn("--json")
     ? reply.toJson()
-    : toLines(reply.answer)
+    : toLines(reply.body)
         .map((line) => `${line}\n`)
         .join("");
   await self.output.write(toOutputLines(utf8Encoder.encode(text), self.isOutputTerminal));
 }
 
-/** An absent text. */
-export function textOr(text: string | null): string {
+/** Returns "-" for missing or empty text. */
+export function textOrDash(text: string | null): string {
   return text === null || text === "" ? "-" : text;
 }
 
-/** Until when an operator holds removal back. */
+/** Formats the expiry of a GC hold. */
 export function describeHold(heldUntilMs: number | null): string {
   return heldUntilMs === null ? "false" : `until ${new Date(heldUntilMs).toISOString()}`;
 }

@@ -1,4 +1,4 @@
-/** `pico admin remove-node`: takes a node out of the cluster for good. */
+/** `pico admin remove-node`: removes a stopped node from the cluster. */
 
 import { type CommandDefinition, NODE_OPERAND, readNodeOperand } from "../framework/command-definition.ts";
 import { AdminClient } from "./client.ts";
@@ -6,15 +6,15 @@ import { printReply } from "./output.ts";
 
 export const ADMIN_REMOVE_NODE_COMMAND: CommandDefinition = {
   name: "remove-node",
-  summary: "remove a node that is gone from the cluster",
+  summary: "remove a stopped node from the cluster",
   description: [
-    "For a node that was stopped, or that died and was recovered: it is not listed any more. One that is live, or not recovered yet, is refused. " +
-      "A node that is started with the id again is a member again.",
+    "Removes a node that was stopped, or that died and was recovered, from the node list. Fails if the node is live or has not been " +
+      "recovered yet. A node that starts with the same id later joins the cluster again.",
   ],
   operands: [NODE_OPERAND],
   flags: [],
   isClient: false,
-  examples: [{ line: "pico admin remove-node 3", does: "node 3 is not coming back" }],
+  examples: [{ line: "pico admin remove-node 3", description: "remove node 3" }],
   async run(call) {
     const nodeId = readNodeOperand(call);
     const reply = await AdminClient.of(call.values).removeNode(nodeId);

@@ -1,4 +1,4 @@
-/** `pico admin scrub`: begins a comparison of store and metadata on a node, and follows it to its end. */
+/** `pico admin scrub`: starts a scrub on a node and waits for its result. */
 import type { ScrubRunTold } from "../../admin/schemas/scrub.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -8,42 +8,43 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
-import { AdminClient, AdminFailure } from "./client.ts";
-import { ADMIN_FOLLOW_MS } from "./limits.ts";
+import { AdminClient, AdminError } from "./client.ts";
+import { ADMIN_POLL_MS } from "./limits.ts";
 import { printReply } from "./output.ts";
 
 const BAR_WIDTH = 24;
 const SCRUB_LOST =
-  "what became of the scrub is not known: the node that answers now does not have it, because it was started again, began another one, or is not the node that was asked first; " +
-  "name the admin listener of one node with --admin-endpoint, and begin again";
+  "lost track of the scrub: the node restarted, started another scrub, or is not the node that received the request; " +
+  "point --admin-endpoint at a single node and run the command again";
 
 type ScrubReply = Awaited<ReturnType<AdminClient["scrub"]>>;
 
 export const ADMIN_SCRUB_COMMAND: CommandDefinition = {
   name: "scrub",
-  summary: "compare the object store with the metadata",
+  summary: "check the object store against the metadata",
   description: [
-    "Has the node list every key of the cluster in the store and compare it with the metadata, waits for it, and prints what it found: data objects that are missing or of a wrong size, " +
-      "orphans (keys that are certainly nobody's), and keys that the metadata cannot explain. Nothing is changed, unless --delete-orphans says so. Interrupting the command does not end the scrub.",
-    "The exit code is 1 if something is missing or damaged, or the scrub could not be finished.",
+    "The node lists the cluster's keys in the object store and compares them with the metadata. The command waits, then prints the " +
+      "findings: data objects that are missing or have the wrong size, orphans (keys that are certainly unused), and keys that the " +
+      "metadata cannot explain. Nothing is changed without --delete-orphans. Interrupting the command does not stop the scrub.",
+    "Exits with 1 if an object is missing or corrupt, or if the scrub could not finish.",
   ],
   operands: [],
   flags: [
-    defineCallFlag("--verify", null, "also read every live data object whole, and check its checksums", null),
-    defineCallFlag("--delete-orphans", null, "also delete orphans that are old enough, if nothing is missing or damaged", null),
+    defineCallFlag("--verify", null, "also read every live data object and verify its checksums", null),
+    defineCallFlag("--delete-orphans", null, "also delete orphans older than --min-age, unless an object is missing or corrupt", null),
     defineCallFlag(
       "--min-age",
       "SECONDS",
-      `with --delete-orphans: age that an orphan needs to be deleted, at least ${SCRUB_AGE_SECONDS_MIN}`,
+      `with --delete-orphans: minimum age of the orphans to delete, at least ${SCRUB_AGE_SECONDS_MIN}`,
       SCRUB_AGE_SECONDS_DEFAULT,
     ),
-    defineCallFlag("--show", null, "begin none: print the one under way, or the last one, of the node", null),
+    defineCallFlag("--show", null, "show the node's current or last scrub instead of starting one", null),
   ],
   isClient: false,
   examples: [
-    { line: "pico admin scrub", does: "is everything there that should be, and nothing else?" },
-    { line: "pico admin scrub --verify --json", does: "the same with all checksums, for a program" },
-    { line: "pico admin scrub --delete-orphans --min-age 604800", does: "delete what has been nobody's for a week" },
+    { line: "pico admin scrub", description: "look for missing and orphaned objects" },
+    { line: "pico admin scrub --verify --json", description: "also verify checksums, and print JSON" },
+    { line: "pico admin scrub --delete-orphans --min-age 604800", description: "delete orphans that are at least a week old" },
   ],
   run: scrub,
 };
@@ -51,58 +52,54 @@ export const ADMIN_SCRUB_COMMAND: CommandDefinition = {
 async function scrub(call: CommandCall): Promise<number> {
   const { values, self } = call;
   const client = AdminClient.of(values);
-  refuseIdleFlags(values);
+  rejectIneffectiveFlags(values);
   const minAgeSeconds = values.number("--min-age", SCRUB_AGE_SECONDS_MIN, SCRUB_AGE_SECONDS_MAX);
   let reply: ScrubReply;
   if (values.isOn("--show")) reply = await client.scrub();
   else {
-    const order = { verify: values.isOn("--verify"), deleteOrphans: values.isOn("--delete-orphans") };
-    const begun = await client.startScrub(minAgeSeconds === null ? order : { ...order, minAgeSeconds });
-    reply = await follow(client, begun, self.clock, new ProgressLine(self));
+    const request = { verify: values.isOn("--verify"), deleteOrphans: values.isOn("--delete-orphans") };
+    const started = await client.startScrub(minAgeSeconds === null ? request : { ...request, minAgeSeconds });
+    reply = await follow(client, started, self.clock, new ProgressLine(self));
   }
   await printReply(call, reply, ({ run }) => (run === null ? [] : describe(run)));
-  const { run } = reply.answer;
-  if (run === null) self.errors.write("pico: there was no scrub since the start of the node\n");
+  const { run } = reply.body;
+  if (run === null) self.errors.write("pico: no scrub has run since the node started\n");
   return run?.outcome === "damage" || run?.outcome === "failed" ? 1 : 0;
 }
 
-/** A flag that would change nothing is a mistake about what the other one does. */
-function refuseIdleFlags(values: FlagValues): void {
+/** Rejects flags that would have no effect, since they show a misunderstanding of the other flags. */
+function rejectIneffectiveFlags(values: FlagValues): void {
   const given = ["--verify", "--delete-orphans", "--min-age"].find((flag) => values.isGiven(flag));
   if (values.isOn("--show") && given !== undefined) {
-    throw idleFlag(
-      given,
-      "--show begins no scrub and prints the one that is there",
-      `${given} needs a scrub of its own: leave one of them out`,
-    );
+    throw ineffectiveFlag(given, "--show does not start a scrub", `remove --show or ${given}`);
   }
   if (values.isGiven("--min-age") && !values.isOn("--delete-orphans")) {
-    throw idleFlag("--min-age", "nothing is deleted without --delete-orphans", "add --delete-orphans, or leave --min-age out");
+    throw ineffectiveFlag("--min-age", "nothing is deleted without --delete-orphans", "add --delete-orphans, or remove --min-age");
   }
 }
 
-function idleFlag(flag: string, reason: string, remedy: string): PicoError {
+function ineffectiveFlag(flag: string, reason: string, remedy: string): PicoError {
   return new PicoError("settings", `${flag} would have no effect: ${reason}; ${remedy}`, { flag });
 }
 
-/** Resolves at the end of the scrub that was begun. */
-async function follow(client: AdminClient, begun: ScrubReply, clock: Clock, progress: ProgressLine): Promise<ScrubReply> {
+/** Polls until the scrub in `started` ends. */
+async function follow(client: AdminClient, started: ScrubReply, clock: Clock, progress: ProgressLine): Promise<ScrubReply> {
   try {
     for (;;) {
       const reply = await client.scrub();
-      const { running, run } = reply.answer;
-      // What another one found, or its end, says nothing of this one.
-      if (run === null || run.startedAtMs !== begun.answer.run?.startedAtMs) throw new AdminFailure(SCRUB_LOST, null, null);
+      const { running, run } = reply.body;
+      // The result of a different scrub says nothing about this one.
+      if (run === null || run.startedAtMs !== started.body.run?.startedAtMs) throw new AdminError(SCRUB_LOST, null, null);
       if (!running) return reply;
       progress.show(() => describeProgress(run));
-      await sleep(clock, ADMIN_FOLLOW_MS);
+      await sleep(clock, ADMIN_POLL_MS);
     }
   } finally {
     progress.clear();
   }
 }
 
-/** `verify  [##########..............]  42 %  1.2 GiB of 2.9 GiB`. */
+/** Formats a progress bar: `verify  [##########..............]  42 %  1.2 GiB of 2.9 GiB`. */
 export function describeProgress({ progress: { phase, done, total } }: Pick<ScrubRunTold, "progress">): string {
   const amount = (count: number) => (phase === "verify" ? formatBytes(count) : formatCount(count, phase === "confirm" ? "object" : "key"));
   if (total === null) return `${phase}  ${amount(done)}`;
@@ -132,12 +129,12 @@ function describeDeletion({ deleted, tooYoung, refused, nothingDeletedBecause }:
   return `deleted=${deleted.count} deletedBytes=${deleted.bytes} tooYoung=${tooYoung} refused=${refused.count} keptBecause=${nothingDeletedBecause ?? "-"}`;
 }
 
-/** A line each, and how many there are beyond those that the node tells. */
+/** Returns one line per item, and a count of the items that the response omits. */
 function linesOf<Item>(
-  word: string,
+  label: string,
   { count, items }: { readonly count: number; readonly items: readonly Item[] },
-  tell: (item: Item) => string,
+  format: (item: Item) => string,
 ): readonly string[] {
-  const lines = items.map((item) => `${word} ${tell(item)}`);
-  return count > items.length ? [...lines, `${word} ... ${count - items.length} more`] : lines;
+  const lines = items.map((item) => `${label} ${format(item)}`);
+  return count > items.length ? [...lines, `${label} ... ${count - items.length} more`] : lines;
 }

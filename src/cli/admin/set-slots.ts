@@ -1,4 +1,4 @@
-/** `pico admin set-slots`: the capacity weight of a node. */
+/** `pico admin set-slots`: sets a node's capacity weight. */
 import { SLOTS_MAX } from "../../lib/limits.ts";
 import { type CommandDefinition, NODE_OPERAND, readNodeOperand } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
@@ -8,24 +8,24 @@ import { printReply } from "./output.ts";
 
 export const ADMIN_SET_SLOTS_COMMAND: CommandDefinition = {
   name: "set-slots",
-  summary: "set the share of the streams that a node gets",
+  summary: "set a node's share of the streams",
   description: [
-    "Streams are shared out by the nodes' slots, a few at a time. With --slots 0 all streams of the node move to the others, and none comes: " +
-      "do that before a node is taken away, and wait until pico admin nodes shows opening=0. " +
-      "Outlives restarts, until the node is started with another --slots than before.",
+    "Streams are distributed in proportion to the nodes' slots, and move a few at a time. --slots 0 drains the node: its streams move " +
+      "to the other nodes and it gets no new ones. Before you take a node out of service, drain it and wait until pico admin nodes " +
+      "shows opening=0. The value survives restarts, unless the node is started with a different --slots than before.",
   ],
   operands: [NODE_OPERAND],
-  flags: [defineCallFlag("--slots", "NUMBER", "new weight; must be given", null)],
+  flags: [defineCallFlag("--slots", "NUMBER", "new capacity weight (required)", null)],
   isClient: false,
   examples: [
-    { line: "pico admin set-slots 2 --slots 4", does: "four times the streams of a node with one" },
-    { line: "pico admin set-slots 2 --slots 0", does: "drain it" },
+    { line: "pico admin set-slots 2 --slots 4", description: "give node 2 four times as many streams as a node with 1 slot" },
+    { line: "pico admin set-slots 2 --slots 0", description: "drain node 2" },
   ],
   async run(call) {
     const nodeId = readNodeOperand(call);
     const slots = requireNumber(call.values, "--slots", 0, SLOTS_MAX);
     const reply = await AdminClient.of(call.values).setSlots(nodeId, slots);
-    call.self.errors.write(`node=${nodeId} slots=${reply.answer.slots}\n`);
+    call.self.errors.write(`node=${nodeId} slots=${reply.body.slots}\n`);
     await printReply(call, reply, () => []);
     return 0;
   },

@@ -1,20 +1,21 @@
-/** `pico admin stream`: who serves a stream, and how it stands in the replicated state. */
+/** `pico admin stream`: shows a stream's owner and metadata. */
 import type { StreamAnswer } from "../../admin/schemas/cluster.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { AdminClient } from "./client.ts";
-import { printReply, textOr } from "./output.ts";
+import { printReply, textOrDash } from "./output.ts";
 
 export const ADMIN_STREAM_COMMAND: CommandDefinition = {
   name: "stream",
-  summary: "print who serves a stream, and how it is stored",
+  summary: "show a stream's owner and storage state",
   description: [
-    "Prints name, id and the node that serves it; state, epoch and offsets as of the last upload, which lag behind those of pico head; and where it is on its way to. " +
-      "Opens nothing. --json tells more: its data objects, forks and producers.",
+    "Prints the stream's name, id and owner, then its state, epoch and offsets, then any pending transfer. The offsets are those of " +
+      "the last upload, so they lag behind pico head. Does not open the stream. --json also shows its data objects, forks and " +
+      "producers.",
   ],
   operands: [STREAM_OPERAND],
   flags: [],
   isClient: false,
-  examples: [{ line: "pico admin stream /logs/app", does: "its owner and its committed offsets" }],
+  examples: [{ line: "pico admin stream /logs/app", description: "show the stream's owner and committed offsets" }],
   async run(call) {
     const [name = ""] = call.operands;
     await printReply(call, await AdminClient.of(call.values).stream(name), describe);
@@ -22,12 +23,12 @@ export const ADMIN_STREAM_COMMAND: CommandDefinition = {
   },
 };
 
-function describe(answer: typeof StreamAnswer.static): readonly string[] {
-  const { name, streamId, ownerNodeId, ownerAdvertisedAddress, ownerLocal, pendingTransfer } = answer;
-  const { state, epoch, startOffset, endOffset, closed, contentType } = answer;
+function describe(body: typeof StreamAnswer.static): readonly string[] {
+  const { name, streamId, ownerNodeId, ownerAdvertisedAddress, ownerLocal, pendingTransfer } = body;
+  const { state, epoch, startOffset, endOffset, closed, contentType } = body;
   return [
-    `name=${name} id=${streamId} owner=${ownerNodeId} address=${textOr(ownerAdvertisedAddress)} local=${ownerLocal}`,
-    `state=${textOr(state)} epoch=${epoch} start=${startOffset} end=${endOffset} closed=${closed} type=${textOr(contentType)}`,
+    `name=${name} id=${streamId} owner=${ownerNodeId} address=${textOrDash(ownerAdvertisedAddress)} local=${ownerLocal}`,
+    `state=${textOrDash(state)} epoch=${epoch} start=${startOffset} end=${endOffset} closed=${closed} type=${textOrDash(contentType)}`,
     ...(pendingTransfer === null ? [] : [`transfer from=${pendingTransfer.fromNode} to=${pendingTransfer.toNode}`]),
   ];
 }

@@ -5,30 +5,31 @@ import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../fra
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { requireNumber } from "../framework/flag-values.ts";
 import { AdminClient } from "./client.ts";
-import { ADMIN_FOLLOW_MS } from "./limits.ts";
+import { ADMIN_POLL_MS } from "./limits.ts";
 import { printReply } from "./output.ts";
 
 export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
   name: "transfer",
   summary: "move a stream to another node",
   description: [
-    "The owner uploads what it has of the stream and lets go of it, and the other node takes it over; clients are sent there. " +
-      "Says transfer accepted on stderr, and with --wait transfer complete once the stream is there. A transfer that does not happen within 30 s ends, and the stream stays.",
+    "The owner uploads the stream's pending records and releases it. The target node then takes over, and clients are routed to it. " +
+      'Prints "transfer accepted" on stderr, and with --wait also "transfer complete". A transfer that does not complete within 30 s is ' +
+      "abandoned, and the stream stays with its owner.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
-    defineCallFlag("--to-node", "NUMBER", "id of the node; must be given", null),
-    defineCallFlag("--wait", null, "until the stream is there, at most 30 s", null),
+    defineCallFlag("--to-node", "NUMBER", "id of the target node (required)", null),
+    defineCallFlag("--wait", null, "wait up to 30 s for the transfer to complete", null),
   ],
   isClient: false,
-  examples: [{ line: "pico admin transfer /logs/app --to-node 2 --wait", does: "move it, and wait until it is there" }],
+  examples: [{ line: "pico admin transfer /logs/app --to-node 2 --wait", description: "move the stream to node 2 and wait for it" }],
   async run(call) {
     const [name = ""] = call.operands;
     const { values, self } = call;
     const toNode = requireNumber(values, "--to-node", NODE_ID_MIN, NODE_ID_MAX);
     const client = AdminClient.of(values);
     const reply = await client.transfer({ stream: name, toNode });
-    const { stream, streamId } = reply.answer;
+    const { stream, streamId } = reply.body;
     self.errors.write(`transfer accepted stream=${stream} id=${streamId} to=${toNode}\n`);
     if (values.isOn("--wait")) {
       const failure = await awaitTransfer(call, client, stream, toNode);
@@ -40,16 +41,16 @@ export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
   },
 };
 
-/** Waits until it is over, no longer than a transfer may take. Returns what is the matter with the stream; null: it is there. */
+/** Polls until the transfer ends or times out. Returns null on success, and otherwise a description of the failure. */
 async function awaitTransfer({ self }: CommandCall, client: AdminClient, stream: string, toNode: number): Promise<string | null> {
-  const giveUpAtMs = self.clock.monotonicMs() + TRANSFER_TIMEOUT_MS;
+  const deadlineMs = self.clock.monotonicMs() + TRANSFER_TIMEOUT_MS;
   for (;;) {
-    // Also before the first look: a load balancer may send that to a node which has not heard of the transfer yet.
-    await sleep(self.clock, ADMIN_FOLLOW_MS);
-    const { pendingTransfer, nodeId } = (await client.stream(stream)).answer;
+    // Sleep before the first poll too: a load balancer may send it to a node that has not applied the transfer yet.
+    await sleep(self.clock, ADMIN_POLL_MS);
+    const { pendingTransfer, nodeId } = (await client.stream(stream)).body;
     if (pendingTransfer?.toNode !== toNode) {
-      return nodeId === toNode ? null : `is not at node ${toNode}: the transfer was given up, or the stream has moved on`;
+      return nodeId === toNode ? null : `is not on node ${toNode}: the transfer was abandoned, or the stream has moved again`;
     }
-    if (self.clock.monotonicMs() >= giveUpAtMs) return `is not at node ${toNode} after ${TRANSFER_TIMEOUT_MS / 1000} s`;
+    if (self.clock.monotonicMs() >= deadlineMs) return `is not on node ${toNode} after ${TRANSFER_TIMEOUT_MS / 1000} s`;
   }
 }

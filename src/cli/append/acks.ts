@@ -1,23 +1,23 @@
 /**
- * What `pico append` says of the records that are durable: a line for each request, or for each record with `--batch 1`.
- * Where a person watches a pipe on a terminal: one line of progress instead, and one acknowledgement at the end.
+ * Reports durable records for `pico append`: one line per request, or per record with `--batch 1`. If stderr is a terminal and
+ * stdin is not, it shows a progress line and one final acknowledgement instead.
  */
 
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
-import type { TakenLines } from "../connection/stream-client.ts";
+import type { AckedLines } from "../connection/stream-client.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 
-/** The rate is that of the last second or so. */
+/** The window over which the displayed rate is measured. */
 const RATE_INTERVAL_MS = 1000;
-/** Shorter runs end without figures. */
+/** Runs shorter than this print no summary. */
 const SUMMARY_MS_MIN = 1000;
 
 export class AppendAcks {
   readonly progress: ProgressLine;
   readonly #self: ProgramProcess;
-  readonly #isForEach: boolean;
-  readonly #isFolded: boolean;
+  readonly #isPerRecord: boolean;
+  readonly #isSummarized: boolean;
   readonly #startedMs: number;
   #count = 0;
   #readBytes = 0;
@@ -28,38 +28,38 @@ export class AppendAcks {
   constructor(self: ProgramProcess, batchRecordsMax: number) {
     this.#self = self;
     this.progress = new ProgressLine(self);
-    this.#isForEach = batchRecordsMax === 1;
-    this.#isFolded = self.isErrorsTerminal && !self.input.isTerminal;
+    this.#isPerRecord = batchRecordsMax === 1;
+    this.#isSummarized = self.isErrorsTerminal && !self.input.isTerminal;
     this.#startedMs = self.clock.monotonicMs();
     this.#rate = { atMs: this.#startedMs, bytes: 0, perSecond: 0 };
   }
 
-  /** Records that are durable. */
+  /** The number of durable records. */
   get count(): number {
     return this.#count;
   }
 
-  /** Position behind the last durable record, where it is known. */
+  /** The position after the last durable record, or null if it is unknown. */
   get next(): string | null {
     return this.#next;
   }
 
-  wasRead(bytes: number): void {
+  recordRead(bytes: number): void {
     this.#readBytes += bytes;
   }
 
-  wasTaken(taken: TakenLines): void {
-    if (this.#count === 0) this.#first = taken.start;
-    this.#count += taken.count;
-    this.#next = taken.next;
-    if (this.#isFolded) this.progress.show(() => this.#describe());
-    else this.#self.errors.write(this.#isForEach ? lineForEach(taken) : lineFor(taken));
+  recordAck(acked: AckedLines): void {
+    if (this.#count === 0) this.#first = acked.start;
+    this.#count += acked.count;
+    this.#next = acked.next;
+    if (this.#isSummarized) this.progress.show(() => this.#describe());
+    else this.#self.errors.write(this.#isPerRecord ? lineForEach(acked) : lineFor(acked));
   }
 
-  /** Everything is durable. */
+  /** Call once every record is durable. */
   finish(): void {
     this.progress.clear();
-    if (!this.#isFolded || this.#count === 0) return;
+    if (!this.#isSummarized || this.#count === 0) return;
     this.#self.errors.write(lineFor({ count: this.#count, start: this.#first, next: this.#next }));
     const elapsedMs = this.#self.clock.monotonicMs() - this.#startedMs;
     if (elapsedMs < SUMMARY_MS_MIN) return;
@@ -83,13 +83,13 @@ export class AppendAcks {
   }
 }
 
-function lineFor({ start, next }: TakenLines): string {
+function lineFor({ start, next }: AckedLines): string {
   return `start=${start ?? "-"} next=${next ?? "-"}\n`;
 }
 
-function lineForEach(taken: TakenLines): string {
-  const { count, start } = taken;
-  if (start === null) return lineFor(taken).repeat(count);
+function lineForEach(acked: AckedLines): string {
+  const { count, start } = acked;
+  if (start === null) return lineFor(acked).repeat(count);
   let lines = "";
   for (let seq = start; seq < start + count; seq++) lines += `start=${seq} next=${seq + 1}\n`;
   return lines;

@@ -7,51 +7,58 @@ import { OutageNotice } from "../connection/outage-notice.ts";
 import type { LineOptions } from "../connection/stream-client.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { failureLine, unsupported } from "../framework/format-error.ts";
+import { formatError, unsupported } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { AppendAcks } from "./acks.ts";
 import { AppendHints } from "./hints.ts";
 import { INPUT_ENCODINGS } from "./input-encoding.ts";
 import { AppendRun, AppendStopped } from "./run.ts";
 
-/** Producer ids that all appends of one stream share, since a stream remembers `PRODUCERS_MAX` of them. */
+/** The size of the producer id pool that all runs share. It is bounded because a stream tracks at most `PRODUCERS_MAX` producers. */
 export const CLI_PRODUCER_IDS = 1024;
 
-/** As a shell reports an end by SIGINT. */
+/** The shell's exit code for a process ended by SIGINT. */
 const EXIT_CODE_INTERRUPTED = 130;
 
 export const APPEND_COMMAND: CommandDefinition = {
   name: "append",
-  summary: "append each line of the input as a record",
+  summary: "append each line of stdin as a record",
   description: [
-    "Reads lines from stdin and appends each as a record, in order and once, as they come: a lone line at once, and what comes " +
-      "faster than the server answers in large requests. The end of a line is no part of the record; the last line may have none. Lines are UTF-8. " +
-      "Memory is bounded, whatever the size of the input.",
-    "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines and a byte order mark are skipped, " +
-      "and anything else stops the command with its line number.",
-    "Each acknowledgement is a line on stderr, start=FIRST next=BEHIND-THE-LAST: one a record, or with --batch N one a request of up to N records. " +
-      "Where stderr is a terminal and stdin is not, there is a line of progress and one acknowledgement at the end.",
-    "A request whose answer is lost is sent again, also to a server that was restarted, and is in the stream once. A failure tells how many lines are durable and how to go on. " +
-      "Running the command again from the beginning appends everything again.",
+    "Reads UTF-8 lines from stdin and appends each as a record, in order and exactly once. A single line is sent immediately; lines " +
+      "that arrive faster than the server responds are batched. The line ending is not part of the record, and is optional on the last " +
+      "line. Memory use is bounded for any input size.",
+    "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines and a byte order " +
+      "mark are skipped, and anything else stops the command with its line number.",
+    'Acknowledgements go to stderr, for example "start=0 next=1": the position of the first record, and the position after the last. ' +
+      "There is one per record, or with --batch N one per request of up to N records. If stderr is a terminal and stdin is not, a " +
+      "progress line and one final acknowledgement are shown instead.",
+    "If a response is lost, the request is retried without creating duplicates, even across a server restart. On failure, the command " +
+      "reports how many lines are durable and how to resume. Running it again from the beginning appends everything again.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
-    defineCallFlag(
-      "--content-type",
-      "TYPE",
-      "type of the appended data, over Durable Streams; the Pico protocol has no use for it",
-      "that of the stream",
-    ),
-    defineCallFlag("--batch", "NUMBER", `records of one request, at most; from 1 to ${BATCH_RECORDS_MAX}. Over Durable Streams only 1`, 1),
+    defineCallFlag("--content-type", "TYPE", "content type of the appended data; Durable Streams only", "the stream's type"),
+    defineCallFlag("--batch", "NUMBER", `maximum records per acknowledgement, 1 to ${BATCH_RECORDS_MAX}; only 1 over Durable Streams`, 1),
     defineCallFlag("--from-line", "NUMBER", "first line of the input to append, counted from 1", 1),
-    defineCallFlag("--encoding", INPUT_ENCODINGS.join("|"), "encoding of the input; records are stored as UTF-8", "utf-8"),
+    defineCallFlag(
+      "--encoding",
+      INPUT_ENCODINGS.join("|"),
+      `encoding of the input: ${INPUT_ENCODINGS.join(", ")}; records are stored as UTF-8`,
+      "utf-8",
+    ),
     RETRY_FLAG,
   ],
   isClient: true,
   examples: [
-    { line: "echo hello | pico append /logs/app", does: "append one record" },
-    { line: "pico append /logs/app --batch 1000 < app.log", does: "append a file, with an acknowledgement for each 1,000 lines or fewer" },
-    { line: "tail -F app.log | pico append /logs/app --retry-sec 3600", does: "follow a file, and wait up to an hour for the server" },
+    { line: "echo hello | pico append /logs/app", description: "append one record" },
+    {
+      line: "pico append /logs/app --batch 1000 < app.log",
+      description: "append a file, with one acknowledgement per 1,000 lines or fewer",
+    },
+    {
+      line: "tail -F app.log | pico append /logs/app --retry-sec 3600",
+      description: "follow a file, and wait up to an hour for the server",
+    },
   ],
   run: append,
 };
@@ -63,24 +70,24 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   if (!isPico && batchRecordsMax > 1) throw unsupported(`--batch ${batchRecordsMax}: Durable Streams takes one message per request`);
   const contentType = values.text("--content-type")?.text ?? null;
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
-  const encoding = values.word("--encoding", INPUT_ENCODINGS);
+  const encoding = values.choice("--encoding", INPUT_ENCODINGS);
   const acks = new AppendAcks(self, batchRecordsMax);
   const stream = openStream(settings, name, new OutageNotice(self, readRetryMs(values), acks.progress));
   const stopping = new AbortController();
   const options: LineOptions = {
     contentType,
-    // A stream remembers its producers for days, and no more than 10,000 of them: a command that is run often must not come with a
-    // new id each time. Two that draw the same one take it from each other, and none of them loses a line.
+    // A stream tracks its producers for days, and at most 10,000 of them, so frequent runs must not use a new id each time. Two runs that
+    // draw the same id fence each other in turn, but neither loses a line.
     producerId: `pico-append-${randomBelow(self.random, CLI_PRODUCER_IDS)}`,
     batchRecordsMax: batchRecordsMax === 1 ? BATCH_RECORDS_MAX : batchRecordsMax,
     signal: stopping.signal,
-    onTaken: (taken) => acks.wasTaken(taken),
+    onAck: (acked) => acks.recordAck(acked),
   };
   const hints = new AppendHints(name, values);
   const open = () => stream.openLines(options);
   const run = new AppendRun({ input: self.input, encoding, fromLine, allowsEmptyRecords: isPico, hints, acks, open });
   watchSignals(self, run, stopping);
-  if (self.input.isTerminal && self.isErrorsTerminal) self.errors.write("each line that you type is a record; Ctrl-D ends the input\n");
+  if (self.input.isTerminal && self.isErrorsTerminal) self.errors.write("type one record per line; press Ctrl-D to finish\n");
   try {
     await run.run();
     acks.finish();
@@ -88,12 +95,12 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   } catch (error) {
     acks.progress.clear();
     if (!(error instanceof AppendStopped && error.isInterrupted)) throw error;
-    self.errors.write(`${failureLine(error)}\n`);
+    self.errors.write(`${formatError(error)}\n`);
     return EXIT_CODE_INTERRUPTED;
   }
 }
 
-/** The first signal ends the reading, another one the waiting for what was read to become durable. */
+/** The first signal stops reading input. A second one stops waiting for pending records to become durable. */
 function watchSignals(self: ProgramProcess, run: AppendRun, stopping: AbortController): void {
   let isFirst = true;
   self.onStopSignal(() => {

@@ -1,17 +1,17 @@
-/** Pieces of input as lines: `\n` or `\r\n` ends one and is no part of it; the last may have no end. Holds one unfinished line. */
+/** Splits chunks of input into lines, without their `\n` or `\r\n`. The last line may lack one. Buffers at most one unfinished line. */
 import { concatBytes } from "../../lib/bytes.ts";
 
 const LINE_FEED = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
 
-/** A line is longer than it may be; `split` stopped in front of it. */
+/** A line exceeds the limit. `split` has yielded all the lines before it. */
 export class LineTooLong extends Error {
   override readonly name = "LineTooLong";
 }
 
 export class LineSplitter {
   readonly #bytesMax: number;
-  /** Of the line whose end has not come. */
+  /** The chunks of the unfinished line. */
   #parts: Uint8Array[] = [];
   #size = 0;
 
@@ -19,18 +19,18 @@ export class LineSplitter {
     this.#bytesMax = bytesMax;
   }
 
-  /** The lines that end in this piece, in its memory where they are whole in it: to be used before the next piece comes. */
-  *split(piece: Uint8Array): Generator<Uint8Array, void, undefined> {
+  /** Yields the lines that end in `chunk`. They may share its memory, so consume them before passing the next chunk. */
+  *split(chunk: Uint8Array): Generator<Uint8Array, void, undefined> {
     let from = 0;
-    for (let end = piece.indexOf(LINE_FEED); end >= 0; end = piece.indexOf(LINE_FEED, from)) {
-      const line = this.#finish(piece.subarray(from, end));
+    for (let end = chunk.indexOf(LINE_FEED); end >= 0; end = chunk.indexOf(LINE_FEED, from)) {
+      const line = this.#finish(chunk.subarray(from, end));
       from = end + 1;
       yield line.at(-1) === CARRIAGE_RETURN ? line.subarray(0, -1) : line;
     }
-    if (from < piece.length) this.#keep(new Uint8Array(piece.subarray(from)));
+    if (from < chunk.length) this.#keep(new Uint8Array(chunk.subarray(from)));
   }
 
-  /** The line that the input ended in; null where it ended behind a line. */
+  /** Returns the unterminated last line, or null if the input ended with a line ending. */
   rest(): Uint8Array | null {
     return this.#size === 0 ? null : this.#finish(new Uint8Array(0));
   }
@@ -51,6 +51,6 @@ export class LineSplitter {
   }
 
   #check(more: number): void {
-    if (this.#size + more > this.#bytesMax) throw new LineTooLong(`a line of more than ${this.#bytesMax} bytes`);
+    if (this.#size + more > this.#bytesMax) throw new LineTooLong(`line is longer than ${this.#bytesMax} bytes`);
   }
 }

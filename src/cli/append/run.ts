@@ -1,13 +1,13 @@
 /**
- * Lines of the input become records of a stream, in order and each once: read, checked and handed to an idempotent
- * producer, which holds a bounded number of them. What is read waits for room there, so that a faster source waits too.
+ * One run of `pico append`: reads and validates lines, and passes them to an idempotent producer, so each becomes a record once
+ * and in order. The producer's queue is bounded, and a full queue applies backpressure to the input.
  */
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { KIB } from "../../lib/limits.ts";
 import type { LineProducer, LineTarget } from "../connection/stream-client.ts";
-import { describeFailure, remedyOf } from "../framework/format-error.ts";
+import { describeError, remedyOf } from "../framework/format-error.ts";
 import type { DataInput } from "../framework/program-process.ts";
 import type { AppendAcks } from "./acks.ts";
 import type { AppendHints } from "./hints.ts";
@@ -19,10 +19,10 @@ import { CLI_LINE_BYTES_MAX } from "./limits.ts";
 /** Size of one chunk of input. */
 const CLI_INPUT_BYTES = 256 * KIB;
 
-/** Behind an acknowledgement these mean that the stream is not the one that took the lines. */
-const LOST_STREAM: readonly StreamErrorCode[] = ["not_found", "gone", "sequence_gap"];
+/** After an acknowledgement, these codes mean that the stream that stored the lines no longer exists. */
+const STREAM_LOST_CODES: readonly StreamErrorCode[] = ["not_found", "gone", "sequence_gap"];
 
-/** The run ended before the input did. `message` tells how much of it is durable. */
+/** The run ended before the input did. `message` reports how much of the input is durable. */
 export class AppendStopped extends Error {
   override readonly name = "AppendStopped";
 
@@ -41,7 +41,7 @@ export interface AppendRunOptions extends InputOptions {
   /** False over Durable Streams, which rejects an empty body and an empty JSON array. */
   readonly allowsEmptyRecords: boolean;
   readonly acks: AppendAcks;
-  /** Called when the first line is there: an empty input asks no server. */
+  /** Called for the first line, so empty input sends no request. */
   readonly open: () => Promise<LineTarget>;
 }
 
@@ -60,9 +60,9 @@ export class AppendRun {
   readonly #pendingLastLines: number[] = [];
   /** The line after the last durable record. */
   #resumeLine: number;
-  /** What ended the run while it waited. */
+  /** The first failure or interrupt, if any. */
   #failure: { readonly reason: unknown } | null = null;
-  /** Ends the wait for input, or for the server that is looked for. */
+  /** Aborts the current wait for input or for the stream to open. */
   #rejectWait: (reason: unknown) => void = () => {};
 
   constructor(options: AppendRunOptions) {
@@ -71,7 +71,7 @@ export class AppendRun {
     this.#resumeLine = options.fromLine;
   }
 
-  /** Reads no further; what was read becomes durable, then `run` rejects. */
+  /** Stops reading. `run` rejects once the lines already read are durable. */
   interrupt(): void {
     this.#fail(new Interrupted("interrupted"));
   }
@@ -82,7 +82,7 @@ export class AppendRun {
       const buffer = new Uint8Array(CLI_INPUT_BYTES);
       for (;;) {
         const count = await this.#read(buffer);
-        this.#options.acks.wasRead(count);
+        this.#options.acks.recordRead(count);
         for (const line of this.#lines.split(buffer.subarray(0, count))) await this.#write(line);
         if (count === 0) break;
         this.#advanceResumeLine();
@@ -103,7 +103,7 @@ export class AppendRun {
     );
   }
 
-  /** What is waited for, unless the run ends before: an end must not wait for an input, or a server, that is silent. */
+  /** Runs `wait`, but rejects as soon as the run fails, so idle input or an unresponsive server cannot delay the exit. */
   #unlessFailed<T>(wait: () => Promise<T>): Promise<T> {
     if (this.#failure !== null) return Promise.reject(this.#failure.reason);
     return new Promise((resolve, reject) => {
@@ -112,7 +112,7 @@ export class AppendRun {
     });
   }
 
-  /** Also behind an interrupt, which ends the reading alone. A producer that has failed refuses the line itself. */
+  /** Still writes after an interrupt, which only stops reading. A failed producer rejects the line itself. */
   async #write(line: Uint8Array): Promise<void> {
     this.#producer ??= await this.#open();
     const lastLine = this.#lines.number;
@@ -139,7 +139,7 @@ export class AppendRun {
     if (lastLine !== undefined) this.#resumeLine = lastLine + 1;
   }
 
-  /** A producer that fails while the input is silent must not wait for the next line to tell. */
+  /** Reports a producer failure immediately, even if the input is idle. */
   #watch(): void {
     this.#producer?.flush().catch((error: unknown) => this.#fail(error));
   }
@@ -150,17 +150,17 @@ export class AppendRun {
   }
 
   async #stop(reason: unknown): Promise<AppendStopped> {
-    // Also where the producer ended first, which it does when a second interrupt ends the wait for room or for the last answer.
+    // Also true if the producer failed first, as it does when a second interrupt aborts a wait for queue space or the last ack.
     const isInterrupted = this.#failure?.reason instanceof Interrupted;
     if (!(reason instanceof InvalidInput || reason instanceof InputFailed || reason instanceof Interrupted)) {
-      // Whoever wrote something had a server: what matters then is how to go on.
+      // After an ack the endpoint is known to be right, so the only useful advice is how to resume.
       const remedy = this.#options.acks.count === 0 ? remedyOf(reason) : "";
-      return new AppendStopped(`${describeFailure(reason)}${this.#describeFailedRun(reason)}${remedy}`, isInterrupted, reason);
+      return new AppendStopped(`${describeError(reason)}${this.#describeFailedRun(reason)}${remedy}`, isInterrupted, reason);
     }
     try {
       await this.#producer?.close();
     } catch (failure) {
-      const message = `${reason.message}; ${describeFailure(failure)}${this.#describeFailedRun(failure)}`;
+      const message = `${reason.message}; ${describeError(failure)}${this.#describeFailedRun(failure)}`;
       return new AppendStopped(message, isInterrupted, failure);
     }
     this.#advanceResumeLine();
@@ -179,8 +179,8 @@ export class AppendRun {
   #describeFailedRun(failure: unknown): string {
     const { acks, hints } = this.#options;
     this.#advanceResumeLine();
-    if (acks.count > 0 && isStreamError(failure) && isOfLostStream(failure)) {
-      return `; ${formatCount(acks.count, this.#recordNoun)} went with the stream, which was deleted meanwhile, or deleted and made anew`;
+    if (acks.count > 0 && isStreamError(failure) && isStreamLost(failure)) {
+      return `; the stream was deleted or recreated during the run, along with ${formatCount(acks.count, this.#recordNoun)}`;
     }
     const [lastLine] = this.#pendingLastLines;
     // A rejection shows that the batch was not stored; a lost response or a forced stop shows nothing.
@@ -211,7 +211,7 @@ export class AppendRun {
   }
 }
 
-/** A stream that was made anew does not know the producer, and asks for its sequence 0. */
-function isOfLostStream({ code, facts }: StreamError): boolean {
-  return LOST_STREAM.includes(code) || (code === "bad_request" && facts.expectedSeq === 0);
+/** A recreated stream does not know the producer, so it expects sequence 0. */
+function isStreamLost({ code, facts }: StreamError): boolean {
+  return STREAM_LOST_CODES.includes(code) || (code === "bad_request" && facts.expectedSeq === 0);
 }

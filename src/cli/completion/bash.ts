@@ -1,4 +1,4 @@
-/** The completion as a script of bash. */
+/** Generates the bash completion script. */
 import { type CompletionCommand, type CompletionFlag, withPaths } from "./tree.ts";
 
 export function bashCompletion(program: CompletionCommand): string {
@@ -8,7 +8,7 @@ export function bashCompletion(program: CompletionCommand): string {
 _pico() {
   local word=\${COMP_WORDS[COMP_CWORD]} previous=\${COMP_WORDS[COMP_CWORD - 1]} path=${program.name} i
   COMPREPLY=()
-  # bash takes --flag=value for three words.
+  # bash splits --flag=value into three words.
   if [[ $word == "=" ]]; then word=""; elif [[ $previous == "=" ]]; then previous=\${COMP_WORDS[COMP_CWORD - 2]}; fi
   for ((i = 1; i < COMP_CWORD; i++)); do
     case "$path \${COMP_WORDS[i]}" in
@@ -29,7 +29,7 @@ complete -F _pico ${program.name}
 function valueCase(path: string, { names, takes, words }: CompletionFlag): string[] {
   if (takes === "nothing") return [];
   const pattern = names.map((name) => `"${path} ${name}"`).join(" | ");
-  const found = { words: `-W "${words.join(" ")}"`, folder: "-d", anything: "-W ''" }[takes];
+  const found = { words: `-W "${words.join(" ")}"`, directory: "-d", anything: "-W ''" }[takes];
   return [`    ${pattern}) COMPREPLY=($(compgen ${found} -- "$word")); return ;;`];
 }
 

@@ -1,4 +1,4 @@
-/** `pico completion`: the words of the command line, for a shell. Made from the program itself, so that it knows every command. */
+/** `pico completion`: prints a shell completion script, generated from the command tree so that it covers every command. */
 import type { Command } from "commander";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
@@ -10,21 +10,21 @@ import { zshCompletion } from "./zsh.ts";
 const SCRIPTS = { bash: bashCompletion, zsh: zshCompletion, fish: fishCompletion };
 const SHELLS = Object.keys(SCRIPTS);
 
-/** `program` is looked at when the command runs, with all its commands. */
+/** `program` is inspected when the command runs, by which time all commands are registered. */
 export function completionCommand(program: Command): CommandDefinition {
   return {
     name: "completion",
-    summary: "print the completion of a shell",
+    summary: "print a shell completion script",
     description: [
-      "Prints a script that completes commands, flags and their words when you press Tab. Load it in the start file of your shell.",
+      "Prints a script that completes commands, flags and flag values when you press Tab. Load it in your shell's startup file.",
     ],
-    operands: [{ name: "SHELL", help: "the shell", words: SHELLS }],
+    operands: [{ name: "SHELL", help: "shell to generate the script for", words: SHELLS }],
     flags: [],
     isClient: false,
     examples: [
-      { line: "source <(pico completion bash)", does: "in ~/.bashrc" },
-      { line: "source <(pico completion zsh)", does: "in ~/.zshrc, behind compinit" },
-      { line: "pico completion fish > ~/.config/fish/completions/pico.fish", does: "once, for fish" },
+      { line: "source <(pico completion bash)", description: "add to ~/.bashrc" },
+      { line: "source <(pico completion zsh)", description: "add to ~/.zshrc, after compinit" },
+      { line: "pico completion fish > ~/.config/fish/completions/pico.fish", description: "run once for fish" },
     ],
     async run({ operands: [shell], self }) {
       const script = SCRIPTS[shell as keyof typeof SCRIPTS](readCompletionTree(program));

@@ -1,4 +1,4 @@
-/** The completion as a script of fish. */
+/** Generates the fish completion script. */
 import { type CompletionCommand, type CompletionFlag, withPaths } from "./tree.ts";
 
 export function fishCompletion(program: CompletionCommand): string {
@@ -34,7 +34,7 @@ function namesOf({ names }: CompletionFlag): string {
 }
 
 function valuePart({ takes, words }: CompletionFlag): string {
-  return { nothing: "", words: ` -x -a ${quote(words.join(" "))}`, folder: " -x -a '(__fish_complete_directories)'", anything: " -x" }[
+  return { nothing: "", words: ` -x -a ${quote(words.join(" "))}`, directory: " -x -a '(__fish_complete_directories)'", anything: " -x" }[
     takes
   ];
 }

@@ -1,22 +1,22 @@
-/** Commands, flags and words of the program, as a completion needs them. */
+/** The program's commands, flags and values, in the form that the completion scripts need. */
 import type { Command, Option } from "commander";
 
 export interface CompletionCommand {
   readonly name: string;
   readonly summary: string;
   readonly flags: readonly CompletionFlag[];
-  /** Words that can follow: of its operand, or its commands. */
+  /** The words that can follow: its subcommands, or the choices of its operand. */
   readonly words: readonly string[];
   readonly commands: readonly CompletionCommand[];
 }
 
 export interface CompletionFlag {
-  /** As typed: `--follow`, and `-f` where there is one. */
+  /** The long name, then the short name if there is one: `--follow`, `-f`. */
   readonly names: readonly string[];
-  /** First sentence of its help. */
+  /** The help text, without the default and environment variable. */
   readonly help: string;
-  readonly takes: "nothing" | "words" | "folder" | "anything";
-  /** Where it takes words. */
+  readonly takes: "nothing" | "words" | "directory" | "anything";
+  /** The choices, if `takes` is "words". */
   readonly words: readonly string[];
 }
 
@@ -24,7 +24,7 @@ export function readCompletionTree(program: Command): CompletionCommand {
   return readCommand(program, []);
 }
 
-/** `inherited`: flags that may stand behind every command below. */
+/** `inherited` holds the flags of parent commands, which subcommands accept too. */
 function readCommand(command: Command, inherited: readonly CompletionFlag[]): CompletionCommand {
   const help = command.createHelp();
   const own = help.visibleOptions(command).map(readFlag);
@@ -37,7 +37,7 @@ function readCommand(command: Command, inherited: readonly CompletionFlag[]): Co
   return { name: command.name(), summary: command.summary() || command.description(), flags, words, commands };
 }
 
-/** Every command with the words that lead to it, `pico admin nodes`, the program first. */
+/** Returns every command with its full path, such as `pico admin nodes`, starting with the root. */
 export function withPaths(command: CompletionCommand, path = command.name): readonly (readonly [string, CompletionCommand])[] {
   return [[path, command], ...command.commands.flatMap((one) => withPaths(one, `${path} ${one.name}`))];
 }
@@ -45,7 +45,7 @@ export function withPaths(command: CompletionCommand, path = command.name): read
 function readFlag(option: Option): CompletionFlag {
   const value = /<([^>]*)>/.exec(option.flags)?.[1];
   const words = value?.includes("|") ? value.split("|") : [];
-  const takes = value === undefined ? "nothing" : words.length > 0 ? "words" : value === "DIR" ? "folder" : "anything";
+  const takes = value === undefined ? "nothing" : words.length > 0 ? "words" : value === "DIR" ? "directory" : "anything";
   const names = [option.long, option.short].flatMap((name) => name ?? []);
   return { names, help: option.description.replace(/ \((default|env): .*$/, ""), takes, words };
 }

@@ -1,4 +1,4 @@
-/** The completion as a script of zsh, to be sourced, or found as `_pico` in a folder of `fpath`. */
+/** Generates the zsh completion script, which can be sourced or installed as `_pico` in an `fpath` directory. */
 import { type CompletionCommand, type CompletionFlag, withPaths } from "./tree.ts";
 
 export function zshCompletion(program: CompletionCommand): string {
@@ -28,7 +28,7 @@ if [[ "\${funcstack[1]}" == _pico ]]; then _pico "$@"; else compdef _pico ${prog
 function valueCase(path: string, { names, takes, words }: CompletionFlag): string[] {
   if (takes === "nothing") return [];
   const pattern = names.map((name) => `"${path} ${name}"`).join("|");
-  const found = { words: `compadd -- ${words.join(" ")}`, folder: "_files -/", anything: "_message value" }[takes];
+  const found = { words: `compadd -- ${words.join(" ")}`, directory: "_files -/", anything: "_message value" }[takes];
   return [`    (${pattern}) ${found}; return ;;`];
 }
 

@@ -1,20 +1,20 @@
-/** Flags of every command that talks to a server, and the client settings that they stand for. */
+/** The flags shared by the stream commands, and their parsed settings. */
 
 import { CLIENT_RETRY_TOTAL_MS } from "../../client/core/limits.ts";
 import type { ClientOptions } from "../../client/core/options.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
-import { type FlagValues, type GivenText, refuseAddress } from "../framework/flag-values.ts";
+import { type FlagValues, invalidFlagAddress, type RawValue } from "../framework/flag-values.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 
 export const PROTOCOL_FLAG = defineFlag(
   "--protocol",
   "pico|ds",
-  "protocol of the server that is asked, and of --listen of pico serve",
+  "protocol to use, Pico or Durable Streams; for pico serve, the protocol on --listen",
   "pico",
 );
 
-/** They stand before the command too. */
+/** Flags that are accepted before or after the command. */
 export const GLOBAL_FLAGS: readonly FlagDefinition[] = [
   defineFlag(
     "--endpoint",
@@ -23,17 +23,17 @@ export const GLOBAL_FLAGS: readonly FlagDefinition[] = [
     "http://127.0.0.1:4437, with --protocol ds http://127.0.0.1:4438",
   ),
   PROTOCOL_FLAG,
-  defineFlag("--token", "TOKEN", "sent to the server as bearer token", null),
+  defineFlag("--token", "TOKEN", "bearer token to send with each request", null),
 ];
 
 const RETRY_SECONDS_DEFAULT = CLIENT_RETRY_TOTAL_MS / 1000;
 const RETRY_SECONDS_MAX = 24 * 3600;
 
-/** Of commands that bridge an outage of the server. */
+/** For commands that retry through a server outage. */
 export const RETRY_FLAG = defineFlag(
   "--retry-sec",
   "SECONDS",
-  "once the server has answered, how long it may be away before the command gives up; 0: not at all",
+  "how long to retry if the server becomes unavailable after it has responded once; 0 disables retries",
   RETRY_SECONDS_DEFAULT,
 );
 
@@ -49,7 +49,7 @@ const ENDPOINTS: Readonly<Record<Protocol, string>> = { pico: "http://127.0.0.1:
 
 /** Throws `settings`. */
 export function readClientSettings(values: FlagValues): ClientSettings {
-  const protocol = values.word("--protocol", ["pico", "ds"]) ?? "pico";
+  const protocol = values.choice("--protocol", ["pico", "ds"]) ?? "pico";
   const given = values.text("--endpoint");
   const endpoint = given === null ? ENDPOINTS[protocol] : parseEndpoint(given);
   return { protocol, endpoint, token: readToken(values) };
@@ -59,23 +59,23 @@ export function readRetryMs(values: FlagValues): number {
   return (values.number("--retry-sec", 0, RETRY_SECONDS_MAX) ?? RETRY_SECONDS_DEFAULT) * 1000;
 }
 
-export function parseEndpoint(given: GivenText): string {
+export function parseEndpoint(given: RawValue): string {
   const url = URL.canParse(given.text) ? new URL(given.text) : null;
   const isAddress = url !== null && /^https?:\/\//i.test(given.text) && url.username + url.password === "" && !/[?#\s]/.test(given.text);
-  if (!isAddress) throw refuseAddress(given, "is no address of a server; write http://HOST:PORT or https://HOST");
+  if (!isAddress) throw invalidFlagAddress(given, "is not a server URL; use http://HOST:PORT or https://HOST");
   return given.text;
 }
 
-/** Never shown, not even where it is refused. */
+/** The token is never printed, not even in the error for an invalid one. */
 export function readToken(values: FlagValues, variables?: readonly string[]): string | null {
   const given = values.text("--token", variables);
   if (given === null || /^[\x21-\x7e]+$/.test(given.text)) return given?.text ?? null;
-  throw new PicoError("settings", `${given.origin} holds a blank or a character that is not ASCII; give the token alone`, {
+  throw new PicoError("settings", `${given.origin} contains white space or a non-ASCII character; pass only the token`, {
     flag: given.origin,
   });
 }
 
-/** Without `notice` every request is sent once: an answer that does not come is told at once. */
+/** Without `notice`, requests are not retried. */
 export function toClientOptions({ endpoint, token }: ClientSettings, notice: OutageNotice | null = null): ClientOptions {
   return {
     url: endpoint,

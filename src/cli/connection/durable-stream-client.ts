@@ -1,24 +1,24 @@
-/** The verbs over Durable Streams, which has chunks of bytes for records and offsets for sequences. */
+/** `StreamClient` over Durable Streams, where reads return chunks of bytes and positions are opaque offsets. */
 
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
 import { type DurablePage, isJsonType } from "../../client/durable-streams/page.ts";
 import type { DurableStream } from "../../client/durable-streams/stream.ts";
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
-import type { GivenText } from "../framework/flag-values.ts";
+import type { RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import { encodeRecordLines } from "./record-lines.ts";
-import type { LineOptions, LineTarget, StreamClient, StreamFacts } from "./stream-client.ts";
+import type { LineOptions, LineTarget, StreamClient, StreamInfo } from "./stream-client.ts";
 
-/** Where every stream starts. */
+/** The offset that means the start of a stream. */
 const START = "-1";
 
 export class DurableStreamClient implements StreamClient {
   readonly #settings: ClientSettings;
   readonly #name: string;
   readonly #notice: OutageNotice | null;
-  /** Asked once. */
+  /** Does not retry. */
   readonly #stream: DurableStream;
 
   constructor(settings: ClientSettings, name: string, notice: OutageNotice | null) {
@@ -33,7 +33,7 @@ export class DurableStreamClient implements StreamClient {
     return (await this.#stream.create({ contentType, ...ttl })).isNew;
   }
 
-  async head(): Promise<StreamFacts> {
+  async head(): Promise<StreamInfo> {
     const { tail, isClosed, contentType } = await this.#stream.head();
     return { start: START, next: tail, isClosed, contentType };
   }
@@ -50,24 +50,24 @@ export class DurableStreamClient implements StreamClient {
     return Promise.reject(unsupported("Durable Streams has no trim; use --protocol pico"));
   }
 
-  async *read(from: GivenText | null): AsyncIterable<Uint8Array> {
-    const patient = this.#patient();
-    const first = await patient.read({ from: from?.text ?? START });
+  async *read(from: RawValue | null): AsyncIterable<Uint8Array> {
+    const retrying = this.#retrying();
+    const first = await retrying.read({ from: from?.text ?? START });
     yield encodePage(first);
     if (first.isUpToDate || first.isEnd) return;
     const { next, streamTag } = first;
-    for await (const page of patient.follow({ from: next, streamTag, live: "off" })) yield encodePage(page);
+    for await (const page of retrying.follow({ from: next, streamTag, live: "off" })) yield encodePage(page);
   }
 
   async *tail(isFollowing: boolean): AsyncIterable<Uint8Array> {
-    const patient = this.#patient();
-    let { next: from } = await patient.read({ from: "tail" });
+    const retrying = this.#retrying();
+    let { next: from } = await retrying.read({ from: "tail" });
     if (isFollowing) {
-      for await (const page of patient.follow({ from })) yield encodePage(page);
+      for await (const page of retrying.follow({ from })) yield encodePage(page);
       return;
     }
     for (;;) {
-      const page = await patient.read({ from, wait: true });
+      const page = await retrying.read({ from, wait: true });
       yield encodePage(page);
       if (page.isUpToDate || page.isEnd || page.next === from) return;
       from = page.next;
@@ -75,25 +75,25 @@ export class DurableStreamClient implements StreamClient {
   }
 
   async openLines(options: LineOptions): Promise<LineTarget> {
-    // No HEAD, of which a cache may make something else.
-    const { contentType } = await this.#patient().read({ from: "tail", signal: options.signal });
-    const producer = this.#patient(options.contentType ?? contentType).messageProducer({
+    // Not HEAD, which a cache may turn into a different request.
+    const { contentType } = await this.#retrying().read({ from: "tail", signal: options.signal });
+    const producer = this.#retrying(options.contentType ?? contentType).messageProducer({
       id: options.producerId,
       isShared: true,
       signal: options.signal,
-      onBatch: ({ next, isDuplicate }, count) => options.onTaken({ count, start: null, next: isDuplicate ? null : next }),
+      onBatch: ({ next, isDuplicate }, count) => options.onAck({ count, start: null, next: isDuplicate ? null : next }),
     });
     return { producer, isJson: isJsonType(contentType) };
   }
 
-  /** The stream, asked again and again within the bounds of the notice. */
-  #patient(contentType?: string): DurableStream {
+  /** Returns a handle that retries within the limits of the outage notice. */
+  #retrying(contentType?: string): DurableStream {
     const client = new DurableStreamsClient(toClientOptions(this.#settings, this.#notice));
     return client.stream(this.#name, contentType === undefined ? {} : { contentType });
   }
 }
 
-/** One line a page: where one append ends and the next begins, bytes do not tell. */
+/** Prints one line per page, because the bytes do not show where one append ends and the next begins. */
 function encodePage(page: DurablePage): Uint8Array {
   const isEmpty = page.bytes.length === 0 || (page.bytes.length === 2 && isJsonType(page.contentType) && page.text() === "[]");
   return isEmpty ? EMPTY_BYTES : encodeRecordLines([{ position: page.next, bytes: page.bytes }]);

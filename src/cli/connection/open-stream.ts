@@ -8,7 +8,7 @@ import { PicoStreamClient } from "./pico-stream-client.ts";
 import type { StreamClient } from "./stream-client.ts";
 import { rejectStreamUrl } from "./stream-url.ts";
 
-/** `notice` bridges outages of reads and appends; null: there are none to bridge. Throws `settings` for a name that cannot be one. */
+/** With `notice`, reads and appends retry through outages. Throws `settings` for an invalid stream name. */
 export function openStream(settings: ClientSettings, name: string, notice: OutageNotice | null): StreamClient {
   rejectStreamUrl({ text: name, origin: "STREAM" }, "stream");
   try {

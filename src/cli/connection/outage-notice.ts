@@ -1,18 +1,18 @@
 /**
- * Tells on stderr that the server is away and that it is waited for, once an outage, and when it answers again.
+ * Reports a server outage on stderr, once when the retries begin and once when the server is back.
  *
- * Whoever has answered is waited for, also one that has only said that it is busy or starting. An address where nobody
- * has ever answered is more likely a wrong one: that is told at once.
+ * Requests are retried only after the server has responded at least once, even if only to say that it is busy or starting. An
+ * address that has never responded is probably wrong, so that fails immediately.
  */
 import { type Fetch, globalSeams } from "../../client/core/environment.ts";
 import type { RetryOptions } from "../../client/core/retry.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
-import { describeFailure } from "../framework/format-error.ts";
+import { describeError } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import type { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 
-/** A server that is busy, or restarted at once, is no outage that a person must hear of. */
+/** Outages shorter than this, such as a busy server or a quick restart, are not reported. */
 const QUIET_MS = 500;
 const PAUSE_MS_MAX = 1000;
 
@@ -20,20 +20,20 @@ export class OutageNotice {
   readonly #self: ProgramProcess;
   readonly #retryMs: number;
   readonly #progress: ProgressLine | null;
-  /** Monotonic; null: the server answers. */
+  /** The monotonic time at which the outage began, or null if there is none. */
   #sinceMs: number | null = null;
-  #isTold = false;
-  /** Whatever it said. */
-  #hasAnswered = false;
+  #isReported = false;
+  /** Whether any response has arrived, regardless of its status. */
+  #hasResponded = false;
 
-  /** `progress`: a line that gives way. */
+  /** `progress` is cleared before a notice is printed. */
   constructor(self: ProgramProcess, retryMs: number, progress: ProgressLine | null = null) {
     this.#self = self;
     this.#retryMs = retryMs;
     this.#progress = progress;
   }
 
-  /** Bounds of one outage: its time, not the number of attempts. */
+  /** Retries are limited by the duration of an outage, not by the number of attempts. */
   get retry(): RetryOptions {
     return {
       attemptsMax: this.#retryMs === 0 ? 1 : OFFSET_MAX,
@@ -43,32 +43,32 @@ export class OutageNotice {
     };
   }
 
-  /** The network, which is watched for the first answer behind an outage. */
+  /** Wraps `fetch` to detect the first successful response after an outage. */
   readonly fetch: Fetch = async (url, init) => {
     const response = await globalSeams.fetch(url, init);
-    this.#hasAnswered = true;
-    if (response.ok) this.#answered();
+    this.#hasResponded = true;
+    if (response.ok) this.#recovered();
     return response;
   };
 
   #failed(error: unknown): void {
-    if (!this.#hasAnswered) throw error;
+    if (!this.#hasResponded) throw error;
     const nowMs = this.#self.clock.monotonicMs();
     this.#sinceMs ??= nowMs;
-    if (this.#isTold || nowMs - this.#sinceMs < QUIET_MS) return;
-    this.#isTold = true;
-    this.#say(`${describeFailure(error)}; trying again for up to ${this.#retryMs / 1000} s`);
+    if (this.#isReported || nowMs - this.#sinceMs < QUIET_MS) return;
+    this.#isReported = true;
+    this.#print(`${describeError(error)}; retrying for up to ${this.#retryMs / 1000} s`);
   }
 
-  #answered(): void {
-    if (this.#isTold && this.#sinceMs !== null) {
-      this.#say(`the server answers again after ${((this.#self.clock.monotonicMs() - this.#sinceMs) / 1000).toFixed(1)} s`);
+  #recovered(): void {
+    if (this.#isReported && this.#sinceMs !== null) {
+      this.#print(`the server is back after ${((this.#self.clock.monotonicMs() - this.#sinceMs) / 1000).toFixed(1)} s`);
     }
     this.#sinceMs = null;
-    this.#isTold = false;
+    this.#isReported = false;
   }
 
-  #say(text: string): void {
+  #print(text: string): void {
     this.#progress?.clear();
     this.#self.errors.write(`pico: ${toPlainLine(text)}\n`);
   }

@@ -1,4 +1,4 @@
-/** The verbs over the Pico protocol. */
+/** `StreamClient` over the Pico protocol. */
 
 import { pathOf, queryOf } from "../../client/core/stream-path.ts";
 import { isJsonType } from "../../client/durable-streams/page.ts";
@@ -10,28 +10,28 @@ import type { PicoPage } from "../../client/pico/page.ts";
 import type { PicoStream } from "../../client/pico/stream.ts";
 import { MIB, OFFSET_MAX } from "../../lib/limits.ts";
 import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
-import { type GivenText, refuseValue } from "../framework/flag-values.ts";
+import { invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import { encodeRecordLines } from "./record-lines.ts";
-import type { LineOptions, LineTarget, StreamClient, StreamFacts } from "./stream-client.ts";
+import type { LineOptions, LineTarget, StreamClient, StreamInfo } from "./stream-client.ts";
 
-/** Size of one page that is read. */
+/** The page size of reads. */
 const CLI_PAGE_BYTES = 1 * MIB;
-/** Lines that an append holds: a few requests, so that one can fill while another is under way. */
+/** The size of the append queue: a few requests, so that one can fill while another is in flight. */
 export const CLI_QUEUE_BYTES = 4 * MIB;
 
 export class PicoStreamClient implements StreamClient {
-  /** Asked once. */
+  /** Does not retry. */
   readonly #stream: PicoStream;
-  /** Asked again and again, within the bounds of the notice: reads, and what an append or a tail asks first. */
-  readonly #patient: PicoStream;
-  /** Retries as `#patient` does. */
+  /** Retries within the limits of the outage notice. Used for reads and appends, and for the first request of a tail. */
+  readonly #retrying: PicoStream;
+  /** Retries as `#retrying` does. */
   readonly #transport: Transport;
 
   constructor(settings: ClientSettings, name: string, notice: OutageNotice | null) {
     this.#stream = new PicoClient(toClientOptions(settings)).stream(name);
-    this.#patient = notice === null ? this.#stream : new PicoClient(toClientOptions(settings, notice)).stream(name);
+    this.#retrying = notice === null ? this.#stream : new PicoClient(toClientOptions(settings, notice)).stream(name);
     this.#transport = new Transport(toClientOptions(settings, notice), picoError);
   }
 
@@ -40,7 +40,7 @@ export class PicoStreamClient implements StreamClient {
     return (await this.#stream.create({ contentType, ...ttl })).isNew;
   }
 
-  async head(): Promise<StreamFacts> {
+  async head(): Promise<StreamInfo> {
     const { start, tail, isClosed, contentType } = await this.#stream.head();
     return { start: String(start), next: String(tail), isClosed, contentType };
   }
@@ -57,24 +57,24 @@ export class PicoStreamClient implements StreamClient {
     return (await this.#stream.trim(seq)).start;
   }
 
-  async *read(from: GivenText | null): AsyncIterable<Uint8Array> {
+  async *read(from: RawValue | null): AsyncIterable<Uint8Array> {
     const bytesMax = CLI_PAGE_BYTES;
-    const first = await this.#patient.read({ from: from === null ? "start" : parseSeq(from), bytesMax });
+    const first = await this.#retrying.read({ from: from === null ? "start" : parseSeq(from), bytesMax });
     yield encodePage(first);
     if (first.isUpToDate || first.isEnd) return;
     const { next, streamTag } = first;
-    for await (const page of this.#patient.follow({ from: next, streamTag, live: "off", bytesMax })) yield encodePage(page);
+    for await (const page of this.#retrying.follow({ from: next, streamTag, live: "off", bytesMax })) yield encodePage(page);
   }
 
   async *tail(isFollowing: boolean): AsyncIterable<Uint8Array> {
     const bytesMax = CLI_PAGE_BYTES;
-    let { tail: from } = await this.#patient.head();
+    let { tail: from } = await this.#retrying.head();
     if (isFollowing) {
-      for await (const page of this.#patient.follow({ from, bytesMax })) yield encodePage(page);
+      for await (const page of this.#retrying.follow({ from, bytesMax })) yield encodePage(page);
       return;
     }
     for (;;) {
-      const page = await this.#patient.read({ from, wait: true, bytesMax });
+      const page = await this.#retrying.read({ from, wait: true, bytesMax });
       yield encodePage(page);
       if (page.isUpToDate || page.isEnd || page.records.length === 0) return;
       from = page.next;
@@ -83,13 +83,13 @@ export class PicoStreamClient implements StreamClient {
 
   async openLines(options: LineOptions): Promise<LineTarget> {
     const isJson = isJsonType(await this.#readContentType(options.signal));
-    const producer = this.#patient.producer({
+    const producer = this.#retrying.producer({
       id: options.producerId,
       isShared: true,
       batchRecordsMax: options.batchRecordsMax,
       queueBytesMax: CLI_QUEUE_BYTES,
       signal: options.signal,
-      onBatch: ({ start, next }, count) => options.onTaken({ count, start, next: start === null ? null : String(next) }),
+      onBatch: ({ start, next }, count) => options.onAck({ count, start, next: start === null ? null : String(next) }),
     });
     return { producer, isJson };
   }
@@ -108,8 +108,8 @@ function encodePage({ records }: PicoPage): Uint8Array {
   return encodeRecordLines(records.map(({ seq, body }) => ({ position: seq, bytes: body })));
 }
 
-function parseSeq(given: GivenText): number {
+function parseSeq(given: RawValue): number {
   const seq = /^\d+$/.test(given.text) ? Number(given.text) : Number.NaN;
-  if (!(seq <= OFFSET_MAX)) throw refuseValue(given, `is no sequence: a whole number from 0 to ${OFFSET_MAX}`);
+  if (!(seq <= OFFSET_MAX)) throw invalidFlagValue(given, `is not a sequence number from 0 to ${OFFSET_MAX}`);
   return seq;
 }

@@ -4,7 +4,7 @@ import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 
 export interface PrintedRecord {
   readonly position: number | string;
-  /** Null: a tombstone, printed like an empty record. */
+  /** Null for a tombstone, which is printed like an empty record. */
   readonly bytes: Uint8Array | null;
 }
 

@@ -1,25 +1,25 @@
-/** One stream as the verbs of the command line use it: what they print, whichever protocol it comes over. */
-import type { GivenText } from "../framework/flag-values.ts";
+/** The stream operations that the CLI needs, independent of the protocol. */
+import type { RawValue } from "../framework/flag-values.ts";
 
 export interface StreamClient {
-  /** False: it existed, with equal settings. */
+  /** Returns false if the stream already existed with the same settings. */
   create(contentType: string, ttlSeconds: number | null): Promise<boolean>;
-  head(): Promise<StreamFacts>;
-  /** Position behind the last record. */
+  head(): Promise<StreamInfo>;
+  /** Returns the position after the last record. */
   close(): Promise<string>;
-  /** False: there was none. */
+  /** Returns false if the stream did not exist. */
   delete(): Promise<boolean>;
-  /** First position that is left. Throws where the protocol has no trim. */
+  /** Returns the first remaining position. Throws if the protocol does not support trimming. */
   trim(seq: number): Promise<number>;
-  /** Lines of the records up to the tail, a page at a time. Throws `settings` for a position that cannot be one. */
-  read(from: GivenText | null): AsyncIterable<Uint8Array>;
-  /** Lines of the records that come: until the stream ends, or of the first that come while the server waits. */
+  /** Yields formatted records up to the tail, one page at a time. Throws `settings` for an invalid position. */
+  read(from: RawValue | null): AsyncIterable<Uint8Array>;
+  /** Yields new records: until the stream ends if `isFollowing`, and otherwise the first to arrive during one long poll. */
   tail(isFollowing: boolean): AsyncIterable<Uint8Array>;
-  /** Looks for the stream; throws `not_found` where there is none. */
+  /** Opens the stream for appends. Throws `not_found` if it does not exist. */
   openLines(options: LineOptions): Promise<LineTarget>;
 }
 
-export interface StreamFacts {
+export interface StreamInfo {
   readonly start: string;
   readonly next: string;
   readonly isClosed: boolean;
@@ -27,21 +27,21 @@ export interface StreamFacts {
 }
 
 export interface LineOptions {
-  /** Null: the stream's own. */
+  /** Null means the stream's own type. */
   readonly contentType: string | null;
   readonly producerId: string;
-  /** Records of one request, at most. */
+  /** The maximum number of records per request. */
   readonly batchRecordsMax: number;
   readonly signal: AbortSignal;
-  readonly onTaken: (taken: TakenLines) => void;
+  readonly onAck: (acked: AckedLines) => void;
 }
 
-/** A request that the server took. */
-export interface TakenLines {
+/** A request that the server acknowledged. */
+export interface AckedLines {
   readonly count: number;
-  /** Position of its first record; null where the protocol, or the answer to a repeat, does not tell. */
+  /** The position of the first record, or null if the protocol or the ack of a duplicate does not report it. */
   readonly start: number | null;
-  /** Position behind its last record; null where the answer to a repeat does not tell. */
+  /** The position after the last record, or null if the ack of a duplicate does not report it. */
   readonly next: string | null;
 }
 
@@ -53,7 +53,7 @@ export interface LineTarget {
 }
 
 export interface LineProducer {
-  /** Takes a copy of a line; resolves when it has room. */
+  /** Copies the line into the queue. Resolves once the queue has space for it. */
   write(line: Uint8Array): Promise<void>;
   /** Resolves when everything written is durable. */
   flush(): Promise<void>;

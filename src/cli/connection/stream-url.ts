@@ -1,5 +1,5 @@
-/** Rejects a URL given in place of a stream name. With a slash in front it would be a valid name, of a stream that nobody meant. */
-import { type GivenText, refuseAddress } from "../framework/flag-values.ts";
+/** Rejects a URL given instead of a stream name. With a leading slash added it would be a valid name, but not the intended one. */
+import { invalidFlagAddress, type RawValue } from "../framework/flag-values.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
 
 const SCHEME = /^https?:\/\//i;
@@ -8,14 +8,14 @@ const BARE_ADDRESS = /^(?:(?:localhost|\d+\.\d+\.\d+\.\d+|\[[\da-f:.]+\]):\d+|[\
 const DURABLE_STREAMS_PORT = "4438";
 
 /** Throws `settings`, naming the stream that was meant. `listener` is the kind of listener that the command calls. */
-export function rejectStreamUrl(given: GivenText, listener: "stream" | "admin"): void {
+export function rejectStreamUrl(given: RawValue, listener: "stream" | "admin"): void {
   const text = given.text.trim();
   if (!SCHEME.test(text) && !BARE_ADDRESS.test(text)) return;
   const url = URL.parse(SCHEME.test(text) ? text : `http://${text}`);
   const name = url === null || url.pathname === "/" ? "/NAME" : decodePath(url.pathname);
   const protocol = url?.port === DURABLE_STREAMS_PORT ? " --protocol ds" : "";
   const endpoint = url === null || listener === "admin" ? "" : `${protocol} --endpoint ${shellQuote(url.origin)}`;
-  throw refuseAddress(given, `is a URL, not a stream name; write ${shellQuote(name)}${endpoint}`);
+  throw invalidFlagAddress(given, `is a URL, not a stream name; write ${shellQuote(name)}${endpoint}`);
 }
 
 function decodePath(path: string): string {

@@ -1,15 +1,15 @@
-/** Commands below one word, `pico admin nodes`, with flags that all of them take before or behind themselves. */
+/** A command with subcommands, such as `pico admin`. Its flags are accepted before or after the subcommand. */
 import type { CommandDefinition } from "./command-definition.ts";
 import type { FlagDefinition } from "./flag-definition.ts";
 
 export interface CommandGroup {
   readonly name: string;
-  /** One line, in the list of commands. */
+  /** One line, shown in the command list. */
   readonly summary: string;
-  /** Paragraphs; the help breaks their lines itself. */
+  /** Paragraphs, which the help wraps. */
   readonly description: readonly string[];
-  /** Their variables stand for them too. */
+  /** Shared by all subcommands, as are their environment variables. */
   readonly flags: readonly FlagDefinition[];
-  /** As the help lists them. */
+  /** In help order. */
   readonly commands: readonly CommandDefinition[];
 }

@@ -1,37 +1,44 @@
-/** A flag as the command line accepts it and the help shows it. */
+/** A declarative flag: its syntax and its help. */
 import { Option } from "commander";
 import { variableOf } from "./flag-values.ts";
 
 export interface FlagDefinition {
-  /** `--node-id`. */
+  /** The long name, such as `--node-id`. */
   readonly flag: string;
-  /** One letter with its dash; absent where there is none. */
+  /** The short name, such as `-f`. */
   readonly short?: string;
-  /** Stands for the value in the help; `null` for a switch; `...` at its end allows several. `a|b`: one of these words. */
+  /** The placeholder for the value, or null for a switch. A trailing `...` allows several values, and `a|b` lists the choices. */
   readonly value: string | null;
   readonly help: string;
-  /** As the help shows it; null where there is none. */
+  /** The default as shown in the help, or null if there is none. */
   readonly defaultText: string | null;
-  /** Environment variables that stand for it, the first one wins; none where it is empty. @default the one named like the flag */
+  /** The environment variables that set the flag; the first one defined wins. @default the variable named after the flag */
   readonly variables?: readonly string[];
+  /** The heading that the help lists the flag under. @default "Options:" */
+  readonly group?: string;
 }
 
 export function defineFlag(flag: string, value: string | null, help: string, defaultValue: string | number | null): FlagDefinition {
   return { flag, value, help, defaultText: defaultValue === null ? null : String(defaultValue) };
 }
 
-/** A flag that only the command line sets: what is true of one call and not of all. */
+/** Defines a flag without an environment variable, for values that apply to a single invocation. */
 export function defineCallFlag(flag: string, value: string | null, help: string, defaultValue: string | number | null): FlagDefinition {
   return { ...defineFlag(flag, value, help, defaultValue), variables: [] };
+}
+
+/** Lists `flags` under `heading` in the help. */
+export function flagGroup(heading: string, flags: readonly FlagDefinition[]): readonly FlagDefinition[] {
+  return flags.map((flag) => ({ ...flag, group: heading }));
 }
 
 export function variablesOf({ flag, variables }: FlagDefinition): readonly string[] {
   return variables ?? [variableOf(flag)];
 }
 
-/** As commander takes it: values stay texts. */
+/** Converts a definition to a commander option. Values stay unparsed strings. */
 export function toOption(definition: FlagDefinition): Option {
-  const { flag, short, value, help, defaultText } = definition;
+  const { flag, short, value, help, defaultText, group } = definition;
   const variables = variablesOf(definition);
   const names = short === undefined ? flag : `${short}, ${flag}`;
   const notes = [
@@ -39,5 +46,6 @@ export function toOption(definition: FlagDefinition): Option {
     variables.length === 0 ? [] : [`env: ${variables.join(", then ")}`],
   ].flat();
   const note = notes.length === 0 ? "" : ` (${notes.join("; ")})`;
-  return new Option(`${names}${value === null ? "" : ` <${value}>`}`, `${help}${note}`);
+  const option = new Option(`${names}${value === null ? "" : ` <${value}>`}`, `${help}${note}`);
+  return group === undefined ? option : option.helpGroup(group);
 }

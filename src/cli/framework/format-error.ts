@@ -1,19 +1,19 @@
-/** What a person reads about a failure of the client: `<code> (<status>): <message> [next=<pos>]`, as far as it is known. */
+/** Formats errors for the user. A client error has the known parts of `<code> (<status>): <message> [next=<pos>]`. */
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { errnoOf } from "../../storage/file/errors.ts";
 import { toPlainLine } from "./terminal-text.ts";
 
-/** Nothing that a server said: no answer came, or none of the protocol. */
+/** Codes for a missing or unusable response, as opposed to an error that the server reported. */
 const TRANSPORT_CODES: readonly StreamErrorCode[] = ["transport", "redirect", "malformed_answer"];
 
-export function describeFailure(error: unknown): string {
+export function describeError(error: unknown): string {
   return isStreamError(error) ? describeStreamError(error) : messageOf(error);
 }
 
 function describeStreamError(error: StreamError): string {
   const { wireCode, status, facts, isOutcomeUnknown } = error;
-  // The runtime's own words about it are of no help.
+  // The runtime's message for a refused connection is unhelpful.
   const message = isRefusedConnection(error)
     ? error.message.replace(/: (ECONNREFUSED|Unable to connect|fetch failed).*$/s, ": connection refused")
     : (missingStream(error) ?? error.message);
@@ -22,36 +22,36 @@ function describeStreamError(error: StreamError): string {
   return [
     `${code}${status === null ? "" : ` (${status})`}: ${message}`,
     facts.attempts === undefined ? "" : ` (${facts.attempts} attempts)`,
-    retryAfterSeconds === 0 ? "" : `; ask again after ${retryAfterSeconds} s`,
+    retryAfterSeconds === 0 ? "" : `; retry after ${retryAfterSeconds} s`,
     facts.tail === undefined ? "" : ` [next=${facts.tail}]`,
-    isOutcomeUnknown && (wireCode !== null || error.code === "malformed_answer") ? "; whether it took effect is not known" : "",
+    isOutcomeUnknown && (wireCode !== null || error.code === "malformed_answer") ? "; it may have taken effect" : "",
   ].join("");
 }
 
-/** What the server says, and what to do; the answer to a `HEAD` has no body that could say it. */
+/** Returns the message and remedy for a missing stream, also for `HEAD`, whose response has no body to carry them. */
 function missingStream({ status, message }: StreamError): string | null {
-  const path = status === 404 ? /^(?:there is no stream (\S+)|HEAD (\S+): answered with 404)$/.exec(message) : null;
-  return path === null ? null : `there is no stream ${path[1] ?? path[2]}; pico create makes one`;
+  const path = status === 404 ? /^(?:there is no stream (\S+)|HEAD (\S+): failed with status 404)$/.exec(message) : null;
+  return path === null ? null : `there is no stream ${path[1] ?? path[2]}; create it with pico create`;
 }
 
-/** Nobody listens there. */
+/** Whether nothing is listening at the address. */
 export function isRefusedConnection({ code, cause }: StreamError): boolean {
   const causes = [cause, cause instanceof Error ? cause.cause : null].map(errnoOf);
   return code === "transport" && (causes.includes("ECONNREFUSED") || causes.includes("ConnectionRefused"));
 }
 
-/** A protocol has no such operation: exit code 1. */
+/** The error for an operation that the chosen protocol lacks. It exits with 1. */
 export function unsupported(message: string): PicoError {
   return new PicoError("bad_request", `unsupported: ${message}`, { what: "protocol" });
 }
 
-/** What a person reads about a failure: one line. */
-export function failureLine(error: unknown): string {
-  return `pico: ${toPlainLine(describeFailure(error))}${remedyOf(error)}`;
+/** Formats an error as one line for stderr. */
+export function formatError(error: unknown): string {
+  return `pico: ${toPlainLine(describeError(error))}${remedyOf(error)}`;
 }
 
-/** What to do where nobody listens; "" for any other failure. */
+/** Returns the advice for a refused connection, or "" for any other error. */
 export function remedyOf(error: unknown): string {
   const isRefused = isStreamError(error) && isRefusedConnection(error);
-  return isRefused ? "; start a server with pico serve, or name another one with --endpoint" : "";
+  return isRefused ? "; start a server with pico serve, or select another one with --endpoint" : "";
 }

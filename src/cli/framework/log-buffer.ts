@@ -1,11 +1,11 @@
 /**
- * Lines that a server says, for whoever reads its output. A log shipper that is stuck, or Ctrl-S on a terminal, stops
- * nothing: lines are written behind the back of whoever says them.
+ * Buffers a server's output and writes it in the background, so that a stalled log shipper or Ctrl-S on a terminal cannot block
+ * the node.
  *
- * - What comes while the reader stands still is kept up to a bound, and dropped beyond; `onLost` tells how many went, once
- *   lines are taken again.
- * - One write at a time, whatever the outputs: one that stands still keeps a thread of the runtime, which may have but two
- *   and needs them for files.
+ * - While the reader is stalled, lines are buffered up to a limit and then dropped. `onLost` reports how many were dropped once
+ *   writes succeed again.
+ * - Only one write is in flight across all outputs. A blocked write occupies a thread of the runtime's pool, which may have only
+ *   two and needs them for file I/O.
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
@@ -13,18 +13,18 @@ import { MIB } from "../../lib/limits.ts";
 import type { LogDestination } from "../../lib/telemetry/log.ts";
 import type { DataOutput } from "./program-process.ts";
 
-/** Characters of log that a server keeps while nobody reads them, and the time that the last ones have at its end. */
-export const LINE_QUEUE_LENGTH_MAX = 1 * MIB;
-export const LINE_QUEUE_LEAVE_MS = 1000;
+/** The buffer's capacity in characters, and how long to wait for it to flush at exit. */
+export const LOG_BUFFER_LENGTH_MAX = 1 * MIB;
+export const LOG_BUFFER_FLUSH_MS = 1000;
 
 interface Line {
   readonly output: DataOutput;
   readonly text: string;
 }
 
-export class LineQueue {
+export class LogBuffer {
   #waiting: Line[] = [];
-  /** Characters that wait or are being written. */
+  /** The number of characters that are queued or being written. */
   #length = 0;
   #lost = 0;
   #writing: Promise<void> | null = null;
@@ -34,27 +34,27 @@ export class LineQueue {
     private readonly onLost: (lines: number) => void,
   ) {}
 
-  /** Takes lines for `output`. */
+  /** Returns a destination that buffers lines for `output`. */
   to(output: DataOutput): LogDestination {
     return { write: (text) => this.#add({ output, text }) };
   }
 
-  /** Resolves when all is written, or after a bounded time. */
+  /** Resolves when everything is written, or after a timeout. */
   async whenWritten(): Promise<void> {
-    if (this.#writing !== null) await settlesWithin(this.clock, this.#writing, LINE_QUEUE_LEAVE_MS);
+    if (this.#writing !== null) await settlesWithin(this.clock, this.#writing, LOG_BUFFER_FLUSH_MS);
   }
 
   /**
-   * For a process that must not go on: stops its thread for a bounded time, in which the system takes what waits. That goes beside
-   * the write under way, whose end cannot be seen from here.
+   * Flushes before a fatal exit: starts all queued writes, then blocks the thread for a fixed time to let them finish. They run
+   * concurrently with any write in flight, whose completion cannot be observed here.
    */
   writeLast(): void {
     while (this.#waiting.length > 0) void this.#writeNext();
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LINE_QUEUE_LEAVE_MS);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LOG_BUFFER_FLUSH_MS);
   }
 
   #add(line: Line): void {
-    if (this.#length > LINE_QUEUE_LENGTH_MAX) {
+    if (this.#length > LOG_BUFFER_LENGTH_MAX) {
       this.#lost += 1;
       return;
     }
@@ -68,20 +68,20 @@ export class LineQueue {
     this.#writing = null;
   }
 
-  /** All that waits for the output of the first line, up to one for another. */
+  /** Writes the consecutive lines at the head of the queue that share an output. */
   async #writeNext(): Promise<void> {
     const output = this.#waiting[0]?.output;
     const other = this.#waiting.findIndex((line) => line.output !== output);
     const lines = this.#waiting.splice(0, other < 0 ? this.#waiting.length : other);
     const text = lines.map((line) => line.text).join("");
-    const isTaken = await output?.write(utf8Encoder.encode(text)).then(
+    const isWritten = await output?.write(utf8Encoder.encode(text)).then(
       () => true,
-      // A closed pipe, or a full disk under the log.
+      // The pipe is closed, or the log's disk is full.
       () => false,
     );
     this.#length -= text.length;
     const lost = this.#lost;
-    this.#lost = isTaken === true ? 0 : lost + lines.length;
-    if (isTaken === true && lost > 0) this.onLost(lost);
+    this.#lost = isWritten === true ? 0 : lost + lines.length;
+    if (isWritten === true && lost > 0) this.onLost(lost);
   }
 }

@@ -1,4 +1,4 @@
-/** The process that the program runs in, as its commands see it. */
+/** The process interface that commands use, so that tests can replace it. */
 
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -6,30 +6,30 @@ import type { LogDestination } from "../../lib/telemetry/log.ts";
 import type { StartNode } from "../../node/node.ts";
 import type { Environment } from "./flag-values.ts";
 
-/** What the command touches of its process. */
+/** The part of the process that `pico serve` needs. */
 export interface ServeProcess {
   /** Writes one line to stdout. */
   print(line: string): void;
   /** Calls `listener` at each SIGINT and SIGTERM. */
   onStopSignal(listener: (signal: string) => void): void;
   /** Ends the process without waiting for anything. */
-  exitAtOnce(exitCode: number): void;
-  /** Monotonic time between signals, and the limit of a stop that comes during the start. */
+  exitImmediately(exitCode: number): void;
+  /** Times the gap between signals, and the deadline of a stop during startup. */
   readonly clock: Clock;
 }
 
-/** Standard output, for data: what a command gives, byte for byte. */
+/** Standard output, written byte for byte. */
 export interface DataOutput {
-  /** Resolves when whoever reads the output has taken the bytes, or the system holds them. Rejects with `OutputClosed`. */
+  /** Resolves once the reader or the operating system has accepted the bytes. Rejects with `OutputClosed`. */
   write(bytes: Uint8Array): Promise<void>;
 }
 
 /** Standard input. */
 export interface DataInput {
   readonly isTerminal: boolean;
-  /** Of a regular file; null where the end is not known. */
+  /** The size of the input if it is a regular file, and null otherwise. */
   readonly sizeBytes: number | null;
-  /** Fills the beginning of `buffer`; resolves with the count, 0 at the end. */
+  /** Reads into the start of `buffer`. Resolves with the number of bytes, or 0 at the end of the input. */
   read(buffer: Uint8Array): Promise<number>;
 }
 
@@ -46,7 +46,7 @@ export interface ProgramProcess extends ServeProcess {
   readonly startNode: StartNode;
 }
 
-/** Nobody reads the output any more, as behind `pico read /s | head -1`: the command has nothing left to do. */
+/** The reader closed the output, as in `pico read /s | head -1`, so the command has nothing left to do. */
 export class OutputClosed extends Error {
   override readonly name = "OutputClosed";
 }

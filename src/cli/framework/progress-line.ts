@@ -1,4 +1,4 @@
-/** What a command is at, on one line of the terminal that is written over; nothing where stderr is no terminal. */
+/** A progress line that is redrawn in place. Prints nothing if stderr is not a terminal. */
 import type { Clock } from "../../lib/clock.ts";
 import type { LogDestination } from "../../lib/telemetry/log.ts";
 
@@ -9,7 +9,7 @@ export interface ProgressProcess {
 }
 
 const PROGRESS_INTERVAL_MS = 100;
-/** Back to the start of the line, and empty it. */
+/** Moves the cursor to the start of the line and erases it. */
 const CLEAR_LINE = "\r\u001b[K";
 
 export class ProgressLine {
@@ -21,7 +21,7 @@ export class ProgressLine {
     this.#self = self;
   }
 
-  /** Shows what `text` gives, unless the line is too young. */
+  /** Redraws the line with the result of `text`, at most once per `PROGRESS_INTERVAL_MS`. */
   show(text: () => string): void {
     const nowMs = this.#self.clock.monotonicMs();
     if (!this.#self.isErrorsTerminal || nowMs - this.#shownAtMs < PROGRESS_INTERVAL_MS) return;

@@ -1,13 +1,13 @@
-/** Standard input and output as data, one piece at a time: the other side sets the pace, and no more than one piece is held. */
+/** Standard input and output as byte streams with backpressure. At most one chunk is held in memory. */
 import fs from "node:fs";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { errnoOf } from "../../storage/file/errors.ts";
 import { type DataInput, type DataOutput, OutputClosed } from "./program-process.ts";
 
-/** A descriptor that somebody else made non-blocking is asked again after this, and ever later while nobody takes anything. */
-const AGAIN_MS = 2;
-const AGAIN_MS_MAX = 100;
+/** The retry delay after EAGAIN, if another process made the descriptor non-blocking. Writes back off up to the maximum. */
+const RETRY_MS = 2;
+const RETRY_MS_MAX = 100;
 
 export function standardInput(fileDescriptor: number, isTerminal: boolean, clock: Clock): DataInput {
   return {
@@ -20,11 +20,11 @@ export function standardInput(fileDescriptor: number, isTerminal: boolean, clock
         try {
           return await readSome(fileDescriptor, buffer);
         } catch (error) {
-          // Windows tells the end of a pipe so.
+          // Windows reports the end of a pipe this way.
           if (errnoOf(error) === "EOF") return 0;
-          if (errnoOf(error) !== "EAGAIN") throw new Error(`the input cannot be read: ${messageOf(error)}`, { cause: error });
+          if (errnoOf(error) !== "EAGAIN") throw new Error(`failed to read the input: ${messageOf(error)}`, { cause: error });
         }
-        await sleep(clock, AGAIN_MS);
+        await sleep(clock, RETRY_MS);
       }
     },
   };
@@ -33,16 +33,16 @@ export function standardInput(fileDescriptor: number, isTerminal: boolean, clock
 export function standardOutput(fileDescriptor: number, clock: Clock): DataOutput {
   return {
     async write(bytes) {
-      let againMs = AGAIN_MS;
+      let retryMs = RETRY_MS;
       for (let at = 0; at < bytes.length; ) {
         try {
           at += await writeSome(fileDescriptor, bytes.subarray(at));
-          againMs = AGAIN_MS;
+          retryMs = RETRY_MS;
         } catch (error) {
-          if (errnoOf(error) === "EPIPE") throw new OutputClosed("nobody reads the output any more");
-          if (errnoOf(error) !== "EAGAIN") throw new Error(`the output cannot be written: ${messageOf(error)}`, { cause: error });
-          await sleep(clock, againMs);
-          againMs = Math.min(2 * againMs, AGAIN_MS_MAX);
+          if (errnoOf(error) === "EPIPE") throw new OutputClosed("the output was closed");
+          if (errnoOf(error) !== "EAGAIN") throw new Error(`failed to write the output: ${messageOf(error)}`, { cause: error });
+          await sleep(clock, retryMs);
+          retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
         }
       }
     },
@@ -54,7 +54,7 @@ function regularFileBytes(fileDescriptor: number): number | null {
     const stats = fs.fstatSync(fileDescriptor);
     return stats.isFile() ? stats.size : null;
   } catch {
-    // A closed input: its first read tells.
+    // The input is closed; the first read reports that.
     return null;
   }
 }

@@ -1,4 +1,4 @@
-/** Colour for people: on a terminal, unless `NO_COLOR` (no-color.org) says otherwise. */
+/** Terminal colours, used only on a terminal and unless `NO_COLOR` (no-color.org) is set. */
 import type { Environment } from "./flag-values.ts";
 
 const CODES = { bold: [1, 22], red: [31, 39], green: [32, 39], yellow: [33, 39] } as const;

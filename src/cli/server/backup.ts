@@ -1,7 +1,4 @@
-/**
- * `pico backup`: copies the state of a node into a folder while the node runs. What was copied goes to
- * stdout; on a terminal a line on stderr shows the progress.
- */
+/** `pico backup`: copies a running node's state to a directory. Prints a report on stdout, and progress on stderr if it is a terminal. */
 import { resolve } from "node:path";
 import { type BackupReport, backUp } from "../../backup/backup.ts";
 import type { StoredPlaces } from "../../config/settings.ts";
@@ -13,45 +10,47 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import type { FlagDefinition } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
-import { PLACE_FLAGS } from "./serve-flags.ts";
-import { readStoredPlaces } from "./serve-settings.ts";
+import { LOCATION_FLAGS } from "./serve-flags.ts";
+import { readStorageLocations } from "./serve-settings.ts";
 
 const TO_FLAG: FlagDefinition = {
   flag: "--to",
   value: "DIR",
-  help: "folder that the copy goes to: a new or an empty one",
+  help: "destination directory; must be new or empty",
   defaultText: null,
 };
 
 export const BACKUP_COMMAND: CommandDefinition = {
   name: "backup",
-  summary: "copy the state of a node while it runs",
+  summary: "back up a running node to a directory",
   description: [
-    "Reads the files of the node, which is not asked; run it as the same user, with the flags of places that the node was started with. " +
-      "The copy has everything that was acknowledged before the command began, whether uploaded or only in the write-ahead log, " +
-      "as after a power cut at that moment. Of what comes meanwhile some may be in it.",
-    "However long it takes, nothing has to be held back: what the node removes or uploads meanwhile is looked up again, and copied from where it is then. " +
-      "A node that writes faster than it is copied makes it give up; then run it behind pico admin gc hold, and end with pico admin gc release.",
-    "The folder becomes a data directory: the last line that is printed is the command that starts a node on it, which recovers as after a crash.",
+    "Reads the node's files directly, without contacting the node. Run it as the same user, with the same storage flags as pico " +
+      "serve. The backup contains every record acknowledged before the command began, whether uploaded or still in the write-ahead " +
+      "log, as if the power had failed at that moment. It may also contain some later records.",
+    "The node can keep working: data that it uploads or deletes during the backup is copied from its new location. If the node writes " +
+      "faster than the backup can copy, the backup fails. In that case, run pico admin gc hold before it and pico admin gc release " +
+      "after it.",
+    "The backup is a data directory. The last line of output is the command that starts a node on it; that node recovers as it would " +
+      "after a crash.",
   ],
   operands: [],
-  flags: [TO_FLAG, ...PLACE_FLAGS],
+  flags: [TO_FLAG, ...LOCATION_FLAGS],
   isClient: false,
-  examples: [{ line: "pico backup --data-dir ./data --to ./backup-monday", does: "copy the node of ./data" }],
+  examples: [{ line: "pico backup --data-dir ./data --to ./backup-monday", description: "back up the node that uses ./data" }],
   run: backup,
 };
 
-/** Throws `settings`, and what `backUp` throws. */
+/** Throws `settings`, and any error of `backUp`. */
 async function backup({ values, self }: CommandCall): Promise<number> {
   const given = values.text("--to");
-  if (given === null) throw new PicoError("settings", "--to is missing; name the folder that the copy goes to", { flag: "--to" });
+  if (given === null) throw new PicoError("settings", "--to is required; pass the destination directory", { flag: "--to" });
   const target = resolve(self.workingDirectory, given.text);
-  const places = readStoredPlaces(values, self.workingDirectory);
+  const locations = readStorageLocations(values, self.workingDirectory);
   const log = createLogger({ level: "warn", format: self.isErrorsTerminal ? "text" : "json", destination: self.errors, clock: self.clock });
   const progress = new ProgressLine(self);
   try {
     const report = await backUp({
-      places,
+      places: locations,
       target,
       clock: self.clock,
       random: self.random,
@@ -59,7 +58,7 @@ async function backup({ values, self }: CommandCall): Promise<number> {
       onProgress: ({ step, done, total }) => progress.show(() => `copying ${step}${total > 0 ? `: ${done} of ${total}` : ""}`),
     });
     progress.clear();
-    const text = describe(report, places, target).join("\n");
+    const text = describe(report, locations, target).join("\n");
     await self.output.write(toOutputLines(utf8Encoder.encode(`${text}\n`), self.isOutputTerminal));
     return 0;
   } finally {
@@ -67,15 +66,15 @@ async function backup({ values, self }: CommandCall): Promise<number> {
   }
 }
 
-function describe(report: BackupReport, places: StoredPlaces, target: string): string[] {
+function describe(report: BackupReport, locations: StoredPlaces, target: string): string[] {
   const { nodeId, streams, objects, objectBytes, segments, segmentBytes, appliedIndex, stateHash } = report;
   const node = nodeId === 1 ? "" : ` --node-id ${nodeId}`;
-  const cluster = places.clusterId === "picomq" ? "" : ` --cluster-id ${places.clusterId}`;
+  const cluster = locations.clusterId === "picomq" ? "" : ` --cluster-id ${locations.clusterId}`;
   return [
     `backed up to ${target}`,
     `metadata: ${formatCount(streams, "stream")}, at index ${appliedIndex}, state hash ${stateHash}`,
     `records: ${formatCount(objects, "data object")} (${formatBytes(objectBytes)}), ${formatCount(segments, "WAL segment")} (${formatBytes(segmentBytes)})`,
-    "everything acknowledged before the command began is in it",
+    "the backup contains everything acknowledged before the command started",
     `start a node on it: pico serve --data-dir ${target}${node}${cluster}`,
   ];
 }

@@ -1,10 +1,9 @@
-/** `pico doctor`: what may keep a node from starting or running well, a line a finding. */
+/** `pico doctor`: checks for problems that would keep a node from starting or running well, and prints one line per finding. */
 
 import { examine } from "../../doctor/doctor.ts";
 import type { Finding } from "../../doctor/finding.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { PROTOCOL_FLAG } from "../connection/client-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { hasColors, paint } from "../framework/terminal-colors.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";
@@ -16,18 +15,20 @@ const WHAT_WIDTH = 20;
 
 export const DOCTOR_COMMAND: CommandDefinition = {
   name: "doctor",
-  summary: "look for what keeps a node from running well",
+  summary: "check that a node can run here",
   description: [
-    "Give it the flags, and the environment, of pico serve. It looks at folders, free space, file systems, the lock of a running node, buckets, the database with its snapshot and command log, " +
-      "the ports of the listeners, the limit of open files and the clock. It changes nothing (in a bucket it creates and deletes one small object), and may be run beside a running node, as the same user.",
-    "Prints ok, warn or fail, what was looked at, and how it is; where it is not well, what to do. A line on stderr sums up. The exit code is 1 if something fails.",
+    "Pass the same flags and environment as to pico serve. Checks directories, free space, file systems, the node lock, buckets, the " +
+      "database with its snapshot and command log, listener ports, the open file limit and the clock. It changes nothing, apart from " +
+      "creating and deleting one small object in a bucket. You can run it while the node is running, as the same user.",
+    "Prints one line per check: ok, warn or fail, the name of the check, the result, and a remedy for any problem. A summary goes to " +
+      "stderr. Exits with 1 if a check fails.",
   ],
   operands: [],
-  flags: [...SERVE_FLAGS, PROTOCOL_FLAG],
+  flags: SERVE_FLAGS,
   isClient: false,
   examples: [
-    { line: "pico doctor", does: "before, or while, pico serve runs in this folder" },
-    { line: "pico doctor --data-dir /var/lib/pico --listen 127.0.0.1:8080", does: "with the flags that the node gets" },
+    { line: "pico doctor", description: "check the default configuration" },
+    { line: "pico doctor --data-dir /var/lib/pico --listen 127.0.0.1:8080", description: "check a node that runs with these flags" },
   ],
   async run({ values, self }) {
     const settings = readServeSettings(values, self.workingDirectory);
@@ -37,12 +38,12 @@ export const DOCTOR_COMMAND: CommandDefinition = {
       counts[finding.level] += 1;
       await self.output.write(utf8Encoder.encode(lineOf(finding, isColored)));
     }
-    self.errors.write(`${verdictOf(counts)}\n`);
+    self.errors.write(`${summarize(counts)}\n`);
     return counts.fail > 0 ? 1 : 0;
   },
 };
 
-function verdictOf({ warn, fail }: Readonly<Record<Finding["level"], number>>): string {
+function summarize({ warn, fail }: Readonly<Record<Finding["level"], number>>): string {
   const warnings = warn === 0 ? "" : `, ${formatCount(warn, "warning")}`;
   return fail === 0 ? `pico serve can run here${warnings}` : `${formatCount(fail, "failure")}${warnings}: pico serve cannot run well here`;
 }

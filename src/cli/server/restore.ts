@@ -1,7 +1,4 @@
-/**
- * `pico restore`: builds the database of a node from its bucket alone. The report goes to stdout; on a terminal a line on
- * stderr shows the progress.
- */
+/** `pico restore`: rebuilds a node's database from its bucket. Prints a report on stdout, and progress on stderr if it is a terminal. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { createLogger } from "../../lib/telemetry/log.ts";
@@ -12,44 +9,51 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
-import { NODE_ID_FLAG, PLACE_FLAGS } from "./serve-flags.ts";
-import { readNodeId, readStoredPlaces } from "./serve-settings.ts";
+import { LOCATION_FLAGS, NODE_ID_FLAG } from "./serve-flags.ts";
+import { readNodeId, readStorageLocations } from "./serve-settings.ts";
 
 export const RESTORE_COMMAND: CommandDefinition = {
   name: "restore",
-  summary: "build the database of a node from its bucket alone",
+  summary: "rebuild a node's database from its bucket",
   description: [
-    "For a node whose SQLite file is lost, with the machine or without it. Takes the newest snapshot and the command log behind it from the mirror that the node kept in its bucket " +
-      "(on by itself with s3:// and SQLite, else with pico serve --mirror on), checks them, compares them with what the store holds, and writes a new database. " +
-      "pico serve with the same flags then starts a node on it, which replays the write-ahead log.",
-    "Stop the old node first, if it may still run somewhere. What it acknowledges after the new node's start is refused, and it stops.",
-    "Lost are the commands of the last moments, at most a few seconds: streams created then are missing with their records (of those with records the report tells the ids; nothing in the bucket has their names), streams deleted then are back. Records of all other streams are there as far as they were acknowledged.",
-    "A database that is there already is never replaced. If something is missing in the bucket nothing is restored and the exit code is 1, unless --force is given.",
+    "Use this if a node's SQLite file is lost. Reads the newest snapshot and the command log after it from the mirror in the node's " +
+      "bucket, verifies them against the object store, and writes a new database. Then run pico serve with the same flags, which " +
+      "replays the write-ahead log. The mirror is on by default with s3:// storage and SQLite; otherwise it requires pico serve " +
+      "--mirror on.",
+    "Stop the old node first if it may still be running. Once the new node starts, the old one's writes are rejected and it stops.",
+    "The last few seconds of metadata changes may be lost. Streams created in that time are missing, along with their records; the " +
+      "report gives the ids of those that had records, but the bucket does not have their names. Streams deleted in that time reappear. " +
+      "All other streams keep every acknowledged record.",
+    "An existing database is never replaced. If data is missing from the bucket, the command restores nothing and exits with 1, " +
+      "unless you pass --force.",
   ],
   operands: [],
   flags: [
     NODE_ID_FLAG,
-    ...PLACE_FLAGS,
-    defineCallFlag("--force", null, "restore what there is, although something is missing for good", null),
+    ...LOCATION_FLAGS,
+    defineCallFlag("--force", null, "restore what is available, even if some data is permanently missing", null),
     defineCallFlag("--json", null, "print the report as JSON", null),
   ],
   isClient: false,
   examples: [
-    { line: "pico restore --storage 's3://bucket'", does: "make ./data/meta.db from the bucket" },
-    { line: "pico restore --storage 's3://bucket' --data-dir /var/lib/pico --json", does: "the same at another place, for a program" },
+    { line: "pico restore --storage 's3://bucket'", description: "rebuild ./data/meta.db from the bucket" },
+    {
+      line: "pico restore --storage 's3://bucket' --data-dir /var/lib/pico --json",
+      description: "restore to another directory, and print JSON",
+    },
   ],
   run: restore,
 };
 
-/** Throws `settings`, and what `restoreNode` throws. */
+/** Throws `settings`, and any error of `restoreNode`. */
 async function restore({ values, self }: CommandCall): Promise<number> {
   const nodeId = readNodeId(values);
-  const places = readStoredPlaces(values, self.workingDirectory);
+  const locations = readStorageLocations(values, self.workingDirectory);
   const log = createLogger({ level: "warn", format: self.isErrorsTerminal ? "text" : "json", destination: self.errors, clock: self.clock });
   const progress = new ProgressLine(self);
   try {
     const report = await restoreNode({
-      places,
+      places: locations,
       nodeId,
       isForced: values.isOn("--force"),
       clock: self.clock,
@@ -83,33 +87,33 @@ function describeProgress({ step, done }: RestoreProgress): string {
 
 export function describeReport(report: RestoreReport): readonly string[] {
   const { snapshotIndex, mirroredIndex, mirroredAtMs, stateHash, streams, objects, walSegments, walBytes } = report;
-  const from = snapshotIndex === 0 ? "the log from its start" : `the snapshot at ${snapshotIndex} and the log behind it`;
+  const from = snapshotIndex === 0 ? "the log from its start" : `the snapshot at ${snapshotIndex} and the log after it`;
   return [
     `restored up to command ${mirroredIndex} of ${new Date(mirroredAtMs).toISOString()}, state hash ${stateHash}, from ${from}`,
     `${formatCount(streams, "stream")}, ${formatCount(objects, "data object")}`,
-    `to replay at the start: ${formatCount(walSegments, "WAL segment")} (${formatBytes(walBytes)})`,
-    ...report.takenBack.map((name) => `taken back with its WAL: registration ${name}`),
+    `to replay at startup: ${formatCount(walSegments, "WAL segment")} (${formatBytes(walBytes)})`,
+    ...report.takenBack.map((name) => `reinstated with its WAL: registration ${name}`),
     ...describeLost(report),
     ...(report.orphanCount === 0
       ? []
       : [
-          `in the store and not known: ${formatCount(report.orphanCount, "object")} (${formatBytes(report.orphanBytes)}); pico admin scrub tells more`,
+          `in the store but not in the metadata: ${formatCount(report.orphanCount, "object")} (${formatBytes(report.orphanBytes)}); run pico admin scrub for details`,
         ]),
-    ...report.problems.map((problem) => `passed over: ${problem}`),
+    ...report.problems.map((problem) => `skipped: ${problem}`),
     "start the node with the same flags: pico serve",
   ];
 }
 
-/** The WAL and data objects know streams by their ids. A name is in the command that created the stream, and nowhere else. */
+/** Lost streams are listed by id, because a name is stored only in the command that created the stream. */
 function describeLost({ lostStreams, lostStreamCount }: RestoreReport): readonly string[] {
   if (lostStreamCount === 0) {
-    return ["no record in the WAL is of a stream that is missing; one created after that command that had no record left no trace"];
+    return ["no WAL record belongs to a missing stream; empty streams created after that command cannot be detected"];
   }
   const more = lostStreamCount - lostStreams.length;
   return [
     `missing, created after that command, with records in the WAL: ${formatCount(lostStreamCount, "stream")}`,
     ...lostStreams.map(({ streamId, records }) => `  stream id ${streamId}: ${formatCount(records, "record")}`),
     ...(more > 0 ? [`  and ${more} more`] : []),
-    "their names cannot be told, they were in the lost commands only; one whose create was never answered counts too, one that had no record left no trace",
+    "their names were only in the lost commands; the count includes streams whose creation was never acknowledged, but not empty streams",
   ];
 }

@@ -1,9 +1,8 @@
-/** `pico serve`: runs a node until it is told to stop. */
+/** `pico serve`: runs a node until it receives a stop signal. */
 
 import type { Settings } from "../../config/settings.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { createLogger } from "../../lib/telemetry/log.ts";
-import { PROTOCOL_FLAG } from "../connection/client-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { serve } from "./serve.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";
@@ -12,35 +11,39 @@ import { readServeSettings } from "./serve-settings.ts";
 export const SERVE_COMMAND: CommandDefinition = {
   name: "serve",
   summary: "run a node",
-  description: ["Says on stdout where it listens. SIGINT or SIGTERM stops it gracefully, a second one at once. Its log goes to stderr."],
+  description: [
+    "Prints its listen addresses on stdout and logs to stderr. SIGINT or SIGTERM stops it gracefully; a second signal stops it " +
+      "immediately.",
+  ],
   operands: [],
-  flags: [...SERVE_FLAGS, PROTOCOL_FLAG],
+  flags: SERVE_FLAGS,
   isClient: false,
   examples: [
-    { line: "pico serve", does: "a node of this machine, with its state in ./data" },
-    { line: "pico serve --data-dir /var/lib/pico --listen 127.0.0.1:8080", does: "another place, another port" },
+    { line: "pico serve", description: "run a local node that stores its data in ./data" },
+    { line: "pico serve --data-dir /var/lib/pico --listen 127.0.0.1:8080", description: "use another directory and port" },
+    { line: "pico serve --storage s3://my-bucket/pico", description: "store records in S3" },
   ],
   run({ values, self }) {
     const settings = readServeSettings(values, self.workingDirectory);
     const format = settings.logFormat ?? (self.isErrorsTerminal ? "text" : "json");
     const log = createLogger({ level: settings.logLevel, format, destination: self.errors, clock: self.clock });
     return serve(settings, log, self.startNode, self).catch((error: unknown) => {
-      throw lockedWal(settings, error) ?? unusablePlace(error) ?? error;
+      throw lockedWal(settings, error) ?? withDoctorHint(error) ?? error;
     });
   },
 };
 
-/** The file system's own words say what it refused, and not what to do. */
-function unusablePlace(error: unknown): PicoError | null {
+/** Adds a remedy to storage errors, which only say what failed. Returns null for any other error. */
+function withDoctorHint(error: unknown): PicoError | null {
   if (!isPicoError(error, "storage_failed")) return null;
-  const remedy = "pico doctor with the same flags looks at each place, and says what to do";
+  const remedy = "run pico doctor with the same flags to find the cause";
   return new PicoError("storage_failed", `${error.message}; ${remedy}`, error.facts, error);
 }
 
-/** The lock of a folder knows no flags; null for any other error. */
+/** Rewrites a WAL lock error in terms of flags, which the lock does not know. Returns null for any other error. */
 function lockedWal({ wal }: Settings, error: unknown): PicoError | null {
   if (wal.kind !== "local" || !isPicoError(error, "locked") || !String(error.facts.path).startsWith(wal.directory)) return null;
-  const who = error.facts.holder === null ? "another process" : `process ${error.facts.holder}`;
-  const remedy = "stop it, or name another place with --data-dir; a second node of its cluster needs its own --wal and --node-id";
-  return new PicoError("locked", `${who} has its write-ahead log in ${wal.directory}; ${remedy}`, error.facts, error);
+  const holder = error.facts.holder === null ? "another process" : `process ${error.facts.holder}`;
+  const remedy = "stop it, or choose another --data-dir; a second node in the same cluster needs its own --wal and --node-id";
+  return new PicoError("locked", `${holder} is using the write-ahead log in ${wal.directory}; ${remedy}`, error.facts, error);
 }

@@ -1,6 +1,6 @@
 /**
- * The flags of `pico serve`: what the command line accepts and what the help says. Each has a variable of the same
- * name (`--node-id`, `PICO_NODE_ID`). `serve-settings.ts` gives the texts their meaning.
+ * The flags of `pico serve` and their help. Each has an environment variable of the same name (`--node-id`, `PICO_NODE_ID`).
+ * `serve-settings.ts` parses their values.
  */
 
 import {
@@ -18,103 +18,139 @@ import {
   REQUEST_BYTES_DEFAULT,
   SSE_SECONDS_DEFAULT,
 } from "../../lib/limits.ts";
-import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
+import { PROTOCOL_FLAG } from "../connection/client-flags.ts";
+import { defineFlag, type FlagDefinition, flagGroup } from "../framework/flag-definition.ts";
 
-/** Where a node keeps its state; `pico backup`, `pico restore` and `pico doctor` take them too. */
-export const PLACE_FLAGS: readonly FlagDefinition[] = [
-  defineFlag("--cluster-id", "NAME", "name of the cluster, first part of all keys in the store", "picomq"),
-  defineFlag(
-    "--data-dir",
-    "DIR",
-    "folder of metadata, objects and WAL where --meta-url, --storage and --wal do not say otherwise",
-    "./data",
-  ),
+const DATA_DIR_FLAG = defineFlag("--data-dir", "DIR", "directory for metadata, data objects and the write-ahead log (WAL)", "./data");
+
+const BACKEND_FLAGS: readonly FlagDefinition[] = [
+  defineFlag("--storage", "URI", "object store: s3://BUCKET/PREFIX, ID@file://DIR or ID@mem://LABEL", "-2@file://DATA-DIR/objects"),
   defineFlag(
     "--meta-url",
     "URL",
-    "metadata: sqlite:PATH, sqlite::memory: or postgres://USER:PASSWORD@HOST/DATABASE",
+    "metadata database: sqlite:PATH, sqlite::memory: or postgres://USER:PASSWORD@HOST/DATABASE",
     "sqlite:DATA-DIR/meta.db",
   ),
-  defineFlag("--storage", "URI", "objects: s3://BUCKET/PREFIX, ID@file://DIR or ID@mem://LABEL", "-2@file://DATA-DIR/objects"),
   defineFlag(
     "--wal",
     "URI",
     "write-ahead log: ID@file://DIR, s3://BUCKET/PREFIX, postgres://… or ID@mem://LABEL",
-    "the folder wal beside the storage, or the storage's bucket",
+    "a wal directory next to --storage, or the same bucket",
   ),
+  defineFlag("--cluster-id", "NAME", "cluster name, used as the prefix of all object keys", "picomq"),
 ];
+
+/** The locations of a node's state. `pico backup` and `pico restore` take these flags too. */
+export const LOCATION_FLAGS: readonly FlagDefinition[] = [DATA_DIR_FLAG, ...BACKEND_FLAGS];
 
 export const NODE_ID_FLAG: FlagDefinition = defineFlag(
   "--node-id",
   "NUMBER",
-  "id of this node, unique in the cluster and the same after a restart",
+  "id of this node; must be unique in the cluster and stable across restarts",
   1,
 );
 
+/** In help order. The common flags have no group, so they come first, under "Options:". */
 export const SERVE_FLAGS: readonly FlagDefinition[] = [
-  NODE_ID_FLAG,
-  defineFlag("--node-epoch", "NUMBER", "number of this life of the node, higher than all before", "time in ms"),
-  defineFlag("--slots", "NUMBER", "capacity weight of this node; streams are shared out by it, 0 takes none", 1),
-  defineFlag(
-    "--failover-timeout-ms",
-    "MS",
-    "other nodes take over when this one's heartbeats stand still for so long",
-    FAILOVER_TIMEOUT_MS_DEFAULT,
-  ),
-  ...PLACE_FLAGS,
-
-  defineFlag(
-    "--mirror",
-    "WORD",
-    "copy the command log into --storage, for pico restore: auto, on or off",
-    "auto: on with s3:// and SQLite",
-  ),
-
-  defineFlag(
-    "--accept-missing",
-    null,
-    "start though the write-ahead log of a former life, the newest data objects, or the database's newest commands are gone: what was only there is lost",
-    null,
-  ),
-
-  defineFlag("--routing", "WORD", "requests for streams of other nodes: redirect, proxy (answer for them) or local (refuse)", "redirect"),
-
-  defineFlag("--listen", "HOST:PORT", "stream listener; port 0 takes any free one", "127.0.0.1:4437"),
-  defineFlag("--http-address", "URL", "address of --listen that clients are sent to", "http://LISTEN"),
-  defineFlag("--ds-listen", "HOST:PORT", "Durable Streams listener beside a Pico one", "127.0.0.1:4438"),
-  defineFlag("--ds-http-address", "URL", "address of --ds-listen that clients are sent to", "http://DS-LISTEN"),
-  defineFlag("--no-ds", null, "no Durable Streams listener", null),
-  defineFlag("--admin-listen", "HOST:PORT", "listener for operators", "127.0.0.1:9090"),
-  defineFlag("--no-admin", null, "no listener for operators", null),
-  defineFlag("--insecure-allow-remote", null, "allow listeners that other machines reach, without authentication", null),
-  defineFlag("--cors-origin", "ORIGIN...", "origins of web pages that may use the stream listeners, * for all", "loopback ones"),
-  defineFlag("--admin-cors-origin", "ORIGIN...", "the same for the admin listener", "loopback ones"),
-  defineFlag("--allowed-host", "HOST...", "host names that web pages may reach this node by", "loopback ones"),
-  defineFlag("--backlog", "NUMBER", "accepted but ignored: the system decides how many connections wait to be accepted", null),
-
-  defineFlag("--long-poll-timeout-sec", "SECONDS", "how long a long poll waits for data", LONG_POLL_SECONDS_DEFAULT),
-  defineFlag("--sse-max-duration-sec", "SECONDS", "how long an SSE response lasts before the client comes back", SSE_SECONDS_DEFAULT),
-  defineFlag(
-    "--max-chunk-size",
-    "BYTES",
-    "size of a read that names none, and of an SSE event; if not given, Durable Streams catch-up reads return 16 MiB",
-    PAGE_BYTES_DEFAULT,
-  ),
-  defineFlag("--max-request-size", "BYTES", "largest request body; 0 is the default", REQUEST_BYTES_DEFAULT),
-
-  defineFlag("--wal-cache-size", "BYTES", "memory for recent records", LOG_CACHE_BYTES_DEFAULT),
-  defineFlag("--block-cache-size", "BYTES", "memory for blocks of data objects", BLOCK_CACHE_BYTES_DEFAULT),
-  defineFlag("--wal-upload-threshold", "BYTES", "upload the WAL at this size, at most 2/5 of maxUnflushedBytes", UPLOAD_BYTES_DEFAULT),
-  defineFlag("--wal-upload-interval-ms", "MS", "upload the WAL at this age; 0 turns it off", UPLOAD_INTERVAL_MS_DEFAULT),
-
-  defineFlag(
-    "--scrub-interval-sec",
-    "SECONDS",
-    "between two comparisons of store and metadata (pico admin scrub) by themselves; 0 turns them off",
-    SCRUB_INTERVAL_SECONDS_DEFAULT,
-  ),
-  defineFlag("--shutdown-drain-sec", "SECONDS", "at a stop, time between not ready and the end of accepting", 0),
-  defineFlag("--stop-timeout-sec", "SECONDS", "longest graceful stop, then as after a crash", STOP_TIMEOUT_SECONDS_DEFAULT),
-  defineFlag("--log-format", "text|json", "form of log lines on stderr", "text on a terminal, else json"),
+  DATA_DIR_FLAG,
+  defineFlag("--listen", "HOST:PORT", "address of the main stream listener; port 0 picks a free port", "127.0.0.1:4437"),
+  defineFlag("--ds-listen", "HOST:PORT", "address of the additional Durable Streams listener", "127.0.0.1:4438"),
+  defineFlag("--admin-listen", "HOST:PORT", "address of the admin API, dashboard and metrics", "127.0.0.1:9090"),
   defineFlag("--log-level", "LEVEL", "trace, debug, info, warn, error or silent", "info"),
+  defineFlag("--log-format", "text|json", "format of the log on stderr", "text on a terminal, otherwise json"),
+
+  ...flagGroup("Storage:", [
+    ...BACKEND_FLAGS,
+    defineFlag(
+      "--mirror",
+      "MODE",
+      "copy the command log to --storage, for pico restore: auto, on or off",
+      "auto, which is on with s3:// and SQLite",
+    ),
+  ]),
+
+  ...flagGroup("Network:", [
+    PROTOCOL_FLAG,
+    defineFlag("--http-address", "URL", "public URL of --listen, advertised to clients", "http://LISTEN"),
+    defineFlag("--ds-http-address", "URL", "public URL of --ds-listen, advertised to clients", "http://DS-LISTEN"),
+    defineFlag("--no-ds", null, "disable the additional Durable Streams listener", null),
+    defineFlag("--no-admin", null, "disable the admin listener", null),
+    defineFlag("--backlog", "NUMBER", "accepted but ignored: the system sets the size of the accept queue", null),
+  ]),
+
+  ...flagGroup("Access control:", [
+    defineFlag("--insecure-allow-remote", null, "allow listening on non-loopback addresses, without authentication", null),
+    defineFlag("--cors-origin", "ORIGIN...", "web origins that may call the stream listeners, or * for all", "loopback origins"),
+    defineFlag("--admin-cors-origin", "ORIGIN...", "web origins that may call the admin listener, or * for all", "loopback origins"),
+    defineFlag("--allowed-host", "HOST...", "host names that web pages may use to reach this node", "loopback names"),
+  ]),
+
+  ...flagGroup("Cluster:", [
+    NODE_ID_FLAG,
+    defineFlag("--slots", "NUMBER", "capacity weight, which sets this node's share of the streams; 0 means none", 1),
+    defineFlag(
+      "--routing",
+      "MODE",
+      "how to handle requests for another node's streams: redirect, proxy, or local (reject them)",
+      "redirect",
+    ),
+    defineFlag(
+      "--failover-timeout-ms",
+      "MS",
+      "other nodes take over after this long without a heartbeat from this node",
+      FAILOVER_TIMEOUT_MS_DEFAULT,
+    ),
+    defineFlag(
+      "--node-epoch",
+      "NUMBER",
+      "epoch of this run; must be higher than all previous epochs of the node",
+      "the current time in ms",
+    ),
+  ]),
+
+  ...flagGroup("Requests:", [
+    defineFlag("--max-request-size", "BYTES", "maximum size of a request body; 0 selects the default", REQUEST_BYTES_DEFAULT),
+    defineFlag(
+      "--max-chunk-size",
+      "BYTES",
+      "default size of a read, and of an SSE event; if not set, Durable Streams catch-up reads return 16 MiB",
+      PAGE_BYTES_DEFAULT,
+    ),
+    defineFlag("--long-poll-timeout-sec", "SECONDS", "how long a long poll waits for data", LONG_POLL_SECONDS_DEFAULT),
+    defineFlag("--sse-max-duration-sec", "SECONDS", "how long an SSE response lasts before the client must reconnect", SSE_SECONDS_DEFAULT),
+  ]),
+
+  ...flagGroup("Caches and uploads:", [
+    defineFlag("--wal-cache-size", "BYTES", "size of the cache of recent records", LOG_CACHE_BYTES_DEFAULT),
+    defineFlag("--block-cache-size", "BYTES", "size of the cache of data object blocks", BLOCK_CACHE_BYTES_DEFAULT),
+    defineFlag(
+      "--wal-upload-threshold",
+      "BYTES",
+      "upload the WAL at this size; capped at 2/5 of the maxUnflushedBytes parameter of --wal",
+      UPLOAD_BYTES_DEFAULT,
+    ),
+    defineFlag("--wal-upload-interval-ms", "MS", "upload the WAL at this age; 0 disables uploads by age", UPLOAD_INTERVAL_MS_DEFAULT),
+  ]),
+
+  ...flagGroup("Maintenance and shutdown:", [
+    defineFlag(
+      "--scrub-interval-sec",
+      "SECONDS",
+      "time between automatic scrubs (see pico admin scrub); 0 disables them",
+      SCRUB_INTERVAL_SECONDS_DEFAULT,
+    ),
+    defineFlag("--shutdown-drain-sec", "SECONDS", "on shutdown, how long to keep accepting requests after reporting not ready", 0),
+    defineFlag(
+      "--stop-timeout-sec",
+      "SECONDS",
+      "time limit of a graceful shutdown; if exceeded, the next start recovers as after a crash",
+      STOP_TIMEOUT_SECONDS_DEFAULT,
+    ),
+    defineFlag(
+      "--accept-missing",
+      null,
+      "start even if a previous run's WAL, the newest data objects or the database's newest commands are missing; data stored only there is lost",
+      null,
+    ),
+  ]),
 ];

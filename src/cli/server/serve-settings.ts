@@ -1,7 +1,4 @@
-/**
- * From flags and environment to the settings of a node. What can be refused without touching the machine is refused
- * here, before anything is opened.
- */
+/** Builds a node's settings from flags and the environment. All validation that needs no I/O happens here, before anything is opened. */
 import { join, resolve } from "node:path";
 import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../config/bucket-uri.ts";
 import {
@@ -47,12 +44,12 @@ import { ROUTING_MODES } from "../../ownership/router.ts";
 import {
   assertBindAllowed,
   type FlagValues,
-  type GivenText,
+  invalidFlagValue,
   parseAdvertisedUrl,
   parseHost,
   parseListenAddress,
   parseOrigin,
-  refuseValue,
+  type RawValue,
 } from "../framework/flag-values.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
@@ -61,21 +58,21 @@ export const CATCH_UP_BYTES = 16 * MIB;
 const SCRUB_INTERVAL_SECONDS_MAX = 365 * 24 * 3600;
 /** The longest failover timeout that can be set. */
 const FAILOVER_TIMEOUT_MS_MAX = 3600_000;
-/** Of an epoch that an operator chooses: each later start counts on from it, and a double must hold those too. */
+/** The largest `--node-epoch`. Later starts count up from it, and those epochs must be safe integers too. */
 const NODE_EPOCH_MAX = 2 ** 52;
 
 const ACCEPT_QUEUE_MAX = 65_535;
 const SECONDS_MAX = 24 * 3600;
 const INTERVAL_MS_MAX = SECONDS_MAX * 1000;
 const CACHE_BYTES_MAX = 1024 * 1024 * MIB;
-/** One segment of an object's key. */
+/** A cluster id must be a valid segment of an object key. */
 const CLUSTER_ID = /^(?!\.{1,2}$)[A-Za-z0-9._-]{1,64}$/;
 
-/** Throws `settings`. Relative paths are taken from `workingDirectory`. */
+/** Throws `settings`. Relative paths are resolved against `workingDirectory`. */
 export function readServeSettings(values: FlagValues, workingDirectory: string): Settings {
   const listeners = readListeners(values);
-  const places = readStoredPlaces(values, workingDirectory);
-  const { wal } = places;
+  const locations = readStorageLocations(values, workingDirectory);
+  const { wal } = locations;
   const uploadInterval = values.number("--wal-upload-interval-ms", 0, INTERVAL_MS_MAX) ?? UPLOAD_INTERVAL_MS_DEFAULT;
   const uploadBytes = values.number("--wal-upload-threshold", 1, CACHE_BYTES_MAX) ?? UPLOAD_BYTES_DEFAULT;
   const allowedHosts = values.list("--allowed-host").map(parseHost);
@@ -85,10 +82,10 @@ export function readServeSettings(values: FlagValues, workingDirectory: string):
     slots: values.number("--slots", 0, SLOTS_MAX) ?? 1,
     failoverTimeoutMs:
       values.number("--failover-timeout-ms", FAILOVER_TIMEOUT_MS_MIN, FAILOVER_TIMEOUT_MS_MAX) ?? FAILOVER_TIMEOUT_MS_DEFAULT,
-    ...places,
-    isMirrored: readMirrored(values, places),
+    ...locations,
+    isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
-    routing: values.word("--routing", ROUTING_MODES) ?? "redirect",
+    routing: values.choice("--routing", ROUTING_MODES) ?? "redirect",
     ...listeners,
     streamOrigins: { allowedOrigins: values.list("--cors-origin").map(parseOrigin), allowedHosts },
     adminOrigins: { allowedOrigins: values.list("--admin-cors-origin").map(parseOrigin), allowedHosts },
@@ -100,19 +97,19 @@ export function readServeSettings(values: FlagValues, workingDirectory: string):
     requestBytesMax: values.numberOrDefault("--max-request-size", REQUEST_BYTES_MAX, REQUEST_BYTES_DEFAULT),
     logCacheBytes: values.number("--wal-cache-size", 0, CACHE_BYTES_MAX) ?? LOG_CACHE_BYTES_DEFAULT,
     blockCacheBytes: values.number("--block-cache-size", 0, CACHE_BYTES_MAX) ?? BLOCK_CACHE_BYTES_DEFAULT,
-    // An upload must end before the backlog is full, or appends wait for it.
+    // An upload must finish before the backlog is full, or appends have to wait for it.
     uploadBytes: Math.min(uploadBytes, Math.max(1, Math.floor((wal.parameters.backlogBytesMax * 2) / 5))),
     uploadIntervalMs: uploadInterval === 0 ? null : uploadInterval,
     scrubIntervalSeconds: values.number("--scrub-interval-sec", 0, SCRUB_INTERVAL_SECONDS_MAX) ?? SCRUB_INTERVAL_SECONDS_DEFAULT,
     shutdownDrainSeconds: values.number("--shutdown-drain-sec", 0, SECONDS_MAX) ?? 0,
     stopTimeoutSeconds: values.number("--stop-timeout-sec", 0, SECONDS_MAX) ?? STOP_TIMEOUT_SECONDS_DEFAULT,
-    logFormat: values.word("--log-format", LOG_FORMATS),
-    logLevel: values.word("--log-level", LOG_LEVELS) ?? "info",
+    logFormat: values.choice("--log-format", LOG_FORMATS),
+    logLevel: values.choice("--log-level", LOG_LEVELS) ?? "info",
   };
 }
 
-/** Where a node with these flags keeps its state. Throws `settings`. */
-export function readStoredPlaces(values: FlagValues, workingDirectory: string): StoredPlaces {
+/** Returns the locations of a node's state. Throws `settings`. */
+export function readStorageLocations(values: FlagValues, workingDirectory: string): StoredPlaces {
   const dataDirectory = resolve(workingDirectory, values.text("--data-dir")?.text ?? "data");
   return {
     clusterId: readClusterId(values),
@@ -122,11 +119,11 @@ export function readStoredPlaces(values: FlagValues, workingDirectory: string): 
   };
 }
 
-/** Whether a store is lost together with the machine, as a rule, so that a mirror in it is no second copy. */
+/** Whether a store is usually lost with the machine, in which case a mirror in it adds no safety. */
 const IS_LOST_WITH_MACHINE: Readonly<Record<StoredPlaces["storage"]["kind"], boolean>> = { file: true, memory: true, s3: false };
 
 function readMirrored(values: FlagValues, { storage, metadata }: StoredPlaces): boolean {
-  const word = values.word("--mirror", ["auto", "on", "off"]) ?? "auto";
+  const word = values.choice("--mirror", ["auto", "on", "off"]) ?? "auto";
   return word === "auto" ? !IS_LOST_WITH_MACHINE[storage.kind] && metadata.kind === "sqlite-file" : word === "on";
 }
 
@@ -138,7 +135,8 @@ export function readNodeId(values: FlagValues): number {
 function readClusterId(values: FlagValues): string {
   const given = values.text("--cluster-id");
   if (given === null) return "picomq";
-  if (!CLUSTER_ID.test(given.text)) throw refuseValue(given, "is no cluster name; use 1 to 64 of A-Z a-z 0-9 . _ -");
+  if (!CLUSTER_ID.test(given.text))
+    throw invalidFlagValue(given, "is not a valid cluster id; use 1 to 64 characters from A-Z a-z 0-9 . _ -");
   return given.text;
 }
 
@@ -151,11 +149,9 @@ function readListeners(values: FlagValues): Pick<Settings, "pico" | "durableStre
     assertBindAllowed(given?.origin ?? flag, listen, isRemoteAllowed);
     const other = taken.get(formatListenAddress(listen));
     if (other !== undefined && listen.port !== 0) {
-      throw new PicoError(
-        "settings",
-        `${flag} and ${other} are both ${formatListenAddress(listen)}; give each listener a port of its own`,
-        { flag },
-      );
+      throw new PicoError("settings", `${flag} and ${other} are both ${formatListenAddress(listen)}; give each listener its own port`, {
+        flag,
+      });
     }
     taken.set(formatListenAddress(listen), flag);
     return listen;
@@ -166,7 +162,7 @@ function readListeners(values: FlagValues): Pick<Settings, "pico" | "durableStre
   };
 
   const main: StreamListenerSettings = { listen: bind("--listen", "127.0.0.1:4437"), advertisedUrl: advertised("--http-address") };
-  const isDurableStreamsMain = values.word("--protocol", ["pico", "ds"]) === "ds";
+  const isDurableStreamsMain = values.choice("--protocol", ["pico", "ds"]) === "ds";
   const hasSecond = !isDurableStreamsMain && !values.isOn("--no-ds");
   const second = hasSecond ? { listen: bind("--ds-listen", "127.0.0.1:4438"), advertisedUrl: advertised("--ds-http-address") } : null;
   return {
@@ -176,20 +172,20 @@ function readListeners(values: FlagValues): Pick<Settings, "pico" | "durableStre
   };
 }
 
-function readMetadata(given: GivenText | null, dataDirectory: string, workingDirectory: string): MetadataSettings {
+function readMetadata(given: RawValue | null, dataDirectory: string, workingDirectory: string): MetadataSettings {
   if (given === null) return { kind: "sqlite-file", path: join(dataDirectory, "meta.db") };
-  const refuse = (why: string) =>
-    new PicoError("settings", `unsupported --meta-url ${JSON.stringify(hideCredentials(given.text))}: ${why}`, {
+  const invalid = (reason: string) =>
+    new PicoError("settings", `unsupported --meta-url ${JSON.stringify(hideCredentials(given.text))}: ${reason}`, {
       flag: given.origin,
       isStartup: true,
     });
   if (isPostgresUrl(given.text)) {
-    const place = postgresPlaceFromUrl(given.text, given.origin, (path) => resolve(workingDirectory, path));
-    return { kind: "postgres", place };
+    const config = postgresPlaceFromUrl(given.text, given.origin, (path) => resolve(workingDirectory, path));
+    return { kind: "postgres", place: config };
   }
   const path = /^sqlite:(?:\/\/)?(.*)$/s.exec(given.text)?.[1];
-  if (path === undefined) throw refuse("use sqlite:PATH, sqlite::memory: or postgres://USER:PASSWORD@HOST/DATABASE");
-  if (path === "" || path.includes("\0")) throw refuse("it names no file; use sqlite:PATH or sqlite::memory:");
+  if (path === undefined) throw invalid("use sqlite:PATH, sqlite::memory: or postgres://USER:PASSWORD@HOST/DATABASE");
+  if (path === "" || path.includes("\0")) throw invalid("the path is empty or invalid; use sqlite:PATH or sqlite::memory:");
   return path === ":memory:" ? { kind: "sqlite-memory" } : { kind: "sqlite-file", path: resolve(workingDirectory, path) };
 }
 

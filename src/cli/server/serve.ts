@@ -1,9 +1,9 @@
 /**
- * The life of `pico serve`: start a node, say where it listens, and stop it when told to. Lines for
- * people and scripts that wait for the node go to stdout; everything else is the log's.
+ * The lifecycle of `pico serve`: starts a node, prints its addresses, and stops it on a signal. Lines that users and scripts wait
+ * for go to stdout; everything else is logged.
  *
- * The first SIGINT or SIGTERM stops the node gracefully, a second one ends the process at once: the
- * storage is made for that, and the next start recovers.
+ * The first SIGINT or SIGTERM stops the node gracefully. A second one exits immediately, which is safe because the next start
+ * recovers as after a crash.
  */
 
 import type { Settings } from "../../config/settings.ts";
@@ -12,17 +12,14 @@ import type { RunningNode, StartNode } from "../../node/node.ts";
 import type { ServeProcess } from "../framework/program-process.ts";
 
 /**
- * One press of Ctrl-C reaches the node several times when a script runner passes on what the terminal has
- * already sent to all of them; copies come within milliseconds.
+ * Signals within this window count as one. A script runner may forward a Ctrl-C that the terminal has already sent to the whole
+ * process group, and the duplicates arrive within milliseconds.
  */
-const SIGNAL_COPY_MS = 100;
-/** As a shell reports an end by SIGINT. */
+const DUPLICATE_SIGNAL_MS = 100;
+/** The shell's exit code for a process ended by SIGINT. */
 const EXIT_CODE_INTERRUPTED = 130;
 
-/**
- * Resolves with the exit code once the node has stopped: 0 after a graceful stop. Rejects where the node could not
- * start, failed while running, or could not stop.
- */
+/** Resolves with exit code 0 after a graceful stop. Rejects if the node fails to start, fails while running, or fails to stop. */
 export async function serve(settings: Settings, log: Logger, start: StartNode, self: ServeProcess): Promise<number> {
   const stopSignal = firstStopSignal(self);
   const stopping = new AbortController();
@@ -31,10 +28,10 @@ export async function serve(settings: Settings, log: Logger, start: StartNode, s
   const first = await Promise.race([starting, stopSignal]);
   if (typeof first === "string") {
     stopping.abort();
-    const deadline = self.clock.schedule(settings.stopTimeoutSeconds * 1000, () => self.exitAtOnce(EXIT_CODE_INTERRUPTED));
+    const deadline = self.clock.schedule(settings.stopTimeoutSeconds * 1000, () => self.exitImmediately(EXIT_CODE_INTERRUPTED));
     const node = await starting.catch((error: unknown) => {
-      // Whatever else hindered it is met again by the next start.
-      log.info("the start was cut short", { reason: first, error });
+      // Any other cause of the failure will recur at the next start.
+      log.info("startup interrupted", { reason: first, error });
       return null;
     });
     deadline.cancel();
@@ -67,7 +64,7 @@ async function stop(node: RunningNode, signal: string, self: ServeProcess): Prom
   return 0;
 }
 
-/** Resolves at the first signal; from then on another one ends the process. */
+/** Resolves on the first signal. A later one exits the process. */
 function firstStopSignal(self: ServeProcess): Promise<string> {
   return new Promise((resolve) => {
     let firstAtMs: number | null = null;
@@ -76,8 +73,8 @@ function firstStopSignal(self: ServeProcess): Promise<string> {
       if (firstAtMs === null) {
         firstAtMs = nowMs;
         resolve(signal);
-      } else if (nowMs - firstAtMs > SIGNAL_COPY_MS) {
-        self.exitAtOnce(EXIT_CODE_INTERRUPTED);
+      } else if (nowMs - firstAtMs > DUPLICATE_SIGNAL_MS) {
+        self.exitImmediately(EXIT_CODE_INTERRUPTED);
       }
     });
   });

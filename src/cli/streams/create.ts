@@ -1,4 +1,4 @@
-/** `pico create`: makes a stream, or finds it. */
+/** `pico create`: creates a stream if it does not exist. */
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openStream } from "../connection/open-stream.ts";
@@ -11,18 +11,18 @@ export const CREATE_COMMAND: CommandDefinition = {
   name: "create",
   summary: "create a stream",
   description: [
-    "Says created=true on stderr, or created=false where the stream exists with the same settings, which is no failure. " +
-      "One that exists with other settings is.",
+    'Prints "created=true" on stderr, or "created=false" if the stream already exists with the same settings. Fails if it exists with ' +
+      "different settings.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
-    defineCallFlag("--content-type", "TYPE", "type of the stream's data", CONTENT_TYPE_DEFAULT),
-    defineCallFlag("--ttl", "SECONDS", "the stream ends when it was neither read nor appended to for this long", "never"),
+    defineCallFlag("--content-type", "TYPE", "content type of the stream's data", CONTENT_TYPE_DEFAULT),
+    defineCallFlag("--ttl", "SECONDS", "delete the stream after this long without a read or append", "never"),
   ],
   isClient: true,
   examples: [
-    { line: "pico create /logs/app --content-type text/plain", does: "a stream of text" },
-    { line: "pico create /sessions/42 --ttl 3600", does: "a stream that goes when it is idle for an hour" },
+    { line: "pico create /logs/app --content-type text/plain", description: "create a text stream" },
+    { line: "pico create /sessions/42 --ttl 3600", description: "create a stream that expires after an hour without activity" },
   ],
   async run({ operands: [name = ""], values, self }) {
     const contentType = values.text("--content-type")?.text ?? CONTENT_TYPE_DEFAULT;

@@ -7,12 +7,13 @@ export const DELETE_COMMAND: CommandDefinition = {
   name: "delete",
   summary: "delete a stream and its records",
   description: [
-    "Says deleted=true on stderr, or deleted=false where there was none, which is no failure. It asks nothing and cannot be undone.",
+    'Prints "deleted=true" on stderr, or "deleted=false" if the stream did not exist; both count as success. Does not ask for ' +
+      "confirmation, and cannot be undone.",
   ],
   operands: [STREAM_OPERAND],
   flags: [],
   isClient: true,
-  examples: [{ line: "pico delete /logs/app", does: "the stream is gone" }],
+  examples: [{ line: "pico delete /logs/app", description: "delete the stream" }],
   async run({ operands: [name = ""], values, self }) {
     self.errors.write(`deleted=${await openStream(readClientSettings(values), name, null).delete()}\n`);
     return 0;

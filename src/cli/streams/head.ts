@@ -10,12 +10,13 @@ export const HEAD_COMMAND: CommandDefinition = {
   name: "head",
   summary: "print where a stream starts and ends",
   description: [
-    "Prints start=FIRST next=BEHIND-THE-LAST closed=true|false type=CONTENT-TYPE. Says not found, with exit code 1, where there is no stream.",
+    'Prints one line, for example "start=0 next=3 closed=false type=text/plain". start is the first readable position, and next is ' +
+      'the position that the next record will get. If the stream does not exist, prints "not found" and exits with 1.',
   ],
   operands: [STREAM_OPERAND],
   flags: [],
   isClient: true,
-  examples: [{ line: "pico head /logs/app", does: "start=0 next=3 closed=false type=text/plain" }],
+  examples: [{ line: "pico head /logs/app", description: "show the stream's positions and content type" }],
   async run({ operands: [name = ""], values, self }) {
     try {
       const { start, next, isClosed, contentType } = await openStream(readClientSettings(values), name, null).head();

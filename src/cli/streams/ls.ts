@@ -1,4 +1,4 @@
-/** `pico ls`: the streams of a server. */
+/** `pico ls`: lists streams. */
 import { PicoClient } from "../../client/pico/client.ts";
 import type { PicoListItem } from "../../client/pico/list.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
@@ -15,19 +15,19 @@ export const LS_COMMAND: CommandDefinition = {
   name: "ls",
   summary: "list streams",
   description: [
-    "Prints a line a stream, in byte order of the names: NAME start=FIRST next=BEHIND-THE-LAST closed=true|false; - where the server that answers does not know. " +
-      "Says on stderr when there are more. Durable Streams has no such list.",
+    'Prints one line per stream, in byte order of the names, for example "/logs/app start=0 next=3 closed=false". A position is "-" ' +
+      "if the responding node does not know it. A note on stderr says when there are more streams. Not available over Durable Streams.",
   ],
   operands: [],
   flags: [
-    defineCallFlag("--prefix", "PREFIX", "beginning of the names", "/"),
-    defineCallFlag("--limit", "NUMBER", "streams to print, at most; 0: as many as the server gives at once", 0),
-    defineCallFlag("--after", "NAME", "begin behind this name", null),
+    defineCallFlag("--prefix", "PREFIX", "list only names that start with this prefix", "/"),
+    defineCallFlag("--limit", "NUMBER", "maximum number of streams to list; 0 means the server's page size", 0),
+    defineCallFlag("--after", "NAME", "start after this name", null),
   ],
   isClient: true,
   examples: [
-    { line: "pico ls --prefix /logs/", does: "the streams below /logs" },
-    { line: "pico ls --limit 100 --after /logs/app", does: "the hundred behind /logs/app" },
+    { line: "pico ls --prefix /logs/", description: "list the streams under /logs" },
+    { line: "pico ls --limit 100 --after /logs/app", description: "list the 100 streams after /logs/app" },
   ],
   async run({ values, self }) {
     const settings = readClientSettings(values);
@@ -54,7 +54,7 @@ export const LS_COMMAND: CommandDefinition = {
       cursor = page.next ?? undefined;
       if (cursor !== undefined && left <= 0)
         self.errors.write(
-          `${toPlainLine(`pico: there are more streams; go on with --after ${shellQuote(page.items.at(-1)?.name ?? "")}`)}\n`,
+          `${toPlainLine(`pico: there are more streams; continue with --after ${shellQuote(page.items.at(-1)?.name ?? "")}`)}\n`,
         );
     } while (cursor !== undefined && left > 0);
     return 0;

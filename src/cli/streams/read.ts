@@ -1,4 +1,4 @@
-/** `pico read`: the records of a stream up to its tail. */
+/** `pico read`: prints the records of a stream up to its tail. */
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
 import { openStream } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
@@ -10,19 +10,19 @@ export const READ_COMMAND: CommandDefinition = {
   name: "read",
   summary: "print the records of a stream",
   description: [
-    "Prints each record as a line: its position, a tab, its text, or <N bytes> for what is not UTF-8. Ends at the tail of the stream. " +
-      "Over Durable Streams a line is what one answer of the server holds, and its position the offset behind it.",
-    "Survives a restart of the server: goes on behind the last record that was printed.",
+    "Prints one line per record: its position, a tab, and its text, or <N bytes> if it is not UTF-8. Stops at the end of the stream. " +
+      "Over Durable Streams, each line holds one server response, and its position is the offset after that data.",
+    "If the server restarts, the command resumes after the last record it printed.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
-    defineCallFlag("--from", "POSITION", "first record: a sequence, or over Durable Streams an offset", "the first that is still there"),
+    defineCallFlag("--from", "POSITION", "where to start: a sequence number, or an offset over Durable Streams", "the oldest record"),
     RETRY_FLAG,
   ],
   isClient: true,
   examples: [
-    { line: "pico read /logs/app", does: "print all records" },
-    { line: "pico read /logs/app --from 100 | head -5", does: "print five records from sequence 100 on" },
+    { line: "pico read /logs/app", description: "print all records" },
+    { line: "pico read /logs/app --from 100 | head -5", description: "print five records starting at sequence number 100" },
   ],
   async run({ operands: [name = ""], values, self }) {
     const settings = readClientSettings(values);

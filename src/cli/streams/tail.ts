@@ -1,4 +1,4 @@
-/** `pico tail`: the records that come. */
+/** `pico tail`: prints new records. */
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
 import { openStream } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
@@ -8,18 +8,18 @@ import { toOutputLines } from "../framework/terminal-text.ts";
 
 export const TAIL_COMMAND: CommandDefinition = {
   name: "tail",
-  summary: "print the records that come",
+  summary: "print new records as they arrive",
   description: [
-    "Begins behind the last record and waits for the next ones, as long as the server lets a read wait (25 s unless set otherwise). " +
-      "Prints the first that come, like pico read. With --follow it goes on until the stream is closed.",
-    "With --follow it survives a restart of the server: no record is left out, none comes twice.",
+    "Waits for records after the current end of the stream, prints the first ones to arrive in the format of pico read, and exits. " +
+      "The wait is limited by the server's long-poll timeout (25 s by default).",
+    "With --follow, continues until the stream is closed, and resumes after a server restart without gaps or duplicates.",
   ],
   operands: [STREAM_OPERAND],
-  flags: [{ ...defineCallFlag("--follow", null, "go on until the stream is closed", null), short: "-f" }, RETRY_FLAG],
+  flags: [{ ...defineCallFlag("--follow", null, "keep printing until the stream is closed", null), short: "-f" }, RETRY_FLAG],
   isClient: true,
   examples: [
-    { line: "pico tail -f /logs/app", does: "print records as they are appended" },
-    { line: "pico tail -f /logs/app --retry-sec 3600", does: "the same, and wait up to an hour for the server" },
+    { line: "pico tail -f /logs/app", description: "print records as they are appended" },
+    { line: "pico tail -f /logs/app --retry-sec 3600", description: "the same, and wait up to an hour for the server" },
   ],
   async run({ operands: [name = ""], values, self }) {
     const settings = readClientSettings(values);

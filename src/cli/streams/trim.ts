@@ -8,18 +8,19 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 
 export const TRIM_COMMAND: CommandDefinition = {
   name: "trim",
-  summary: "drop the records below a sequence",
+  summary: "delete the records before a sequence number",
   description: [
-    "Says trimmed start=FIRST-THAT-IS-LEFT on stderr. A trim never goes back, and not beyond the tail. Durable Streams has none.",
+    'Prints the first remaining position on stderr, for example "trimmed start=1000". The start never moves backwards or past the end ' +
+      "of the stream. Not available over Durable Streams.",
   ],
   operands: [STREAM_OPERAND],
-  flags: [defineCallFlag("--seq", "SEQUENCE", "first record that stays; must be given", null)],
+  flags: [defineCallFlag("--seq", "SEQUENCE", "sequence number of the first record to keep (required)", null)],
   isClient: true,
-  examples: [{ line: "pico trim /logs/app --seq 1000", does: "drop the records 0 to 999" }],
+  examples: [{ line: "pico trim /logs/app --seq 1000", description: "delete records 0 to 999" }],
   async run({ operands: [name = ""], values, self }) {
     const seq = values.number("--seq", 0, OFFSET_MAX);
     if (seq === null)
-      throw new PicoError("settings", "--seq is missing; give the sequence of the first record that stays", { flag: "--seq" });
+      throw new PicoError("settings", "--seq is required; pass the sequence number of the first record to keep", { flag: "--seq" });
     self.errors.write(`trimmed start=${await openStream(readClientSettings(values), name, null).trim(seq)}\n`);
     return 0;
   },

@@ -1,4 +1,4 @@
-/** `pico admin`: what it asks, what it prints, and how it tells what went wrong. */
+/** `pico admin`: its requests, output and error messages. */
 import { describe, expect, test } from "bun:test";
 import type { ClusterAnswer } from "../../../src/admin/schemas/cluster.ts";
 import type { ScrubRunTold } from "../../../src/admin/schemas/scrub.ts";
@@ -17,8 +17,8 @@ async function run(words: readonly string[], options: FakeProcessOptions = {}) {
   return { exitCode, output: self.outputText, errors: self.errorText };
 }
 
-/** Runs one command against a listener that knows what `source` does. */
-async function ask(source: Partial<AdminSource>, words: readonly string[]) {
+/** Runs one command against an admin listener backed by `source`. */
+async function runAgainst(source: Partial<AdminSource>, words: readonly string[]) {
   const { listener, address } = openAdmin({ source });
   try {
     return await run(["admin", ...words, "--admin-endpoint", address]);
@@ -27,22 +27,22 @@ async function ask(source: Partial<AdminSource>, words: readonly string[]) {
   }
 }
 
-/** Answers every request the same, and keeps what it was asked. */
-function serveAnswer(status: number, body: string, headers: Record<string, string> = {}) {
-  const asked: { path: string; authorization: string | null }[] = [];
+/** Starts a server that gives every request the same response, and records the requests. */
+function serveResponse(status: number, body: string, headers: Record<string, string> = {}) {
+  const requests: { path: string; authorization: string | null }[] = [];
   const server = Bun.serve({
     port: 0,
     hostname: "127.0.0.1",
     development: false,
     fetch(request) {
-      asked.push({ path: new URL(request.url).pathname, authorization: request.headers.get("authorization") });
+      requests.push({ path: new URL(request.url).pathname, authorization: request.headers.get("authorization") });
       return new Response(body, { status, headers });
     },
   });
-  return { asked, url: `http://127.0.0.1:${server.port}`, [Symbol.asyncDispose]: () => server.stop(true) };
+  return { requests, url: `http://127.0.0.1:${server.port}`, [Symbol.asyncDispose]: () => server.stop(true) };
 }
 
-test("cluster, nodes and stream of a node that runs", async () => {
+test("cluster, nodes and stream describe a running node", async () => {
   await using node = await MemoryNode.start();
   const at = ["--admin-endpoint", node.admin];
   await fetch(`${node.pico}/logs/a%20b`, { method: "PUT", headers: { "content-type": "text/plain" } });
@@ -71,10 +71,10 @@ test("cluster, nodes and stream of a node that runs", async () => {
   });
 });
 
-test("flags stand before the group, before the command and behind it", async () => {
+test("flags are accepted before the group, before the command and after it", async () => {
   await using node = await MemoryNode.start();
-  // What a node tells of itself changes with its heartbeats and its log: one answer of it is given to all.
-  await using server = serveAnswer(200, await (await fetch(`${node.admin}/admin/nodes`)).text());
+  // A node's response changes with its heartbeats and its log, so replay one fixed response.
+  await using server = serveResponse(200, await (await fetch(`${node.admin}/admin/nodes`)).text());
   const variable = { environment: { PICO_ADMIN_ENDPOINT: server.url } };
   const { output } = await run(["admin", "nodes", "--json"], variable);
   expect(JSON.parse(output)).toMatchObject({ nodeCount: 1 });
@@ -92,34 +92,34 @@ test("flags stand before the group, before the command and behind it", async () 
   ).toBe(0);
 });
 
-test("the token is the flag's, then that of operators, then that of clients", async () => {
-  await using server = serveAnswer(404, '{"error":"there is nothing"}');
+test("--token overrides PICO_ADMIN_TOKEN, which overrides PICO_TOKEN", async () => {
+  await using server = serveResponse(404, '{"error":"there is nothing"}');
   const both = { PICO_ADMIN_ENDPOINT: server.url, PICO_ADMIN_TOKEN: "operator", PICO_TOKEN: "client" };
   await run(["admin", "nodes", "--token", "flag"], { environment: both });
   await run(["admin", "nodes"], { environment: both });
   await run(["admin", "nodes"], { environment: { PICO_ADMIN_ENDPOINT: server.url, PICO_TOKEN: "client" } });
   await run(["admin", "nodes"], { environment: { PICO_ADMIN_ENDPOINT: server.url } });
-  expect(server.asked.map(({ authorization }) => authorization)).toEqual(["Bearer flag", "Bearer operator", "Bearer client", null]);
+  expect(server.requests.map(({ authorization }) => authorization)).toEqual(["Bearer flag", "Bearer operator", "Bearer client", null]);
   expect(await run(["admin", "nodes"], { environment: { PICO_ADMIN_TOKEN: "" } })).toMatchObject({
     exitCode: 2,
     errors: expect.stringContaining("PICO_ADMIN_TOKEN"),
   });
 });
 
-test("what is absent prints null, -, and a transfer its own line", async () => {
+test("nodes prints - for a missing address, and notes ended and omitted nodes on stderr", async () => {
   const node = { ...UNHEARD_NODE, slots: 0, state: "ended" as const };
   const nodes = () => ({ nodes: [{ ...node, nodeId: 2, local: false }], nodeCount: 3 });
-  expect(await ask({ nodes }, ["nodes"])).toEqual({
+  expect(await runAgainst({ nodes }, ["nodes"])).toEqual({
     exitCode: 0,
     output: "node=2 epoch=5 address=- slots=0 opening=0 placed=0\n",
     errors: "pico: node 2 is not running: it was stopped, or died and was recovered\npico: there are 2 more nodes\n",
   });
 });
 
-test("nodes that are silent or fenced, and a drain that has no target, are told on stderr", async () => {
+test("unresponsive nodes, fenced nodes and a drain without a target are reported on stderr", async () => {
   const live = { ...UNHEARD_NODE, nodeId: 1, state: "live" as const, slots: 1, openingCount: 1, heartbeatAgeMs: 1999 };
   const notesOn = async (...nodes: ReturnType<AdminSource["nodes"]>["nodes"]) =>
-    (await ask({ nodes: () => ({ nodes, nodeCount: nodes.length }) }, ["nodes"])).errors;
+    (await runAgainst({ nodes: () => ({ nodes, nodeCount: nodes.length }) }, ["nodes"])).errors;
   expect(await notesOn(live, { ...live, slots: 0 })).toBe("");
   expect(await notesOn(live, { ...live, nodeId: 2, heartbeatAgeMs: 15_287 })).toBe("pico: node 2 has sent no heartbeat for 15 s\n");
   expect(await notesOn(live, { ...live, nodeId: 2, state: "fenced" })).toStartWith("pico: node 2 is fenced");
@@ -127,11 +127,11 @@ test("nodes that are silent or fenced, and a drain that has no target, are told 
   expect(await notesOn({ ...live, slots: 0, openingCount: 0 })).toBe("");
 });
 
-test("--long tells how nodes are, and what became of nodes and streams", async () => {
-  const heard = { heartbeatAgeMs: 412, openStreams: 7, backlogBytes: 4096, appliedIndex: 12, recoveringNode: 3 };
-  const known = { ...UNHEARD_NODE, ...heard, nodeId: 2, slots: 1, state: "live" as const };
+test("--long adds node status, failovers and stream moves", async () => {
+  const status = { heartbeatAgeMs: 412, openStreams: 7, backlogBytes: 4096, appliedIndex: 12, recoveringNode: 3 };
+  const known = { ...UNHEARD_NODE, ...status, nodeId: 2, slots: 1, state: "live" as const };
   const gone = { ...UNHEARD_NODE, nodeId: 3, slots: 1, state: "fenced" as const };
-  expect((await ask({ nodes: () => ({ nodes: [known, gone], nodeCount: 2 }) }, ["nodes", "--long"])).output).toBe(
+  expect((await runAgainst({ nodes: () => ({ nodes: [known, gone], nodeCount: 2 }) }, ["nodes", "--long"])).output).toBe(
     [
       "node=2 epoch=5 address=- slots=1 opening=0 placed=0",
       "  state=live heartbeatAgeMs=412 inUse=7 backlog=4096 appliedIndex=12 recovers=3",
@@ -147,19 +147,19 @@ test("--long tells how nodes are, and what became of nodes and streams", async (
   const failovers = [{ ...failover, fencedAtMs: 9000, recoveredAtMs: null, heirNode: null }, failover];
   const moves = [{ fromNode: 1, toNode: 2, streamCount: 60, firstAtMs: 5000, lastAtMs: 6000 }];
   const source = { cluster: () => ({ ...cluster, failovers, moves }) };
-  expect((await ask(source, ["cluster", "--long"])).output.split("\n").slice(2)).toEqual([
+  expect((await runAgainst(source, ["cluster", "--long"])).output.split("\n").slice(2)).toEqual([
     "failover node=2 streams=3 by=1 at=1970-01-01T00:00:09.000Z recovered=- heir=-",
     "failover node=2 streams=3 by=1 at=1970-01-01T00:00:01.000Z recovered=1970-01-01T00:00:03.100Z heir=1",
     "moved streams=60 from=1 to=2 at=1970-01-01T00:00:06.000Z",
     "",
   ]);
-  // Scripts read the lines of transfers to the end.
-  expect((await ask(source, ["cluster"])).output.split("\n")).toHaveLength(3);
+  // Without --long there are no extra lines, because scripts treat all remaining lines as transfers.
+  expect((await runAgainst(source, ["cluster"])).output.split("\n")).toHaveLength(3);
 });
 
-test("--json prints every digit, members that it does not know, and two spaces of indent", async () => {
+test("--json preserves large integers and unknown fields, indented by two spaces", async () => {
   const nodes = { nodeCount: 0, nodes: [], later: 18446744073709551615n };
-  await using server = serveAnswer(
+  await using server = serveResponse(
     200,
     JSON.stringify(nodes, (_, value) => (typeof value === "bigint" ? `@${value}@` : value)).replace(/"@|@"/g, ""),
   );
@@ -167,19 +167,19 @@ test("--json prints every digit, members that it does not know, and two spaces o
   expect(output).toBe('{\n  "nodeCount": 0,\n  "nodes": [],\n  "later": 18446744073709551615\n}\n');
 });
 
-test("an answer that is not of the API is a failure that says where", async () => {
+test("an invalid response or an error status fails with a one-line explanation", async () => {
   for (const [status, body, errors] of [
     [
       200,
       '{"nodes":[{"nodeId":"1"}],"nodeCount":1}',
-      /^pico: transport: the answer is not of this version of the admin API: \/nodes\/0\/\S+ is .+\n$/,
+      /^pico: transport: the response does not match this version of the admin API: \/nodes\/0\/\S+ is .+\n$/,
     ],
-    [200, "hello", /^pico: transport: the answer is no JSON; is that the admin listener of a node\?\n$/],
+    [200, "hello", /^pico: transport: the response is not JSON; check that --admin-endpoint is a node's admin listener\n$/],
     [502, "<html>", /^pico: 502 Bad Gateway: no reason given; is there an admin listener at http:.+\?\n$/],
     [404, '{"error":"not_found","message":"no stream /admin/nodes"}', /^pico: 404 Not Found: no stream \/admin\/nodes\n$/],
     [503, '{"error":"this node is \\u001b[31mstarting"}', /^pico: 503 Service Unavailable: this node is \\u001b\[31mstarting\n$/],
   ] as const) {
-    await using server = serveAnswer(status, body);
+    await using server = serveResponse(status, body);
     expect(await run(["admin", "nodes", "--admin-endpoint", server.url])).toEqual({
       exitCode: 1,
       output: "",
@@ -188,22 +188,22 @@ test("an answer that is not of the API is a failure that says where", async () =
   }
 });
 
-test("nobody who listens is told with the flag to change", async () => {
+test("a refused connection suggests --admin-endpoint", async () => {
   expect(await run(["admin", "cluster", "--admin-endpoint", "http://127.0.0.1:1"])).toEqual({
     exitCode: 1,
     output: "",
     errors:
-      "pico: transport: GET http://127.0.0.1:1/admin/cluster: connection refused; start a node with pico serve, or name its admin listener with --admin-endpoint\n",
+      "pico: transport: GET http://127.0.0.1:1/admin/cluster: connection refused; start a node with pico serve, or select another node with --admin-endpoint\n",
   });
 });
 
-test("wrong words are wrong usage, with the way to the right help", async () => {
+test("invalid arguments exit with 2 and point to the right help", async () => {
   for (const [words, line] of [
     ["admin clutser", /^pico: unknown command 'clutser' \(Did you mean cluster\?\); see pico admin --help\n$/],
-    ["admin nodes x", /^pico: "x" is too many: pico admin nodes takes no word without a flag; see pico admin nodes --help\n$/],
+    ["admin nodes x", /^pico: unexpected argument "x": pico admin nodes takes no arguments; see pico admin nodes --help\n$/],
     ["admin stream", /^pico: .+STREAM.+; see pico admin stream --help\n$/],
-    ["admin nodes --endpoint http://h", /^pico: --endpoint names a stream listener; .*--admin-endpoint/],
-    ["admin nodes --admin-endpoint ftp://h", /^pico: --admin-endpoint "ftp:\/\/h" is no address of a server/],
+    ["admin nodes --endpoint http://h", /^pico: --endpoint does not apply to admin commands; .*--admin-endpoint/],
+    ["admin nodes --admin-endpoint ftp://h", /^pico: --admin-endpoint "ftp:\/\/h" is not a server URL/],
     ["admin stream /", /^pico: \/ is the list of streams, not a stream\n$/],
   ] as const) {
     expect(await run(words.split(" "))).toEqual({ exitCode: 2, output: "", errors: expect.stringMatching(line) });
@@ -240,39 +240,39 @@ describe("scrub", () => {
   };
   const HEAD = "keys=5 bytes=600 objects=3 verified=0\n";
 
-  /** A node whose scrub takes as many looks as there are changes, each the state of one look. */
+  /** A node whose scrub reports the next element of `changes` on each poll. */
   function scrubbing(...changes: Partial<ScrubRunTold>[]) {
-    const orders: unknown[] = [];
-    let looks = 0;
-    const answer = () => {
-      const run = { ...RUN, ...changes[Math.min(looks, changes.length - 1)] };
-      looks += 1;
+    const requests: unknown[] = [];
+    let polls = 0;
+    const response = () => {
+      const run = { ...RUN, ...changes[Math.min(polls, changes.length - 1)] };
+      polls += 1;
       return { running: run.outcome === "running", intervalSeconds: 0, run };
     };
     const source: Partial<AdminSource> = {
-      scrub: answer,
-      startScrub: (order) => {
-        orders.push(order);
+      scrub: response,
+      startScrub: (request) => {
+        requests.push(request);
         return { running: true, intervalSeconds: 0, run: { ...RUN, endedAtMs: null, outcome: "running" } };
       },
     };
-    return { source, orders };
+    return { source, requests };
   }
 
-  test("begins one with what the flags say, waits for it, and prints what it found", async () => {
-    const { source, orders } = scrubbing({ outcome: "running", endedAtMs: null }, {});
+  test("starts a scrub with the given flags, waits for it and prints the result", async () => {
+    const { source, requests } = scrubbing({ outcome: "running", endedAtMs: null }, {});
     const counts = "missing=0 wrongSize=0 damaged=0 orphans=0 orphanBytes=0 unexplained=0\n";
-    expect(await ask(source, ["scrub"])).toEqual({ exitCode: 0, output: `outcome=sound ${HEAD}${counts}`, errors: "" });
-    await ask(source, ["scrub", "--verify", "--delete-orphans", "--min-age", "7200"]);
-    expect(orders).toEqual([
+    expect(await runAgainst(source, ["scrub"])).toEqual({ exitCode: 0, output: `outcome=sound ${HEAD}${counts}`, errors: "" });
+    await runAgainst(source, ["scrub", "--verify", "--delete-orphans", "--min-age", "7200"]);
+    expect(requests).toEqual([
       { verify: false, deleteOrphans: false },
       { verify: true, deleteOrphans: true, minAgeSeconds: 7200 },
     ]);
-    expect(await ask(source, ["scrub", "--min-age", "60"])).toMatchObject({ exitCode: 2, output: "" });
-    expect(orders.length).toBe(2);
+    expect(await runAgainst(source, ["scrub", "--min-age", "60"])).toMatchObject({ exitCode: 2, output: "" });
+    expect(requests.length).toBe(2);
   });
 
-  test("damage and an end before the end are exit code 1, with a line a finding", async () => {
+  test("corruption or a failed scrub exits with 1 and prints one line per finding", async () => {
     const { source } = scrubbing({
       outcome: "damage",
       deleteOrphans: true,
@@ -285,7 +285,7 @@ describe("scrub", () => {
       unexplained: { count: 1, items: [{ key: "c/x", bytes: 3, modifiedAtMs: 1, reason: "unknown_kind" }] },
       refused: { count: 1, items: [{ key: "c/data/a/5", code: "AccessDenied", message: "no" }] },
     });
-    expect(await ask(source, ["scrub"])).toEqual({
+    expect(await runAgainst(source, ["scrub"])).toEqual({
       exitCode: 1,
       errors: "",
       output: [
@@ -301,42 +301,45 @@ describe("scrub", () => {
         "",
       ].join("\n"),
     });
-    const failed = await ask(scrubbing({ outcome: "failed", error: "the store is away" }).source, ["scrub"]);
-    expect([failed.exitCode, failed.output.split("\n")[2]]).toEqual([1, "error the store is away"]);
+    const failed = await runAgainst(scrubbing({ outcome: "failed", error: "the store is down" }).source, ["scrub"]);
+    expect([failed.exitCode, failed.output.split("\n")[2]]).toEqual([1, "error the store is down"]);
   });
 
-  test("a scrub that the node does not know any more, or another one in its place, is a failure, whatever that one found", async () => {
+  test("fails if the node forgets the scrub or reports a different one", async () => {
     const { source } = scrubbing({ outcome: "running", endedAtMs: null });
     for (const run of [null, { ...RUN, startedAtMs: 7 }]) {
-      let looks = 0;
-      const scrub = () => (looks++ === 0 && source.scrub !== undefined ? source.scrub() : { running: false, intervalSeconds: 0, run });
+      let polls = 0;
+      const scrub = () => (polls++ === 0 && source.scrub !== undefined ? source.scrub() : { running: false, intervalSeconds: 0, run });
       for (const words of [["scrub"], ["scrub", "--json"]]) {
-        const { exitCode, output, errors } = await ask({ ...source, scrub }, words);
+        const { exitCode, output, errors } = await runAgainst({ ...source, scrub }, words);
         expect([exitCode, output]).toEqual([1, ""]);
         expect(errors).toContain("--admin-endpoint");
       }
     }
   });
 
-  test("--show begins none, --json prints the answer, and one that is under way is a conflict", async () => {
-    const { source, orders } = scrubbing({ outcome: "running", endedAtMs: null });
-    expect(await ask(source, ["scrub", "--show"])).toMatchObject({ exitCode: 0, output: expect.stringMatching(/^outcome=running /) });
-    expect(JSON.parse((await ask(source, ["scrub", "--show", "--json"])).output)).toMatchObject({ running: true });
-    expect(orders).toEqual([]);
-    const none = await ask({ scrub: () => ({ running: false, intervalSeconds: 0, run: null }) }, ["scrub", "--show"]);
-    expect(none).toEqual({ exitCode: 0, output: "", errors: "pico: there was no scrub since the start of the node\n" });
-    expect(await ask({ startScrub: () => null }, ["scrub"])).toEqual({
+  test("--show starts no scrub, --json prints the response, and a running scrub is a conflict", async () => {
+    const { source, requests } = scrubbing({ outcome: "running", endedAtMs: null });
+    expect(await runAgainst(source, ["scrub", "--show"])).toMatchObject({
+      exitCode: 0,
+      output: expect.stringMatching(/^outcome=running /),
+    });
+    expect(JSON.parse((await runAgainst(source, ["scrub", "--show", "--json"])).output)).toMatchObject({ running: true });
+    expect(requests).toEqual([]);
+    const none = await runAgainst({ scrub: () => ({ running: false, intervalSeconds: 0, run: null }) }, ["scrub", "--show"]);
+    expect(none).toEqual({ exitCode: 0, output: "", errors: "pico: no scrub has run since the node started\n" });
+    expect(await runAgainst({ startScrub: () => null }, ["scrub"])).toEqual({
       exitCode: 1,
       output: "",
-      errors: "pico: 409 Conflict: a scrub is under way on this node; GET /admin/scrub tells how far it is\n",
+      errors: "pico: 409 Conflict: a scrub is already running on this node; GET /admin/scrub shows its progress\n",
     });
   });
 
-  test("a flag that another one makes idle is refused, by the names of both, and nothing is asked", async () => {
-    const { source, orders } = scrubbing({});
-    const looks: string[] = [];
+  test("a flag that would have no effect is rejected before any request, naming both flags", async () => {
+    const { source, requests } = scrubbing({});
+    const polls: string[] = [];
     const scrub = () => {
-      looks.push("look");
+      polls.push("poll");
       return { running: false, intervalSeconds: 0, run: null };
     };
     for (const [words, flags] of [
@@ -361,13 +364,13 @@ describe("scrub", () => {
         ["--min-age", "--delete-orphans"],
       ],
     ] as const) {
-      const { exitCode, output, errors } = await ask({ ...source, scrub }, ["scrub", ...words]);
+      const { exitCode, output, errors } = await runAgainst({ ...source, scrub }, ["scrub", ...words]);
       expect([words, exitCode, output, flags.filter((flag) => !errors.includes(flag))]).toEqual([words, 2, "", []]);
     }
-    expect([orders, looks]).toEqual([[], []]);
+    expect([requests, polls]).toEqual([[], []]);
   });
 
-  test("a terminal sees how far it is", async () => {
+  test("shows progress on a terminal", async () => {
     const progress = (phase: "list" | "verify", done: number, total: number | null) =>
       describeProgress({ progress: { phase, done, total } });
     expect(progress("list", 1, null)).toBe("list  1 key");
@@ -380,24 +383,24 @@ describe("scrub", () => {
   });
 });
 
-test("gc holds removal back, lets it go on, and tells what stands", async () => {
+test("gc holds and releases garbage collection, and reports its status", async () => {
   await using node = await MemoryNode.start();
   const gc = (...words: string[]) => run(["admin", "gc", ...words, "--admin-endpoint", node.admin]);
   expect(await gc("status")).toEqual({ exitCode: 0, output: "gcBacklog=0 refused=0 refusedSegments=0 held=false\n", errors: "" });
   expect((await gc("hold", "--for", "90m")).output).toMatch(/^held=until 20\d\d-.*Z\n$/);
   expect((await gc("status")).output).toMatch(/held=until 20\d\d-.*Z\n$/);
-  const told = (await (await fetch(`${node.admin}/admin/cluster`)).json()) as { gc: { heldUntilMs: number }; mirror: null };
-  expect(told.gc.heldUntilMs).toBeGreaterThan(1_700_000_000_000);
-  expect(told.mirror).toBeNull();
-  const heldUntil = new Date(told.gc.heldUntilMs).toISOString();
+  const cluster = (await (await fetch(`${node.admin}/admin/cluster`)).json()) as { gc: { heldUntilMs: number }; mirror: null };
+  expect(cluster.gc.heldUntilMs).toBeGreaterThan(1_700_000_000_000);
+  expect(cluster.mirror).toBeNull();
+  const heldUntil = new Date(cluster.gc.heldUntilMs).toISOString();
   expect((await run(["admin", "cluster", "--admin-endpoint", node.admin])).output).toEndWith(` held=until ${heldUntil}\n`);
   expect(await gc("release")).toEqual({ exitCode: 0, output: "held=false\n", errors: "" });
   expect((await gc("status")).output).toContain("held=false");
-  // As behind a copy that took longer than the hold.
+  // The same happens after a backup that outlasted its hold.
   expect(await gc("release")).toMatchObject({
     exitCode: 1,
     output: "held=false\n",
-    errors: expect.stringContaining("nothing was held back any more"),
+    errors: expect.stringContaining("no GC hold was active"),
   });
   for (const time of ["8d", "0s", "1", "-1h", "1w"]) {
     expect(await gc("hold", `--for=${time}`)).toMatchObject({
@@ -415,49 +418,49 @@ test("gc holds removal back, lets it go on, and tells what stands", async () => 
     '{"release":true,"holdSeconds":5}',
     "x",
   ]) {
-    const answer = await fetch(`${node.admin}/admin/gc`, { method: "POST", headers: { "content-type": "application/json" }, body });
-    expect([body, answer.status]).toEqual([body, 400]);
+    const response = await fetch(`${node.admin}/admin/gc`, { method: "POST", headers: { "content-type": "application/json" }, body });
+    expect([body, response.status]).toEqual([body, 400]);
   }
 });
 
-test("transfer says that it was accepted, and with --wait that it is done, with the answer as JSON behind it", async () => {
-  const asked: unknown[] = [];
-  let looks = 0;
+test("transfer reports acceptance, and with --wait --json completion followed by the response", async () => {
+  const requests: unknown[] = [];
+  let polls = 0;
   const source: Partial<AdminSource> = {
-    transfer: async (order) => {
-      asked.push(order);
-      return { stream: order.stream, streamId: 7, toNode: order.toNode, pending: true };
+    transfer: async (request) => {
+      requests.push(request);
+      return { stream: request.stream, streamId: 7, toNode: request.toNode, pending: true };
     },
     stream: async () => {
-      looks += 1;
-      return { ...MOVED, nodeId: looks < 3 ? 1 : 2, pendingTransfer: looks < 3 ? { fromNode: 1, toNode: 2 } : null };
+      polls += 1;
+      return { ...MOVED, nodeId: polls < 3 ? 1 : 2, pendingTransfer: polls < 3 ? { fromNode: 1, toNode: 2 } : null };
     },
   };
-  expect(await ask(source, ["transfer", "logs/app", "--to-node", "2"])).toEqual({
+  expect(await runAgainst(source, ["transfer", "logs/app", "--to-node", "2"])).toEqual({
     exitCode: 0,
     output: "",
     errors: "transfer accepted stream=/logs/app id=7 to=2\n",
   });
-  expect(asked).toEqual([{ stream: "/logs/app", toNode: 2 }]);
-  const waited = await ask(source, ["transfer", "/logs/app", "--to-node", "2", "--wait", "--json"]);
+  expect(requests).toEqual([{ stream: "/logs/app", toNode: 2 }]);
+  const waited = await runAgainst(source, ["transfer", "/logs/app", "--to-node", "2", "--wait", "--json"]);
   expect(waited).toMatchObject({ exitCode: 0, errors: "transfer accepted stream=/logs/app id=7 to=2\ntransfer complete\n" });
   expect(JSON.parse(waited.output)).toEqual({ stream: "/logs/app", streamId: 7, toNode: 2, pending: true });
-  expect(looks).toBe(3);
-  expect(await ask(source, ["transfer", "/a"])).toMatchObject({ exitCode: 2, errors: expect.stringContaining("--to-node") });
+  expect(polls).toBe(3);
+  expect(await runAgainst(source, ["transfer", "/a"])).toMatchObject({ exitCode: 2, errors: expect.stringContaining("--to-node") });
 });
 
-test("transfer --wait ends at once where the transfer is over and the stream is elsewhere", async () => {
+test("transfer --wait fails immediately if the transfer ends with the stream on another node", async () => {
   const source: Partial<AdminSource> = {
     transfer: async ({ toNode }) => ({ stream: "/logs/app", streamId: 7, toNode, pending: true }),
     stream: async () => ({ ...MOVED, nodeId: 3 }),
   };
-  expect(await ask(source, ["transfer", "/logs/app", "--to-node", "2", "--wait"])).toMatchObject({
+  expect(await runAgainst(source, ["transfer", "/logs/app", "--to-node", "2", "--wait"])).toMatchObject({
     exitCode: 1,
-    errors: expect.stringContaining("is not at node 2: the transfer was given up"),
+    errors: expect.stringContaining("is not on node 2: the transfer was abandoned"),
   });
 });
 
-test("set-slots and remove-node name the node, print JSON when asked, and refuse what is no node", async () => {
+test("set-slots and remove-node report the node, support --json and reject invalid arguments", async () => {
   const node = UNHEARD_NODE;
   const source: Partial<AdminSource> = {
     setSlots: async (nodeId, slots) => ({ ...node, nodeId, slots, state: "live" }),
@@ -466,11 +469,14 @@ test("set-slots and remove-node name the node, print JSON when asked, and refuse
       return { nodeId, removed: true };
     },
   };
-  expect(await ask(source, ["set-slots", "2", "--slots", "0"])).toEqual({ exitCode: 0, output: "", errors: "node=2 slots=0\n" });
-  expect(JSON.parse((await ask(source, ["set-slots", "2", "--slots", "4", "--json"])).output)).toMatchObject({ nodeId: 2, slots: 4 });
-  expect(await ask(source, ["remove-node", "3"])).toEqual({ exitCode: 0, output: "", errors: "removed node=3\n" });
-  expect(JSON.parse((await ask(source, ["remove-node", "3", "--json"])).output)).toEqual({ nodeId: 3, removed: true });
-  expect(await ask(source, ["remove-node", "1"])).toEqual({
+  expect(await runAgainst(source, ["set-slots", "2", "--slots", "0"])).toEqual({ exitCode: 0, output: "", errors: "node=2 slots=0\n" });
+  expect(JSON.parse((await runAgainst(source, ["set-slots", "2", "--slots", "4", "--json"])).output)).toMatchObject({
+    nodeId: 2,
+    slots: 4,
+  });
+  expect(await runAgainst(source, ["remove-node", "3"])).toEqual({ exitCode: 0, output: "", errors: "removed node=3\n" });
+  expect(JSON.parse((await runAgainst(source, ["remove-node", "3", "--json"])).output)).toEqual({ nodeId: 3, removed: true });
+  expect(await runAgainst(source, ["remove-node", "1"])).toEqual({
     exitCode: 1,
     output: "",
     errors: "pico: 409 Conflict: node 1 at http://127.0.0.1:4437 is live; stop it first\n",
@@ -481,7 +487,7 @@ test("set-slots and remove-node name the node, print JSON when asked, and refuse
     ["set-slots", "2", "--slots=-1"],
     ["remove-node", "1.5"],
   ]) {
-    expect([words, (await ask(source, words)).exitCode]).toEqual([words, 2]);
+    expect([words, (await runAgainst(source, words)).exitCode]).toEqual([words, 2]);
   }
 });
 

@@ -23,7 +23,7 @@ test.each([...CHANGES.map(([command = ""]) => command), "nodes", "cluster", "str
   "%s on a closed port says how to reach a node",
   async (command) => {
     expect(await failureOf(command, await freePort())).toEndWith(
-      ": connection refused; start a node with pico serve, or name its admin listener with --admin-endpoint\n",
+      ": connection refused; start a node with pico serve, or select another node with --admin-endpoint\n",
     );
   },
 );

@@ -20,15 +20,15 @@ afterAll(() => node[Symbol.asyncDispose]());
 
 /** Creates a stream whose name needs quoting, and a file named FILE. */
 async function prepare(protocol: string, contentType: string, content: string | Uint8Array) {
-  const folder = await makeTemporaryFolder();
+  const directory = await makeTemporaryFolder();
   const name = `/it's a $file; ${++streamCount}`;
   const url = `${node.pico}${encodeURI(name)}`;
   expect((await fetch(url, { method: "PUT", headers: { "content-type": contentType } })).status).toBe(201);
-  const save = (bytes: string | Uint8Array) => writeFileSync(join(folder.path, "FILE"), bytes);
+  const save = (bytes: string | Uint8Array) => writeFileSync(join(directory.path, "FILE"), bytes);
   save(content);
   const shell = async (command: string, variables: Record<string, string> = {}) => {
     const child = Bun.spawn(["bash", "-c", `pico() { "$BUN" "$MAIN" "$@"; }; ${command}`], {
-      cwd: folder.path,
+      cwd: directory.path,
       // A command that forgot its endpoint must not reach a server on the default port.
       env: { PATH: process.env.PATH ?? "", BUN: process.execPath, MAIN, PICO_ENDPOINT: "missing", ...variables },
       stdio: ["ignore", "ignore", "pipe"],
@@ -43,7 +43,7 @@ async function prepare(protocol: string, contentType: string, content: string | 
     shell,
     append: () => shell('pico append "$NAME" < FILE', { NAME: name, PICO_PROTOCOL: protocol, PICO_ENDPOINT: endpoint }),
     records: async () => ((await (await fetch(url)).json()) as { body: string }[]).map(({ body }) => body),
-    [Symbol.asyncDispose]: () => folder[Symbol.asyncDispose](),
+    [Symbol.asyncDispose]: () => directory[Symbol.asyncDispose](),
   };
 }
 

@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test";
 import { LineSplitter, LineTooLong } from "../../../src/cli/append/line-splitter.ts";
 
-/** The lines of a text that comes in pieces of `size` bytes. */
+/** Splits `text`, delivered in chunks of `size` bytes. */
 function split(text: string, size: number, bytesMax = 100): string[] {
   const splitter = new LineSplitter(bytesMax);
   const lines: string[] = [];
-  // One buffer for all pieces, as a reader of input has.
+  // Reuse one buffer for all chunks, as the real reader does.
   const buffer = Buffer.alloc(size);
   const bytes = Buffer.from(text);
   for (let at = 0; at < bytes.length; at += size) {
@@ -17,7 +17,7 @@ function split(text: string, size: number, bytesMax = 100): string[] {
   return lines;
 }
 
-test("lines are the same wherever the input is cut", () => {
+test("lines do not depend on the chunk boundaries", () => {
   for (const [text, lines] of [
     ["", []],
     ["\n", [""]],
@@ -32,7 +32,7 @@ test("lines are the same wherever the input is cut", () => {
   }
 });
 
-test("a line of the greatest length passes, a longer one is refused, with and without an end", () => {
+test("a line at the limit is accepted and a longer one is rejected, with or without a line ending", () => {
   for (const size of [1, 3, 64]) {
     expect(split(`${"a".repeat(10)}\nb`, size, 10)).toEqual(["a".repeat(10), "b"]);
     expect(() => split(`${"a".repeat(11)}\n`, size, 10)).toThrow(LineTooLong);

@@ -10,18 +10,18 @@ import { StreamError } from "../../../src/client/core/stream-error.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { FakeProcess } from "../fake-process.ts";
 
-/** Input that comes when the test says so. */
-class GivenInput implements DataInput {
+/** Input that the test feeds by hand. */
+class FakeInput implements DataInput {
   readonly isTerminal = false;
   readonly sizeBytes = null;
-  readonly #pieces: Uint8Array[] = [];
+  readonly #chunks: Uint8Array[] = [];
   #isEnded = false;
   #failure: Error | null = null;
   #wake = () => {};
   reads = 0;
 
   give(...texts: (string | Uint8Array)[]): this {
-    for (const text of texts) this.#pieces.push(typeof text === "string" ? utf8Encoder.encode(text) : text);
+    for (const text of texts) this.#chunks.push(typeof text === "string" ? utf8Encoder.encode(text) : text);
     this.#wake();
     return this;
   }
@@ -39,22 +39,22 @@ class GivenInput implements DataInput {
 
   async read(buffer: Uint8Array): Promise<number> {
     this.reads += 1;
-    while (this.#pieces.length === 0 && !this.#isEnded && this.#failure === null) {
+    while (this.#chunks.length === 0 && !this.#isEnded && this.#failure === null) {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
     }
-    if (this.#pieces.length === 0 && this.#failure !== null) throw this.#failure;
-    const piece = this.#pieces.shift() ?? new Uint8Array(0);
-    buffer.set(piece);
-    return piece.length;
+    if (this.#chunks.length === 0 && this.#failure !== null) throw this.#failure;
+    const chunk = this.#chunks.shift() ?? new Uint8Array(0);
+    buffer.set(chunk);
+    return chunk.length;
   }
 }
 
-/** A producer whose records become durable, or fail, when the test says so. */
-class GivenProducer implements LineProducer {
+/** A producer whose records the test makes durable, or fails, by hand. */
+class FakeProducer implements LineProducer {
   readonly lines: string[] = [];
-  hasRoom = true;
+  hasCapacity = true;
   failure: Error | null = null;
   readonly #acks: AppendAcks;
   #settled = 0;
@@ -67,12 +67,12 @@ class GivenProducer implements LineProducer {
   async write(line: Uint8Array): Promise<void> {
     if (this.failure !== null) throw this.failure;
     this.lines.push(Buffer.from(line).toString());
-    if (!this.hasRoom) await this.flush();
+    if (!this.hasCapacity) await this.flush();
   }
 
   settle(): void {
     const count = this.lines.length - this.#settled;
-    if (count > 0) this.#acks.wasTaken({ count, start: this.#settled, next: String(this.lines.length) });
+    if (count > 0) this.#acks.recordAck({ count, start: this.#settled, next: String(this.lines.length) });
     this.#settled = this.lines.length;
     for (const { resolve } of this.#flushers.splice(0)) resolve();
   }
@@ -97,8 +97,8 @@ const DEFAULTS = { hints: new AppendHints("/s", new FlagValues(new Map(), {})), 
 function start(allowsEmptyRecords = true, isJson = false) {
   const self = new FakeProcess();
   const acks = new AppendAcks(self, 1000);
-  const input = new GivenInput();
-  const producer = new GivenProducer(acks);
+  const input = new FakeInput();
+  const producer = new FakeProducer(acks);
   let opened = 0;
   const run = new AppendRun({
     input,
@@ -113,14 +113,14 @@ function start(allowsEmptyRecords = true, isJson = false) {
   return { input, producer, run, acks, openedCount: () => opened };
 }
 
-test("an interrupt while a silent server is looked for ends the run at once", async () => {
+test("an interrupt while opening the stream on an unresponsive server ends the run immediately", async () => {
   const acks = new AppendAcks(new FakeProcess(), 1);
   const opening = Promise.withResolvers<void>();
   const open = () => {
     opening.resolve();
     return new Promise<LineTarget>(() => {});
   };
-  const run = new AppendRun({ input: new GivenInput().give("a\n"), ...DEFAULTS, allowsEmptyRecords: true, acks, open });
+  const run = new AppendRun({ input: new FakeInput().give("a\n"), ...DEFAULTS, allowsEmptyRecords: true, acks, open });
   const running = run.run();
   await opening.promise;
   run.interrupt();
@@ -139,39 +139,39 @@ async function stopped(running: Promise<void>): Promise<AppendStopped> {
   return error;
 }
 
-test("what came before an input that breaks becomes durable", async () => {
+test("lines read before an input error become durable", async () => {
   const { run, input, producer, acks } = start();
   const running = run.run();
   input.give("a\nb\n");
   await turn();
-  input.break(new Error("the input cannot be read: EIO"));
+  input.break(new Error("failed to read the input: EIO"));
   const { message, isInterrupted } = await stopped(running);
   expect([producer.lines, acks.count, isInterrupted]).toEqual([["a", "b"], 2, false]);
-  expect(message).toStartWith("the input cannot be read: EIO; 2 lines are durable; to resume");
+  expect(message).toStartWith("failed to read the input: EIO; 2 lines are durable; to resume");
 });
 
-test("an empty input asks no server", async () => {
+test("empty input sends no request", async () => {
   const { run, input, openedCount } = start();
   input.end();
   await run.run();
   expect(openedCount()).toBe(0);
 });
 
-test("lines are handed over as they come, and no more is read while there is no room", async () => {
+test("lines are written as they arrive, and reading pauses while the queue is full", async () => {
   const { run, input, producer } = start();
   const running = run.run();
   input.give("a\nb");
   await turn();
   expect(producer.lines).toEqual(["a"]);
-  producer.hasRoom = false;
+  producer.hasCapacity = false;
   input.give("\nc\n", "d\n");
   await turn();
-  // `b` waits for room, and with it everything behind.
+  // `b` waits for queue space, which blocks everything after it.
   expect([producer.lines, input.reads]).toEqual([["a", "b"], 2]);
   void running;
 });
 
-test("a line that cannot be a record ends the run behind the lines before it", async () => {
+test("an invalid line ends the run once the lines before it are durable", async () => {
   const cases: [(string | Uint8Array)[], boolean, string][] = [
     [
       ["a\nb\n", new Uint8Array([0x63, 0xff, 0x0a]), "d\n"],
@@ -189,29 +189,29 @@ test("a line that cannot be a record ends the run behind the lines before it", a
       "line 1 is not UTF-8: it holds binary data or a broken character; no line is durable; correct it and resume there, or skip it with: pico append /s --from-line 2 < FILE",
     ],
   ];
-  for (const [pieces, allowsEmptyRecords, message] of cases) {
+  for (const [chunks, allowsEmptyRecords, message] of cases) {
     const { run, input } = start(allowsEmptyRecords);
-    input.give(...pieces).end();
+    input.give(...chunks).end();
     expect((await stopped(run.run())).message).toBe(message);
   }
 });
 
-test("a line longer than a record is refused without being held", async () => {
+test("a line longer than the largest record is rejected before it ends", async () => {
   const { run, input } = start();
   input.give("a\n");
-  const piece = new Uint8Array(256 * 1024).fill(0x78);
-  input.give(...Array.from({ length: CLI_LINE_BYTES_MAX / piece.length + 1 }, () => piece));
+  const chunk = new Uint8Array(256 * 1024).fill(0x78);
+  input.give(...Array.from({ length: CLI_LINE_BYTES_MAX / chunk.length + 1 }, () => chunk));
   expect((await stopped(run.run())).message).toMatch(/^line 2 is longer than 33554432 bytes, the largest record; 1 line is durable/);
 });
 
-test("a producer that fails while the input is silent ends the run; whether lines are lost is told from how it failed", async () => {
+test("a producer failure ends the run while the input is idle, and the message says what is durable", async () => {
   const closed = new StreamError("closed", "it is closed", { status: 409, wireCode: "closed", facts: { tail: 9 } });
-  const lost = new StreamError("transport", "no answer", { isOutcomeUnknown: true, facts: { attempts: 3 } });
+  const lost = new StreamError("transport", "no response", { isOutcomeUnknown: true, facts: { attempts: 3 } });
   for (const [error, message] of [
     [closed, "closed (409): it is closed [next=9]; 1 line is durable"],
     [
       new StreamError("bad_request", "starts at 0", { status: 400, facts: { expectedSeq: 0, receivedSeq: 1 } }),
-      "bad_request (400): starts at 0; 1 line went with the stream, which was deleted meanwhile, or deleted and made anew",
+      "bad_request (400): starts at 0; the stream was deleted or recreated during the run, along with 1 line",
     ],
     [
       new StreamError("bad_request", "no JSON", { status: 400 }),
@@ -223,7 +223,7 @@ test("a producer that fails while the input is silent ends the run; whether line
     ],
     [
       lost,
-      "transport: no answer (3 attempts); 1 line is durable, and more may be: pico read /s --from 1 shows them; to resume: pico append /s --from-line 2 < FILE",
+      "transport: no response (3 attempts); 1 line is durable, and more may be: pico read /s --from 1 shows them; to resume: pico append /s --from-line 2 < FILE",
     ],
   ] as const) {
     const { run, input, producer } = start();
@@ -239,9 +239,9 @@ test("a producer that fails while the input is silent ends the run; whether line
   }
 });
 
-test("an interrupt that is repeated while the server is away is one, too", async () => {
+test("a second interrupt while the server is down still counts as an interrupt", async () => {
   const { run, input, producer } = start();
-  producer.hasRoom = false;
+  producer.hasCapacity = false;
   const ended = stopped(run.run());
   input.give("a\nb\n");
   await turn();
@@ -251,7 +251,7 @@ test("an interrupt that is repeated while the server is away is one, too", async
   expect([message, isInterrupted]).toEqual(["interrupted again; no line is durable, and more may be: pico read /s shows them", true]);
 });
 
-test("an interrupt ends the reading, and what was read becomes durable", async () => {
+test("an interrupt stops reading, and the lines already read become durable", async () => {
   const { run, input, producer } = start();
   const ended = stopped(run.run());
   input.give("a\nb\nunfinished");
@@ -262,14 +262,14 @@ test("an interrupt ends the reading, and what was read becomes durable", async (
   expect(producer.lines).toEqual(["a", "b"]);
 });
 
-test("an interrupt while a line waits for room drops none of the lines that were read with it", async () => {
+test("an interrupt while the queue is full drops no line of the current chunk", async () => {
   const { run, input, producer } = start();
-  producer.hasRoom = false;
+  producer.hasCapacity = false;
   const ended = stopped(run.run());
   input.give("a\nb\nc\n", "d\n");
   await turn();
   run.interrupt();
-  producer.hasRoom = true;
+  producer.hasCapacity = true;
   producer.settle();
   const { message } = await ended;
   expect([producer.lines, message]).toEqual([

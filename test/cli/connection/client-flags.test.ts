@@ -1,26 +1,26 @@
-/** Each flag and variable of the verbs, absent, empty, 0, at its default and at its maximum: five cases (and what lies beyond). */
+/** Tests each flag and variable of the stream commands when absent, empty, 0, at its default, at its maximum and beyond it. */
 import { afterAll, beforeEach, expect, test } from "bun:test";
 import { type ClientSettings, parseEndpoint, readClientSettings, readRetryMs } from "../../../src/cli/connection/client-flags.ts";
-import { type Environment, FlagValues, type GivenText, parseAdvertisedUrl, parseOrigin } from "../../../src/cli/framework/flag-values.ts";
+import { type Environment, FlagValues, parseAdvertisedUrl, parseOrigin, type RawValue } from "../../../src/cli/framework/flag-values.ts";
 import { runProgram } from "../../../src/cli/program.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { FakeProcess } from "../fake-process.ts";
 
-/** As a refusal: what it names. */
-const refused = (origin: string) => `refused ${origin}`;
+/** The result of `settle` for an error that names `origin`. */
+const rejected = (origin: string) => `rejected ${origin}`;
 
 function settle<T>(read: () => T): T | string {
   try {
     return read();
   } catch (error) {
     if (!isPicoError(error, "settings")) throw error;
-    return refused(String(error.facts.flag));
+    return rejected(String(error.facts.flag));
   }
 }
 
 function settleMessage(read: () => string): string {
   try {
-    return `taken: ${read()}`;
+    return `accepted: ${read()}`;
   } catch (error) {
     if (!isPicoError(error, "settings")) throw error;
     return error.message;
@@ -34,15 +34,15 @@ const settings = (given: Record<string, string>, environment: Environment = {}) 
 const PICO = { protocol: "pico", endpoint: "http://127.0.0.1:4437", token: null } as const;
 const DS = { protocol: "ds", endpoint: "http://127.0.0.1:4438", token: null } as const;
 
-test("--endpoint, --protocol and --token, as flags and as variables", () => {
+test("--endpoint, --protocol and --token are validated as flags and as variables", () => {
   expect(settings({})).toEqual(PICO);
   for (const [flag, variable] of [
     ["--endpoint", "PICO_ENDPOINT"],
     ["--protocol", "PICO_PROTOCOL"],
     ["--token", "PICO_TOKEN"],
   ] as const) {
-    expect(settings({ [flag]: "" })).toBe(refused(flag));
-    expect(settings({}, { [variable]: "" })).toBe(refused(variable));
+    expect(settings({ [flag]: "" })).toBe(rejected(flag));
+    expect(settings({}, { [variable]: "" })).toBe(rejected(variable));
   }
   const cases: [string, string, string, ClientSettings | null][] = [
     ["--endpoint", "PICO_ENDPOINT", "0", null],
@@ -63,9 +63,9 @@ test("--endpoint, --protocol and --token, as flags and as variables", () => {
     ["--token", "PICO_TOKEN", "t".repeat(4096), { ...PICO, token: "t".repeat(4096) }],
   ];
   for (const [flag, variable, text, expected] of cases) {
-    expect([flag, text, settings({ [flag]: text })]).toEqual([flag, text, expected ?? refused(flag)]);
-    expect([variable, text, settings({}, { [variable]: text })]).toEqual([variable, text, expected ?? refused(variable)]);
-    // A variable that loses is not looked at.
+    expect([flag, text, settings({ [flag]: text })]).toEqual([flag, text, expected ?? rejected(flag)]);
+    expect([variable, text, settings({}, { [variable]: text })]).toEqual([variable, text, expected ?? rejected(variable)]);
+    // An overridden variable is not validated.
     expect(
       settings({ [flag]: flag === "--endpoint" ? "http://h" : flag === "--protocol" ? "pico" : "t" }, { [variable]: text }),
     ).not.toBeString();
@@ -74,8 +74,8 @@ test("--endpoint, --protocol and --token, as flags and as variables", () => {
   expect(secret).not.toContain("sec ret");
 });
 
-test("a password in an address is refused, and in no message", () => {
-  const readers: ((given: GivenText) => string)[] = [parseEndpoint, parseAdvertisedUrl, parseOrigin];
+test("a URL with a password is rejected without printing the password", () => {
+  const readers: ((given: RawValue) => string)[] = [parseEndpoint, parseAdvertisedUrl, parseOrigin];
   for (const text of [
     "http://user:secret@host",
     "http://:secret@host",
@@ -91,7 +91,7 @@ test("a password in an address is refused, and in no message", () => {
   }
 });
 
-test("--retry-sec, as a flag and as a variable", () => {
+test("--retry-sec is validated as a flag and as a variable", () => {
   const retry = (given: Record<string, string>, environment: Environment = {}) =>
     settle(() => readRetryMs(new FlagValues(flags(given), environment)));
   expect(retry({})).toBe(60_000);
@@ -105,12 +105,12 @@ test("--retry-sec, as a flag and as a variable", () => {
     ["1.5", null],
     ["1e3", null],
   ] as const) {
-    expect([text, retry({ "--retry-sec": text })]).toEqual([text, expected ?? refused("--retry-sec")]);
-    expect([text, retry({}, { PICO_RETRY_SEC: text })]).toEqual([text, expected ?? refused("PICO_RETRY_SEC")]);
+    expect([text, retry({ "--retry-sec": text })]).toEqual([text, expected ?? rejected("--retry-sec")]);
+    expect([text, retry({}, { PICO_RETRY_SEC: text })]).toEqual([text, expected ?? rejected("PICO_RETRY_SEC")]);
   }
 });
 
-/** What reached a server that answers every request as a stream of three records would. */
+/** The requests received by a fake server that responds like a stream of three records. */
 const requests: string[] = [];
 const server = Bun.serve({
   port: 0,
@@ -156,13 +156,13 @@ test.each([
   [["create", "/s", "--ttl", MAX], `PUT /s application/octet-stream ${MAX}`],
   [["create", "/s", "--ttl", "9007199254740992"], null],
   [["create", "/s", "--ttl", "-1"], null],
-  // trim: 0 is a sequence, and there is no default.
+  // trim: 0 is a valid sequence number, and there is no default.
   [["trim", "/s"], null],
   [["trim", "/s", "--seq", ""], null],
   [["trim", "/s", "--seq", "0"], "POST /s 0"],
   [["trim", "/s", "--seq", MAX], `POST /s ${MAX}`],
   [["trim", "/s", "--seq", "9007199254740992"], null],
-  // ls: 0 is the server's own number.
+  // ls: 0 means the server's page size.
   [["ls"], "GET /?prefix=%2F"],
   [["ls", "--prefix", ""], null],
   [["ls", "--prefix", "0"], "GET /?prefix=0"],
@@ -174,7 +174,7 @@ test.each([
   [["ls", "--limit", "9007199254740992"], null],
   [["ls", "--after", ""], null],
   [["ls", "--after", "/a"], "GET /?prefix=%2F&start_after=%2Fa"],
-  // append: 0 records a request are none.
+  // append: a batch of 0 records is invalid.
   [["append", "/s"], "POST /s application/vnd.picomq.batch 1 records"],
   [["append", "/s", "--batch", ""], null],
   [["append", "/s", "--batch", "0"], null],
@@ -184,14 +184,14 @@ test.each([
   [["append", "/s", "--content-type", ""], null],
   [["append", "/s", "--retry-sec", ""], null],
   [["append", "/s", "--retry-sec", "0"], "POST /s application/vnd.picomq.batch 1 records"],
-  // A slash is put before a name, and what cannot be one is refused before a request.
+  // A missing leading slash is added, and an invalid name is rejected before any request.
   [["head", "s"], "HEAD /s"],
   [["head", ""], null],
   [["head", "/"], null],
   [["head", "/a/../b"], null],
   [["head", `/${"n".repeat(1023)}`], `HEAD /${"n".repeat(1023)}`],
   [["head", `/${"n".repeat(1024)}`], null],
-] as const)("%j asks for %p", async (words, expected) => {
+] as const)("%j sends %p", async (words, expected) => {
   const { exitCode, errors } = await run(words, "line\n");
   if (expected === null) {
     expect({ exitCode, errors, requests }).toEqual({ exitCode: 2, errors: expect.stringMatching(/^pico: .+\n$/), requests: [] });

@@ -1,4 +1,4 @@
-/** What `--retry-sec` bridges: whoever has answered is waited for, whatever it said first. */
+/** `--retry-sec` applies once the server has responded, whatever the status of its first response. */
 import { expect, test } from "bun:test";
 import { runProgram } from "../../../src/cli/program.ts";
 import { FaultProxy, type ProxyRule } from "../../client/fault-proxy.ts";
@@ -8,7 +8,7 @@ import { FakeProcess } from "../fake-process.ts";
 const BUSY = { kind: "answer", status: 503, headers: { "retry-after": "0" }, body: '{"error":"unavailable","message":"later"}' } as const;
 const PROTOCOLS = ["pico", "ds"] as const;
 
-/** Runs one command through a proxy to a node that has the stream `/s` with the record `a`, which is closed where `isClosed`. */
+/** Runs one command through a proxy to a node whose stream `/s` holds the record `a`, and is closed if `isClosed`. */
 async function run(protocol: "pico" | "ds", words: readonly string[], rule: ProxyRule, isClosed = false) {
   await using node = await MemoryNode.start();
   await fetch(`${node.pico}/s`, { method: "PUT", headers: { "content-type": "text/plain" } });
@@ -27,7 +27,7 @@ async function run(protocol: "pico" | "ds", words: readonly string[], rule: Prox
 
 const busyAtFirst: ProxyRule = (_, index) => (index < 3 ? BUSY : { kind: "pass" });
 
-test.each(PROTOCOLS)("over %s a server that is busy at the first request is asked again", async (protocol) => {
+test.each(PROTOCOLS)("over %s, a first request that finds the server busy is retried", async (protocol) => {
   const read = await run(protocol, ["read", "/s"], busyAtFirst);
   expect(read).toMatchObject({ exitCode: 0, output: expect.stringMatching(/^\S+\ta\n$/), errors: "", requests: 4 });
   const tail = await run(protocol, ["tail", "-f", "/s"], busyAtFirst, true);
@@ -36,25 +36,25 @@ test.each(PROTOCOLS)("over %s a server that is busy at the first request is aske
   expect(append).toMatchObject({ exitCode: 0, errors: expect.stringContaining("next="), records: "ab" });
 });
 
-test.each(PROTOCOLS)("over %s it is given up when the time is up, at once with 0", async (protocol) => {
+test.each(PROTOCOLS)("over %s, retries stop after --retry-sec, and 0 disables them", async (protocol) => {
   const everBusy: ProxyRule = () => BUSY;
   for (const verb of ["read", "tail", "append"]) {
-    const impatient = await run(protocol, [verb, "/s", "--retry-sec", "0"], everBusy);
-    expect([verb, impatient]).toEqual([verb, expect.objectContaining({ exitCode: 1, output: "", records: "a", requests: 1 })]);
+    const result = await run(protocol, [verb, "/s", "--retry-sec", "0"], everBusy);
+    expect([verb, result]).toEqual([verb, expect.objectContaining({ exitCode: 1, output: "", records: "a", requests: 1 })]);
   }
   const { exitCode, errors, requests } = await run(protocol, ["read", "/s", "--retry-sec", "2"], everBusy);
   expect({ exitCode, errors }).toEqual({ exitCode: 1, errors: expect.stringContaining(`later (${requests} attempts)\n`) });
   expect(requests).toBeGreaterThan(1);
-  // Longer than is left: no sooner than it asks, and so never.
+  // Retry-After exceeds the time left, so there is no retry.
   const later: ProxyRule = () => ({ ...BUSY, headers: { "retry-after": "61" } });
-  const refused = await run(protocol, ["read", "/s", "--retry-sec", "60"], later);
-  expect(refused).toMatchObject({ exitCode: 1, requests: 1, errors: expect.stringContaining("later; ask again after 61 s\n") });
+  const deferred = await run(protocol, ["read", "/s", "--retry-sec", "60"], later);
+  expect(deferred).toMatchObject({ exitCode: 1, requests: 1, errors: expect.stringContaining("later; retry after 61 s\n") });
 });
 
-test.each(PROTOCOLS)("over %s an address where nobody has ever answered is told at once", async (protocol) => {
+test.each(PROTOCOLS)("over %s, an address that has never responded fails immediately", async (protocol) => {
   for (const verb of ["read", "tail", "append"]) {
     const { exitCode, errors, requests } = await run(protocol, [verb, "/s"], () => ({ kind: "drop" }));
-    expect([verb, exitCode, requests, errors]).toEqual([verb, 1, 1, expect.not.stringMatching(/trying again|attempts/)]);
+    expect([verb, exitCode, requests, errors]).toEqual([verb, 1, 1, expect.not.stringMatching(/retrying|attempts/)]);
   }
   const restarted: ProxyRule = (_, index) => (index === 0 ? BUSY : index < 3 ? { kind: "drop" } : { kind: "pass" });
   expect(await run(protocol, ["read", "/s"], restarted)).toMatchObject({ exitCode: 0, requests: 4 });

@@ -1,4 +1,4 @@
-/** `pico backup` and `pico restore` tell what they found: a report that goes nowhere is a failure. */
+/** `pico backup` and `pico restore` fail if they cannot print their report. */
 import { expect, test } from "bun:test";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -16,15 +16,15 @@ async function runOnFullDisk(words: readonly string[]): Promise<[exitCode: numbe
 }
 
 test(
-  "a backup and a restore whose report cannot be written end with exit code 1",
+  "backup and restore exit with 1 if their report cannot be written",
   async () => {
-    await using folder = await makeTemporaryFolder();
-    const data = join(folder.path, "data");
+    await using directory = await makeTemporaryFolder();
+    const data = join(directory.path, "data");
     const node = await serveNode(data, ["--mirror", "on"]);
     await fetch(`${node.picoUrl}/orders`, { method: "PUT" });
     await node.stop();
-    const failure: [number, string] = [1, expect.stringMatching(/^pico: the output cannot be written: .*ENOSPC.*\n$/)];
-    expect(await runOnFullDisk(["backup", "--data-dir", data, "--to", join(folder.path, "copy")])).toEqual(failure);
+    const failure: [number, string] = [1, expect.stringMatching(/^pico: failed to write the output: .*ENOSPC.*\n$/)];
+    expect(await runOnFullDisk(["backup", "--data-dir", data, "--to", join(directory.path, "copy")])).toEqual(failure);
     for (const name of readdirSync(data)) if (name.startsWith("meta.db")) rmSync(join(data, name));
     expect(await runOnFullDisk(["restore", "--data-dir", data, "--json"])).toEqual(failure);
   },

@@ -1,13 +1,13 @@
-/** A URL of Postgres that is refused, wherever it is given, shows nothing of its password. */
+/** An invalid Postgres URL never reveals its password, wherever it is passed. */
 import { expect, test } from "bun:test";
 import { runProgram } from "../../../src/cli/program.ts";
 import { FakeProcess } from "../fake-process.ts";
 
 const SECRET = "hunter2";
-/** The digits that a password may be as a whole, so that it passes for a port. */
+/** An all-digit password, which can be mistaken for a port. */
 const SECRET_PORT = "98765";
 
-/** What people write: a host forgotten, a character not encoded, a scheme or flag misspelled. */
+/** Typical mistakes: a missing host, an unencoded character, or a misspelled scheme. */
 const WRONG_URLS = [
   `postgres://u:${SECRET}/db`,
   `postgres://u:${SECRET_PORT}/db`,
@@ -48,11 +48,11 @@ function casesOf(command: readonly string[]): Case[] {
     { words: [...command, `${flag}=${url}`] },
     { words: command, environment: { [variable]: url } },
   ];
-  const places = (url: string) => [...ways("--wal", "PICO_WAL", url), ...ways("--storage", "PICO_STORAGE", url)];
+  const storageCases = (url: string) => [...ways("--wal", "PICO_WAL", url), ...ways("--storage", "PICO_STORAGE", url)];
   return [
-    ...WRONG_URLS.flatMap((url) => [...ways("--meta-url", "PICO_META_URL", url), ...places(url)]),
-    ...WAL_URLS.flatMap(places),
-    ...["file", "1@mem", "s3"].flatMap((scheme) => places(`${scheme}:postgres://u:${SECRET}/db`)),
+    ...WRONG_URLS.flatMap((url) => [...ways("--meta-url", "PICO_META_URL", url), ...storageCases(url)]),
+    ...WAL_URLS.flatMap(storageCases),
+    ...["file", "1@mem", "s3"].flatMap((scheme) => storageCases(`${scheme}:postgres://u:${SECRET}/db`)),
     { words: [...command, `postgres://u:${SECRET}@h/db`] },
     { words: [...command, `--meta-ur=postgres://u:${SECRET}@h/db`] },
     { words: [...command, "--meta-ur", `postgres://u:${SECRET}@h/db`] },
@@ -60,13 +60,13 @@ function casesOf(command: readonly string[]): Case[] {
 }
 
 for (const command of COMMANDS) {
-  test(`pico ${command[0]} refuses it, and names no secret`, async () => {
+  test(`pico ${command[0]} rejects an invalid Postgres URL without printing its password`, async () => {
     for (const { words, environment = {} } of casesOf(command)) {
       const self = new FakeProcess({ environment });
       const exitCode = await runProgram(words, self);
-      const told = self.outputText + self.errorText;
+      const printed = self.outputText + self.errorText;
       const given = [...words, ...Object.values(environment)].join(" ");
-      expect([given, exitCode === 0, told === "", told.includes(SECRET), told.includes(SECRET_PORT)]).toEqual([
+      expect([given, exitCode === 0, printed === "", printed.includes(SECRET), printed.includes(SECRET_PORT)]).toEqual([
         given,
         false,
         false,
@@ -77,7 +77,7 @@ for (const command of COMMANDS) {
   });
 }
 
-test("a word in the place of a command is told without it too", async () => {
+test("a URL given as the command is redacted too", async () => {
   const self = new FakeProcess();
   expect(await runProgram([`postgres://u:it's-${SECRET}@h/db`], self)).toBe(2);
   expect(self.errorText).toMatch(/postgres:\*\*\*'.*see pico --help/);

@@ -20,16 +20,18 @@ const REPORT: RestoreReport = {
   problems: [],
 };
 
-test("a report says of missing streams what can be known, and that their names cannot", async () => {
+test("the report lists missing streams by id, and explains why their names are unknown", async () => {
   const lostStreams = [{ streamId: 1_048_712, records: 3 }];
   const lines = describeReport({ ...REPORT, lostStreams, lostStreamCount: 1 });
-  expect(lines.join("\n")).toContain("their names cannot be told");
-  // The page shows it as it is printed.
-  expect(await Bun.file("docs/operations.md").text()).toContain(`\n\`\`\`\n${lines.join("\n")}\n\`\`\`\n`);
+  expect(lines.join("\n")).toContain("their names were only in the lost commands");
+  // The manual shows this report verbatim.
+  const pages = await Promise.all([...new Bun.Glob("docs/**/*.md").scanSync()].map((path) => Bun.file(path).text()));
+  const block = `\n\`\`\`\n${lines.join("\n")}\n\`\`\`\n`;
+  expect([block, pages.some((page) => page.includes(block))]).toEqual([block, true]);
 });
 
-test("a report that misses nothing says what it cannot see, and one that misses many tells how many more", () => {
-  expect(describeReport(REPORT).join("\n")).toContain("had no record left no trace");
+test("the report notes that empty streams cannot be detected, and counts the missing streams that it omits", () => {
+  expect(describeReport(REPORT).join("\n")).toContain("empty streams created after that command cannot be detected");
   const lines = describeReport({ ...REPORT, lostStreams: [{ streamId: 7, records: 1 }], lostStreamCount: 3 });
   expect(lines).toContain("  stream id 7: 1 record");
   expect(lines).toContain("  and 2 more");

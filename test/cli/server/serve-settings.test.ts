@@ -10,8 +10,8 @@ function read(flags: Record<string, string | readonly string[]> = {}, environmen
   return readServeSettings(new FlagValues(given, environment), "/home/me");
 }
 
-/** Which flag or variable a refusal names; null where nothing is refused. */
-function refusedOrigin(flags: Record<string, string | readonly string[]>, environment: Environment = {}): unknown {
+/** Returns the flag or variable that the error names, or null if the settings are valid. */
+function rejectedOrigin(flags: Record<string, string | readonly string[]>, environment: Environment = {}): unknown {
   try {
     read(flags, environment);
   } catch (error) {
@@ -21,7 +21,7 @@ function refusedOrigin(flags: Record<string, string | readonly string[]>, enviro
   return null;
 }
 
-test("without flags and variables a node has the defaults", () => {
+test("the defaults apply without flags and variables", () => {
   expect(read()).toEqual({
     nodeId: 1,
     nodeEpoch: null,
@@ -63,7 +63,7 @@ test("without flags and variables a node has the defaults", () => {
   });
 });
 
-test("--data-dir moves metadata, objects and WAL, and what is named stays where it is named", () => {
+test("--data-dir moves the metadata, objects and WAL, except those with an explicit location", () => {
   const moved = read({ "--data-dir": "/d" });
   expect([moved.metadata, moved.storage, moved.wal]).toMatchObject([
     { path: "/d/meta.db" },
@@ -78,15 +78,15 @@ test("--data-dir moves metadata, objects and WAL, and what is named stays where 
   ]);
 });
 
-// Each number: flag, setting, default, what 0 means ("refused" where it is none), greatest value.
-const numbers: readonly (readonly [string, keyof Settings, number | null, number | null | "refused", number])[] = [
+// Columns: flag, setting, default, the meaning of 0 ("rejected" if it is invalid), maximum.
+const numbers: readonly (readonly [string, keyof Settings, number | null, number | null | "rejected", number])[] = [
   ["--node-id", "nodeId", 1, 0, 2 ** 31 - 1],
   ["--slots", "slots", 1, 0, 1_000_000],
-  ["--failover-timeout-ms", "failoverTimeoutMs", 5000, "refused", 3_600_000],
+  ["--failover-timeout-ms", "failoverTimeoutMs", 5000, "rejected", 3_600_000],
   ["--node-epoch", "nodeEpoch", null, 0, 2 ** 52],
-  ["--backlog", "acceptQueueMax", 1024, "refused", 65_535],
+  ["--backlog", "acceptQueueMax", 1024, "rejected", 65_535],
   ["--long-poll-timeout-sec", "longPollSeconds", 25, 0, 86_400],
-  ["--sse-max-duration-sec", "sseSeconds", 55, "refused", 86_400],
+  ["--sse-max-duration-sec", "sseSeconds", 55, "rejected", 86_400],
   ["--max-chunk-size", "pageBytesDefault", 65_536, 65_536, 4 * MIB],
   ["--max-request-size", "requestBytesMax", 32 * MIB, 32 * MIB, 64 * MIB],
   ["--wal-cache-size", "logCacheBytes", 200 * MIB, 0, 2 ** 40],
@@ -98,7 +98,7 @@ const numbers: readonly (readonly [string, keyof Settings, number | null, number
 ];
 
 test.each(numbers)(
-  "%s: absent, empty, 0, default and greatest are five cases, for flag and variable",
+  "%s handles absent, empty, 0, default and maximum values, as a flag and as a variable",
   (flag, setting, defaultValue, zero, greatest) => {
     const variable = `PICO_${flag.slice(2).replaceAll("-", "_").toUpperCase()}`;
     expect(read()[setting]).toEqual(defaultValue as never);
@@ -107,10 +107,10 @@ test.each(numbers)(
       (text: string) => [{}, { [variable]: text }, variable] as const,
     ]) {
       const value = (text: string) => read(...(give(text).slice(0, 2) as [Record<string, string>, Environment]))[setting];
-      const origin = (text: string) => refusedOrigin(...(give(text).slice(0, 2) as [Record<string, string>, Environment]));
+      const origin = (text: string) => rejectedOrigin(...(give(text).slice(0, 2) as [Record<string, string>, Environment]));
       const name = give("")[2];
       expect(origin("")).toBe(name);
-      if (zero === "refused") expect(origin("0")).toBe(name);
+      if (zero === "rejected") expect(origin("0")).toBe(name);
       else expect(value("0")).toEqual(zero as never);
       if (defaultValue !== null) expect(value(String(defaultValue))).toEqual(defaultValue as never);
       expect(value(String(greatest))).toEqual(greatest as never);
@@ -121,48 +121,48 @@ test.each(numbers)(
   },
 );
 
-test("the flag wins over the variable, which wins over the default, and a variable that loses is not read", () => {
+test("a flag overrides its variable, which overrides the default, and an overridden variable is not validated", () => {
   expect(read({ "--node-id": "7" }, { PICO_NODE_ID: "8" }).nodeId).toBe(7);
   expect(read({}, { PICO_NODE_ID: "8" }).nodeId).toBe(8);
   expect(read({ "--node-id": "7" }, { PICO_NODE_ID: "nonsense" }).nodeId).toBe(7);
   expect(read({ "--node-id": "0" }, { PICO_NODE_ID: "8" }).nodeId).toBe(0);
 });
 
-test("a failover limit spans several heartbeats", () => {
+test("the failover timeout must span several heartbeats", () => {
   expect(read({ "--failover-timeout-ms": "2000" }).failoverTimeoutMs).toBe(2000);
-  expect(refusedOrigin({ "--failover-timeout-ms": "1999" })).toBe("--failover-timeout-ms");
+  expect(rejectedOrigin({ "--failover-timeout-ms": "1999" })).toBe("--failover-timeout-ms");
 });
 
-test("a node id may be negative, to the end of 32 bits", () => {
+test("a node id may be any signed 32-bit integer", () => {
   expect(read({ "--node-id": "-2147483648" }).nodeId).toBe(-(2 ** 31));
-  expect(refusedOrigin({ "--node-id": "-2147483649" })).toBe("--node-id");
+  expect(rejectedOrigin({ "--node-id": "-2147483649" })).toBe("--node-id");
 });
 
-test("a switch's variable is on, off or refused by name", () => {
+test("the variable of a switch accepts boolean words, and rejects others by name", () => {
   for (const text of ["1", "true", "YES", "on"]) expect(read({}, { PICO_NO_ADMIN: text }).admin).toBeNull();
   for (const text of ["0", "false", "No", "off", ""]) expect(read({}, { PICO_NO_ADMIN: text }).admin).not.toBeNull();
-  expect(refusedOrigin({}, { PICO_NO_ADMIN: "maybe" })).toBe("PICO_NO_ADMIN");
+  expect(rejectedOrigin({}, { PICO_NO_ADMIN: "maybe" })).toBe("PICO_NO_ADMIN");
   expect(read({ "--no-admin": [] }, { PICO_NO_ADMIN: "0" }).admin).toBeNull();
 });
 
-test("the Durable Streams protocol on --listen leaves one stream listener, with its advertised address", () => {
+test("--protocol ds serves Durable Streams on --listen as the only stream listener", () => {
   const settings = read({ "--protocol": "ds", "--listen": "[::1]:1", "--http-address": "https://ds.example.com" });
   expect(settings.pico).toBeNull();
   expect(settings.durableStreams).toEqual({ listen: { host: "::1", port: 1 }, advertisedUrl: "https://ds.example.com" });
   expect(read({ "--no-ds": [] }).durableStreams).toBeNull();
-  expect(refusedOrigin({ "--protocol": "kafka" })).toBe("--protocol");
+  expect(rejectedOrigin({ "--protocol": "kafka" })).toBe("--protocol");
 });
 
-test("an address that other machines reach is refused on each listener, unless that is allowed", () => {
+test("every listener rejects a non-loopback address without --insecure-allow-remote", () => {
   for (const flag of ["--listen", "--ds-listen", "--admin-listen"]) {
-    expect(refusedOrigin({ [flag]: "0.0.0.0:5000" })).toBe(flag);
-    expect(refusedOrigin({ [flag]: "[::]:5000", "--insecure-allow-remote": [] })).toBeNull();
-    expect(refusedOrigin({ [flag]: "0.0.0.0:5000" }, { PICO_INSECURE_ALLOW_REMOTE: "yes" })).toBeNull();
+    expect(rejectedOrigin({ [flag]: "0.0.0.0:5000" })).toBe(flag);
+    expect(rejectedOrigin({ [flag]: "[::]:5000", "--insecure-allow-remote": [] })).toBeNull();
+    expect(rejectedOrigin({ [flag]: "0.0.0.0:5000" }, { PICO_INSECURE_ALLOW_REMOTE: "yes" })).toBeNull();
   }
-  expect(refusedOrigin({ "--no-admin": [], "--admin-listen": "0.0.0.0:5000" })).toBeNull();
+  expect(rejectedOrigin({ "--no-admin": [], "--admin-listen": "0.0.0.0:5000" })).toBeNull();
 });
 
-test("what is no address, URL, origin, host or cluster name is refused by name", () => {
+test("an invalid address, URL, origin, host or cluster id is rejected, naming the flag", () => {
   const wrong: Readonly<Record<string, readonly string[]>> = {
     "--listen": ["", "4437", ":4437", "localhost", "localhost:", "localhost:65536", "::1:80", "[::1]", "http://localhost:1", "a b:1"],
     "--http-address": ["", "n1:4437", "ftp://n1", "http://n1/", "http://n1?x", "http://u:p@n1", "http://"],
@@ -174,15 +174,15 @@ test("what is no address, URL, origin, host or cluster name is refused by name",
     "--data-dir": [""],
   };
   for (const [flag, texts] of Object.entries(wrong))
-    for (const text of texts) expect([flag, text, refusedOrigin({ [flag]: text })]).toEqual([flag, text, flag]);
+    for (const text of texts) expect([flag, text, rejectedOrigin({ [flag]: text })]).toEqual([flag, text, flag]);
 });
 
-test("two listeners on one port are refused, on port 0 they are not", () => {
-  expect(refusedOrigin({ "--listen": "127.0.0.1:9090" })).toBe("--admin-listen");
-  expect(refusedOrigin({ "--listen": "127.0.0.1:0", "--ds-listen": "127.0.0.1:0", "--admin-listen": "127.0.0.1:0" })).toBeNull();
+test("two listeners cannot share a port, except port 0", () => {
+  expect(rejectedOrigin({ "--listen": "127.0.0.1:9090" })).toBe("--admin-listen");
+  expect(rejectedOrigin({ "--listen": "127.0.0.1:0", "--ds-listen": "127.0.0.1:0", "--admin-listen": "127.0.0.1:0" })).toBeNull();
 });
 
-test("lists come repeated from the flag and with commas from the variable", () => {
+test("a list is a repeated flag or a comma-separated variable", () => {
   const fromFlag = read({ "--cors-origin": ["https://A.example.com", "http://b.example.com:8080"], "--allowed-host": ["DB.local"] });
   expect(fromFlag.streamOrigins).toEqual({
     allowedOrigins: ["https://a.example.com", "http://b.example.com:8080"],
@@ -193,10 +193,10 @@ test("lists come repeated from the flag and with commas from the variable", () =
     "https://a.example.com",
     "*",
   ]);
-  expect(refusedOrigin({}, { PICO_CORS_ORIGIN: "" })).toBe("PICO_CORS_ORIGIN");
+  expect(rejectedOrigin({}, { PICO_CORS_ORIGIN: "" })).toBe("PICO_CORS_ORIGIN");
 });
 
-test("--meta-url takes the forms of SQLite, and names every other one", () => {
+test("--meta-url accepts SQLite URLs and rejects unsupported ones", () => {
   const path = (text: string) => read({ "--meta-url": text }).metadata;
   for (const text of ["sqlite::memory:", "sqlite://:memory:"]) expect(path(text)).toEqual({ kind: "sqlite-memory" });
   expect(path("sqlite:a/b.db")).toEqual({ kind: "sqlite-file", path: "/home/me/a/b.db" });
@@ -206,7 +206,7 @@ test("--meta-url takes the forms of SQLite, and names every other one", () => {
   }
 });
 
-test("--meta-url takes Postgres, where a cluster keeps its own copy", () => {
+test("--meta-url accepts Postgres, which turns the mirror off by default", () => {
   const flags = { "--meta-url": "postgres://u:p@h/d?sslmode=verify-ca&sslrootcert=ca.pem", "--storage": "-2@s3://bucket" };
   const { metadata, isMirrored } = read(flags);
   expect(metadata).toMatchObject({
@@ -217,7 +217,7 @@ test("--meta-url takes Postgres, where a cluster keeps its own copy", () => {
   expect(() => read({ "--meta-url": "postgres://u:secret@h" })).toThrow(/^unsupported --meta-url (?!.*secret)/);
 });
 
-test("--storage in a bucket brings the WAL with it, and each may be elsewhere", () => {
+test("the WAL defaults to the bucket of --storage, and each can be placed separately", () => {
   const stored = (flags: Record<string, string>) => {
     const { storage, wal, metadata } = read(flags);
     return [storage, wal, metadata];
@@ -235,11 +235,11 @@ test("--storage in a bucket brings the WAL with it, and each may be elsewhere", 
   ]);
   expect(stored({ "--storage": "s3://b2b", "--wal": "1@file:///w" })).toMatchObject([{ kind: "s3" }, { kind: "local" }, metadata]);
   expect(stored({ "--wal": "s3://wal" })).toMatchObject([{ kind: "file", id: -2 }, { kind: "s3", id: -3 }, metadata]);
-  expect(refusedOrigin({ "--storage": "s3://b2b?pathStyle=maybe" })).toBe("--storage");
-  expect(refusedOrigin({}, { PICO_STORAGE: "s3://B" })).toBe("PICO_STORAGE");
+  expect(rejectedOrigin({ "--storage": "s3://b2b?pathStyle=maybe" })).toBe("--storage");
+  expect(rejectedOrigin({}, { PICO_STORAGE: "s3://B" })).toBe("PICO_STORAGE");
 });
 
-test("--wal takes Postgres, whose batches are smaller; --storage does not", () => {
+test("--wal accepts Postgres, with smaller batches, but --storage does not", () => {
   expect(read({ "--storage": "-2@s3://bucket", "--wal": "postgres://u:p@h/d?maxInflight=8&sslmode=require" }).wal).toMatchObject({
     kind: "postgres",
     id: -3,
@@ -263,10 +263,10 @@ test("--wal takes Postgres, whose batches are smaller; --storage does not", () =
 test("an upload starts before the backlog is full", () => {
   expect(read({ "--storage": "1@mem://d", "--wal": "2@mem://w?maxUnflushedBytes=1000" }).uploadBytes).toBe(400);
   expect(read({ "--wal-upload-threshold": "1" }).uploadBytes).toBe(1);
-  expect(refusedOrigin({ "--wal-upload-threshold": "0" })).toBe("--wal-upload-threshold");
+  expect(rejectedOrigin({ "--wal-upload-threshold": "0" })).toBe("--wal-upload-threshold");
 });
 
-test("the command log is mirrored where --mirror says so; a directory counts as lost with the machine", () => {
+test("--mirror controls the mirror, which defaults to on only with S3 and a SQLite file", () => {
   expect(read().isMirrored).toBeFalse();
   expect(read({ "--mirror": "auto" }).isMirrored).toBeFalse();
   expect(read({ "--mirror": "on" }).isMirrored).toBeTrue();
@@ -274,5 +274,5 @@ test("the command log is mirrored where --mirror says so; a directory counts as 
   expect(read(bucket).isMirrored).toBeTrue();
   expect(read({ ...bucket, "--mirror": "off" }).isMirrored).toBeFalse();
   expect(read({ ...bucket, "--meta-url": "sqlite::memory:" }).isMirrored).toBeFalse();
-  expect(refusedOrigin({ "--mirror": "yes" })).toBe("--mirror");
+  expect(rejectedOrigin({ "--mirror": "yes" })).toBe("--mirror");
 });
