@@ -1,9 +1,9 @@
 /**
- * What the node did lately: a sample every two seconds of what was appended, read, refused and failed in
- * between, for the last ten minutes. It counts in memory only, so an idle node stays idle.
+ * Samples the node's recent activity: every two seconds it records the appends, reads, rejections and failures since the previous
+ * sample, and keeps ten minutes of samples. It works in memory only, so an idle node does no I/O for it.
  *
- * Samples are kept by the monotonic clock and dated when they are asked for: a wall clock that steps
- * moves them all and tears no hole.
+ * Samples carry monotonic times, converted to wall-clock times on request. A clock step therefore shifts them all and leaves no
+ * gap.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { DurationHistogram, DurationWindow } from "../../lib/telemetry/duration-histogram.ts";
@@ -11,12 +11,12 @@ import type { Traffic } from "../../protocol/http/request-stats.ts";
 import type { StreamFigures } from "../../streams/service/metered-streams.ts";
 import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
 
-/** Samples kept: ten minutes. */
+/** The number of samples retained: ten minutes' worth. */
 export const ACTIVITY_SAMPLES_MAX = 300;
-/** How often the lateness of a timer is measured. */
+/** How often the event loop delay is measured. */
 const EVENT_LOOP_PROBE_MS = 100;
 
-/** What only grows. */
+/** Monotonically increasing counters. */
 interface Counts {
   readonly appends: number;
   readonly appendRecords: number;
@@ -28,11 +28,11 @@ interface Counts {
   readonly failed: number;
 }
 
-/** Counts and durations since the sample before. Durations are null where nothing was measured. */
+/** Counts and durations since the previous sample. A duration is null if nothing was measured. */
 export interface ActivitySample extends Counts {
-  /** End of the sample, by the wall clock. */
+  /** The wall-clock time at which the sample ended. */
   readonly atMs: number;
-  /** How long it is: more than the interval where the event loop stood still. */
+  /** The sample's duration, which exceeds the interval if the event loop stalled. */
   readonly spanMs: number;
   readonly appendP50Ms: number | null;
   readonly appendP99Ms: number | null;
@@ -40,15 +40,15 @@ export interface ActivitySample extends Counts {
   readonly readP50Ms: number | null;
   readonly readP99Ms: number | null;
   readonly readMaxMs: number | null;
-  /** The longest that a timer was late. */
+  /** The longest event loop delay during the sample. */
   readonly eventLoopDelayMs: number;
 }
 
-/** Wall and monotonic clock drift apart by less than this before the samples are dated anew. */
+/** The drift between the wall and monotonic clocks at which their offset is recomputed. */
 const DRIFT_MS_MAX = 1000;
 
 export class ActivitySampler {
-  /** How late timers were, since the start. */
+  /** All event loop delays since startup. */
   readonly eventLoopDelays = new DurationHistogram();
   readonly #clock: Clock;
   readonly #streams: StreamFigures;
@@ -57,11 +57,11 @@ export class ActivitySampler {
   readonly #reads: DurationWindow;
   /** `atMs` is monotonic. Oldest first. */
   #samples: ActivitySample[] = [];
-  /** As they stood at the end of the last sample. */
+  /** The totals at the end of the last sample. */
   #last: Counts;
   #sampledMs: number;
   #delayMaxMs = 0;
-  /** Wall clock minus monotonic clock, as the samples are dated. */
+  /** The wall clock minus the monotonic clock, used to timestamp samples. */
   #offsetMs: number;
   #timer: Timer | null = null;
 
@@ -86,19 +86,19 @@ export class ActivitySampler {
     this.#timer = null;
   }
 
-  /** The wall clock as the samples are dated. */
+  /** Returns the current time on the samples' time scale. */
   nowMs(): number {
     return this.toWallMs(this.#clock.monotonicMs());
   }
 
-  /** When that was, by the wall clock; whole milliseconds. */
+  /** Converts a monotonic time to whole wall-clock milliseconds. */
   toWallMs(monotonicMs: number): number {
     const offsetMs = this.#clock.nowMs() - this.#clock.monotonicMs();
     if (Math.abs(offsetMs - this.#offsetMs) > DRIFT_MS_MAX) this.#offsetMs = offsetMs;
     return Math.round(monotonicMs + this.#offsetMs);
   }
 
-  /** Those that ended behind `sinceMs`; all of them where that lies in the future, as after a step of the clock. */
+  /** Returns the samples that ended after `sinceMs`, or all of them if it is null or in the future, as after a clock step. */
   samples(sinceMs: number | null): readonly ActivitySample[] {
     const afterMs = sinceMs === null || sinceMs > this.nowMs() ? Number.NEGATIVE_INFINITY : sinceMs;
     return this.#samples.map((sample) => ({ ...sample, atMs: this.toWallMs(sample.atMs) })).filter(({ atMs }) => atMs > afterMs);
@@ -111,7 +111,7 @@ export class ActivitySampler {
       const delayMs = Math.max(0, nowMs - dueMs);
       this.eventLoopDelays.record(delayMs);
       this.#delayMaxMs = Math.max(this.#delayMaxMs, delayMs);
-      // A probe that comes a little early must not put the sample off by a whole probe.
+      // A probe that fires slightly early must not delay the sample by a whole probe interval.
       if (nowMs - this.#sampledMs >= ACTIVITY_SAMPLE_MS - EVENT_LOOP_PROBE_MS / 2) this.#sample(nowMs);
       this.#schedule();
     });

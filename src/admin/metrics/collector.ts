@@ -1,4 +1,4 @@
-/** What operators are told of a node while it runs: figures taken from its parts when asked, samples, and the last problems. */
+/** Collects a running node's metrics: component stats read on demand, activity samples, and recent errors. */
 import { version } from "../../../package.json";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { LogCache } from "../../engine/log-cache/log-cache.ts";
@@ -16,32 +16,32 @@ import { countOpenFiles } from "./open-files.ts";
 import { MetricsText } from "./prometheus.ts";
 import type { ProblemLog } from "./recent-errors.ts";
 
-export interface NodeWatchParts {
+export interface MetricsCollectorDeps {
   readonly clock: Clock;
   readonly log: ProblemLog;
   /** Null while the metadata is being loaded. */
   readonly core: () => NodeCore | null;
   /** Null before the stores are opened. */
   readonly storeFigures: () => StoreFigures | null;
-  /** Requests may be sent here. */
+  /** Whether the node is ready for requests. */
   readonly isReady: () => boolean;
 }
 
 export class NodeWatch {
-  /** For the listeners, by what they serve. */
+  /** Request stats for each protocol's listener. */
   readonly traffic = { pico: new Traffic(), durableStreams: new Traffic() };
-  /** For what serves them all. */
+  /** Stream operation stats, shared by both protocols. */
   readonly streams = new StreamFigures();
-  readonly #parts: NodeWatchParts;
+  readonly #deps: MetricsCollectorDeps;
   readonly #sampler: ActivitySampler;
   readonly #startedAtMs: number;
   readonly #metrics: MetricsText;
 
-  constructor(parts: NodeWatchParts) {
-    this.#parts = parts;
-    this.#startedAtMs = parts.clock.nowMs();
-    this.#metrics = new MetricsText(METRICS, parts.clock, async () => this.figures(await countOpenFiles()));
-    this.#sampler = new ActivitySampler(parts.clock, this.streams, Object.values(this.traffic));
+  constructor(deps: MetricsCollectorDeps) {
+    this.#deps = deps;
+    this.#startedAtMs = deps.clock.nowMs();
+    this.#metrics = new MetricsText(METRICS, deps.clock, async () => this.stats(await countOpenFiles()));
+    this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic));
   }
 
   start(): void {
@@ -53,10 +53,10 @@ export class NodeWatch {
   }
 
   activity(sinceMs: number | null): Activity {
-    return describeActivity(this.figures(), {
+    return describeActivity(this.stats(), {
       nowMs: this.#sampler.nowMs(),
       samples: [...this.#sampler.samples(sinceMs)],
-      errors: [...this.#parts.log.problems],
+      errors: [...this.#deps.log.problems],
     });
   }
 
@@ -64,8 +64,8 @@ export class NodeWatch {
     return this.#metrics.text();
   }
 
-  figures(openFileDescriptors: number | null = null): NodeFigures {
-    const core = this.#parts.core();
+  stats(openFileDescriptors: number | null = null): NodeFigures {
+    const core = this.#deps.core();
     const { user, system } = process.cpuUsage();
     return {
       startedAtMs: this.#startedAtMs,
@@ -77,16 +77,16 @@ export class NodeWatch {
       residentBytes: process.memoryUsage.rss(),
       cpuSeconds: (user + system) / 1e6,
       openFileDescriptors,
-      isReady: this.#parts.isReady(),
-      problems: this.#parts.log.counts,
-      core: core === null ? null : coreFigures(core),
-      store: this.#parts.storeFigures(),
+      isReady: this.#deps.isReady(),
+      problems: this.#deps.log.counts,
+      core: core === null ? null : coreStats(core),
+      store: this.#deps.storeFigures(),
       toWallMs: (monotonicMs) => this.#sampler.toWallMs(monotonicMs),
     };
   }
 }
 
-function coreFigures(core: NodeCore): CoreFigures {
+function coreStats(core: NodeCore): CoreFigures {
   const { metadata, engine, streams, blockCache } = core;
   const { removal, scrubber, compaction } = core.maintenance;
   return {
@@ -97,7 +97,7 @@ function coreFigures(core: NodeCore): CoreFigures {
     engine: engine.figures,
     metadata: metadata.figures,
     objects: metadata.view.objectFigures(),
-    caches: { log: logCacheFigures(engine.cache), block: blockCacheFigures(blockCache) },
+    caches: { log: logCacheStats(engine.cache), block: blockCacheStats(blockCache) },
     removal: removal.figures,
     lastScrub: scrubber.lastRun,
     scrubSucceededAtMs: scrubber.lastSuccessAtMs,
@@ -106,10 +106,10 @@ function coreFigures(core: NodeCore): CoreFigures {
   };
 }
 
-function logCacheFigures({ sizeBytes, sizeBytesMax, entryCount, hitCount, missCount, evictionCount }: LogCache): CacheFigures {
+function logCacheStats({ sizeBytes, sizeBytesMax, entryCount, hitCount, missCount, evictionCount }: LogCache): CacheFigures {
   return { bytes: sizeBytes, bytesMax: sizeBytesMax, entries: entryCount, hits: hitCount, misses: missCount, evictions: evictionCount };
 }
 
-function blockCacheFigures({ bytes, bytesMax, count, hitCount, missCount, evictionCount }: BlockCache): CacheFigures {
+function blockCacheStats({ bytes, bytesMax, count, hitCount, missCount, evictionCount }: BlockCache): CacheFigures {
   return { bytes, bytesMax, entries: count, hits: hitCount, misses: missCount, evictions: evictionCount };
 }

@@ -1,6 +1,6 @@
 /**
- * A logger that remembers its last warnings and errors, so that an operator sees them without the log.
- * Equal ones are one, with their number. It never throws, as no logger does.
+ * A logger that retains its most recent warnings and errors, so that operators can see them without the log. Identical ones are
+ * merged and counted. Like every logger, it never throws.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { RecentMap } from "../../lib/collections/lru-map.ts";
@@ -9,40 +9,40 @@ import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { LogFields, Logger } from "../../lib/telemetry/log.ts";
 
-/** Distinct warnings and errors of the log that are kept. */
-export const PROBLEMS_MAX = 20;
+/** The number of distinct warnings and errors retained. */
+export const RECENT_ERRORS_MAX = 20;
 
 export interface Problem {
-  /** Wall clock of the last time. */
+  /** The wall-clock time of the latest occurrence. */
   readonly atMs: number;
   readonly level: "warn" | "error";
-  /** What the log says, with the error's message; bounded, without control characters. */
+  /** The log message followed by the error's message, truncated and without control characters. */
   readonly message: string;
-  /** How often, while it was among those remembered. */
+  /** The number of occurrences since this entry was added. */
   readonly count: number;
 }
 
 export class ProblemLog implements Logger {
-  /** By level and message, the latest last. Shared, like the counts, with the loggers made from this one. */
+  /** Keyed by level and message, oldest first. Shared with child loggers, as are the counts. */
   readonly #problems: RecentMap<string, Problem>;
   readonly #counts: Record<Problem["level"], number>;
 
   constructor(
     private readonly log: Logger,
     private readonly clock: Pick<Clock, "nowMs">,
-    problems = new RecentMap<string, Problem>(PROBLEMS_MAX),
+    problems = new RecentMap<string, Problem>(RECENT_ERRORS_MAX),
     counts = { warn: 0, error: 0 },
   ) {
     this.#problems = problems;
     this.#counts = counts;
   }
 
-  /** The latest first. */
+  /** Newest first. */
   get problems(): readonly Problem[] {
     return this.#problems.values().reverse();
   }
 
-  /** Since the start. */
+  /** Totals since startup. */
   get counts(): Readonly<Record<Problem["level"], number>> {
     return this.#counts;
   }
@@ -61,19 +61,19 @@ export class ProblemLog implements Logger {
 
   warn(message: string, fields?: LogFields): void {
     this.log.warn(message, fields);
-    this.#remember("warn", message, fields);
+    this.#record("warn", message, fields);
   }
 
   error(message: string, fields?: LogFields): void {
     this.log.error(message, fields);
-    this.#remember("error", message, fields);
+    this.#record("error", message, fields);
   }
 
   child(fields: LogFields): Logger {
     return new ProblemLog(this.log.child(fields), this.clock, this.#problems, this.#counts);
   }
 
-  #remember(level: Problem["level"], text: string, fields: LogFields | undefined): void {
+  #record(level: Problem["level"], text: string, fields: LogFields | undefined): void {
     this.#counts[level] += 1;
     const message = boundedText(describe(text, fields?.error), PROBLEM_CHARACTERS_MAX);
     const key = `${level} ${message}`;

@@ -1,4 +1,4 @@
-/** The Durable Streams protocol as the API description has it: on a listener of its own. */
+/** The OpenAPI description of the Durable Streams protocol, which has its own listener. */
 import { Type as t } from "@sinclair/typebox";
 import {
   durableStreamsAppendHeaders,
@@ -26,9 +26,9 @@ export const DURABLE_STREAMS_PATH = "/{name}";
 const TEXT = "text/plain; charset=utf-8";
 
 const Token = t.String({ pattern: "^[0-9]{20}(_[0-9a-f]{2,6})?$", description: "Opaque; sorts as text" });
-const UnavailableAnswer = t.Object({ error: t.String(), message: t.String() }, { $id: "DurableStreamsUnavailable" });
+const UnavailableResponse = t.Object({ error: t.String(), message: t.String() }, { $id: "DurableStreamsUnavailable" });
 
-const refusal = (description: string, message: string, headers: Readonly<Record<string, HeaderAbout>> = {}): AnswerAbout => ({
+const errorSpec = (description: string, message: string, headers: Readonly<Record<string, HeaderAbout>> = {}): AnswerAbout => ({
   description,
   contentType: TEXT,
   schema: t.String(),
@@ -36,28 +36,31 @@ const refusal = (description: string, message: string, headers: Readonly<Record<
   headers,
 });
 
-const NEXT_OFFSET = header("Where the next read or append goes on", Token);
-const CLOSED = header("The stream is closed: nothing follows", FlagValue);
-const NOT_FOUND = refusal("No such stream", "there is no stream /orders/live");
-const GONE = refusal("Deleted, and kept for its forks", "the stream was deleted; its forks still need it");
-const TOO_LARGE = refusal("The body is above `--max-request-size`", "request body has 33554433 bytes or more, the limit is 33554432");
-const badRequest = (message: string) => refusal("Malformed; the text names what", message);
+const NEXT_OFFSET = header("The offset at which the next read or append continues", Token);
+const CLOSED = header("The stream is closed; no more data will follow", FlagValue);
+const NOT_FOUND = errorSpec("No such stream", "there is no stream /orders/live");
+const GONE = errorSpec(
+  "The stream was deleted, but is retained for its forks",
+  "stream /orders/live is deleted; forks still need its records",
+);
+const TOO_LARGE = errorSpec("The body exceeds `--max-request-size`", "request body has 33554433 bytes or more, the limit is 33554432");
+const badRequest = (message: string) => errorSpec("Invalid request; the body gives the reason", message);
 
-/** Where it is the producer's sequence that is refused. */
-const SEQUENCES: Readonly<Record<string, HeaderAbout>> = {
-  "Producer-Expected-Seq": header("The sequence that is next"),
-  "Producer-Received-Seq": header("The one that was sent"),
+/** Sent when a producer's sequence number is rejected. */
+const SEQUENCE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
+  "Producer-Expected-Seq": header("The expected sequence number"),
+  "Producer-Received-Seq": header("The sequence number in the request"),
 };
 
-const STREAM_ANSWERS: Readonly<Record<number, AnswerAbout>> = {
+const STREAM_RESPONSES: Readonly<Record<number, AnswerAbout>> = {
   307: REDIRECT,
-  403: refusal("A web page that is not allowed", "origin is not allowed; name it with --cors-origin"),
+  403: errorSpec("The request's origin is not allowed", "origin is not allowed; add it with --cors-origin"),
   404: NOT_FOUND,
-  412: refusal("`If-Match` or `If-None-Match` does not hold", "If-Match failed: the tag is not the current ETag"),
-  500: refusal("It is open whether anything was written", "the node stopped before the outcome was known"),
+  412: errorSpec("`If-Match` or `If-None-Match` failed", "If-Match failed: the tag is not the current ETag"),
+  500: errorSpec("Internal error; the write may or may not have taken effect", "the node stopped before the outcome was known"),
   503: {
-    description: "Not now; ask again",
-    schema: UnavailableAnswer,
+    description: "Temporarily unavailable; retry later",
+    schema: UnavailableResponse,
     example: { error: "unavailable", message: "stream /orders/live is in recovery" },
     headers: RETRY_AFTER,
   },
@@ -65,13 +68,13 @@ const STREAM_ANSWERS: Readonly<Record<number, AnswerAbout>> = {
 
 const STATE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
   "Stream-Next-Offset": { ...NEXT_OFFSET, isRequired: true },
-  "Stream-TTL": header("Sliding life in seconds, if it has one"),
-  "Stream-Expires-At": header("Absolute end, RFC 3339, if it has one"),
+  "Stream-TTL": header("Sliding TTL in seconds, if set"),
+  "Stream-Expires-At": header("Expiry time in RFC 3339 format, if set"),
   "Stream-Closed": CLOSED,
 };
 
 const DATA_BODY: BodyAbout = {
-  description: "Data of the stream's type; of a JSON type one value, or an array whose members are appended.",
+  description: "Data in the stream's content type. For JSON, either one value or an array whose elements are appended.",
   contents: {
     "application/octet-stream": { schema: Bytes },
     "application/json": { schema: t.Unknown(), example: [{ order: 1 }] },
@@ -81,34 +84,34 @@ const DATA_BODY: BodyAbout = {
 
 export function durableStreamsOperations(): readonly StreamOperation[] {
   return [
-    { path: DURABLE_STREAMS_PATH, method: "PUT", about: createAbout() },
-    { path: DURABLE_STREAMS_PATH, method: "POST", about: appendAbout() },
-    { path: DURABLE_STREAMS_PATH, method: "GET", about: readAbout() },
-    { path: DURABLE_STREAMS_PATH, method: "HEAD", about: headAbout() },
-    { path: DURABLE_STREAMS_PATH, method: "DELETE", about: deleteAbout() },
+    { path: DURABLE_STREAMS_PATH, method: "PUT", about: createSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "POST", about: appendSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "GET", about: readSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "HEAD", about: headSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "DELETE", about: deleteSpec() },
   ];
 }
 
-function createAbout(): StreamOperation["about"] {
+function createSpec(): StreamOperation["about"] {
   return {
     tag: TAG,
     summary: "Create a stream, or a fork of one",
     description:
-      "Or find it as it was created. A body becomes its first data. With `Stream-Forked-From` it shares the source's data up to an offset.",
+      "Idempotent: also succeeds if the stream exists with the same settings. The body becomes its first data. With `Stream-Forked-From` it shares the source's data up to an offset.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsCreateHeaders, { "stream-ttl": "86400" })],
     body: DATA_BODY,
     answers: {
-      ...STREAM_ANSWERS,
-      200: { description: "It exists with these settings; the body was ignored", headers: STATE_HEADERS },
+      ...STREAM_RESPONSES,
+      200: { description: "The stream already exists with these settings; the body was ignored", headers: STATE_HEADERS },
       201: {
-        description: "Created, durably",
+        description: "The stream was created and is durable",
         headers: { ...STATE_HEADERS, Location: header("URL of the stream", t.String({ format: "uri" }), true) },
       },
       400: badRequest("header Stream-TTL must be a whole number from 0 to 2^64-1 in plain digits; it is 1h"),
-      404: refusal("The source of the fork is not there", "there is no stream /orders/live"),
-      409: refusal(
-        "It exists with other settings, or it or the source is deleted and kept for forks",
-        "the stream exists with another content type",
+      404: errorSpec("The fork's source does not exist", "there is no stream /orders/live"),
+      409: errorSpec(
+        "The stream exists with different settings, or it or the source was deleted but is retained for forks",
+        "stream /orders/live already exists with different settings (content type text/plain)",
       ),
       410: GONE,
       413: TOO_LARGE,
@@ -116,59 +119,71 @@ function createAbout(): StreamOperation["about"] {
   };
 }
 
-function appendAbout(): StreamOperation["about"] {
+function appendSpec(): StreamOperation["about"] {
   return {
     tag: TAG,
     summary: "Append or close",
-    description: "The answer comes when the data is durable. With `Stream-Closed: true` the stream is closed behind it, or without data.",
+    description: "The response is sent once the data is durable. `Stream-Closed: true` closes the stream after the data, if there is any.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsAppendHeaders)],
     body: DATA_BODY,
     answers: {
-      ...STREAM_ANSWERS,
+      ...STREAM_RESPONSES,
       200: {
-        description: "Data of a producer, taken anew",
-        headers: { "Stream-Next-Offset": NEXT_OFFSET, "Producer-Epoch": header("As sent"), "Producer-Seq": header("Last sequence taken") },
+        description: "New data from a producer is durable",
+        headers: {
+          "Stream-Next-Offset": NEXT_OFFSET,
+          "Producer-Epoch": header("The epoch in the request"),
+          "Producer-Seq": header("The last accepted sequence number"),
+        },
       },
       204: {
-        description: "Durable; or a producer's repeat, which wrote nothing",
+        description: "The data is durable, or a producer's request was a duplicate",
         headers: {
           "Stream-Next-Offset": NEXT_OFFSET,
           "Stream-Closed": CLOSED,
-          "Producer-Epoch": header("As sent"),
-          "Producer-Seq": header("Last sequence taken"),
+          "Producer-Epoch": header("The epoch in the request"),
+          "Producer-Seq": header("The last accepted sequence number"),
         },
       },
-      400: { ...badRequest("body is empty; send data, or Stream-Closed: true to close the stream"), headers: SEQUENCES },
-      403: refusal("The producer's epoch is over, or a web page that is not allowed", "epoch 1 is over: 2 is current", {
-        "Producer-Epoch": header("The current epoch"),
-      }),
-      409: refusal("Closed; another type; a sequence that is ahead; `Stream-Seq` did not rise", "the stream is closed", {
-        "Stream-Next-Offset": NEXT_OFFSET,
-        "Stream-Closed": CLOSED,
-        ...SEQUENCES,
-      }),
+      400: { ...badRequest("body is empty; send data, or Stream-Closed: true to close the stream"), headers: SEQUENCE_HEADERS },
+      403: errorSpec(
+        "The producer's epoch is stale, or the request's origin is not allowed",
+        "producer epoch 1 is stale: the current epoch is 2",
+        {
+          "Producer-Epoch": header("The current epoch"),
+        },
+      ),
+      409: errorSpec(
+        "The stream is closed, the content type differs, the producer skipped a sequence number, or `Stream-Seq` did not increase",
+        "the stream is closed",
+        {
+          "Stream-Next-Offset": NEXT_OFFSET,
+          "Stream-Closed": CLOSED,
+          ...SEQUENCE_HEADERS,
+        },
+      ),
       410: GONE,
       413: TOO_LARGE,
-      429: refusal("The stream remembers as many producers as it may", "the stream remembers 10000 producers"),
+      429: errorSpec("The stream has reached its producer limit", "the stream has reached its limit of 10000 producers"),
     },
   };
 }
 
-function readAbout(): StreamOperation["about"] {
+function readSpec(): StreamOperation["about"] {
   const pageHeaders = {
     "Stream-Next-Offset": NEXT_OFFSET,
     "Stream-Up-To-Date": header("The page reaches the tail", FlagValue),
     "Stream-Closed": CLOSED,
-    "Stream-Cursor": header("Live reads: `cursor` of the next one"),
-    "Stream-SSE-Data-Encoding": header("`base64` where events could not hold the type's bytes", t.Literal("base64")),
-    ETag: header("Of the page"),
+    "Stream-Cursor": header("The `cursor` for the next live read"),
+    "Stream-SSE-Data-Encoding": header("`base64` if the content type cannot be sent as event text", t.Literal("base64")),
+    ETag: header("The page's entity tag"),
   };
   return {
     tag: TAG,
     summary: "Read, wait for or follow data",
     description:
-      "Data from `offset` on, about 16 MiB at most; repeat with `Stream-Next-Offset` until `Stream-Up-To-Date`. " +
-      "With `live=long-poll` a read at the tail waits for data; with `live=sse` the answer goes on as server-sent events.",
+      "Returns up to about 16 MiB of data starting at `offset`; repeat with `Stream-Next-Offset` until `Stream-Up-To-Date`. " +
+      "With `live=long-poll` a read at the tail waits for data; with `live=sse` the response is a stream of server-sent events.",
     parameters: [
       NAME_PARAMETER,
       IF_MATCH,
@@ -178,53 +193,53 @@ function readAbout(): StreamOperation["about"] {
       COMMITTED_READ,
     ],
     answers: {
-      ...STREAM_ANSWERS,
+      ...STREAM_RESPONSES,
       200: {
-        description: "Data in the stream's own type",
+        description: "Data in the stream's content type",
         headers: pageHeaders,
-        // Of any type: no schema fits all of them.
+        // The data can have any content type, so there is no schema.
         contents: { "*/*": {}, "text/event-stream": {} },
       },
-      204: { description: "A long poll that got no data, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
-      304: { description: "The client has this page", headers: pageHeaders },
-      400: badRequest("parameter offset is missing: a live read needs one"),
-      410: refusal(
-        "The offset is trimmed away, or the stream is deleted and kept for its forks",
-        "offset 0 is trimmed: offsets 2 to 7 can be read",
+      204: { description: "A long poll that timed out, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
+      304: { description: "The page has not changed", headers: pageHeaders },
+      400: badRequest("parameter offset is missing: a live read requires it"),
+      410: errorSpec(
+        "The offset has been trimmed, or the stream was deleted but is retained for its forks",
+        "offset 0 has been trimmed: read from 2 to 7",
       ),
     },
   };
 }
 
-function headAbout(): StreamOperation["about"] {
+function headSpec(): StreamOperation["about"] {
   return {
     tag: TAG,
-    summary: "The state of a stream",
-    description: "Its tail, type and life. Renews no sliding life.",
+    summary: "Get a stream's metadata",
+    description: "Returns the stream's tail, content type and expiry. Does not renew a sliding TTL.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
     answers: {
       200: { description: "The stream", headers: { ...STATE_HEADERS, ETag: header("The stream's current state, for `If-Match`") } },
-      304: { description: "`If-None-Match` names the current state" },
+      304: { description: "`If-None-Match` matches the current state" },
       307: REDIRECT,
-      400: { description: "The path cannot be a name" },
-      403: { description: "A web page that is not allowed" },
+      400: { description: "The path is not a valid stream name" },
+      403: { description: "The request's origin is not allowed" },
       404: { description: "No such stream" },
-      412: { description: "`If-Match` does not hold" },
-      410: { description: "Deleted, and kept for its forks" },
+      412: { description: "`If-Match` failed" },
+      410: { description: "The stream was deleted, but is retained for its forks" },
       500: { description: "The node failed" },
-      503: { description: "Not now; ask again", headers: RETRY_AFTER },
+      503: { description: "Temporarily unavailable; retry later", headers: RETRY_AFTER },
     },
   };
 }
 
-function deleteAbout(): StreamOperation["about"] {
+function deleteSpec(): StreamOperation["about"] {
   return {
     tag: TAG,
     summary: "Delete a stream",
-    description: "For good, durably. Its name is free at once, unless forks live: they keep its data.",
+    description: "Deletes the stream permanently. Its name can be reused immediately, unless it has forks, which retain its data.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH],
     answers: {
-      ...STREAM_ANSWERS,
+      ...STREAM_RESPONSES,
       204: { description: "Deleted" },
       400: badRequest('stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),
       410: GONE,

@@ -1,4 +1,4 @@
-/** The Pico protocol as the API description has it, at the paths where this listener serves it. */
+/** The OpenAPI description of the Pico protocol, at the paths where the admin listener serves it. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
 import { BATCH_RECORDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../protocol/pico/schemas.ts";
@@ -26,14 +26,14 @@ const STREAM_PATH = `${PICO_PATH}/{name}`;
 
 const PicoError = t.Object(
   {
-    error: t.String({ description: "Code; docs/errors.md says what each means" }),
-    message: t.String({ description: "What was refused, which value, and what to do" }),
-    next_seq: t.Optional(t.Integer({ minimum: 0, description: "Tail of the stream, where it explains the refusal" })),
+    error: t.String({ description: "Error code; see docs/errors.md" }),
+    message: t.String({ description: "What failed, the value, and the remedy" }),
+    next_seq: t.Optional(t.Integer({ minimum: 0, description: "The stream's tail, if it is relevant to the error" })),
   },
   { $id: "PicoError" },
 );
 
-/** In JSON, bytes that are UTF-8 stand under their name, others as base64 under `<name>_b64`. */
+/** In JSON, valid UTF-8 is sent as `<name>`, and other bytes as base64 in `<name>_b64`. */
 const bytesAs = (name: string) => ({
   [name]: t.Optional(t.Union([t.String(), t.Null()])),
   [`${name}_b64`]: t.Optional(t.String({ contentEncoding: "base64" })),
@@ -42,7 +42,7 @@ const bytesAs = (name: string) => ({
 const PicoRecord = t.Object(
   {
     seq: Offset,
-    timestamp: t.Integer({ minimum: 0, description: "When it was appended, in ms since 1970" }),
+    timestamp: t.Integer({ minimum: 0, description: "Append time, in ms since the Unix epoch" }),
     ...bytesAs("key"),
     headers: t.Optional(t.Array(t.Object({ name: t.String(), ...bytesAs("value") }), { maxItems: RECORD_HEADERS_MAX })),
     ...bytesAs("body"),
@@ -78,60 +78,77 @@ const PicoList = t.Object(
         closed: t.Boolean(),
         ttl: t.Optional(t.Integer({ minimum: 0, description: "Seconds" })),
         expires_at: t.Optional(t.String({ description: "RFC 3339" })),
-        start_seq: t.Optional(t.Integer({ minimum: 0, description: "Only while the stream is in use on the answering node" })),
-        next_seq: t.Optional(t.Integer({ minimum: 0, description: "Likewise" })),
+        start_seq: t.Optional(t.Integer({ minimum: 0, description: "Present only while the stream is in use on the responding node" })),
+        next_seq: t.Optional(t.Integer({ minimum: 0, description: "Present under the same condition as `start_seq`" })),
       }),
       { maxItems: LIST_LIMIT_MAX },
     ),
-    next: t.Optional(t.String({ description: "`cursor` of the next page; absent on the last" })),
+    next: t.Optional(t.String({ description: "`cursor` of the next page; absent on the last page" })),
   },
   { $id: "PicoList" },
 );
 
-const refusal = (description: string, code: string, message: string, headers: Readonly<Record<string, HeaderAbout>> = {}): AnswerAbout => ({
+const errorSpec = (
+  description: string,
+  code: string,
+  message: string,
+  headers: Readonly<Record<string, HeaderAbout>> = {},
+): AnswerAbout => ({
   description,
   schema: PicoError,
   example: { error: code, message },
   headers,
 });
 
-const NEXT_SEQ = header("Position behind the last record of this answer, or the tail", Offset);
+const NEXT_SEQ = header("Position after the last record in this response, or the tail", Offset);
 const START_SEQ = header("First position that can still be read", Offset);
-const CLOSED = header("The stream is closed: nothing follows", FlagValue);
+const CLOSED = header("The stream is closed; no more data will follow", FlagValue);
 
-const FORBIDDEN = refusal("A web page that is not allowed", "permission_denied", "origin is not allowed; name it with --admin-cors-origin");
-const NOT_FOUND = refusal("No such stream", "not_found", "there is no stream /orders/live");
-const GONE = refusal("Deleted, and kept for its forks", "gone", "the stream was deleted; its forks still need it");
-const FAILED = refusal("It is open whether anything was written", "unknown_outcome", "the node stopped before the outcome was known");
-const UNAVAILABLE = refusal("Not now; ask again", "unavailable", "this node is starting or stopping; try again", RETRY_AFTER);
-const TOO_LARGE = refusal(
-  "The body is above `--max-request-size`",
+const FORBIDDEN = errorSpec(
+  "The request's origin is not allowed",
+  "permission_denied",
+  "origin is not allowed; add it with --admin-cors-origin",
+);
+const NOT_FOUND = errorSpec("No such stream", "not_found", "there is no stream /orders/live");
+const GONE = errorSpec(
+  "The stream was deleted, but is retained for its forks",
+  "gone",
+  "stream /orders/live is deleted; forks still need its records",
+);
+const FAILED = errorSpec(
+  "Internal error; the write may or may not have taken effect",
+  "unknown_outcome",
+  "the node stopped before the outcome was known",
+);
+const UNAVAILABLE = errorSpec("Temporarily unavailable; retry later", "unavailable", "this node is starting or stopping", RETRY_AFTER);
+const TOO_LARGE = errorSpec(
+  "The body exceeds `--max-request-size`",
   "internal",
   "request body has 33554433 bytes or more, the limit is 33554432",
 );
-const badRequest = (message: string) => refusal("Malformed; the message names what", "bad_request", message);
+const badRequest = (message: string) => errorSpec("Invalid request; the message gives the reason", "bad_request", message);
 
-/** Where it is the producer's sequence that is refused. */
-const SEQUENCES: Readonly<Record<string, HeaderAbout>> = {
-  "Pico-Expected-Seq": header("The sequence that is next"),
-  "Pico-Received-Seq": header("The one that was sent"),
+/** Sent when a producer's sequence number is rejected. */
+const SEQUENCE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
+  "Pico-Expected-Seq": header("The expected sequence number"),
+  "Pico-Received-Seq": header("The sequence number in the request"),
 };
 
-/** What every operation on one stream may answer. */
-const STREAM_ANSWERS: Readonly<Record<number, AnswerAbout>> = {
+/** The responses that all stream operations share. */
+const STREAM_RESPONSES: Readonly<Record<number, AnswerAbout>> = {
   307: REDIRECT,
   403: FORBIDDEN,
   404: NOT_FOUND,
-  412: refusal("`If-Match` or `If-None-Match` does not hold", "match_failed", "If-Match failed: the tag is not the current ETag"),
+  412: errorSpec("`If-Match` or `If-None-Match` failed", "match_failed", "If-Match failed: the tag is not the current ETag"),
   500: FAILED,
   503: UNAVAILABLE,
 };
 
 const bodyless = (description: string): AnswerAbout => ({ description });
-/** Answers to `HEAD` have no body. */
-function withoutBodies(answers: Readonly<Record<number, AnswerAbout>>): Record<number, AnswerAbout> {
+/** Responses to `HEAD` have no body. */
+function withoutBodies(responses: Readonly<Record<number, AnswerAbout>>): Record<number, AnswerAbout> {
   return Object.fromEntries(
-    Object.entries(answers).map(([status, { description, headers }]) => [
+    Object.entries(responses).map(([status, { description, headers }]) => [
       status,
       headers === undefined ? { description } : { description, headers },
     ]),
@@ -140,14 +157,15 @@ function withoutBodies(answers: Readonly<Record<number, AnswerAbout>>): Record<n
 
 const STATE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
   "Pico-Start-Seq": { ...START_SEQ, isRequired: true },
-  "Pico-Next-Seq": header("Tail: where the next record lands", Offset, true),
-  "Pico-TTL": header("Sliding life in seconds, if it has one"),
-  "Pico-Expires-At": header("Absolute end, RFC 3339, if it has one"),
+  "Pico-Next-Seq": header("The tail: the position of the next record", Offset, true),
+  "Pico-TTL": header("Sliding TTL in seconds, if set"),
+  "Pico-Expires-At": header("Expiry time in RFC 3339 format, if set"),
   "Pico-Closed": CLOSED,
 };
 
 const RECORDS_BODY: BodyAbout = {
-  description: "By its type: a batch of records, or one record, byte for byte. What the stream's own type is does not matter.",
+  description:
+    "A batch of records if the content type is a batch type, and otherwise one record, stored byte for byte. The stream's own type does not matter.",
   contents: {
     "application/octet-stream": { schema: Bytes },
     "text/plain": { schema: t.String(), example: "hello" },
@@ -159,31 +177,31 @@ const RECORDS_BODY: BodyAbout = {
 const KEY_PARAMETER: ParameterAbout = {
   name: "Pico-Key",
   in: "header",
-  description: "Key of the first record, where the body is one.",
+  description: "The record's key, if the body is a single record.",
   schema: t.String(),
 };
 
 export function picoOperations(): readonly StreamOperation[] {
   return [
-    { path: PICO_PATH, method: "GET", about: listAbout() },
-    { path: STREAM_PATH, method: "PUT", about: createAbout() },
-    { path: STREAM_PATH, method: "POST", about: appendAbout() },
-    { path: STREAM_PATH, method: "GET", about: readAbout() },
-    { path: STREAM_PATH, method: "HEAD", about: headAbout() },
-    { path: STREAM_PATH, method: "DELETE", about: deleteAbout() },
+    { path: PICO_PATH, method: "GET", about: listSpec() },
+    { path: STREAM_PATH, method: "PUT", about: createSpec() },
+    { path: STREAM_PATH, method: "POST", about: appendSpec() },
+    { path: STREAM_PATH, method: "GET", about: readSpec() },
+    { path: STREAM_PATH, method: "HEAD", about: headSpec() },
+    { path: STREAM_PATH, method: "DELETE", about: deleteSpec() },
   ];
 }
 
-function listAbout(): StreamOperation["about"] {
+function listSpec(): StreamOperation["about"] {
   const item = { name: "/orders/live", content_type: "text/plain", partitions: 1, closed: false, start_seq: 0, next_seq: 3 };
   return {
     tag: TAG,
     summary: "List streams",
-    description: `Names in byte order, a page at a time: ${LIST_LIMIT_DEFAULT} by default, at most ${LIST_LIMIT_MAX}. Any node answers. Also at \`${PICO_PATH}/\`.`,
+    description: `Returns one page of streams in byte order of their names: ${LIST_LIMIT_DEFAULT} by default, at most ${LIST_LIMIT_MAX}. Any node can respond. Also served at \`${PICO_PATH}/\`.`,
     parameters: parametersOf(picoListQuery, { prefix: "/orders/", limit: "100" }),
     answers: {
       200: { description: "A page", schema: PicoList, example: { items: [item], next: "L29yZGVycy9saXZl" } },
-      400: badRequest("parameter cursor must be the next of the answer before; it is x"),
+      400: badRequest("parameter cursor must be the next field of the previous response; it is x"),
       403: FORBIDDEN,
       500: FAILED,
       503: UNAVAILABLE,
@@ -191,27 +209,31 @@ function listAbout(): StreamOperation["about"] {
   };
 }
 
-function createAbout(): StreamOperation["about"] {
+function createSpec(): StreamOperation["about"] {
   return {
     tag: TAG,
     summary: "Create a stream",
-    description: "Or find it as it was created: with the same type, life and closed flag. A body becomes its first records if it is new.",
+    description:
+      "Idempotent: also succeeds if the stream exists with the same content type, expiry and closed flag. The body becomes the first records of a new stream.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoCreateHeaders, { "pico-ttl": "86400" }), KEY_PARAMETER],
     body: RECORDS_BODY,
     answers: {
-      ...STREAM_ANSWERS,
-      200: { description: "It exists with these settings; the body was ignored", headers: STATE_HEADERS },
-      201: { description: "Created, durably", headers: { ...STATE_HEADERS, Location: header("Path of the stream", t.String(), true) } },
+      ...STREAM_RESPONSES,
+      200: { description: "The stream already exists with these settings; the body was ignored", headers: STATE_HEADERS },
+      201: {
+        description: "The stream was created and is durable",
+        headers: { ...STATE_HEADERS, Location: header("Path of the stream", t.String(), true) },
+      },
       400: badRequest("header Pico-TTL must be a whole number from 0 to 2^64-1 in plain digits; it is 1h"),
-      404: refusal(
-        "The name is reserved for a feature that is not there",
+      404: errorSpec(
+        "The name is reserved for an unsupported feature",
         "not_found",
-        "/_groups is reserved for a feature that this server does not have",
+        "/_groups is reserved for a feature that this server does not support",
       ),
-      409: refusal(
-        "It exists with other settings, or is deleted and kept for its forks",
+      409: errorSpec(
+        "The stream exists with different settings, or was deleted but is retained for its forks",
         "conflict",
-        "the stream exists with another content type",
+        "stream /orders/live already exists with different settings (content type text/plain)",
         {
           "Pico-Next-Seq": NEXT_SEQ,
         },
@@ -221,76 +243,77 @@ function createAbout(): StreamOperation["about"] {
   };
 }
 
-function appendAbout(): StreamOperation["about"] {
+function appendSpec(): StreamOperation["about"] {
   return {
     tag: TAG,
     summary: "Append, close or trim",
     description:
-      "All records of a request are appended one behind the other, or none; the answer comes when they are durable. " +
-      "With `Pico-Closed: true` the stream is closed behind them. With `Pico-Trim-Seq` and no body its oldest records go away. " +
-      "The three producer headers make a repeat safe: a request that is sent again is taken once.",
+      "The records of a request are appended atomically and consecutively. The response is sent once they are durable. " +
+      "With `Pico-Closed: true` the stream is closed after them. With `Pico-Trim-Seq` and no body, its oldest records are deleted. " +
+      "The three producer headers make retries safe: a repeated request is applied only once.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoAppendHeaders)],
     body: RECORDS_BODY,
     answers: {
-      ...STREAM_ANSWERS,
+      ...STREAM_RESPONSES,
       200: {
-        description: "Durable; or a repeat, which wrote nothing; or trimmed",
+        description: "The records are durable, the request was a duplicate, or the stream was trimmed",
         headers: {
-          "Pico-Next-Seq": header("Tail behind the records; absent for a trim", Offset),
-          "Pico-Start-Seq": header("Position of the first of them; for a trim the first position that can still be read", Offset),
-          "Pico-Timestamp": header("Of all of them, in ms since 1970", Offset),
+          "Pico-Next-Seq": header("The tail after the records; absent for a trim", Offset),
+          "Pico-Start-Seq": header("Position of the first record; for a trim, the first position that can still be read", Offset),
+          "Pico-Timestamp": header("Timestamp of all the records, in ms since the Unix epoch", Offset),
           "Pico-Closed": CLOSED,
-          "Pico-Producer-Epoch": header("As sent"),
-          "Pico-Producer-Seq": header("Last sequence taken"),
+          "Pico-Producer-Epoch": header("The epoch in the request"),
+          "Pico-Producer-Seq": header("The last accepted sequence number"),
         },
       },
-      400: { ...badRequest("body holds no record; send one, or Pico-Closed: true to close the stream"), headers: SEQUENCES },
-      403: refusal(
-        "The producer's epoch is over (`fenced`), or a web page that is not allowed (`permission_denied`)",
+      400: { ...badRequest("body holds no record; send one, or Pico-Closed: true to close the stream"), headers: SEQUENCE_HEADERS },
+      403: errorSpec(
+        "The producer's epoch is stale (`fenced`), or the request's origin is not allowed (`permission_denied`)",
         "fenced",
-        "epoch 1 is over: 2 is current",
+        "producer epoch 1 is stale: the current epoch is 2",
         {
           "Pico-Producer-Epoch": header("The current epoch"),
         },
       ),
-      409: refusal(
-        "The stream is closed (`closed`), or the producer's sequence is ahead (`sequence_gap`)",
+      409: errorSpec(
+        "The stream is closed (`closed`), or the producer skipped a sequence number (`sequence_gap`)",
         "closed",
         "the stream is closed",
         {
           "Pico-Next-Seq": NEXT_SEQ,
           "Pico-Closed": CLOSED,
-          ...SEQUENCES,
+          ...SEQUENCE_HEADERS,
         },
       ),
       410: GONE,
-      412: refusal(
-        "`Pico-Match-Seq` is not the tail, or `If-Match` or `If-None-Match` does not hold",
-        "match_failed",
-        "the tail is 7, not 5",
-        { "Pico-Next-Seq": NEXT_SEQ },
-      ),
+      412: errorSpec("`Pico-Match-Seq` is not the tail, or `If-Match` or `If-None-Match` failed", "match_failed", "the tail is 7, not 5", {
+        "Pico-Next-Seq": NEXT_SEQ,
+      }),
       413: TOO_LARGE,
-      429: refusal("The stream remembers as many producers as it may", "capacity_exceeded", "the stream remembers 10000 producers"),
+      429: errorSpec(
+        "The stream has reached its producer limit",
+        "capacity_exceeded",
+        "the stream has reached its limit of 10000 producers",
+      ),
     },
   };
 }
 
-function readAbout(): StreamOperation["about"] {
+function readSpec(): StreamOperation["about"] {
   const record = { seq: 0, timestamp: 1_760_000_000_123, key: "customer-7", body: "hello" };
   const pageHeaders = {
     "Pico-Next-Seq": header("`seq` of the next page", Offset),
     "Pico-Up-To-Date": header("The page reaches the tail", FlagValue),
     "Pico-Closed": CLOSED,
-    "Pico-Cursor": header("Long polls: `cursor` of the next one"),
-    ETag: header("Of the page; not on live reads"),
+    "Pico-Cursor": header("The `cursor` for the next long poll"),
+    ETag: header("The page's entity tag; absent on live reads"),
   };
   return {
     tag: TAG,
     summary: "Read, wait for or follow records",
     description:
-      "A page of records from `seq` on; repeat with `seq` = `Pico-Next-Seq` until `Pico-Up-To-Date`. With `live=long-poll` a read at the tail waits for records; " +
-      "with `live=sse` the answer goes on as server-sent events, whose `data` events hold records as in `json`, and whose `control` events hold the next position.",
+      "Returns a page of records starting at `seq`; repeat with `seq` = `Pico-Next-Seq` until `Pico-Up-To-Date`. With `live=long-poll` a read at the tail waits for records; " +
+      "with `live=sse` the response is a stream of server-sent events, whose `data` events hold records as in `json`, and whose `control` events hold the next position.",
     parameters: [
       NAME_PARAMETER,
       IF_MATCH,
@@ -300,34 +323,34 @@ function readAbout(): StreamOperation["about"] {
       LAST_EVENT_ID,
     ],
     answers: {
-      ...STREAM_ANSWERS,
+      ...STREAM_RESPONSES,
       200: {
-        description: "Records, or an empty page at the tail. `format=raw` comes in the stream's own type",
+        description: "Records, or an empty page at the tail. `format=raw` uses the stream's content type",
         headers: pageHeaders,
         contents: {
           "application/json": { schema: t.Array(PicoRecord), example: [record] },
           [PICO_BINARY_BATCH_TYPE]: { schema: Bytes },
           "text/event-stream": { example: 'event: control\nid: 0\ndata: {"next_seq":0,"up_to_date":true}\n\n' },
-          // Of any type, in the bytes that were stored: no schema fits all of them.
+          // The stored bytes can have any content type, so there is no schema.
           "*/*": {},
         },
       },
-      204: { description: "A long poll that got no record, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
-      304: { description: "The client has this page", headers: pageHeaders },
-      // No schema, as a body is not there always.
-      404: { description: 'No such stream: `{"error", "message"}` as everywhere, but no body with `live=sse`' },
-      400: refusal("Malformed, or `seq` is above the tail", "bad_request", "offset 9 is above the tail 7: read from 0 to 7", {
+      204: { description: "A long poll that timed out, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
+      304: { description: "The page has not changed", headers: pageHeaders },
+      // No schema, because the body is sometimes absent.
+      404: { description: 'No such stream: `{"error", "message"}` as usual, but no body with `live=sse`' },
+      400: errorSpec("Invalid request, or `seq` is past the tail", "bad_request", "offset 9 is above the tail 7: read from 0 to 7", {
         "Pico-Next-Seq": NEXT_SEQ,
       }),
-      409: refusal(
+      409: errorSpec(
         "The stream moved to another node while the read waited",
         "conflict",
-        "the stream moved to another node while the read waited; ask again",
+        "the stream moved to another node while the read waited; retry the request",
       ),
-      410: refusal(
-        "`seq` is trimmed away (`offset_gone`), or the stream is deleted and kept for its forks (`gone`)",
+      410: errorSpec(
+        "`seq` has been trimmed (`offset_gone`), or the stream was deleted but is retained for its forks (`gone`)",
         "offset_gone",
-        "offset 0 is trimmed: offsets 2 to 7 can be read",
+        "offset 0 has been trimmed: read from 2 to 7",
         {
           "Pico-Start-Seq": START_SEQ,
         },
@@ -336,30 +359,30 @@ function readAbout(): StreamOperation["about"] {
   };
 }
 
-function headAbout(): StreamOperation["about"] {
+function headSpec(): StreamOperation["about"] {
   return {
     tag: TAG,
-    summary: "The state of a stream",
-    description: "Where it begins and ends, its type and its life. Renews no sliding life.",
+    summary: "Get a stream's metadata",
+    description: "Returns the stream's start, tail, content type and expiry. Does not renew a sliding TTL.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
     answers: {
-      ...withoutBodies(STREAM_ANSWERS),
+      ...withoutBodies(STREAM_RESPONSES),
       200: { description: "The stream", headers: { ...STATE_HEADERS, ETag: header("The stream's current state, for `If-Match`") } },
-      304: { description: "`If-None-Match` names the current state" },
-      400: bodyless("The path cannot be a name"),
-      410: bodyless("Deleted, and kept for its forks"),
+      304: { description: "`If-None-Match` matches the current state" },
+      400: bodyless("The path is not a valid stream name"),
+      410: bodyless("The stream was deleted, but is retained for its forks"),
     },
   };
 }
 
-function deleteAbout(): StreamOperation["about"] {
+function deleteSpec(): StreamOperation["about"] {
   return {
     tag: TAG,
     summary: "Delete a stream",
-    description: "For good, durably. Its name is free at once, unless forks live: they keep its records.",
+    description: "Deletes the stream permanently. Its name can be reused immediately, unless it has forks, which retain its records.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH],
     answers: {
-      ...STREAM_ANSWERS,
+      ...STREAM_RESPONSES,
       204: bodyless("Deleted"),
       400: badRequest('stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),
       404: bodyless("No such stream"),

@@ -8,7 +8,7 @@ import { response } from "../schemas/response-schema.ts";
 import { ScrubAnswer, ScrubOrder, type ScrubRunTold } from "../schemas/scrub.ts";
 import type { AdminSource } from "../service/admin-service.ts";
 
-const ALREADY_RUNNING = "a scrub is under way on this node; GET /admin/scrub tells how far it is";
+const ALREADY_RUNNING = "a scrub is already running on this node; GET /admin/scrub shows its progress";
 
 const NONE = { count: 0, items: [] };
 const RUN_EXAMPLE: ScrubRunTold = {

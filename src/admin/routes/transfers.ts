@@ -27,7 +27,7 @@ export function transferRoutes(source: AdminSource) {
         202: response(TransferAnswer, "The transfer has started", { stream: "/orders/live", streamId: 7, toNode: 2, pending: true }),
         400: failure("The body is invalid, or the node cannot be the target", "node 2 has 0 slots; give it some with set-slots first"),
         404: failure("No stream has this name", "there is no stream /orders/live"),
-        409: failure("The stream is already moving to another node", "stream /orders/live is on its way to node 3 already"),
+        409: failure("The stream is already moving to another node", "stream /orders/live is already being transferred to node 3"),
         413: BODY_TOO_LARGE,
         503: unavailable(
           "This node is not serving, the target is not accepting streams, the stream is being recovered, or the database does not respond",

@@ -1,4 +1,4 @@
-/** What the admin listener tells, taken from the node's parts at the moment it asks. */
+/** Implements `AdminService` by reading the node's components at the time of each request. */
 
 import type { Settings } from "../../config/settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
@@ -14,7 +14,7 @@ import type { NodeWatch } from "../metrics/collector.ts";
 import type { ClusterAnswer, ReadyAnswer } from "../schemas/cluster.ts";
 import type { GcAnswer } from "../schemas/gc.ts";
 import type { AdminSource } from "./admin-service.ts";
-import { describeNodes, hearingOf } from "./nodes.ts";
+import { describeNodes, statusLookupOf } from "./nodes.ts";
 import { orderRemoval, orderSlots, orderTransfer } from "./operations.ts";
 import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
 import { describeStream } from "./stream.ts";
@@ -33,40 +33,40 @@ export interface AdminSourceParts {
 
 const NO_OBJECTS: ObjectFigures = { levels: [], prepared: 0, destroyed: 0, oldestDestroyedIndex: null };
 
-export function createAdminSource(parts: AdminSourceParts): AdminSource {
-  const { settings, clock, core, advertisedAddress } = parts;
+export function createAdminSource(deps: AdminSourceParts): AdminSource {
+  const { settings, clock, core, advertisedAddress } = deps;
   return {
-    ready: () => describeReadiness(parts),
-    cluster: () => describeCluster(parts),
-    activity: (sinceMs) => takeTurn(parts.work, "admin").then(() => parts.watch.activity(sinceMs)),
-    metrics: () => parts.watch.metrics(),
-    durableStreamsUrl: parts.durableStreamsUrl,
+    ready: () => describeReadiness(deps),
+    cluster: () => describeCluster(deps),
+    activity: (sinceMs) => takeTurn(deps.work, "admin").then(() => deps.watch.activity(sinceMs)),
+    metrics: () => deps.watch.metrics(),
+    durableStreamsUrl: deps.durableStreamsUrl,
     nodes: () => {
       const node = core();
       if (node === null) return { nodes: [], nodeCount: 0 };
-      return describeNodes(node.metadata, settings.nodeId, hearingOf(node, clock));
+      return describeNodes(node.metadata, settings.nodeId, statusLookupOf(node, clock));
     },
-    transfer: async (order) => inTime(clock, orderTransfer(serving(core()), clock, order)),
+    transfer: async (request) => withTimeout(clock, orderTransfer(requireReady(core()), clock, request)),
     setSlots: async (nodeId, slots) => {
-      const node = serving(core());
-      return inTime(clock, orderSlots(node.metadata, nodeId, slots, settings.nodeId, hearingOf(node, clock)));
+      const node = requireReady(core());
+      return withTimeout(clock, orderSlots(node.metadata, nodeId, slots, settings.nodeId, statusLookupOf(node, clock)));
     },
-    removeNode: async (nodeId) => inTime(clock, orderRemoval(serving(core()), nodeId)),
+    removeNode: async (nodeId) => withTimeout(clock, orderRemoval(requireReady(core()), nodeId)),
     scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
-    startScrub: (order) => {
+    startScrub: (request) => {
       const node = core();
       if (node?.isReady !== true) throw starting();
-      const running = node.maintenance.scrubber.start(toScrubRequest(order));
+      const running = node.maintenance.scrubber.start(toScrubRequest(request));
       return running === null ? null : describeScrub(node.maintenance.scrubber.run, settings.scrubIntervalSeconds);
     },
     removalHold: () => describeHold(core()),
-    holdRemoval: async (order) => {
-      const node = serving(core());
+    holdRemoval: async (request) => {
+      const node = requireReady(core());
       const { metadata } = node;
-      const untilMs = "holdSeconds" in order ? metadata.databaseNowMs() + order.holdSeconds * 1000 : null;
+      const untilMs = "holdSeconds" in request ? metadata.databaseNowMs() + request.holdSeconds * 1000 : null;
       const hold = metadata.propose({ type: "hold_removal", untilMs: untilMs === null ? null : Math.ceil(untilMs) });
-      const outcome = await inTime(clock, hold.outcome);
-      if (!outcome.applied) throw unavailable(`the hold was refused (${outcome.code})`);
+      const outcome = await withTimeout(clock, hold.outcome);
+      if (!outcome.applied) throw unavailable(`the GC hold was rejected (${outcome.code})`);
       return describeHold(node);
     },
     stream: async (name) => {
@@ -78,31 +78,31 @@ export function createAdminSource(parts: AdminSourceParts): AdminSource {
   };
 }
 
-function serving(node: NodeCore | null): NodeCore {
+function requireReady(node: NodeCore | null): NodeCore {
   if (node?.isReady !== true) throw starting();
   return node;
 }
 
-/** What `order` comes to. A database that does not answer keeps no operator waiting for ever; rejects with `unknown_outcome` then. */
-async function inTime<T>(clock: Clock, order: Promise<T>): Promise<T> {
+/** Awaits `operation`, but rejects with `unknown_outcome` if the database does not respond in time. */
+async function withTimeout<T>(clock: Clock, operation: Promise<T>): Promise<T> {
   const done = new AbortController();
-  const late = sleep(clock, PROPOSAL_WAIT_MS, done.signal).then(() => {
-    throw new PicoError("unknown_outcome", "the database does not answer; the order may take effect once it does");
+  const timeout = sleep(clock, PROPOSAL_WAIT_MS, done.signal).then(() => {
+    throw new PicoError("unknown_outcome", "the database is not responding; the request may still take effect when it does");
   });
-  return Promise.race([order, late]).finally(() => done.abort());
+  return Promise.race([operation, timeout]).finally(() => done.abort());
 }
 
 function starting(): PicoError {
   return unavailable("this node is starting");
 }
 
-export interface ReadinessParts {
+export interface ReadinessDeps {
   readonly settings: Pick<Settings, "nodeId">;
   readonly core: () => NodeCore | null;
   readonly isServing: () => boolean;
 }
 
-export function describeReadiness({ settings, core, isServing }: ReadinessParts): typeof ReadyAnswer.static {
+export function describeReadiness({ settings, core, isServing }: ReadinessDeps): typeof ReadyAnswer.static {
   const node = core();
   const serving = isServing();
   const registered = node?.isReady ?? false;
@@ -146,7 +146,7 @@ function describeCluster({ settings, core, advertisedAddress }: AdminSourceParts
       oldestSeq: oldestDestroyedIndex,
       nextSeq: view?.appliedIndex ?? 0,
       ...describeHold(node),
-      ...describeRefusals(node),
+      ...describeGcRejections(node),
       refusedSegments: node?.engine.trimmer.refusedCount ?? 0,
     },
     destroyedObjectBacklog: destroyed,
@@ -169,14 +169,16 @@ function describeMove({ fromNodeId, toNodeId, ...rest }: MoveEvent): (typeof Clu
   return { fromNode: fromNodeId, toNode: toNodeId, ...rest };
 }
 
-/** A hold that has run out is none; while the database's clock cannot be trusted none has. */
+/** An expired hold is reported as none. While the database clock is unreliable, no hold counts as expired. */
 function describeHold(node: NodeCore | null): typeof GcAnswer.static {
   if (node === null || !isRemovalHeld(node.metadata)) return { heldUntilMs: null };
   return { heldUntilMs: node.metadata.view.removalHeldUntilMs };
 }
 
-/** Of the lease holder: what another node knew when it was that says nothing any more. */
-function describeRefusals(node: NodeCore | null): Pick<(typeof ClusterAnswer.static)["gc"], "refused" | "refusedSinceMs" | "lastRefusal"> {
+/** Only the lease holder runs GC, so the stats of a previous holder are stale and are not reported. */
+function describeGcRejections(
+  node: NodeCore | null,
+): Pick<(typeof ClusterAnswer.static)["gc"], "refused" | "refusedSinceMs" | "lastRefusal"> {
   if (node === null || !node.metadata.isLeaseHeld) return { refused: 0, refusedSinceMs: null, lastRefusal: null };
   const { refused, refusedSinceMs, lastRefusal } = node.maintenance.removal.figures;
   return { refused, refusedSinceMs, lastRefusal };

@@ -1,4 +1,4 @@
-/** The nodes of the cluster, as an operator is told. */
+/** Describes the cluster's nodes for the admin API. */
 import type { Static } from "@sinclair/typebox";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -10,26 +10,26 @@ import type { NodeEntry, RegistrationEntry } from "../../metadata/state/entries.
 import type { View } from "../../metadata/state/view.ts";
 import type { NodeAnswer, NodesAnswer } from "../schemas/cluster.ts";
 
-/** What a node is told to be by its last heartbeat; each is null where that is not known. */
-export interface HeardNode {
-  /** How long it has not been heard of. */
+/** A node's status according to its last heartbeat. Each field is null if it is unknown. */
+export interface NodeStatus {
+  /** The time since its last heartbeat. */
   readonly ageMs: number | null;
   readonly appliedIndex: number | null;
   readonly openStreams: number | null;
   readonly backlogBytes: number | null;
-  /** Whom it recovers. */
+  /** The registration that it is recovering. */
   readonly recovering: RegistrationName | null;
 }
 
-const UNHEARD: HeardNode = { ageMs: null, appliedIndex: null, openStreams: null, backlogBytes: null, recovering: null };
+const UNKNOWN_STATUS: NodeStatus = { ageMs: null, appliedIndex: null, openStreams: null, backlogBytes: null, recovering: null };
 
-export type Hearing = (name: RegistrationName) => HeardNode;
+export type StatusLookup = (name: RegistrationName) => NodeStatus;
 
-const DEAF: Hearing = () => UNHEARD;
+const NO_STATUS: StatusLookup = () => UNKNOWN_STATUS;
 
-/** What a node hears of others by their heartbeats, and of itself without them. */
-export function hearingOf(core: NodeCore, clock: Clock): Hearing {
-  const ageOf = (heardMs: number) => Math.round(clock.monotonicMs() - heardMs);
+/** Returns a lookup that reads a peer's status from its heartbeats, and this node's status directly. */
+export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
+  const ageOf = (seenMs: number) => Math.round(clock.monotonicMs() - seenMs);
   return (name) => {
     const { registration, lastHeartbeat, heartbeatWatch, view } = core.metadata;
     if (sameRegistration(name, registration)) {
@@ -41,7 +41,7 @@ export function hearingOf(core: NodeCore, clock: Clock): Hearing {
       };
     }
     const seen = heartbeatWatch?.node(name) ?? null;
-    if (seen === null || seen.counter === 0) return UNHEARD;
+    if (seen === null || seen.counter === 0) return UNKNOWN_STATUS;
     const { openStreams, backlogBytes } = decodeLoad(seen.load);
     return { ageMs: ageOf(seen.movedMs), appliedIndex: seen.appliedIndex, openStreams, backlogBytes, recovering: seen.recovering };
   };
@@ -49,14 +49,14 @@ export function hearingOf(core: NodeCore, clock: Clock): Hearing {
 
 type NodesSource = Pick<Metadata, "view">;
 
-export function describeNodes(metadata: NodesSource, localId: number, hear = DEAF): Static<typeof NodesAnswer> {
+export function describeNodes(metadata: NodesSource, localId: number, statusOf = NO_STATUS): Static<typeof NodesAnswer> {
   const { view } = metadata;
   const counts = countStreams(view);
   const nodes = [...view.nodes()].sort(byId);
-  // Ended ones stay until they are removed, and must not hide those that serve.
+  // Ended nodes stay listed until they are removed, and must not push live nodes out of a truncated list.
   const isEnded = ({ nodeId }: NodeEntry) => stateOf(view.currentRegistration(nodeId)) === "ended";
-  const told = [...nodes.filter((node) => !isEnded(node)), ...nodes.filter(isEnded)].slice(0, ADMIN_ITEMS_MAX).sort(byId);
-  return { nodes: told.map((node) => describe(view, node, localId, counts, hear)), nodeCount: nodes.length };
+  const listed = [...nodes.filter((node) => !isEnded(node)), ...nodes.filter(isEnded)].slice(0, ADMIN_ITEMS_MAX).sort(byId);
+  return { nodes: listed.map((node) => describe(view, node, localId, counts, statusOf)), nodeCount: nodes.length };
 }
 
 function byId(left: NodeEntry, right: NodeEntry): number {
@@ -67,35 +67,35 @@ function stateOf(registration: RegistrationEntry | null): RegistrationEntry["sta
   return registration?.state ?? "ended";
 }
 
-export function describeNode({ view }: NodesSource, node: NodeEntry, localId: number, hear = DEAF): Static<typeof NodeAnswer> {
-  return describe(view, node, localId, countStreams(view), hear);
+export function describeNode({ view }: NodesSource, node: NodeEntry, localId: number, statusOf = NO_STATUS): Static<typeof NodeAnswer> {
+  return describe(view, node, localId, countStreams(view), statusOf);
 }
 
 interface StreamCounts {
   readonly owned: ReadonlyMap<number, number>;
-  readonly coming: ReadonlyMap<number, number>;
+  readonly incoming: ReadonlyMap<number, number>;
 }
 
 function countStreams(view: View): StreamCounts {
   const owned = new Map<number, number>();
-  const coming = new Map<number, number>();
+  const incoming = new Map<number, number>();
   for (const [{ name }, count] of view.ownedCounts()) owned.set(name.nodeId, (owned.get(name.nodeId) ?? 0) + count);
   for (const { transfer } of view.transferringStreams()) {
-    if (transfer !== null) coming.set(transfer.toNodeId, (coming.get(transfer.toNodeId) ?? 0) + 1);
+    if (transfer !== null) incoming.set(transfer.toNodeId, (incoming.get(transfer.toNodeId) ?? 0) + 1);
   }
-  return { owned, coming };
+  return { owned, incoming };
 }
 
 function describe(
   view: View,
   { nodeId, lastEpoch, slots }: NodeEntry,
   localId: number,
-  { owned, coming }: StreamCounts,
-  hear: Hearing,
+  { owned, incoming }: StreamCounts,
+  statusOf: StatusLookup,
 ): Static<typeof NodeAnswer> {
   const registration = view.currentRegistration(nodeId);
   const addresses = registration?.addresses;
-  const heard = registration?.state === "live" ? hear(registration.name) : UNHEARD;
+  const status = registration?.state === "live" ? statusOf(registration.name) : UNKNOWN_STATUS;
   return {
     nodeId,
     nodeEpoch: lastEpoch,
@@ -103,13 +103,13 @@ function describe(
     slots,
     local: nodeId === localId,
     openingCount: owned.get(nodeId) ?? 0,
-    placedCount: coming.get(nodeId) ?? 0,
+    placedCount: incoming.get(nodeId) ?? 0,
     state: stateOf(registration),
-    heartbeatAgeMs: heard.ageMs,
+    heartbeatAgeMs: status.ageMs,
     failoverTimeoutMs: registration?.failoverTimeoutMs ?? null,
-    appliedIndex: heard.appliedIndex,
-    openStreams: heard.openStreams,
-    backlogBytes: heard.backlogBytes,
-    recoveringNode: heard.recovering?.nodeId ?? null,
+    appliedIndex: status.appliedIndex,
+    openStreams: status.openStreams,
+    backlogBytes: status.backlogBytes,
+    recoveringNode: status.recovering?.nodeId ?? null,
   };
 }

@@ -1,4 +1,4 @@
-/** What operators order of the cluster, as commands: moves of streams, weights of nodes, removals. */
+/** Admin operations that change the cluster through commands: transferring a stream, setting slots and removing a node. */
 import type { Static } from "@sinclair/typebox";
 import type { NodeCore } from "../../core/node-core.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
@@ -12,34 +12,34 @@ import type { View } from "../../metadata/state/view.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import type { NodeAnswer } from "../schemas/cluster.ts";
 import type { RemovedNodeAnswer, TransferAnswer, TransferOrder } from "../schemas/transfer.ts";
-import { describeNode, type Hearing } from "./nodes.ts";
+import { describeNode, type StatusLookup } from "./nodes.ts";
 
-type OrdersSource = Pick<NodeCore, "metadata" | "liveness">;
+type OperationDeps = Pick<NodeCore, "metadata" | "liveness">;
 
-/** Rejects with `bad_request`, `not_found`, `conflict` or `unavailable`, and as a proposal does. */
+/** Rejects with `bad_request`, `not_found`, `conflict`, `unavailable`, or any error of proposing a command. */
 export async function orderTransfer(
-  { metadata, liveness }: OrdersSource,
+  { metadata, liveness }: OperationDeps,
   clock: Clock,
-  order: Static<typeof TransferOrder>,
+  request: Static<typeof TransferOrder>,
 ): Promise<Static<typeof TransferAnswer>> {
-  const { stream: name, toNode } = order;
+  const { stream: name, toNode } = request;
   await metadata.catchUp();
   const entry = metadata.view.streamByName(name);
   if (entry === null || entry.isDeleted) throw new PicoError("not_found", `there is no stream ${name}`, { name });
-  const answer = { stream: name, streamId: entry.streamId, toNode, pending: true as const };
-  if (isUnderWay(metadata, entry, toNode)) return answer;
+  const response = { stream: name, streamId: entry.streamId, toNode, pending: true as const };
+  if (isAlreadyPending(metadata, entry, toNode)) return response;
   await assertTarget(metadata.view, liveness, clock, toNode);
   await assertOwner(metadata.view, liveness, clock, entry);
   const deadlineMs = Math.ceil(metadata.databaseNowMs() + TRANSFER_TIMEOUT_MS);
   const outcome = await metadata.propose({ type: "start_transfer", streamId: entry.streamId, toNodeId: toNode, deadlineMs }).outcome;
-  if (outcome.applied) return answer;
+  if (outcome.applied) return response;
   const now = metadata.view.streamById(entry.streamId);
-  if (outcome.code === "transfer_pending" && now !== null && isUnderWay(metadata, now, toNode)) return answer;
-  throw refusedTransfer(name, toNode, outcome.code, now);
+  if (outcome.code === "transfer_pending" && now !== null && isAlreadyPending(metadata, now, toNode)) return response;
+  throw transferError(name, toNode, outcome.code, now);
 }
 
-/** The same transfer is pending already. */
-function isUnderWay(metadata: Metadata, entry: StreamEntry, toNode: number): boolean {
+/** Whether a transfer of the stream to `toNode` is already pending. */
+function isAlreadyPending(metadata: Metadata, entry: StreamEntry, toNode: number): boolean {
   return entry.transfer?.toNodeId === toNode && isTransferPending(metadata.view, entry, metadata.databaseNowMs());
 }
 
@@ -47,27 +47,25 @@ async function assertTarget(view: View, liveness: OwnerLiveness, clock: Clock, n
   const node = view.node(nodeId);
   const registration = view.currentRegistration(nodeId);
   if (node === null || node.isRemoved || registration?.state !== "live") throw unknownTarget(nodeId);
-  if (node.slots === 0) throw new PicoError("bad_request", `node ${nodeId} has 0 slots: it takes no streams`, { what: "toNode" });
-  if (await isHeard(clock, () => liveness.takesStreams(registration.name))) return;
-  throw unavailable(`node ${nodeId} is not heard of, does not serve or cannot write: it takes no streams now`);
+  if (node.slots === 0) throw new PicoError("bad_request", `node ${nodeId} has 0 slots, so it accepts no streams`, { what: "toNode" });
+  if (await waitForHeartbeat(clock, () => liveness.takesStreams(registration.name))) return;
+  throw unavailable(`node ${nodeId} cannot accept streams now: it is unresponsive, not serving or unable to write`);
 }
 
-/** Only a node that serves lets go of its streams: of any other the transfer would stay pending. */
+/** Only a serving node releases its streams. With any other owner, the transfer would stay pending. */
 async function assertOwner(view: View, liveness: OwnerLiveness, clock: Clock, entry: StreamEntry): Promise<void> {
   const ownership = view.ownerOf(entry);
   if (ownership === null || ownership.recovering) return;
   const { name } = ownership.owner;
-  if (await isHeard(clock, () => liveness.isServing(name))) return;
-  throw unavailable(
-    `node ${name.nodeId}, which owns stream ${entry.name}, is not heard of or does not serve: it lets go of no streams now`,
-  );
+  if (await waitForHeartbeat(clock, () => liveness.isServing(name))) return;
+  throw unavailable(`node ${name.nodeId} cannot release stream ${entry.name} now: it is unresponsive or not serving`);
 }
 
-/** That a node has just begun to serve is heard with its next heartbeat. */
-async function isHeard(clock: Clock, condition: () => boolean): Promise<boolean> {
-  const giveUpAtMs = clock.monotonicMs() + OWNER_SILENCE_MS;
+/** Polls `condition` for a short time, because a node that has just started serving only shows it in its next heartbeat. */
+async function waitForHeartbeat(clock: Clock, condition: () => boolean): Promise<boolean> {
+  const deadlineMs = clock.monotonicMs() + OWNER_SILENCE_MS;
   while (!condition()) {
-    if (clock.monotonicMs() >= giveUpAtMs) return false;
+    if (clock.monotonicMs() >= deadlineMs) return false;
     await sleep(clock, HEARTBEAT_LOOK_MS);
   }
   return true;
@@ -77,49 +75,49 @@ function unknownTarget(nodeId: number): PicoError {
   return new PicoError("bad_request", `there is no live node ${nodeId} to move a stream to`, { what: "toNode" });
 }
 
-function refusedTransfer(name: string, toNode: number, code: string, now: StreamEntry | null): PicoError {
+function transferError(name: string, toNode: number, code: string, now: StreamEntry | null): PicoError {
   if (code === "unknown_stream") return new PicoError("not_found", `there is no stream ${name}`, { name });
   if (code === "unknown_node") return unknownTarget(toNode);
-  if (code === "owned") return new PicoError("bad_request", `node ${toNode} owns stream ${name} already`, { what: "toNode" });
+  if (code === "owned") return new PicoError("bad_request", `node ${toNode} already owns stream ${name}`, { what: "toNode" });
   if (code === "transfer_pending") {
-    return new PicoError("conflict", `stream ${name} is on its way to node ${now?.transfer?.toNodeId ?? "another"} already`);
+    return new PicoError("conflict", `stream ${name} is already being transferred to node ${now?.transfer?.toNodeId ?? "(unknown)"}`);
   }
   if (code === "owner_in_recovery") return unavailable(`stream ${name} is in recovery`);
-  return unavailable(`the transfer was refused (${code})`);
+  return unavailable(`the transfer was rejected (${code})`);
 }
 
-/** Rejects with `not_found`, and as a proposal does. */
+/** Rejects with `not_found`, or any error of proposing a command. */
 export async function orderSlots(
   metadata: Metadata,
   nodeId: number,
   slots: number,
   localId: number,
-  hear?: Hearing,
+  statusOf?: StatusLookup,
 ): Promise<Static<typeof NodeAnswer>> {
   const outcome = await metadata.propose({ type: "resize", nodeId, slots }).outcome;
   const node = metadata.view.node(nodeId);
-  if (!outcome.applied && outcome.code !== "unknown_node") throw unavailable(`the change was refused (${outcome.code})`);
+  if (!outcome.applied && outcome.code !== "unknown_node") throw unavailable(`the change was rejected (${outcome.code})`);
   if (!outcome.applied || node === null) throw unknownNode(nodeId);
-  return describeNode(metadata, node, localId, hear);
+  return describeNode(metadata, node, localId, statusOf);
 }
 
-/** Rejects with `not_found`, with `conflict` for a node that is live or in recovery, and as a proposal does. */
-export async function orderRemoval({ metadata, liveness }: OrdersSource, nodeId: number): Promise<Static<typeof RemovedNodeAnswer>> {
+/** Rejects with `not_found`, with `conflict` if the node is live or in recovery, or with any error of proposing a command. */
+export async function orderRemoval({ metadata, liveness }: OperationDeps, nodeId: number): Promise<Static<typeof RemovedNodeAnswer>> {
   const outcome: Outcome = await metadata.propose({ type: "remove_node", nodeId }).outcome;
   if (outcome.applied) return { nodeId, removed: true };
   if (outcome.code === "unknown_node") throw unknownNode(nodeId);
-  if (outcome.code !== "node_alive") throw unavailable(`the removal was refused (${outcome.code})`);
+  if (outcome.code !== "node_alive") throw unavailable(`the removal was rejected (${outcome.code})`);
   const current = metadata.view.currentRegistration(nodeId);
   const address = current?.addresses.pico ?? current?.addresses.durableStreams ?? "an unknown address";
-  throw new PicoError("conflict", `node ${nodeId} at ${address} ${whyKept(current, liveness)}`);
+  throw new PicoError("conflict", `node ${nodeId} at ${address} ${whyNotRemovable(current, liveness)}`);
 }
 
-function whyKept(current: RegistrationEntry | null, liveness: OwnerLiveness): string {
-  if (current?.state !== "live") return "is not recovered yet: what it acknowledged is in its write-ahead log";
+function whyNotRemovable(current: RegistrationEntry | null, liveness: OwnerLiveness): string {
+  if (current?.state !== "live") return "has not been recovered yet: its write-ahead log still holds acknowledged records";
   const silentMs = liveness.silentForMs(current.name);
   if (silentMs < OWNER_SILENCE_MS || current.wal.kind !== "local") return "is live; stop it first";
-  const silence = `is not heard of for ${Math.floor(silentMs / 1000)} s, and no other node can read its write-ahead log`;
-  return `${silence}; start it on its disk, or once with --accept-missing if that is gone, and stop it`;
+  const silence = `has sent no heartbeat for ${Math.floor(silentMs / 1000)} s, and no other node can read its write-ahead log`;
+  return `${silence}; start it with its disk, or with --accept-missing if the disk is lost, and then stop it`;
 }
 
 function unknownNode(nodeId: number): PicoError {

@@ -1,4 +1,4 @@
-/** The scrubs of a node, as operators are told of them. */
+/** Converts between the scrubber's types and those of the admin API. */
 import type { Static } from "@sinclair/typebox";
 import type { Findings, ScrubRequest, ScrubRun } from "../../engine/scrub/report.ts";
 import { SCRUB_AGE_SECONDS_DEFAULT } from "../../lib/limits.ts";
@@ -18,7 +18,7 @@ export function describeScrub(run: ScrubRun | null, intervalSeconds: number): St
   return { running: run !== null && run.endedAtMs === null, intervalSeconds, run: run === null ? null : describeRun(run) };
 }
 
-/** For who looks at the cluster as a whole. */
+/** Returns the short form that the cluster overview includes. */
 export function summarizeScrub(run: ScrubRun | null): (typeof ClusterAnswer.static)["scrub"] {
   if (run === null) return null;
   const { report } = run;
@@ -71,6 +71,9 @@ function outcomeOf({ endedAtMs, error, report }: ScrubRun): ScrubRunTold["outcom
   return error === null ? "sound" : "failed";
 }
 
-function firstOf<Item, Told>({ count, items }: Findings<Item>, tell: (item: Item) => Told): { count: number; items: Told[] } {
-  return { count, items: items.map(tell) };
+function firstOf<Item, Described>(
+  { count, items }: Findings<Item>,
+  describe: (item: Item) => Described,
+): { count: number; items: Described[] } {
+  return { count, items: items.map(describe) };
 }

@@ -1,4 +1,4 @@
-/** One stream, as an operator is told. */
+/** Describes one stream for the admin API. */
 
 import type { Engine } from "../../engine/engine.ts";
 import type { StreamHoldings } from "../../engine/read/stream-objects.ts";
@@ -10,33 +10,33 @@ import type { View } from "../../metadata/state/view.ts";
 import type { SessionFigures, Streams } from "../../streams/service/streams.ts";
 import type { StreamAnswer } from "../schemas/cluster.ts";
 
-type Answer = typeof StreamAnswer.static;
+type Description = typeof StreamAnswer.static;
 
-/** The node that answers. */
-export interface AnsweringNode {
+/** The node that handles the request. */
+export interface LocalNode {
   readonly nodeId: number;
   readonly address: string;
 }
 
-export interface DescribedNode {
+export interface DescribeStreamDeps {
   readonly metadata: Metadata;
   readonly engine: Engine;
   readonly streams: Streams;
 }
 
-/** Asks the store for the data objects; everything else is at hand. */
+/** Reads the stream's data objects from the store. Everything else is in memory. */
 export async function describeStream(
   { streamId }: StreamEntry,
-  { metadata, engine, streams }: DescribedNode,
-  local: AnsweringNode,
-): Promise<Answer | null> {
+  { metadata, engine, streams }: DescribeStreamDeps,
+  local: LocalNode,
+): Promise<Description | null> {
   const { view } = metadata;
-  // One more than is told, which shows whether there are more.
+  // Fetch one extra to detect truncation.
   const holdings = await engine.holdings(streamId, ADMIN_ITEMS_MAX + 1);
-  // What is told beside the objects is of one moment, which is now.
+  // Read everything else after the await, so that it reflects a single point in time.
   const entry = view.streamById(streamId);
   if (entry === null) return null;
-  const figures = streams.inspect(streamId);
+  const stats = streams.inspect(streamId);
   const { settings, startOffset, transfer } = entry;
   const nodeId = view.ownerOf(entry)?.owner.name.nodeId ?? null;
   return {
@@ -47,7 +47,7 @@ export async function describeStream(
     kafkaTopic: null,
     ttlSeconds: settings.ttlSeconds,
     expiresAtMs: settings.expiresAtMs,
-    closed: figures?.isClosed ?? entry.isClosed,
+    closed: stats?.isClosed ?? entry.isClosed,
     state: nodeId === null ? "closed" : "opened",
     epoch: entry.streamEpoch,
     nodeId,
@@ -60,16 +60,16 @@ export async function describeStream(
     fork: describeSource(view, entry),
     forks: describeForks(view, entry),
     objects: describeObjects(holdings),
-    serving: figures === null ? null : describeServing(figures),
+    serving: stats === null ? null : describeServing(stats),
   };
 }
 
-/** As requests are routed: to the target of a transfer from its begin, and here where nobody owns the stream. */
+/** Follows request routing: a pending transfer's target counts as the owner, and so does this node if the stream is unowned. */
 function describeOwner(
   metadata: Pick<Metadata, "view" | "databaseNowMs">,
   entry: StreamEntry,
-  local: AnsweringNode,
-): Pick<Answer, "ownerNodeId" | "ownerAdvertisedAddress" | "ownerLocal"> {
+  local: LocalNode,
+): Pick<Description, "ownerNodeId" | "ownerAdvertisedAddress" | "ownerLocal"> {
   const { view } = metadata;
   const { transfer } = entry;
   const isMoving = transfer !== null && isTransferPending(view, entry, metadata.databaseNowMs());
@@ -81,13 +81,13 @@ function describeOwner(
   return { ownerNodeId: owner.name.nodeId, ownerAdvertisedAddress: pico ?? durableStreams ?? "", ownerLocal: false };
 }
 
-function describeSource(view: View, { fork }: StreamEntry): Answer["fork"] {
+function describeSource(view: View, { fork }: StreamEntry): Description["fork"] {
   if (fork === null) return null;
   return { name: view.streamById(fork.sourceId)?.name ?? null, streamId: fork.sourceId, offset: fork.offset };
 }
 
-function describeForks(view: View, entry: StreamEntry): Answer["forks"] {
-  const items: Answer["forks"]["items"] = [];
+function describeForks(view: View, entry: StreamEntry): Description["forks"] {
+  const items: Description["forks"]["items"] = [];
   for (const { name, streamId, fork, isDeleted } of view.forksOf(entry.streamId)) {
     if (items.length === ADMIN_ITEMS_MAX) break;
     items.push({ name, streamId, offset: fork?.offset ?? 0, deleted: isDeleted });
@@ -95,7 +95,7 @@ function describeForks(view: View, entry: StreamEntry): Answer["forks"] {
   return { count: entry.forkCount, items };
 }
 
-function describeObjects({ holdings, coveringCount, isComplete }: StreamHoldings): Answer["objects"] {
+function describeObjects({ holdings, coveringCount, isComplete }: StreamHoldings): Description["objects"] {
   const items = holdings.slice(0, ADMIN_ITEMS_MAX).map(({ object: { objectId, summary }, startOffset, endOffset }) => ({
     objectId,
     level: summary?.level ?? 0,
@@ -106,8 +106,8 @@ function describeObjects({ holdings, coveringCount, isComplete }: StreamHoldings
   return { coveringCount, isComplete: isComplete && items.length === holdings.length, items };
 }
 
-function describeServing({ nextOffset, isClosed, waiterCount, producers }: SessionFigures): NonNullable<Answer["serving"]> {
-  const items: NonNullable<Answer["serving"]>["producers"]["items"] = [];
+function describeServing({ nextOffset, isClosed, waiterCount, producers }: SessionFigures): NonNullable<Description["serving"]> {
+  const items: NonNullable<Description["serving"]>["producers"]["items"] = [];
   for (const [id, { producerEpoch, lastSeq, lastUsedMs }] of producers) {
     if (items.length === ADMIN_ITEMS_MAX) break;
     items.push({ id, epoch: String(producerEpoch), lastSeq: String(lastSeq), lastUsedMs });

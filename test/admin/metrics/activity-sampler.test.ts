@@ -14,8 +14,8 @@ function startSampler() {
   return { clock, streams, traffic, sampler };
 }
 
-describe("the samples of a node's activity", () => {
-  test("a sample holds what happened in it and nothing of the one before", async () => {
+describe("ActivitySampler", () => {
+  test("a sample counts only what happened since the previous one", async () => {
     const { clock, streams, traffic, sampler } = startSampler();
     streams.appendCount = 3;
     streams.appendRecords = 30;
@@ -35,7 +35,7 @@ describe("the samples of a node's activity", () => {
     expect(second).toMatchObject({ appends: 0, appendP50Ms: null, appendMaxMs: null, refused: 0, failed: 0, reads: 1, readMaxMs: 1 });
   });
 
-  test("ten minutes are kept, and since tells only what came behind it", async () => {
+  test("retains ten minutes, and returns only the samples after `since`", async () => {
     const { clock, sampler } = startSampler();
     await clock.advance(ACTIVITY_SAMPLE_MS * (ACTIVITY_SAMPLES_MAX + 50));
     const samples = sampler.samples(null);
@@ -46,7 +46,7 @@ describe("the samples of a node's activity", () => {
     expect(sampler.samples(clock.nowMs())).toEqual([]);
   });
 
-  test("a wall clock that steps moves all samples, and who asks by the old time gets all of them", async () => {
+  test("a wall clock step shifts all samples, and a `since` in the future returns all of them", async () => {
     const { clock, sampler } = startSampler();
     await clock.advance(ACTIVITY_SAMPLE_MS * 3);
     const before = sampler.samples(null).map(({ atMs }) => atMs);
@@ -56,7 +56,7 @@ describe("the samples of a node's activity", () => {
     expect(after.map(({ atMs }) => atMs)).toEqual([...before.map((atMs) => atMs - 3_600_000), clock.nowMs()]);
   });
 
-  test("an event loop that stood still shows in one sample, as its delay and its length", async () => {
+  test("an event loop stall appears as the delay of one sample", async () => {
     const { clock, sampler } = startSampler();
     await clock.advance(ACTIVITY_SAMPLE_MS);
     clock.stall(1500);
@@ -66,7 +66,7 @@ describe("the samples of a node's activity", () => {
     expect(sampler.eventLoopDelays.sumMs).toBe(1400);
   });
 
-  test("a sampler that is stopped leaves no timer", async () => {
+  test("stopping cancels the timer", async () => {
     const { clock, sampler } = startSampler();
     await clock.advance(ACTIVITY_SAMPLE_MS);
     sampler.stop();

@@ -1,4 +1,4 @@
-/** What it costs to watch a node: nothing that grows with what is in it, and nothing of its stores (FAULTS Z4). */
+/** Collecting metrics must not scan the node's streams, or call its object store or database. */
 import { expect, spyOn, test } from "bun:test";
 import { NodeWatch } from "../../../src/admin/metrics/collector.ts";
 import { METRICS } from "../../../src/admin/metrics/definitions.ts";
@@ -33,7 +33,7 @@ async function startWatched() {
   return { clock, store, sql, core, watch };
 }
 
-test("twenty who ask at once about ten thousand streams walk none of them, and ask neither store nor database", async () => {
+test("20 concurrent scrapes of 10,000 streams scan no streams and call neither the store nor the database", async () => {
   const { clock, store, sql, core, watch } = await startWatched();
   await clock.advance(4000);
   const before = await watch.metrics();
@@ -50,20 +50,20 @@ test("twenty who ask at once about ten thousand streams walk none of them, and a
     spyOn(view, "registrations"),
     spyOn(core.engine.cache, "pendingSegments"),
   ];
-  const asked = () => [sql.calls.length, store.creates, store.lists, store.reads.size, store.deletes];
-  const figures = spyOn(watch, "figures");
-  const askedBefore = asked();
+  const backendCalls = () => [sql.calls.length, store.creates, store.lists, store.reads.size, store.deletes];
+  const stats = spyOn(watch, "stats");
+  const backendCallsBefore = backendCalls();
   const turns = spyOn(clock, "soon");
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     Array.from({ length: POLLERS }, async () => ({ text: await watch.metrics(), activity: watch.activity(null) })),
   );
   expect(walks.map(({ mock }) => mock.calls.length)).toEqual(walks.map(() => 0));
-  expect(asked()).toEqual(askedBefore);
-  // One scrape serves those who ask while it is made.
-  expect(figures.mock.calls.length).toBe(POLLERS + 1);
-  // Others get a turn behind each metric.
+  expect(backendCalls()).toEqual(backendCallsBefore);
+  // Concurrent requests share one scrape.
+  expect(stats.mock.calls.length).toBe(POLLERS + 1);
+  // Rendering yields to the event loop after each metric.
   expect(turns.mock.calls.length).toBe(METRICS.length);
-  for (const { text, activity } of answers) {
+  for (const { text, activity } of responses) {
     expect(text).toContain(`\npico_streams ${STREAMS}\n`);
     expect(text.split("\n").length).toBe(before.split("\n").length);
     expect(activity.streams.count).toBe(STREAMS);
@@ -73,7 +73,7 @@ test("twenty who ask at once about ten thousand streams walk none of them, and a
   core.abandon();
 }, 60_000);
 
-test("a node that is only watched asks its database and its store no more than one that is not", async () => {
+test("sampling adds no database or store calls", async () => {
   const watched = await startWatched();
   const alone = await startWatched();
   alone.watch.stop();

@@ -6,14 +6,14 @@ import { MemoryNode } from "../../support/memory-node.ts";
 const TEXT = { "content-type": "text/plain" };
 
 async function activity(node: MemoryNode, query = ""): Promise<Activity> {
-  const answer = await fetch(`${node.admin}/admin/activity${query}`);
-  expect(answer.status).toBe(200);
-  const body: unknown = await answer.json();
+  const response = await fetch(`${node.admin}/admin/activity${query}`);
+  expect(response.status).toBe(200);
+  const body: unknown = await response.json();
   if (!Value.Check(ActivityAnswer, body)) throw new Error(JSON.stringify([...Value.Errors(ActivityAnswer, body)].slice(0, 3)));
   return body;
 }
 
-/** Of all samples so far. */
+/** Sums a counter over all samples. */
 function total(
   samples: Activity["samples"],
   member: "appends" | "appendRecords" | "appendBytes" | "reads" | "readRecords" | "readBytes" | "refused" | "failed",
@@ -21,7 +21,7 @@ function total(
   return samples.reduce((sum, sample) => sum + sample[member], 0);
 }
 
-test("what is appended and read over both protocols is in the samples, to the record and the byte", async () => {
+test("samples count the records and bytes appended and read over both protocols", async () => {
   await using node = await MemoryNode.start();
   for (const base of [node.pico, node.durableStreams]) {
     const stream = `${base}/of-${new URL(base).port}`;
@@ -30,12 +30,12 @@ test("what is appended and read over both protocols is in the samples, to the re
     expect(await (await fetch(stream)).text()).toContain("one");
     expect((await fetch(`${stream}-absent`)).status).toBe(404);
   }
-  let answer = await activity(node);
-  while (total(answer.samples, "reads") < 2) {
+  let report = await activity(node);
+  while (total(report.samples, "reads") < 2) {
     await Bun.sleep(20);
-    answer = await activity(node);
+    report = await activity(node);
   }
-  const { samples } = answer;
+  const { samples } = report;
   expect(total(samples, "appends")).toBe(4);
   expect(total(samples, "appendRecords")).toBe(4);
   expect(total(samples, "appendBytes")).toBe(16);
@@ -44,26 +44,26 @@ test("what is appended and read over both protocols is in the samples, to the re
   expect(total(samples, "readBytes")).toBe(16);
   expect(total(samples, "refused") + total(samples, "failed")).toBe(0);
   expect(samples.some(({ appendP99Ms, readP50Ms }) => appendP99Ms !== null && readP50Ms !== null)).toBe(true);
-  expect(answer.backlog.walBytes).toBeGreaterThan(16);
-  expect(answer.log.appliedIndex).toBeGreaterThan(0);
-  expect(answer.log.lastAppliedAtMs).toBeGreaterThanOrEqual(answer.startedAtMs);
-  expect(answer.streams).toEqual({ count: 2, open: 2 });
-  expect(answer.caches.log.entries).toBe(4);
-  expect(answer.caches.log.hits).toBe(2);
+  expect(report.backlog.walBytes).toBeGreaterThan(16);
+  expect(report.log.appliedIndex).toBeGreaterThan(0);
+  expect(report.log.lastAppliedAtMs).toBeGreaterThanOrEqual(report.startedAtMs);
+  expect(report.streams).toEqual({ count: 2, open: 2 });
+  expect(report.caches.log.entries).toBe(4);
+  expect(report.caches.log.hits).toBe(2);
 
   const last = samples.at(-1)?.atMs ?? 0;
   expect((await activity(node, `?since=${last}`)).samples.every(({ atMs }) => atMs > last)).toBe(true);
   for (const since of ["yesterday", "-1", "01", "1e3", "", "1".repeat(21)]) {
     expect((await fetch(`${node.admin}/admin/activity?since=${since}`)).status).toBe(400);
   }
-  // All that the description allows, beyond 2^64 too.
+  // The schema allows 20 digits, including values above 2^64.
   for (const since of ["99999999999999999999", "18446744073709551616", "9007199254740992"]) {
     expect((await fetch(`${node.admin}/admin/activity?since=${since}`)).status).toBe(200);
   }
   expect((await fetch(`${node.admin}/admin/activity`, { method: "POST" })).status).toBe(405);
 });
 
-test("each background loop tells its last success", async () => {
+test("each background loop reports its last success", async () => {
   await using node = await MemoryNode.start();
   const names = [
     "answer_proof",
@@ -89,7 +89,7 @@ test("each background loop tells its last success", async () => {
   ];
   let { loops } = await activity(node);
   expect(loops.map(({ name }) => name).sort()).toEqual(names);
-  // Sweeps of sessions are ten seconds apart.
+  // The session sweep runs only every ten seconds, so do not wait for it.
   while (loops.some(({ name, lastSuccessAtMs }) => lastSuccessAtMs === null && name !== "session_sweep")) {
     await Bun.sleep(20);
     loops = (await activity(node)).loops;

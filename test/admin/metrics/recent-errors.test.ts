@@ -1,12 +1,12 @@
 import { describe, expect, test } from "bun:test";
-import { PROBLEMS_MAX, ProblemLog } from "../../../src/admin/metrics/recent-errors.ts";
+import { ProblemLog, RECENT_ERRORS_MAX } from "../../../src/admin/metrics/recent-errors.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../../src/lib/limits.ts";
 import { createLogger, silentLogger } from "../../../src/lib/telemetry/log.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
-describe("the problems that a log remembers", () => {
-  test("equal ones are one with their number and the last time, of child loggers too; the latest is first", async () => {
+describe("recent errors", () => {
+  test("identical messages are merged and counted, including those of child loggers, newest first", async () => {
     const clock = new ManualClock(1000);
     const log = new ProblemLog(silentLogger, clock);
     log.warn("the store is slow");
@@ -22,16 +22,16 @@ describe("the problems that a log remembers", () => {
     expect(log.counts).toEqual({ warn: 2, error: 1 });
   });
 
-  test("they are few and short, whatever is logged", () => {
+  test("the number and length of retained messages are bounded", () => {
     const log = new ProblemLog(silentLogger, new ManualClock());
     for (let number = 0; number < 1000; number++) log.error(`${number} ${"x".repeat(100_000)}`);
-    expect(log.problems.length).toBe(PROBLEMS_MAX);
+    expect(log.problems.length).toBe(RECENT_ERRORS_MAX);
     expect(log.problems[0]?.message.startsWith("999 ")).toBe(true);
     expect(Math.max(...log.problems.map(({ message }) => message.length))).toBe(PROBLEM_CHARACTERS_MAX);
     expect(log.counts.error).toBe(1000);
   });
 
-  test("a name that a client chose moves no cursor and turns no text around; what has no text is one all the same", () => {
+  test("control characters are escaped, truncation keeps characters whole, and unprintable errors are recorded", () => {
     const log = new ProblemLog(silentLogger, new ManualClock());
     log.error("request failed", { error: new Error("/a\u001b[2J\u202e\n/b") });
     log.error("cut", { error: new Error("😀".repeat(PROBLEM_CHARACTERS_MAX)) });
@@ -43,7 +43,7 @@ describe("the problems that a log remembers", () => {
     expect(thrown?.message).toBe("thrown: something was thrown that has no text");
   });
 
-  test("the line is written as ever", () => {
+  test("log lines are passed on unchanged", () => {
     const lines: string[] = [];
     const clock = new ManualClock();
     const base = createLogger({ level: "info", format: "json", destination: { write: (line) => lines.push(line) }, clock });

@@ -13,7 +13,7 @@ beforeAll(() => {
       transfer: async (request) => {
         received.push(request);
         if (request.stream === "/none") throw new PicoError("not_found", "there is no stream /none");
-        if (request.stream === "/moving") throw new PicoError("conflict", "stream /moving is on its way to node 3 already");
+        if (request.stream === "/moving") throw new PicoError("conflict", "stream /moving is already being transferred to node 3");
         return { stream: request.stream, streamId: 7, toNode: request.toNode, pending: true };
       },
       setSlots: async (nodeId, slots) => {

@@ -22,25 +22,25 @@ async function open(options: TestNodeOptions = {}): Promise<TestNode> {
   return node;
 }
 
-/** As answered; it fits the schema. */
-async function tell(node: TestNode, name: string) {
+/** Describes a stream, and checks the result against the response schema. */
+async function inspect(node: TestNode, name: string) {
   const entry = node.metadata.view.streamByName(name);
   if (entry === null) throw new Error(`no stream ${name}`);
-  const answer = await describeStream(entry, node, LOCAL);
-  if (answer === null) throw new Error(`stream ${name} is gone`);
+  const result = await describeStream(entry, node, LOCAL);
+  if (result === null) throw new Error(`stream ${name} is gone`);
   // JSON has no bigint: the listener writes its digits.
-  const sent = { ...answer, ttlSeconds: answer.ttlSeconds === null ? null : Number(answer.ttlSeconds) };
+  const sent = { ...result, ttlSeconds: result.ttlSeconds === null ? null : Number(result.ttlSeconds) };
   expect([...Value.Errors(StreamAnswer, sent)]).toEqual([]);
-  return answer;
+  return result;
 }
 
-describe("a stream, as an operator is told", () => {
-  test("records that are not uploaded are in the durable tail, and in no object", async () => {
+describe("describeStream", () => {
+  test("records that are not uploaded yet count in the durable tail, but are in no object", async () => {
     const node = await open();
     await node.create("/s", { contentType: "text/x", ttlSeconds: 60n });
     await node.append("/s", "one");
-    const told = await tell(node, "/s");
-    expect(told).toMatchObject({
+    const described = await inspect(node, "/s");
+    expect(described).toMatchObject({
       name: "/s",
       ownerNodeId: 1,
       ownerAdvertisedAddress: LOCAL.address,
@@ -62,10 +62,10 @@ describe("a stream, as an operator is told", () => {
       objects: { coveringCount: 0, isComplete: true, items: [] },
       serving: { nextOffset: 1, closed: false, liveReads: 0, producers: { count: 0, items: [] } },
     });
-    expect(told.deadlineMs).toBeGreaterThanOrEqual(told.createdAtMs + 60_000);
+    expect(described.deadlineMs).toBeGreaterThanOrEqual(described.createdAtMs + 60_000);
   });
 
-  test("each upload is an object with its offsets, newest first, and moves the end", async () => {
+  test("lists each uploaded object with its offsets, newest first, and advances the end offset", async () => {
     const node = await open();
     await node.create("/s");
     await node.create("/other");
@@ -77,7 +77,7 @@ describe("a stream, as an operator is told", () => {
     await node.append("/other", "three");
     await node.engine.uploadNow();
     await node.streams.trim("/s", 1n);
-    const { startOffset, endOffset, objects } = await tell(node, "/s");
+    const { startOffset, endOffset, objects } = await inspect(node, "/s");
     expect({ startOffset, endOffset }).toEqual({ startOffset: 1, endOffset: 2 });
     expect(objects.items.map((item) => [item.level, item.startOffset, item.endOffset])).toEqual([
       [0, 1, 2],
@@ -87,7 +87,7 @@ describe("a stream, as an operator is told", () => {
     for (const { objectId, bytes } of objects.items) expect(node.metadata.view.object(objectId)?.summary?.sizeBytes).toBe(bytes);
   });
 
-  test.each([1, 40])("of %i objects too many the newest are told, and that there are more", async (extra) => {
+  test.each([1, 40])("with %i objects over the limit, lists the newest and marks the list incomplete", async (extra) => {
     const node = await open();
     await node.create("/s");
     const count = ADMIN_ITEMS_MAX + extra;
@@ -95,29 +95,29 @@ describe("a stream, as an operator is told", () => {
       await node.append("/s", "x");
       await node.engine.uploadNow();
     }
-    const { objects, endOffset } = await tell(node, "/s");
+    const { objects, endOffset } = await inspect(node, "/s");
     expect(endOffset).toBe(count);
     expect(objects.items).toHaveLength(ADMIN_ITEMS_MAX);
     expect(objects.items[0]).toMatchObject({ startOffset: count - 1, endOffset: count });
     expect(objects).toMatchObject({ coveringCount: count, isComplete: false });
   });
 
-  test("forks and their source name each other, also where the source is deleted", async () => {
+  test("a fork and its source refer to each other, and a deleted source is still described", async () => {
     const node = await open();
     await node.create("/source");
     await node.append("/source", "one");
     await node.append("/source", "two");
     await node.create("/fork", { contentType: null, fork: { sourceName: "/source", offset: 1, subOffset: 0 } });
-    const source = await tell(node, "/source");
-    const fork = await tell(node, "/fork");
+    const source = await inspect(node, "/source");
+    const fork = await inspect(node, "/fork");
     expect(source.forks).toEqual({ count: 1, items: [{ name: "/fork", streamId: fork.streamId, offset: 1, deleted: false }] });
     expect(fork.fork).toEqual({ name: "/source", streamId: source.streamId, offset: 1 });
     expect(fork.endOffset).toBe(1);
     await node.streams.delete("/source");
-    expect(await tell(node, "/source")).toMatchObject({ deleted: true, serving: null });
+    expect(await inspect(node, "/source")).toMatchObject({ deleted: true, serving: null });
   });
 
-  test("the first producers are told with all digits of their numbers, and how many there are", async () => {
+  test("lists the first producers with exact 64-bit values, and their total count", async () => {
     const node = await open();
     await node.create("/s");
     const big = 2n ** 64n - 1n;
@@ -125,13 +125,13 @@ describe("a stream, as an operator is told", () => {
       const producer = { producerId: `p${i}`, producerEpoch: big, seq: 0n };
       await node.append("/s", "x", { producer });
     }
-    const producers = (await tell(node, "/s")).serving?.producers;
+    const producers = (await inspect(node, "/s")).serving?.producers;
     expect(producers?.count).toBe(ADMIN_ITEMS_MAX + 1);
     expect(producers?.items).toHaveLength(ADMIN_ITEMS_MAX);
     expect(producers?.items[0]).toMatchObject({ id: "p0", epoch: "18446744073709551615", lastSeq: "0" });
   });
 
-  test("a look neither opens a stream nor keeps it alive", async () => {
+  test("neither opens the stream nor renews its TTL", async () => {
     const clock = new ManualClock();
     const first = await open({ clock });
     await first.create("/s", { ttlSeconds: 60n });
@@ -139,16 +139,16 @@ describe("a stream, as an operator is told", () => {
     await first.engine.uploadNow();
     const node = await first.restart();
     nodes.push(node);
-    const before = await tell(node, "/s");
+    const before = await inspect(node, "/s");
     expect(before.serving).toBeNull();
     expect(before.endOffset).toBe(1);
     await clock.advance(5000);
-    expect((await tell(node, "/s")).deadlineMs).toBe(before.deadlineMs);
+    expect((await inspect(node, "/s")).deadlineMs).toBe(before.deadlineMs);
     expect(node.streams.isInUse("/s")).toBe(false);
     expect(node.streams.sessionCount).toBe(0);
   });
 
-  test("an object that the store lost is damage, by name", async () => {
+  test("a missing data object is reported as corrupt, with its key", async () => {
     const node = await open();
     await node.create("/s");
     await node.append("/s", "one");
@@ -157,26 +157,26 @@ describe("a stream, as an operator is told", () => {
     await node.store.delete([key]);
     const second = await node.restart();
     nodes.push(second);
-    await expect(tell(second, "/s")).rejects.toMatchObject({ code: "corrupt", message: expect.stringContaining(key) });
+    await expect(inspect(second, "/s")).rejects.toMatchObject({ code: "corrupt", message: expect.stringContaining(key) });
   });
 });
 
-test("nodes are told by id with the streams that they own, along the heirs of earlier lives", async () => {
+test("describeNodes counts the streams that a node inherited from its previous incarnations", async () => {
   const first = await open();
   for (const name of ["/a", "/b", "/c"]) await first.create(name);
   await first.streams.delete("/c");
   const node = await first.restart();
   nodes.push(node);
   await node.create("/d");
-  const answer = describeNodes(node.metadata, 1);
-  expect([...Value.Errors(NodesAnswer, answer)]).toEqual([]);
-  expect(answer).toMatchObject({
+  const result = describeNodes(node.metadata, 1);
+  expect([...Value.Errors(NodesAnswer, result)]).toEqual([]);
+  expect(result).toMatchObject({
     nodeCount: 1,
     nodes: [{ nodeId: 1, nodeEpoch: 2, local: true, openingCount: 3, placedCount: 0, state: "live" }],
   });
 });
 
-test("of more nodes than are told those that have ended are left out first", () => {
+test("describeNodes omits ended nodes first when it truncates the list", () => {
   const fixture = new StateFixture();
   const live = nodeName(ADMIN_ITEMS_MAX + 1);
   fixture.register(live);
@@ -185,8 +185,8 @@ test("of more nodes than are told those that have ended are left out first", () 
     expect(verdict(fixture.run(live, { type: "fence", victim }))).toBe("applied");
     expect(verdict(fixture.run(live, { type: "end", victim, lastNumber: 0, heir: null }))).toBe("applied");
   }
-  const { nodes: told, nodeCount } = describeNodes({ view: fixture.state }, live.nodeId);
+  const { nodes: described, nodeCount } = describeNodes({ view: fixture.state }, live.nodeId);
   expect(nodeCount).toBe(ADMIN_ITEMS_MAX + 1);
   const first = Array.from({ length: ADMIN_ITEMS_MAX - 1 }, (_, index) => index + 1);
-  expect(told.map(({ nodeId }) => nodeId)).toEqual([...first, live.nodeId]);
+  expect(described.map(({ nodeId }) => nodeId)).toEqual([...first, live.nodeId]);
 });
