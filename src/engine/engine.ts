@@ -1,6 +1,6 @@
 /**
- * The engine of one registration: appends through the WAL, reads through the caches. What the WAL holds goes
- * to data objects in `engine/upload/loop.ts`, and from the WAL in `wal-trimmer.ts`.
+ * The storage engine of one registration. Appends go through the WAL and reads through the caches. `upload/loop.ts` copies
+ * WAL entries into data objects, and `gc/wal-trimmer.ts` then deletes them from the WAL.
  *
  * ```
  *  append ─▶ open WAL segment ─▶ durable ─▶ completion
@@ -9,10 +9,10 @@
  * ```
  *
  * Invariants:
- * - A completion is called with null only when its entry's segment and all below are durable, in order.
- * - The first entry of a stream behind each upload cut carries the stream's whole tail state.
+ * - Completions succeed in order, and only once the entry's segment and all earlier segments are durable.
+ * - A stream's first entry after each upload cut carries the stream's full tail state.
  * - The WAL is trimmed up to the applied commit, never further.
- * - Bytes not yet uploaded are bounded: beyond, and while the WAL is stalled, appends are refused.
+ * - The upload backlog is bounded. Appends are rejected while it is full or the WAL is stalled.
  */
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -49,17 +49,20 @@ import { type WalFigures, WalWriter } from "./wal/writer.ts";
 
 export interface EngineSettings {
   readonly clusterId: string;
-  /** Memory that entries not yet uploaded take; beyond, appends are refused. More rides out a longer outage of the store, and lengthens a restart. */
+  /**
+   * Memory limit for entries that are not uploaded yet; appends are rejected at the limit. A higher limit rides out a
+   * longer object store outage but lengthens a restart.
+   */
   readonly backlogBytesMax: number;
-  /** A batch seals at this size. */
+  /** A WAL segment is sealed at this size. */
   readonly segmentBytes: number;
-  /** An idle WAL waits this long for company: fewer store requests for a slower lone append. */
+  /** How long an idle WAL waits for more entries. Saves store requests, but delays a single append. */
   readonly lingerMs: number;
-  /** Entry bytes that start an upload. */
+  /** Entry bytes that trigger an upload. */
   readonly uploadBytes: number;
-  /** Segments that start an upload; 0: no such trigger. Bounds the list that a replay reads. */
+  /** Segment count that triggers an upload; 0 disables the trigger. Bounds the number of segments that a replay lists. */
   readonly uploadSegments: number;
-  /** Age of the oldest entry that starts an upload; 0: no such trigger. */
+  /** Age of the oldest entry that triggers an upload; 0 disables the trigger. */
   readonly uploadIntervalMs: number;
   readonly logCacheBytes: number;
 }
@@ -73,28 +76,29 @@ export interface EngineComponents {
   readonly readers: DataObjectReaders;
   readonly uploader: Uploader;
   readonly gate: RemovalGate;
-  /** Whether this node cleans up behind ended registrations of other nodes. */
+  /** Whether this node cleans up after other nodes' ended registrations. */
   readonly isCleaner: () => boolean;
   readonly settings: EngineSettings;
-  /** The registration can write no more: it is fenced, or its WAL failed. The node stops. */
+  /** Called if the registration can no longer write, because it is fenced or its WAL failed. The node then stops. */
   readonly onFatal: (error: PicoError) => void;
 }
 
-/** What the engine has to do and has done, for operators. */
+/** Engine stats for operators. */
 export interface EngineFigures {
-  /** Bytes of entries that no data object holds yet, and the memory that these take; appends are refused where that reaches `backlogBytesMax`. */
+  /** Size of the entries that are not in a data object yet. */
   readonly backlogBytes: number;
+  /** Memory that those entries use. Appends are rejected once it reaches `backlogBytesMax`. */
   readonly backlogCostBytes: number;
   readonly backlogBytesMax: number;
-  /** Age of the oldest entry behind the last upload's cut; null: there is none. */
+  /** Age of the oldest entry after the last upload cut, or null if there is none. */
   readonly oldestPendingAgeMs: number | null;
-  /** Appends are refused: the WAL takes none, or the backlog is full. */
+  /** True while appends are rejected because the WAL is stalled or the backlog is full. */
   readonly isStalled: boolean;
   readonly wal: WalFigures;
   readonly uploads: UploadFigures;
 }
 
-/** Of an engine that has not started. */
+/** WAL stats of an engine that has not started. */
 const NO_WAL: WalFigures = { segmentCount: 0, segmentBytes: 0, inFlightCount: 0, undurableBytes: 0, flushes: new DurationHistogram() };
 
 export class Engine {
@@ -102,64 +106,64 @@ export class Engine {
   readonly keptPages = new KeptPages();
   readonly trimmer: WalTrimmer;
   readonly #reader: StreamReader;
-  readonly #components: EngineComponents;
+  readonly #deps: EngineComponents;
   #registration: RegistrationName | null = null;
   #writer: WalWriter | null = null;
-  /** Monotonic time of the start. */
+  /** Monotonic time at which the engine started. */
   #startedMs = 0;
-  readonly #undurable: UndurableSegments;
+  readonly #pending: UndurableSegments;
   #newest: CachedSegment | null = null;
   readonly #backlog: Backlog;
   #uploads: UploadLoop | null = null;
-  /** Of the WAL. */
+  /** Logs WAL outages. */
   readonly #outage: OutageLog;
-  /** Of the backlog. */
-  readonly #fullness: OutageLog;
+  /** Logs periods in which the backlog is full. */
+  readonly #backlogOutage: OutageLog;
   #failure: PicoError | null = null;
   #isStopping = false;
   readonly #aborted = new AbortController();
 
-  constructor(components: EngineComponents) {
-    this.#components = components;
-    this.cache = new LogCache(components.settings.logCacheBytes);
-    this.#reader = new StreamReader(this.cache, components.metadata, components.readers);
-    const { clock, log, metadata, wal, gate, isCleaner, settings } = components;
-    this.#undurable = new UndurableSegments(log);
+  constructor(deps: EngineComponents) {
+    this.#deps = deps;
+    this.cache = new LogCache(deps.settings.logCacheBytes);
+    this.#reader = new StreamReader(this.cache, deps.metadata, deps.readers);
+    const { clock, log, metadata, wal, gate, isCleaner, settings } = deps;
+    this.#pending = new UndurableSegments(log);
     this.#backlog = new Backlog(settings.backlogBytesMax, settings.uploadBytes);
-    // A broken invariant, or a marker of another database: nothing may go on.
+    // A broken invariant or a marker from another database: the engine must stop.
     const onFatal = (error: unknown) => this.#fail(isPicoError(error) ? error : new PicoError("internal", messageOf(error), {}, error));
     this.#outage = new OutageLog({
       clock,
       log,
-      begun: "the write-ahead log takes no writes: appends are refused, and what it was given is tried again until it does",
-      over: "the write-ahead log takes writes again",
+      begun: "WAL writes are failing; rejecting appends and retrying the pending writes",
+      over: "WAL writes recovered",
       fields: { wal: wal.description },
       calmMs: 0,
     });
-    this.#fullness = new OutageLog({
+    this.#backlogOutage = new OutageLog({
       clock,
       log,
-      begun: "what waits for upload fills its memory (`maxUnflushedBytes` of `--wal`): appends are refused until some of it is committed",
-      over: "what waited for upload is committed: appends are taken again",
+      begun: "upload backlog is full (`maxUnflushedBytes` of `--wal`); rejecting appends until an upload commits",
+      over: "upload backlog is no longer full; accepting appends again",
       fields: {},
       calmMs: STORE_CALM_MS,
     });
     this.trimmer = new WalTrimmer({ clock, log, metadata, wal, gate, isCleaner, onFatal });
   }
 
-  /** WAL position of this registration up to which everything is in data objects. */
+  /** The WAL segment number up to which all of this registration's entries are in data objects. */
   get committedNumber(): number {
     return this.#uploads?.committedNumber ?? 0;
   }
 
-  /** Appends can be taken, as far as the WAL does. */
+  /** True once the WAL writer exists. */
   get isStarted(): boolean {
     return this.#writer !== null;
   }
 
-  /** How long ago it started; 0 before. */
+  /** Time since the engine started, or 0 if it has not. */
   get uptimeMs(): number {
-    return this.isStarted ? this.#components.clock.monotonicMs() - this.#startedMs : 0;
+    return this.isStarted ? this.#deps.clock.monotonicMs() - this.#startedMs : 0;
   }
 
   get durableNumber(): number {
@@ -172,7 +176,7 @@ export class Engine {
   }
 
   get figures(): EngineFigures {
-    const { clock, uploader } = this.#components;
+    const { clock, uploader } = this.#deps;
     const oldestPendingMs = this.#uploads?.oldestPendingMs ?? null;
     return {
       backlogBytes: this.#backlog.bytes,
@@ -185,41 +189,41 @@ export class Engine {
     };
   }
 
-  /** The loop that uploads (each look at what there is to upload is a success, an upload once it is committed), and that which trims. */
+  /** Stats of the upload loop and the WAL trim loop. Each idle poll and each committed upload counts as a success. */
   get loops(): readonly LoopFigures[] {
-    return [this.#components.uploader.record, this.trimmer.record];
+    return [this.#deps.uploader.record, this.trimmer.record];
   }
 
-  /** The WAL is being retried: appends are refused meanwhile. */
+  /** True while WAL writes are being retried or hang. Appends are rejected meanwhile. */
   get isStalled(): boolean {
     return this.#writer?.isStalled ?? true;
   }
 
-  /** Appends are taken, and what they bring can be uploaded: a stream that comes here is served, and can leave again. */
+  /** True if appends and uploads both work, so that a stream transferred here can be served and transferred away again. */
   get isHealthy(): boolean {
-    return !this.isStalled && !this.#backlog.isFull && !this.#components.uploader.isFailing;
+    return !this.isStalled && !this.#backlog.isFull && !this.#deps.uploader.isFailing;
   }
 
-  /** Why nothing more becomes durable; null while the engine lives. */
+  /** The error that stopped the engine, or null while it is running. */
   get failure(): PicoError | null {
     return this.#failure;
   }
 
-  /** When this registration was certainly not fenced, as its own WAL tells. */
+  /** The latest time at which this registration's WAL shows that it was not fenced. */
   get provenAt(): SentAt {
     return this.#writer?.provenAt ?? NEVER_SENT;
   }
 
-  /** Proves it anew by a segment of the WAL, outside of the bound of the backlog. Rejects where there is no proof to be had. */
+  /** Refreshes `notFencedAt` by writing a WAL segment, regardless of the backlog limit. Rejects if the segment cannot be written. */
   prove(): Promise<void> {
-    return this.#writer?.prove() ?? Promise.reject(refused("the node cannot take appends"));
+    return this.#writer?.prove() ?? Promise.reject(unavailable("the node is not accepting appends"));
   }
 
-  /** Begins to take appends under `registration`, whose WAL is empty. */
+  /** Starts accepting appends under `registration`, whose WAL must be empty. */
   async start(registration: RegistrationName): Promise<void> {
-    const { wal, clock, random, uploader, metadata, settings } = this.#components;
+    const { wal, clock, random, uploader, metadata, settings } = this.#deps;
     const entry = metadata.view.registration(registration);
-    assert(entry !== null, "who writes a WAL is registered");
+    assert(entry !== null, "the WAL's writer is registered");
     await wal.begin(registration);
     this.#registration = registration;
     const writer = new WalWriter({
@@ -251,10 +255,10 @@ export class Engine {
       uploadSegments: settings.uploadSegments,
       uploadIntervalMs: settings.uploadIntervalMs,
       signal: this.#aborted.signal,
-      onLook: () => this.#look(),
+      onPoll: () => this.#checkStall(),
       onUploaded: (segments) => {
         this.#backlog.remove(segments);
-        if (!this.#backlog.isFull) this.#fullness.succeeded();
+        if (!this.#backlog.isFull) this.#backlogOutage.succeeded();
       },
       onFailed: (error) => this.#fail(error),
     });
@@ -262,39 +266,39 @@ export class Engine {
     this.trimmer.start();
   }
 
-  /** After the registration's end: its segments serve nobody any more. What cannot be removed now is left-over, and harmless. */
+  /** Deletes the WAL of a registration that has ended. Segments that cannot be deleted now are harmless leftovers. */
   async removeWal(registration: RegistrationName): Promise<void> {
-    const { wal, metadata } = this.#components;
-    // A life that never wrote has left nothing, except for its files on local disk.
+    const { wal, metadata } = this.#deps;
+    // A registration that never wrote has nothing to delete, except for the preallocated files of a local WAL.
     if (wal.kind !== "local" && metadata.view.registration(registration)?.committedNumber === 0) return;
     this.trimmer.want(registration, ALL_NUMBERS);
     try {
       await this.trimmer.trimNow();
     } catch (error) {
-      this.#components.log.warn("the WAL of an ended registration could not be removed", { error });
+      this.#deps.log.warn("failed to delete the WAL of an ended registration", { error });
     }
   }
 
-  /** Uploads everything and ends the WAL. Resolves with its last number, all of it committed. */
+  /** Stops the WAL writer and uploads everything. Returns the last segment number, which is then committed. */
   async stop(): Promise<number> {
     const writer = this.#writer;
     if (writer === null) return 0;
     await writer.stop();
     this.#isStopping = true;
     await this.#uploads?.stop();
-    this.#fullness.stop();
+    this.#backlogOutage.stop();
     if (this.#failure !== null) throw this.#failure;
     await this.trimmer.stop();
     return writer.sealedNumber;
   }
 
-  /** Gives up at once, as a crash would. */
+  /** Stops immediately without uploading, as a crash would. */
   abandon(): void {
     this.#isStopping = true;
     this.#fail(new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 }));
   }
 
-  /** The stream's cached entries. Where nothing is cached, `tail` is its tail state, all of it durable. */
+  /** Returns the stream's cached log. If nothing is cached, the log starts at `tail`, which must be durable. */
   openLog(streamId: number, tail: TailState): StreamLog {
     return this.cache.openLog(streamId, tail);
   }
@@ -303,30 +307,33 @@ export class Engine {
     this.cache.dropLogIfIdle(log);
   }
 
-  /** Number of the segment, in this registration's WAL, of the last entry of a stream that is cached; 0 where there is none. */
+  /** Returns the WAL segment number of the stream's last cached entry in this registration, or 0 if there is none. */
   lastNumberOf(streamId: number): number {
     return this.cache.log(streamId)?.lastNumber ?? 0;
   }
 
-  /** Another node goes on with the stream, all of whose entries are committed. */
+  /** Drops the cached log of a stream that moves to another node. All its entries must be committed. */
   forgetLog(streamId: number): void {
     this.cache.forgetLog(streamId);
   }
 
   /**
-   * Time of the next entry behind `tail`: the database's, so that all who own the stream one after the other go by one clock, and
-   * never below that of the last record.
+   * Returns the timestamp for the entry after `tail`. It uses database time, so that successive owners of a stream share
+   * one clock, and is never below the last record's timestamp.
    */
   nextTimestampMs(tail: TailFold): number {
-    return Math.max(this.#components.metadata.databaseNowMs(), tail.lastTimestampMs);
+    return Math.max(this.#deps.metadata.databaseNowMs(), tail.lastTimestampMs);
   }
 
   /**
-   * Writes one append after `tail`, which it advances. `completion` is called with null when the append is
-   * durable, or with the error when it never will be. While the WAL is stalled it may be called before
-   * that with `durability`, so that nobody waits for long: whether the entry is durable is open then.
-   * Throws `unavailable` where the node cannot take it now; then nothing happened. An entry that does not follow
-   * what is cached of the stream breaks an invariant, and ends the engine before it is written.
+   * Writes one append after `tail` and advances `tail`.
+   *
+   * `completion` is called with null once the append is durable, or with an error if it never will be. While the WAL is
+   * stalled it may also be called earlier with a `durability` error, to bound the client's wait; the outcome is then
+   * unknown.
+   *
+   * Throws `unavailable`, with no effect, if the node cannot accept the append now. An entry that does not follow the
+   * stream's cached entries breaks an invariant and stops the engine before it is written.
    */
   append(log: StreamLog, tail: TailFold, append: StreamAppend, completion: EntryCompletion): void {
     const writer = this.#openWriter();
@@ -350,52 +357,54 @@ export class Engine {
       }
       log.lastNumber = segment.number;
     } catch (error) {
-      // The WAL has an entry that memory has not: the next one would take its place. Nothing more is written.
-      this.#fail(new PicoError("internal", `an entry of stream ${log.streamId} does not fit: ${messageOf(error)}`, {}, error));
+      // The WAL has an entry that the cache lacks, so the next entry would reuse its offsets. Stop writing.
+      this.#fail(
+        new PicoError("internal", `an entry of stream ${log.streamId} does not follow its cached entries: ${messageOf(error)}`, {}, error),
+      );
       throw error;
     }
     this.#uploads?.noteEntry(append.closes);
     if (this.#backlog.isUploadDue) this.#uploads?.want();
   }
 
-  /** The page of a stream; at once where the log cache holds it. */
+  /** Reads a page of a stream. Returns synchronously if the log cache holds the page. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
     return this.#reader.read(entry, bounds);
   }
 
   /**
-   * The newest tail state of a stream that has no session: from the log cache where that holds entries
-   * not yet uploaded, else from the data objects. Null where nothing of the stream was ever written.
+   * Returns the newest tail state of a stream that has no session: from the log cache if it has entries that are not
+   * uploaded yet, otherwise from the data objects. Returns null if the stream was never written.
    */
   async tailState(streamId: number): Promise<TailState | null> {
     return this.cache.pendingTailState(streamId) ?? (await this.#reader.readTailState(streamId));
   }
 
-  /** The newest tail state in a data object, whoever owns the stream; null where nothing of it was ever uploaded. */
+  /** Returns the newest tail state in a data object, whichever node owns the stream. Returns null if nothing was uploaded. */
   committedTailState(streamId: number): Promise<TailState | null> {
     return this.#reader.readTailState(streamId);
   }
 
-  /** Which data objects hold the stream, for operators; opens nothing. */
-  holdings(streamId: number, holdingsMax: number): Promise<StreamHoldings> {
-    const { metadata, readers } = this.#components;
-    return findStreamHoldings(metadata, readers, streamId, holdingsMax);
+  /** Lists the data objects that contain the stream, for operators. Does not open the stream. */
+  holdings(streamId: number, objectsMax: number): Promise<StreamHoldings> {
+    const { metadata, readers } = this.#deps;
+    return findStreamHoldings(metadata, readers, streamId, objectsMax);
   }
 
-  /** Timestamp of the record at `offset`, which must be readable; ms since 1970. */
+  /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. */
   async timestampAt(entry: StreamEntry, offset: number): Promise<number> {
     const page = await this.#reader.read(entry, { from: offset, end: offset + 1, recordsMax: 1, bytesMax: 1 });
     const [slice] = page.slices;
-    assert(slice !== undefined, "a page begins with the record asked for");
+    assert(slice !== undefined, "a page begins with the requested record");
     return slice.batch.cursorAt(offset).timestampMs;
   }
 
-  /** No upload passes the stream's entries before `decided` settles: its create is on the way. */
+  /** Delays uploads of the stream's entries until `decided`, the outcome of its pending create, settles. */
   holdUpload(streamId: number, decided: Promise<unknown>): void {
-    this.#components.uploader.hold(streamId, decided);
+    this.#deps.uploader.hold(streamId, decided);
   }
 
-  /** Uploads what the WAL holds now and resolves when it is committed. */
+  /** Uploads the WAL's current contents and resolves once they are committed. */
   async uploadNow(): Promise<void> {
     const isCommitted = await this.#uploads?.uploadNow();
     if (isCommitted === false && this.#failure !== null) throw this.#failure;
@@ -403,13 +412,13 @@ export class Engine {
 
   #openWriter(): WalWriter {
     const writer = this.#writer;
-    if (this.#failure !== null || writer === null) throw refused("the node cannot take appends");
-    if (writer.isStalled) throw refused("the write-ahead log is not accepting writes");
+    if (this.#failure !== null || writer === null) throw unavailable("the node is not accepting appends");
+    if (writer.isStalled) throw unavailable("the write-ahead log is not accepting writes");
     if (this.#backlog.isFull) {
       const { costBytes, costBytesMax } = this.#backlog;
-      const refusal = refused(`${costBytes} bytes of memory wait for upload, the limit is ${costBytesMax}`);
-      this.#fullness.failed(refusal);
-      throw refusal;
+      const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`);
+      this.#backlogOutage.failed(rejection);
+      throw rejection;
     }
     return writer;
   }
@@ -417,57 +426,57 @@ export class Engine {
   #cachedSegment(segment: WalSegment): CachedSegment {
     if (this.#newest?.segment === segment) return this.#newest;
     assert(this.#registration !== null, "a writer has a registration");
-    const cached = this.cache.addSegment(this.#registration, segment, this.#components.clock.monotonicMs());
+    const cached = this.cache.addSegment(this.#registration, segment, this.#deps.clock.monotonicMs());
     this.#newest = cached;
-    this.#undurable.add(cached);
+    this.#pending.add(cached);
     return cached;
   }
 
   #segmentDurable(segment: WalSegment): void {
-    this.#tellIfOver();
-    this.#undurable.settle(segment.number);
+    this.#logRecovery();
+    this.#pending.settle(segment.number);
     this.#uploads?.noteDurable(segment.number);
   }
 
-  #look(): void {
-    // The answer that ends a silence comes while the writer still counts it, and no other may follow.
-    this.#tellIfOver();
+  #checkStall(): void {
+    // The response that ends a stall arrives while the writer still reports the stall, and it may be the last response.
+    this.#logRecovery();
     if (this.#writer?.isStalled !== true) return;
-    // No attempt has failed: the first one has no answer yet.
-    if (this.#outage.failures === 0) this.#outage.failed(silent());
-    this.#undurable.answerLate(this.#components.clock.monotonicMs() - STALL_ANSWER_MS, stalled());
+    // No attempt has failed yet, so the first attempt is still waiting for a response.
+    if (this.#outage.failures === 0) this.#outage.failed(noResponse());
+    this.#pending.answerLate(this.#deps.clock.monotonicMs() - STALL_ANSWER_MS, stalled());
   }
 
-  #tellIfOver(): void {
+  #logRecovery(): void {
     if (this.#outage.failures > 0 && !this.isStalled) this.#outage.succeeded();
   }
 
   #fail(error: PicoError): void {
     if (this.#failure !== null) return;
     this.#failure = error;
-    this.#undurable.fail(notDurable(error));
+    this.#pending.fail(notDurable(error));
     this.#aborted.abort();
     this.#outage.stop();
-    this.#fullness.stop();
+    this.#backlogOutage.stop();
     this.#writer?.abandon();
     void this.trimmer.stop();
-    if (!this.#isStopping) this.#components.onFatal(error);
+    if (!this.#isStopping) this.#deps.onFatal(error);
   }
 }
 
 function stalled(): PicoError {
-  return new PicoError("durability", "the write-ahead log does not take writes: whether the append will be durable is open");
+  return new PicoError("durability", "the write-ahead log is not accepting writes; the append may or may not become durable");
 }
 
-function silent(): PicoError {
-  return new PicoError("unknown_outcome", `a write has had no answer for ${STALL_ANSWER_MS / 1000} s`);
+function noResponse(): PicoError {
+  return new PicoError("unknown_outcome", `a WAL write has had no response for ${STALL_ANSWER_MS / 1000} s`);
 }
 
-/** What those are told who wait for durability that `failure` has made impossible. */
+/** The error for callers that wait for durability after `failure` has made it impossible. */
 export function notDurable(failure: PicoError): PicoError {
   return new PicoError("durability", `the append could not be made durable: ${failure.message}`, {}, failure);
 }
 
-function refused(reason: string): PicoError {
+function unavailable(reason: string): PicoError {
   return new PicoError("unavailable", `${reason}; try again`, { retryAfterSeconds: 1 });
 }

@@ -1,4 +1,4 @@
-/** What the engine tells operators, after known work. */
+/** Checks the engine's stats after a known amount of work. */
 import { describe, expect, test } from "bun:test";
 import { PicoError } from "../../src/lib/errors.ts";
 import { MIB } from "../../src/lib/limits.ts";
@@ -7,22 +7,22 @@ import { gate } from "../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../support/manual-clock.ts";
 import { TestNode } from "../support/test-node.ts";
 
-/** Refuses the first creates of data objects, and sums up the others. */
-class ReluctantStore extends MemoryObjectStore {
-  refusals = 0;
+/** Fails the first `failures` creates of data objects, and counts the successful ones. */
+class FailingStore extends MemoryObjectStore {
+  failures = 0;
   objects = 0;
   objectBytes = 0;
   override async create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
     if (!key.includes("/data/")) return super.create(key, bytes);
-    if (this.refusals-- > 0) throw new PicoError("storage_failed", "the bucket says 503");
+    if (this.failures-- > 0) throw new PicoError("storage_failed", "the bucket says 503");
     this.objects += 1;
     this.objectBytes += bytes.length;
     return super.create(key, bytes);
   }
 }
 
-describe("the figures of the engine", () => {
-  test("a segment on its way is undurable and in flight; once durable it is counted with its bytes and its time", async () => {
+describe("engine stats", () => {
+  test("a segment counts as pending while in flight, and its bytes and duration are recorded once it is durable", async () => {
     const clock = new ManualClock();
     const { wal, gated } = gate();
     const node = await settled(new TestNode({ clock, wal }).start(1));
@@ -46,17 +46,17 @@ describe("the figures of the engine", () => {
     expect([durable.flushes.count, durable.flushes.sumMs]).toEqual([1, 250]);
   });
 
-  test("an upload that fails says so while it is tried again, and what it wrote once it is committed", async () => {
+  test("an upload reports failures while it retries, and its objects once it is committed", async () => {
     const clock = new ManualClock();
-    const store = new ReluctantStore(clock);
+    const store = new FailingStore(clock);
     const node = await settled(new TestNode({ clock, store }).start(1));
     const [loop] = node.engine.loops;
     await settled(node.create("/a"));
     await settled(node.append("/a", "x"));
     await clock.advance(3000);
     expect(loop).toMatchObject({ name: "upload", lastSuccessMs: 3000, failures: 0, lastError: null });
-    // Five tries make one of the whole upload.
-    store.refusals = 10;
+    // Five failed creates make one failed upload attempt.
+    store.failures = 10;
     const upload = node.engine.uploadNow();
     while ((loop?.failures ?? 0) < 1) await clock.advance(100);
     expect(loop).toMatchObject({ lastSuccessMs: 3000, lastError: "the bucket says 503" });
@@ -70,7 +70,7 @@ describe("the figures of the engine", () => {
     expect(loop?.lastSuccessMs).toBeGreaterThan(60_000);
   });
 
-  test("pages from memory are hits of the log cache; behind an eviction they are misses, and blocks are fetched once", async () => {
+  test("reads hit the log cache until eviction, then miss it and fetch each block once", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock, settings: { logCacheBytes: 0 } }).start(1));
     const { cache } = node.engine;
@@ -84,7 +84,7 @@ describe("the figures of the engine", () => {
     await read(MIB);
     const { hitCount, missCount } = node.blockCache;
     expect(missCount).toBeGreaterThan(0);
-    // Another size is another page, so that the kept one does not answer.
+    // Use a different page size, so that the page cache does not serve the read.
     await read(MIB - 1);
     expect([cache.hitCount, cache.missCount]).toEqual([1, 2]);
     expect(node.blockCache.missCount).toBe(missCount);

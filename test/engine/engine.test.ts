@@ -18,7 +18,7 @@ import { noted } from "../support/noted-log.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 import { record, TestNode } from "../support/test-node.ts";
 
-/** A WAL whose creates a test can make fail, or wait. */
+/** Wraps a WAL so that a test can make its creates fail or hang. */
 function breakable(): { readonly wrap: (wal: WalStore) => WalStore; error: PicoError | null; hang: Promise<void> | null } {
   const breakage = {
     error: null as PicoError | null,
@@ -45,16 +45,16 @@ function breakable(): { readonly wrap: (wal: WalStore) => WalStore; error: PicoE
   return breakage;
 }
 
-const REFUSED = new PicoError("storage_failed", "the store refuses");
-const SEALED_AT_ONCE = { settings: { segmentBytes: 1 } };
+const STORE_FAILURE = new PicoError("storage_failed", "injected store failure");
+const SEAL_EACH_ENTRY = { settings: { segmentBytes: 1 } };
 
 describe("the engine", () => {
-  test("appends that wait for a stalled WAL are answered in time, also while an upload waits for it too", async () => {
+  test("appends time out on a stalled WAL, even while an upload waits for it", async () => {
     const clock = new ManualClock();
     const breakage = breakable();
     const node = await settled(new TestNode({ clock, wal: breakage.wrap }).start(1));
     await settled(node.create("/a"));
-    breakage.error = REFUSED;
+    breakage.error = STORE_FAILURE;
     const append = codeOf(() => node.append("/a", "x"));
     await clock.advance(100);
     node.engine.uploadNow().catch(() => {});
@@ -65,7 +65,7 @@ describe("the engine", () => {
     expect(await settled(node.bodies("/a"))).toEqual(["x"]);
   });
 
-  test("an entry that does not follow the cached ones ends the engine before it reaches the store", async () => {
+  test("an entry that does not follow the cached entries stops the engine before it is written", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock }).start(1));
     const { engine } = node;
@@ -83,25 +83,25 @@ describe("the engine", () => {
     expect(() => send(new TailFold(emptyTailState(1)))).toThrow(PicoError);
   });
 
-  test("a WAL that does not answer is stalled: who waits is answered, the next are refused, until it goes on", async () => {
+  test("a hanging WAL times out pending appends and rejects new ones until it recovers", async () => {
     const clock = new ManualClock();
     const breakage = breakable();
     const node = await settled(new TestNode({ clock, wal: breakage.wrap }).start(1));
     await settled(node.create("/a"));
-    const { promise, resolve: goOn } = Promise.withResolvers<void>();
+    const { promise, resolve: resume } = Promise.withResolvers<void>();
     breakage.hang = promise;
     const append = codeOf(() => node.append("/a", "x"));
     await clock.advance(15_000);
     expect(await settled(append)).toBe("durability");
     expect(await settled(codeOf(() => node.append("/a", "y")))).toBe("unavailable");
     breakage.hang = null;
-    goOn();
+    resume();
     await clock.advance(100);
     await settled(node.append("/a", "z"));
     expect(await settled(node.bodies("/a"))).toEqual(["x", "z"]);
   });
 
-  test("what waits for something that never becomes durable is answered, also when it came after the failure", async () => {
+  test("after a WAL failure, an append and its later duplicate both fail", async () => {
     const clock = new ManualClock();
     const breakage = breakable();
     const node = await settled(new TestNode({ clock, wal: breakage.wrap }).start(1));
@@ -111,13 +111,13 @@ describe("the engine", () => {
     const first = codeOf(() => node.append("/a", "x", { producer }));
     expect(await settled(first)).toBe("durability");
     expect(node.fatal).toHaveLength(1);
-    // The duplicate would be answered once the first is durable, which it never is.
+    // The duplicate waits for the first append, which never becomes durable.
     expect(await settled(codeOf(() => node.append("/a", "x", { producer })))).toBe("durability");
   });
 
-  test("ends where the folder of data objects could not be synced once, instead of failing every upload to come", async () => {
-    await using folder = await makeTemporaryFolder();
-    const store = await FileObjectStore.open({ path: folder.path, clock: systemClock, random: systemRandom });
+  test("stops after one failed sync of the data directory instead of retrying uploads", async () => {
+    await using directory = await makeTemporaryFolder();
+    const store = await FileObjectStore.open({ path: directory.path, clock: systemClock, random: systemRandom });
     const wal = new ObjectWal(new MemoryObjectStore(systemClock), "c");
     const node = await new TestNode({ store, wal: () => wal }).start(1);
     await node.create("/a", { records: [record("x")] });
@@ -134,23 +134,23 @@ describe("the engine", () => {
     } finally {
       opened.mockRestore();
     }
-    expect(node.fatal).toMatchObject([{ code: "durability", facts: { path: `${folder.path}/c/data` } }]);
+    expect(node.fatal).toMatchObject([{ code: "durability", facts: { path: `${directory.path}/c/data` } }]);
     expect(failures).toBe(1);
   });
 
-  test("a full backlog starts an upload, however far off the other triggers are", async () => {
+  test("a full backlog triggers an upload before any other threshold is reached", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock, settings: { backlogBytesMax: 2000, uploadBytes: 1_000_000 } }).start(1));
     await settled(node.create("/a"));
-    let refusals = 0;
+    let rejections = 0;
     for (let i = 0; i < 100; i++) {
-      if ((await settled(codeOf(() => node.append("/a", "x".repeat(100))))) !== null) refusals += 1;
+      if ((await settled(codeOf(() => node.append("/a", "x".repeat(100))))) !== null) rejections += 1;
       await clock.advance(10);
     }
-    expect(refusals).toBeLessThan(10);
+    expect(rejections).toBeLessThan(10);
   });
 
-  test("a backlog that stays full is stalled, and is told of once until it has room again", async () => {
+  test("a full backlog is reported as a stall, and logged once when it fills and once when it drains", async () => {
     const clock = new ManualClock();
     const { log, lines } = noted();
     const node = await settled(new TestNode({ clock, log, settings: { backlogBytesMax: 2000 } }).start(1));
@@ -165,8 +165,8 @@ describe("the engine", () => {
     expect(node.engine.figures.isStalled).toBe(false);
     expect(await append()).toBeNull();
     expect(lines.map(({ text }) => text)).toEqual([
-      expect.stringMatching(/^warn: what waits for upload fills its memory .* the limit is 2000/),
-      "info: what waited for upload is committed: appends are taken again",
+      expect.stringMatching(/^warn: upload backlog is full .* the limit is 2000/),
+      "info: upload backlog is no longer full; accepting appends again",
     ]);
     node.kill();
   });
@@ -180,15 +180,15 @@ describe("the engine", () => {
     node.kill();
   });
 
-  test("a create that the WAL refuses leaves no log behind", async () => {
+  test("a create that the engine rejects leaves no cached log", async () => {
     const node = await new TestNode({ settings: { backlogBytesMax: 0 } }).start(1);
     const before = node.engine.cache.streamCount;
     for (let i = 0; i < 20; i++) expect(await codeOf(() => node.create(`/${i}`, { records: [record("x")] }))).toBe("unavailable");
     expect(node.engine.cache.streamCount).toBe(before);
   });
 
-  test("a stop uploads what is there, takes nothing more, and names the last number as committed", async () => {
-    const node = await new TestNode(SEALED_AT_ONCE).start(1);
+  test("stop rejects new appends, uploads everything and returns the committed number", async () => {
+    const node = await new TestNode(SEAL_EACH_ENTRY).start(1);
     await node.create("/a");
     await Promise.all([node.append("/a", "x"), node.append("/a", "y")]);
     const stopping = node.engine.stop();

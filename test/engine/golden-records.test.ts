@@ -37,7 +37,7 @@ async function codeOf(run: () => unknown): Promise<string> {
   }
 }
 
-test("writing again gives the golden bytes, and every golden file of these formats is written", () => {
+test("encoding reproduces every golden file byte for byte", () => {
   const files = goldenFiles();
   for (const [name, bytes] of Object.entries(files)) expect({ name, hex: golden(name).toHex() }).toEqual({ name, hex: bytes.toHex() });
   const present = readdirSync(directory).filter((name) => /^(record-batch|tail-state|wal-entries|data-object)-.*\.bin$/.test(name));
@@ -48,15 +48,15 @@ test("writing again gives the golden bytes, and every golden file of these forma
   );
 });
 
-test("golden record batches read as they were written, damaged ones are corrupt", async () => {
+test("golden record batches decode to what was written, and malformed ones are corrupt", async () => {
   const read = (name: string) => readable(new RecordBatchView(golden(name)).records());
   expect(read("record-batch-plain")).toEqual(readable(stored(300, GOLDEN_TIMESTAMP_MS, GOLDEN_PLAIN)));
   expect(read("record-batch-with-keys-headers-and-nulls")).toEqual(readable(stored(300, GOLDEN_TIMESTAMP_MS, GOLDEN_FULL)));
-  for (const damage of ["cut-in-header", "cut-in-body", "unknown-flag"])
-    expect(await codeOf(() => read(`record-batch-${damage}`))).toBe("corrupt");
+  for (const defect of ["cut-in-header", "cut-in-body", "unknown-flag"])
+    expect(await codeOf(() => read(`record-batch-${defect}`))).toBe("corrupt");
 });
 
-test("golden tail states read as they were written, damaged and newer ones are named so", async () => {
+test("golden tail states decode to what was written; a truncated one is corrupt and a newer one incompatible", async () => {
   const read = (name: string) => decodeTailState(new ByteReader(golden(name)));
   expect(read("tail-state-whole")).toEqual(GOLDEN_TAIL);
   const parts = new ByteReader(golden("tail-state-each-part-alone"));
@@ -66,7 +66,7 @@ test("golden tail states read as they were written, damaged and newer ones are n
   expect(await codeOf(() => read("tail-state-newer-version"))).toBe("incompatible");
 });
 
-test("golden WAL entries read as they were written, damaged ones are corrupt", async () => {
+test("golden WAL entries decode to what was written, and malformed ones are corrupt", async () => {
   const read = (name: string) => [...decodeWalEntries(golden(name), name)];
   for (const [name, written] of Object.entries({ whole: GOLDEN_ENTRIES, "each-part-alone": GOLDEN_ENTRY_PARTS })) {
     const entries = read(`wal-entries-${name}`);
@@ -77,17 +77,17 @@ test("golden WAL entries read as they were written, damaged ones are corrupt", a
       expect(readable(entries[i]?.batch?.records() ?? [])).toEqual(readable(expected));
     }
   }
-  for (const damage of ["cut", "unknown-flag"]) expect(await codeOf(() => read(`wal-entries-${damage}`))).toBe("corrupt");
+  for (const defect of ["cut", "unknown-flag"]) expect(await codeOf(() => read(`wal-entries-${defect}`))).toBe("corrupt");
 });
 
 describe("golden data objects", () => {
   const sizeBytes = golden("data-object-level-0").length;
 
-  /** Reads every record and tail state of it. */
+  /** Reads every record and tail state of a golden object. */
   async function readAll(name: string, level = 0, size = sizeBytes): Promise<unknown[]> {
     const store = new ReadOnlyStore();
-    const place = { streamId: 0, offset: 0 };
-    const summary = { objectId: 1, level, sizeBytes: size, streamCount: 3, recordCount: 43, first: place, last: place };
+    const position = { streamId: 0, offset: 0 };
+    const summary = { objectId: 1, level, sizeBytes: size, streamCount: 3, recordCount: 43, first: position, last: position };
     const object: ReadableObject = store.put({ bytes: golden(name), summary });
     const { readers } = readersOf(store);
     const found: unknown[] = [];
@@ -102,7 +102,7 @@ describe("golden data objects", () => {
     return found;
   }
 
-  test("read as they were written", async () => {
+  test("decode to what was written", async () => {
     const expected = GOLDEN_STREAMS.map(({ tail, batches }) => ({
       tail,
       records: readable(batches.flatMap((batch) => [...batch.records()])),
@@ -111,10 +111,10 @@ describe("golden data objects", () => {
     expect(await readAll("data-object-level-1", 1, golden("data-object-level-1").length)).toEqual(expected);
   });
 
-  test("that are damaged, another's or newer are named so", async () => {
-    const damaged = readdirSync(directory).filter((name) => /^data-object-(flipped|cut|of)-/.test(name));
-    expect(damaged.length).toBe(9);
-    for (const name of damaged) expect([name, await codeOf(() => readAll(name.slice(0, -4)))]).toEqual([name, "corrupt"]);
+  test("are corrupt if modified or swapped, and incompatible if newer", async () => {
+    const corrupted = readdirSync(directory).filter((name) => /^data-object-(flipped|cut|of)-/.test(name));
+    expect(corrupted.length).toBe(9);
+    for (const name of corrupted) expect([name, await codeOf(() => readAll(name.slice(0, -4)))]).toEqual([name, "corrupt"]);
     expect(await codeOf(() => readAll("data-object-newer-version"))).toBe("incompatible");
   });
 });

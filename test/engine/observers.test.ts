@@ -9,11 +9,11 @@ import { gate } from "../support/gated-wal.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { record, TestNode } from "../support/test-node.ts";
 
-/** Refuses the first creates of data objects. */
-class ReluctantStore extends MemoryObjectStore {
-  refusals = 0;
+/** Fails the first `failures` creates of data objects. */
+class FailingStore extends MemoryObjectStore {
+  failures = 0;
   override create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
-    if (!key.includes("/wal/") && this.refusals-- > 0) throw new PicoError("storage_failed", "503");
+    if (!key.includes("/wal/") && this.failures-- > 0) throw new PicoError("storage_failed", "503");
     return super.create(key, bytes);
   }
 }
@@ -27,7 +27,7 @@ function throwingLog(clock: ManualClock) {
   return { log: createLogger({ level: "trace", format: "json", destination: { write }, clock }), calls: () => calls };
 }
 
-/** An append of a stream that nobody knows, whose completion throws. */
+/** Appends to an unknown stream with a completion that throws. */
 function appendThrowing(node: TestNode): void {
   const append = { records: [record("x")], timestampMs: 1, producer: null, streamSeq: null, closes: false };
   node.engine.append(node.engine.openLog(999_999, emptyTailState()), new TailFold(emptyTailState()), append, () => {
@@ -35,10 +35,10 @@ function appendThrowing(node: TestNode): void {
   });
 }
 
-describe("observers that throw, on a clock that steps back", () => {
-  test("acknowledgements arrive, in order, and the upload goes on, though completion and log throw", async () => {
+describe("callbacks that throw", () => {
+  test("acks arrive in order and uploads continue if a completion and the logger throw and the clock steps back", async () => {
     const clock = new ManualClock();
-    const store = new ReluctantStore(clock);
+    const store = new FailingStore(clock);
     const { log, calls } = throwingLog(clock);
     const node = await settled(new TestNode({ clock, store, log }).start(1));
     await settled(node.create("/a"));
@@ -53,7 +53,7 @@ describe("observers that throw, on a clock that steps back", () => {
     const before = calls();
     expect(before).toBeGreaterThan(0);
 
-    store.refusals = 6;
+    store.failures = 6;
     const upload = node.engine.uploadNow();
     await clock.advance(60_000);
     await settled(upload);
@@ -62,7 +62,7 @@ describe("observers that throw, on a clock that steps back", () => {
     expect(node.fatal).toEqual([]);
   });
 
-  test("those behind it are answered though the completion of the first append of a stalled log throws", async () => {
+  test("later appends still time out on a stalled WAL if the first completion throws", async () => {
     const clock = new ManualClock();
     const { wal, gated } = gate();
     const { log } = throwingLog(clock);

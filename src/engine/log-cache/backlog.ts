@@ -1,11 +1,14 @@
-/** Entries that no data object holds yet: their bytes, and the memory that they take, which is several times that where they are small. */
+/**
+ * Tracks the entries that are not in a data object yet: their size, and their memory use, which is several times larger
+ * for small entries.
+ */
 import type { CachedSegment, LogEntry } from "./log-cache.ts";
 
 export class Backlog {
   #bytes = 0;
   #costBytes = 0;
 
-  /** Of memory, from which on it is full; and of entries, from which on an upload is due. */
+  /** `costBytesMax`: memory use at which the backlog is full. `uploadBytes`: entry bytes that trigger an upload. */
   constructor(
     readonly costBytesMax: number,
     private readonly uploadBytes: number,
@@ -23,7 +26,7 @@ export class Backlog {
     return this.#costBytes >= this.costBytesMax;
   }
 
-  /** Well before it is full, whatever is set. */
+  /** True at `uploadBytes`, and at half the memory limit at the latest. */
   get isUploadDue(): boolean {
     return this.#bytes >= this.uploadBytes || this.#costBytes >= this.costBytesMax / 2;
   }
@@ -33,7 +36,7 @@ export class Backlog {
     this.#costBytes += entry.costBytes;
   }
 
-  /** They are uploaded. */
+  /** Subtracts the entries of segments that have been uploaded. */
   remove(segments: readonly CachedSegment[]): void {
     for (const { entries } of segments) {
       for (const entry of entries) {

@@ -1,15 +1,15 @@
 /**
- * The log cache: WAL entries in memory, by stream. It holds every entry that no data object holds yet,
- * and beyond them as many of the recent ones as its size allows, so that tail reads touch no store.
+ * The log cache: WAL entries in memory, indexed by stream. It holds every entry that is not in a data object yet, plus as
+ * many recent entries as its size allows, so that tail reads need no store request.
  *
- * Bytes stay where the WAL segment put them; an entry is a place in its segment's buffer. Entries leave
- * in the order in which they came, a whole segment at a time and only once it is uploaded.
+ * An entry is a byte range in its WAL segment's buffer; nothing is copied. Entries are evicted in arrival order, a whole
+ * segment at a time, and only after the segment is uploaded.
  *
  * Invariants:
- * - The entries of a stream are consecutive: each begins at the offset where the one before ended. Only where offsets are lost
- *   for good does the next one begin behind them.
- * - What was evicted is in committed data objects.
- * - `durableOffset` never falls and never passes an entry whose segment is not durable.
+ * - A stream's entries are consecutive: each starts at the offset where the previous one ended. The only gaps are offsets
+ *   that were permanently lost.
+ * - Evicted entries are in committed data objects.
+ * - `durableOffset` never decreases and never passes an entry whose segment is not durable.
  */
 import { assert } from "../../lib/assert.ts";
 import type { WorkSlices } from "../../lib/async/time-slicer.ts";
@@ -22,9 +22,8 @@ import type { WalSegment } from "../wal/segment.ts";
 import { describeSegment } from "../wal/segment-format.ts";
 
 /**
- * What an entry costs in memory beside its bytes: the object, its places in two lists, a share of its
- * stream's and its segment's objects, and of the room that the allocator keeps between them. Measured, by
- * the resident memory of a million entries of small records.
+ * Memory that an entry uses in addition to its bytes: the object, its slots in two arrays, a share of its stream's and
+ * segment's objects, and allocator overhead. Measured from the resident memory of a million entries with small records.
  */
 const ENTRY_OVERHEAD_BYTES = 400;
 
@@ -33,7 +32,7 @@ export function cacheCostBytes(body: Uint8Array): number {
   return body.length + countWalEntries(body) * ENTRY_OVERHEAD_BYTES;
 }
 
-/** Told that the entry is durable (null), or that it never will be. */
+/** Called with null once the entry is durable, or with an error if it never will be. */
 export type EntryCompletion = (error: Error | null) => void;
 
 /** One WAL entry of one stream. */
@@ -41,7 +40,7 @@ export class LogEntry {
   constructor(
     readonly log: StreamLog,
     readonly cached: CachedSegment,
-    /** Place in `segment.bytes`. */
+    /** Byte range in `segment.bytes`. */
     readonly start: number,
     readonly end: number,
     readonly changeNumber: number,
@@ -72,12 +71,12 @@ export class StreamLog {
   durableChangeNumber: number;
   /** Segment number, in this registration's WAL, of the stream's last entry; 0 before the first. */
   lastNumber = 0;
-  /** A session serves the stream: the log stays even when it is empty. */
+  /** True while a session serves the stream, which keeps the log even if it is empty. */
   isHeld = false;
   /** Where the next entry begins. */
   #nextOffset: number;
   #entries: (LogEntry | undefined)[] = [];
-  /** Entries before this place are evicted, and cleared: each keeps a whole segment in memory. */
+  /** Entries before this index are evicted. Their slots are cleared, because each would keep a whole segment in memory. */
   #head = 0;
 
   constructor(
@@ -101,21 +100,24 @@ export class StreamLog {
     return this.#entries[this.#head];
   }
 
-  /** First offset that can be read from here; the durable offset where nothing is cached. */
+  /** First cached offset, or the durable offset if nothing is cached. */
   get firstOffset(): number {
     return this.first?.baseOffset ?? this.durableOffset;
   }
 
   push(entry: LogEntry): void {
     assert(this.#nextOffset === entry.baseOffset, "entries of a stream are consecutive");
-    assert(this.last === undefined || this.last.changeNumber < entry.changeNumber, "change numbers of a stream rise");
+    assert(this.last === undefined || this.last.changeNumber < entry.changeNumber, "change numbers of a stream increase");
     this.#entries.push(entry);
     this.#nextOffset = entry.nextOffset;
   }
 
-  /** What lies between the last entry, which is durable, and `offset` is lost: the log goes on there. */
+  /** Continues the log at `offset`, skipping lost offsets. The last entry must be durable. */
   skipTo(offset: number): void {
-    assert(this.#nextOffset === this.durableOffset && offset >= this.durableOffset, "only what is behind a durable log is skipped");
+    assert(
+      this.#nextOffset === this.durableOffset && offset >= this.durableOffset,
+      "a log skips only forward, and only when it is fully durable",
+    );
     this.durableOffset = offset;
     this.#nextOffset = offset;
   }
@@ -145,7 +147,7 @@ export class StreamLog {
     return entries;
   }
 
-  /** Entries from the one that holds `offset` on. `offset` is at or above `firstOffset`. */
+  /** Yields entries starting with the one that contains `offset`, which must be at least `firstOffset`. */
   *from(offset: number): Generator<LogEntry> {
     let low = this.#head;
     let high = this.#entries.length;
@@ -162,7 +164,7 @@ export class StreamLog {
   }
 }
 
-/** A segment of some registration's WAL with its entries, in the order of their bytes. */
+/** A cached WAL segment of any registration, with its entries in stored order. */
 export class CachedSegment {
   readonly entries: LogEntry[] = [];
   isUploaded = false;
@@ -181,13 +183,13 @@ export class CachedSegment {
 
 export class LogCache {
   readonly #logs = new Map<number, StreamLog>();
-  /** Oldest first; at the front the uploaded ones. */
+  /** Oldest first, so uploaded segments come first. */
   readonly #segments: (CachedSegment | undefined)[] = [];
-  /** Segments before this place are evicted, and cleared. */
+  /** Segments before this index are evicted and their slots cleared. */
   #head = 0;
   #sizeBytes = 0;
   #entryCount = 0;
-  /** Since the start, for metrics: pages that it held whole, pages for which data objects were asked, entries that left. */
+  /** Counters for metrics: pages served entirely from the cache, pages that needed data objects, and evicted entries. */
   hitCount = 0;
   missCount = 0;
   evictionCount = 0;
@@ -215,9 +217,10 @@ export class LogCache {
   }
 
   /**
-   * The stream's log; an absent one begins empty behind `tail`, all of it durable. So does one of a stream that another
-   * node has owned since: what is cached of it ends below that tail, and leaves with its segments. One that ends at the same
-   * change and at a lower offset goes on at that of `tail`.
+   * Returns the stream's log, creating an empty one at the durable state `tail` if there is none.
+   *
+   * A log with a lower change number than `tail` is replaced: another node has owned the stream since, and the old entries
+   * are evicted with their segments. A log with the same change number but a lower offset skips to the offset of `tail`.
    */
   openLog(streamId: number, tail: TailState): StreamLog {
     let log = this.#logs.get(streamId);
@@ -230,7 +233,7 @@ export class LogCache {
     return log;
   }
 
-  /** The tail state behind the stream's entries, if the newest of them is not uploaded; else null. */
+  /** Returns the tail state after the stream's cached entries, or null if they are all uploaded. */
   pendingTailState(streamId: number): TailState | null {
     const log = this.#logs.get(streamId);
     const last = log?.last;
@@ -238,19 +241,19 @@ export class LogCache {
     return foldEntries(log.upTo(last), last.cached.wal).state();
   }
 
-  /** Lets go of a log that no session holds and that has no entries. */
+  /** Drops a log that has no session and no entries. */
   dropLogIfIdle(log: StreamLog): void {
     if (!log.isHeld && log.isEmpty) this.#remove(log);
   }
 
   /**
-   * Forgets the stream, all of whose entries are uploaded: another node goes on with it. Were it to come back, its
-   * entries would not follow these. They leave memory with their segments.
+   * Drops the log of a fully uploaded stream that moves to another node. If the stream came back, its new entries would
+   * not follow these. The entries' memory is freed when their segments are evicted.
    */
   forgetLog(streamId: number): void {
     const log = this.#logs.get(streamId);
     if (log === undefined) return;
-    assert(log.last === undefined || log.last.cached.isUploaded, "what is forgotten is in data objects");
+    assert(log.last === undefined || log.last.cached.isUploaded, "a dropped log is fully uploaded");
     this.#remove(log);
   }
 
@@ -258,7 +261,7 @@ export class LogCache {
     if (this.#logs.get(log.streamId) === log) this.#logs.delete(log.streamId);
   }
 
-  /** Begins the next segment; segments of one WAL come in ascending order. */
+  /** Adds the next segment. Segments of one WAL must arrive in ascending order. */
   addSegment(wal: RegistrationName, segment: WalSegment, nowMs: number): CachedSegment {
     const cached = new CachedSegment(wal, segment, nowMs);
     this.#segments.push(cached);
@@ -302,14 +305,14 @@ export class LogCache {
   }
 }
 
-/** The tail state behind consecutive entries of one stream, of which some, the first at the latest, has a base. */
+/** Computes the tail state after consecutive entries of one stream, at least one of which must carry a base. */
 function foldEntries(entries: readonly LogEntry[], wal: RegistrationName): TailFold {
   const { fold, rest } = startFold(entries, wal);
   for (const entry of rest) fold.apply(decode(entry, wal));
   return fold;
 }
 
-/** The same, with pauses for other work: there may be hundreds of thousands of entries. */
+/** Like `foldEntries`, but yields to the event loop, since there may be hundreds of thousands of entries. */
 export async function foldEntriesInSlices(entries: readonly LogEntry[], wal: RegistrationName, slices: WorkSlices): Promise<TailFold> {
   const { fold, rest } = startFold(entries, wal);
   for (const entry of rest) {
@@ -320,7 +323,7 @@ export async function foldEntriesInSlices(entries: readonly LogEntry[], wal: Reg
   return fold;
 }
 
-/** The newest base, with the entries from its own on to be applied. */
+/** Returns a fold at the newest base, and the entries to apply, starting with the one that carries it. */
 function startFold(entries: readonly LogEntry[], wal: RegistrationName): { readonly fold: TailFold; readonly rest: readonly LogEntry[] } {
   const from = entries.findLastIndex((entry) => hasBase(entry.segment.bytes, entry.start));
   const first = entries[from];

@@ -1,6 +1,6 @@
 /**
- * Segments of a registration's own WAL that are not durable yet, and the completions of their entries. Each is called once with
- * the outcome; and before that where a stalled WAL makes those wait for too long who appended.
+ * Tracks the segments of this registration's WAL that are not durable yet, and calls their entries' completions. Each
+ * completion is called once with the outcome, and also earlier if a stalled WAL keeps the client waiting too long.
  */
 import type { PicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -8,7 +8,7 @@ import type { CachedSegment, EntryCompletion, LogEntry } from "./log-cache.ts";
 
 export class UndurableSegments {
   readonly #log: Logger;
-  /** By number, which rises. */
+  /** Keyed by segment number, in ascending order. */
   readonly #segments = new Map<number, CachedSegment>();
 
   constructor(log: Logger) {
@@ -19,7 +19,7 @@ export class UndurableSegments {
     this.#segments.set(cached.number, cached);
   }
 
-  /** The segment is durable, and all below it. One that holds no entry is none of these. */
+  /** Completes the entries of a segment that is durable, as are all earlier ones. Empty segments are not tracked. */
   settle(number: number): void {
     const cached = this.#segments.get(number);
     if (cached === undefined) return;
@@ -31,15 +31,15 @@ export class UndurableSegments {
     }
   }
 
-  /** Tells those of segments that were begun until `startedMs`; their entries stay under way. */
+  /** Reports `error` for the entries of segments started at or before `startedMs`. The entries stay pending. */
   answerLate(startedMs: number, error: PicoError): void {
     for (const cached of this.#segments.values()) {
       if (cached.startedMs > startedMs) return;
-      for (const { completion } of cached.entries) this.#tell(completion, error);
+      for (const { completion } of cached.entries) this.#notify(completion, error);
     }
   }
 
-  /** None of them will ever be durable. */
+  /** Fails all pending entries, which will never be durable. */
   fail(error: PicoError): void {
     for (const cached of this.#segments.values()) {
       for (const entry of cached.entries) this.#complete(entry, error);
@@ -50,15 +50,15 @@ export class UndurableSegments {
   #complete(entry: LogEntry, error: PicoError | null): void {
     const { completion } = entry;
     entry.completion = null;
-    this.#tell(completion, error);
+    this.#notify(completion, error);
   }
 
-  /** An observer that throws must not keep others from their answers (FAULTS A5). */
-  #tell(completion: EntryCompletion | null, error: PicoError | null): void {
+  /** A completion that throws must not prevent the other acks. */
+  #notify(completion: EntryCompletion | null, error: PicoError | null): void {
     try {
       completion?.(error);
     } catch (thrown) {
-      this.#log.error("a completion threw", { error: thrown });
+      this.#log.error("append completion callback threw", { error: thrown });
     }
   }
 }

@@ -11,7 +11,7 @@ import type { NewRecord } from "./record.ts";
  * if it takes less than half a block.
  */
 const BATCH_BYTES_TARGET = 16 * KIB;
-/** What an upload reserves per record beside its body. */
+/** Bytes that an upload reserves per record in addition to its body. */
 const RECORD_FRAMING_BYTES = 4;
 
 /** The records of one append. `length` is their number in both forms. */

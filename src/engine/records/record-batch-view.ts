@@ -1,6 +1,6 @@
 /**
- * A record batch, read in place: consecutive records of one stream in their stored form, which is the
- * same in WAL entries and in blocks of data objects. Written by `record-batch.ts`.
+ * A zero-copy view of a record batch: consecutive records of one stream. WAL entries and data object blocks store batches
+ * in the same layout. `record-batch.ts` writes it.
  *
  *     at  0  u32  byte length of the whole batch, this field included
  *     at  4  u8   flags: bit 0 = plain (no keys, no headers, no null bodies)
@@ -8,21 +8,19 @@
  *     at 13  u32  count of records, at least 1
  *     at 17  u64  timestamp of the first record, ms since 1970
  *     at 25  u32  byte length of the meta section
- *     at 29       meta section, a record behind the other:
- *                   varint  timestamp minus that of the record before (the first: 0)
+ *     at 29       meta section, one item per record:
+ *                   varint  timestamp delta from the previous record (0 for the first)
  *                   varint  body length + 1; 0 = null
  *                   and, unless the batch is plain:
  *                   varint  key length + 1; 0 = null; then the key
  *                   varint  count of headers; each: varint name length, name (UTF-8),
  *                           varint value length + 1 (0 = null), value
- *     then        the bodies, one behind the other with nothing between, to the end of the batch
+ *     then        the bodies, concatenated, to the end of the batch
  *
- * Invariants: a view never reads outside its batch and every walk ends, whatever the bytes are: each
- * record takes at least two bytes of the meta section. Wrong bytes throw `corrupt`; that they are the
- * right ones is for the checksum around them to say.
+ * Invariants: whatever the bytes are, a view never reads outside its batch, and iteration ends because each record takes
+ * at least two bytes of the meta section. Malformed bytes throw `corrupt`; the enclosing checksum detects other corruption.
  *
- * What a view hands out shares memory with the bytes it was made from and keeps them alive: copy what
- * is to be kept.
+ * Returned values share memory with the source bytes and keep them alive. Copy anything that you retain.
  */
 import { assert } from "../../lib/assert.ts";
 import { type ByteWriter, decodeUtf8 } from "../../lib/bytes.ts";
@@ -33,23 +31,23 @@ import type { RecordHeader, StoredRecord } from "./record.ts";
 export const BATCH_HEADER_BYTES = 29;
 export const BATCH_META_LENGTH_AT = 25;
 export const BATCH_FLAG_PLAIN = 1;
-/** Bytes that the meta section of a record takes at least. */
+/** Minimum size of one record in the meta section. */
 const META_BYTES_MIN = 2;
 
-/** How many records of a batch a page can take. */
+/** The records of a batch that fit into a page. */
 export interface PageFit {
-  /** First offset that is not taken; equal to where the walk began if none is. */
+  /** First offset that does not fit; the starting offset if no record fits. */
   readonly endOffset: number;
-  /** Key, body and header bytes of those taken. */
+  /** Key, body and header bytes of the records that fit. */
   readonly sizeBytes: number;
-  /** What the batch takes for these records beside that: two bytes and more for each record and each header. */
+  /** Their framing overhead in the batch: at least two bytes per record and per header. */
   readonly framingBytes: number;
 }
 
 export class RecordBatchView {
   /** Offset of the first record. */
   readonly baseOffset: number;
-  /** Records in it, at least 1. */
+  /** Number of records, at least 1. */
   readonly count: number;
   /** Bytes of the whole batch. */
   readonly byteLength: number;
@@ -62,13 +60,13 @@ export class RecordBatchView {
   /** Position of the first body in `bytes`; the bodies reach to the end of the batch. */
   readonly bodiesStart: number;
 
-  /** Throws `corrupt` where no whole batch begins at `start`. */
+  /** Throws `corrupt` unless a complete batch begins at `start`. */
   constructor(
     readonly bytes: Uint8Array,
     /** Position of the batch in `bytes`. */
     readonly start = 0,
   ) {
-    if (bytes.length - start < BATCH_HEADER_BYTES) throw corrupt(start, "its header is cut short");
+    if (bytes.length - start < BATCH_HEADER_BYTES) throw corrupt(start, "its header is truncated");
     const flags = bytes[start + 4] ?? 0;
     const metaBytes = readU32(bytes, start + BATCH_META_LENGTH_AT);
     this.byteLength = readU32(bytes, start);
@@ -79,24 +77,24 @@ export class RecordBatchView {
     this.metaStart = start + BATCH_HEADER_BYTES;
     this.bodiesStart = this.metaStart + metaBytes;
     if (flags > BATCH_FLAG_PLAIN) throw corrupt(start, `its flags are ${flags}`);
-    if (this.byteLength > bytes.length - start) throw corrupt(start, "it is longer than the bytes it is in");
+    if (this.byteLength > bytes.length - start) throw corrupt(start, "it extends past the end of the buffer");
     if (this.byteLength < BATCH_HEADER_BYTES + metaBytes) throw corrupt(start, "its meta section is longer than the batch");
     if (this.count < 1 || metaBytes < this.count * META_BYTES_MIN) throw corrupt(start, "its count does not fit its meta section");
     if (this.baseOffset + this.count > OFFSET_MAX) throw corrupt(start, "its offsets are beyond 2^53");
     if (this.baseTimestampMs > Number.MAX_SAFE_INTEGER) throw corrupt(start, "its timestamp is beyond 2^53");
   }
 
-  /** First offset behind the batch. */
+  /** First offset after the batch. */
   get endOffset(): number {
     return this.baseOffset + this.count;
   }
 
-  /** Position in `bytes` behind the batch. */
+  /** Position in `bytes` just after the batch. */
   get end(): number {
     return this.start + this.byteLength;
   }
 
-  /** A cursor that stands on the record at `offset`, which must be in the batch. */
+  /** Returns a cursor positioned on the record at `offset`, which must be in the batch. */
   cursorAt(offset: number): RecordCursor {
     assert(offset >= this.baseOffset && offset < this.endOffset, "the offset is in the batch");
     const cursor = new RecordCursor(this);
@@ -121,14 +119,15 @@ export class RecordBatchView {
   }
 
   /**
-   * How far a page that has room for `recordsMax` records, `bytesMax` bytes and `framingMax` bytes of framing gets from
-   * `fromOffset`, an offset in the batch. With `takesFirst` the first record is taken even if it is larger.
+   * Determines which records, starting at `fromOffset`, fit within `recordsMax` records, `bytesMax` bytes and `framingMax`
+   * bytes of framing. `fromOffset` must be in the batch. With `takesFirst`, the first record is included even if it is too
+   * large.
    */
   fit(fromOffset: number, recordsMax: number, bytesMax: number, framingMax: number, takesFirst: boolean): PageFit {
     const bodyBytes = this.end - this.bodiesStart;
     const metaBytes = this.bodiesStart - this.metaStart;
-    const isRoomForAll = this.count <= recordsMax && bodyBytes <= bytesMax && metaBytes <= framingMax;
-    if (this.isPlain && fromOffset === this.baseOffset && isRoomForAll) {
+    const allFit = this.count <= recordsMax && bodyBytes <= bytesMax && metaBytes <= framingMax;
+    if (this.isPlain && fromOffset === this.baseOffset && allFit) {
       return { endOffset: this.endOffset, sizeBytes: bodyBytes, framingBytes: metaBytes };
     }
     const cursor = this.cursorAt(fromOffset);
@@ -154,16 +153,16 @@ export class RecordBatchView {
   }
 }
 
-/** Walks a batch record by record without making anything; what it stands on is in its fields. */
+/** Iterates over a batch without allocating. Its fields describe the current record. */
 export class RecordCursor {
-  /** Of the record it stands on; before the first `next`, one below the base. */
+  /** Offset of the current record; one below the base offset before the first `next`. */
   offset: number;
   timestampMs: number;
   /** Key, body and header bytes: what counts against a page's limit. */
   sizeBytes = 0;
   /** Position of the body in the batch's bytes. */
   bodyStart: number;
-  /** -1: null. */
+  /** -1 for a null body. */
   bodyLength = 0;
   /** Where the record's meta begins, and where its key begins if the batch is not plain. */
   metaStart: number;
@@ -187,7 +186,7 @@ export class RecordCursor {
     return this.#at - this.metaStart + Math.max(0, this.bodyLength);
   }
 
-  /** Steps to the next record; false behind the last. */
+  /** Advances to the next record. Returns false after the last one. */
   next(): boolean {
     const batch = this.batch;
     if (this.offset + 1 >= batch.endOffset) return false;
@@ -226,7 +225,7 @@ export class RecordCursor {
     return { offset, timestampMs, key, headers, body: this.body() };
   }
 
-  /** Copies key and headers as they are stored; those of a plain batch are absent there, and written as such. */
+  /** Copies the key and headers in their stored form. For a plain batch, writes a null key and no headers. */
   copyExtras(out: ByteWriter): void {
     if (this.batch.isPlain) out.u16(0);
     else out.bytes(this.batch.bytes.subarray(this.extrasStart, this.#at));
@@ -241,7 +240,7 @@ export class RecordCursor {
   }
 
   #skip(count: number): number {
-    if (count > this.batch.bodiesStart - this.#at) throw corrupt(this.batch.start, "its meta section is cut short");
+    if (count > this.batch.bodiesStart - this.#at) throw corrupt(this.batch.start, "its meta section is truncated");
     this.#at += count;
     return count;
   }
@@ -271,22 +270,22 @@ export class RecordCursor {
       value += (byte - 0x80) * scale;
       scale *= 0x80;
     }
-    throw corrupt(this.batch.start, "a number of its meta section is cut short or beyond 2^53");
+    throw corrupt(this.batch.start, "a varint in its meta section is truncated or beyond 2^53");
   }
 }
 
 const NO_HEADERS: readonly RecordHeader[] = [];
 
-function corrupt(start: number, fact: string): PicoError {
-  return new PicoError("corrupt", `record batch at byte ${start}: ${fact}`, { where: `record batch at byte ${start}` });
+function corrupt(start: number, problem: string): PicoError {
+  return new PicoError("corrupt", `record batch at byte ${start}: ${problem}`, { where: `record batch at byte ${start}` });
 }
 
-/** Big-endian; the caller has checked that the bytes are there. */
+/** Reads a big-endian u32. The caller must check the bounds. */
 export function readU32(bytes: Uint8Array, at: number): number {
   return (((bytes[at] ?? 0) << 24) | ((bytes[at + 1] ?? 0) << 16) | ((bytes[at + 2] ?? 0) << 8) | (bytes[at + 3] ?? 0)) >>> 0;
 }
 
-/** Big-endian; may be beyond 2^53, where it is not exact: the caller compares. */
+/** Reads a big-endian u64. Values beyond 2^53 are inexact, so the caller must check the range. */
 export function readU64(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) * 2 ** 32 + readU32(bytes, at + 4);
 }

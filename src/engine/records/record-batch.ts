@@ -1,7 +1,6 @@
 /**
- * Writes record batches; the layout is in `record-batch-view.ts`, which reads them. A batch holds at
- * least one record, and its bodies lie one behind the other, so that a raw read of several records is
- * one slice.
+ * Writes record batches. `record-batch-view.ts` documents the layout and reads it. A batch holds at least one record. Its
+ * bodies are contiguous, so a raw read of several records is one slice.
  */
 import { assert } from "../../lib/assert.ts";
 import { type ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
@@ -25,7 +24,7 @@ export function encodeRecordBatch(out: ByteWriter, baseOffset: number, timestamp
   endBatch(out, start);
 }
 
-/** The same for one record that is only a body: the usual append. */
+/** Writes a batch of one record that has only a body, which is the most common append. */
 export function encodeSingleBody(out: ByteWriter, offset: number, timestampMs: number, body: Uint8Array): void {
   out.reserve(BATCH_HEADER_BYTES + 9 + body.length);
   const start = startBatch(out, true, offset, 1, timestampMs);
@@ -36,7 +35,7 @@ export function encodeSingleBody(out: ByteWriter, offset: number, timestampMs: n
   endBatch(out, start);
 }
 
-/** The same for records that are already packed. */
+/** Writes a batch of records that are already packed. */
 export function encodePackedBatch(out: ByteWriter, baseOffset: number, timestampMs: number, batch: PackedBatch): void {
   const start = startBatch(out, true, baseOffset, batch.length, timestampMs);
   out.bytes(batch.meta);
@@ -66,7 +65,7 @@ export function mergeRecordBatches(
     assert(offset === fromOffset || batch.baseOffset === offset, "the batches follow each other");
     const cursor = batch.cursorAt(offset);
     if (isPlain) {
-      assert(cursor.timestampMs >= timestampMs, "timestamps do not fall within a stream");
+      assert(cursor.timestampMs >= timestampMs, "timestamps never decrease within a stream");
       out.varint(cursor.timestampMs - timestampMs);
       out.varint(cursor.bodyLength + 1);
       // Only the first record's timestamp delta changes, so the rest of the meta section is copied.
@@ -78,7 +77,7 @@ export function mergeRecordBatches(
       continue;
     }
     do {
-      assert(cursor.timestampMs >= timestampMs, "timestamps do not fall within a stream");
+      assert(cursor.timestampMs >= timestampMs, "timestamps never decrease within a stream");
       out.varint(cursor.timestampMs - timestampMs);
       out.varint(cursor.bodyLength + 1);
       cursor.copyExtras(out);

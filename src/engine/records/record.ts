@@ -1,4 +1,4 @@
-/** A record as a client gives it, and as a reader gets it. A null body is a tombstone; null and empty differ. */
+/** Record types, as appended and as read. A null body is a tombstone and differs from an empty body. */
 
 export interface RecordHeader {
   readonly name: string;
@@ -7,7 +7,7 @@ export interface RecordHeader {
 
 export interface NewRecord {
   readonly key: Uint8Array | null;
-  /** In order, repeats kept; at most `RECORD_HEADERS_MAX`. */
+  /** Ordered, and may contain duplicates. At most `RECORD_HEADERS_MAX`. */
   readonly headers: readonly RecordHeader[];
   readonly body: Uint8Array | null;
 }
@@ -15,6 +15,6 @@ export interface NewRecord {
 export interface StoredRecord extends NewRecord {
   /** Position in the stream, from 0. */
   readonly offset: number;
-  /** Server time of the append, ms since 1970; never falls within a stream. */
+  /** Server time of the append, in Unix ms. Never decreases within a stream. */
   readonly timestampMs: number;
 }

@@ -1,16 +1,17 @@
 /**
- * Folds WAL entries onto a tail state: recovery and upload come by it to the state that the stream's
- * owner had after the last of them.
+ * Applies WAL entries to a tail state. Recovery and upload use it to rebuild the state that the stream's owner had after
+ * the last entry.
  *
- * Invariants: entries are consecutive (each change number one above the last, records at the tail), or
- * the fold throws `corrupt`. States given and handed out never change; the producers are copied at most
- * once between two `state` calls, however many entries there are.
+ * Invariants:
+ * - Entries are consecutive: change numbers increase by one and records start at the tail. Otherwise `apply` throws
+ *   `corrupt`.
+ * - States passed in or returned are never mutated. The producer map is copied at most once between two `state` calls.
  */
 import { PicoError } from "../../lib/errors.ts";
 import { PRODUCER_IDLE_MS, PRODUCER_PLACE_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 
-/** What of an entry changes a tail state; a decoded `WalEntry` is one. */
+/** The fields of an entry that change a tail state. A decoded `WalEntry` satisfies it. */
 export interface TailChange {
   readonly streamId: number;
   readonly changeNumber: number;
@@ -30,9 +31,9 @@ export class TailFold {
   #isClosed: boolean;
   #closedBy: ProducerStamp | null;
   #producers: ReadonlyMap<string, ProducerState>;
-  /** The same map while it is ours to change; null while others may hold it. */
+  /** Copy-on-write: the same map as `#producers` while it is private, null while it may be shared. */
   #ownProducers: Map<string, ProducerState> | null = null;
-  #producerPlaces: number;
+  #producerSlots: number;
 
   constructor(base: TailState) {
     this.#changeNumber = base.changeNumber;
@@ -42,7 +43,7 @@ export class TailFold {
     this.#isClosed = base.isClosed;
     this.#closedBy = base.closedBy;
     this.#producers = base.producers;
-    this.#producerPlaces = producerPlaces(base.producers.keys());
+    this.#producerSlots = producerPlaces(base.producers.keys());
   }
 
   get changeNumber(): number {
@@ -77,26 +78,26 @@ export class TailFold {
     return this.#producers;
   }
 
-  /** What the producers take of `PRODUCERS_MAX`. */
+  /** Producer slots in use, out of `PRODUCERS_MAX`. */
   get producerPlaces(): number {
-    return this.#producerPlaces;
+    return this.#producerSlots;
   }
 
   /**
-   * Whether this producer may be remembered from `nowMs` on: there is room, or others that were idle for `PRODUCER_IDLE_MS` make it.
-   * Else the stream's owner refuses its append.
+   * Whether the producer can be tracked at `nowMs`: either slots are free, or evicting producers that have been idle for
+   * `PRODUCER_IDLE_MS` frees enough. If not, the stream's owner rejects the append.
    */
   hasProducerRoom(producerId: string, nowMs: number): boolean {
-    return this.#leavingFor(producerId, nowMs) !== null;
+    return this.#evictionsFor(producerId, nowMs) !== null;
   }
 
-  /** Throws `corrupt` unless the change is the one right behind the last. */
+  /** Throws `corrupt` unless the change directly follows the previous one. */
   apply(change: TailChange): void {
     if (change.changeNumber !== this.#changeNumber + 1) {
-      throw broken(change.streamId, `change ${change.changeNumber} follows change ${this.#changeNumber}`);
+      throw notConsecutive(change.streamId, `change ${change.changeNumber} follows change ${this.#changeNumber}`);
     }
     if (change.baseOffset !== this.#nextOffset || change.nextOffset < change.baseOffset) {
-      throw broken(change.streamId, `records ${change.baseOffset} to ${change.nextOffset} follow the tail ${this.#nextOffset}`);
+      throw notConsecutive(change.streamId, `records ${change.baseOffset} to ${change.nextOffset} follow the tail ${this.#nextOffset}`);
     }
     this.#changeNumber = change.changeNumber;
     if (change.nextOffset > change.baseOffset) {
@@ -128,53 +129,53 @@ export class TailFold {
     this.#ownProducers ??= new Map(this.#producers);
     this.#producers = this.#ownProducers;
     if (!this.#ownProducers.has(stamp.producerId)) {
-      // What its owner took has its place, also where that owner counted otherwise: nobody is forgotten too early.
-      const leaving = this.#leavingFor(stamp.producerId, timestampMs) ?? [];
-      for (const producerId of leaving) this.#ownProducers.delete(producerId);
-      this.#producerPlaces += producerPlaces([stamp.producerId]) - producerPlaces(leaving);
+      // The owner accepted this append, so track the producer even if the owner counted slots differently. Never evict early.
+      const evicted = this.#evictionsFor(stamp.producerId, timestampMs) ?? [];
+      for (const producerId of evicted) this.#ownProducers.delete(producerId);
+      this.#producerSlots += producerPlaces([stamp.producerId]) - producerPlaces(evicted);
     }
     this.#ownProducers.set(stamp.producerId, { producerEpoch: stamp.producerEpoch, lastSeq: stamp.seq, lastUsedMs: timestampMs });
   }
 
   /**
-   * Who gives their places up to a producer that is new: those that were idle for longest, and no more than it needs, so that a
-   * clock that is wrong costs a few producers and not all. Null where too few were idle for long enough.
+   * Chooses the producers to evict for a new one: the longest idle, and no more than needed, so that a wrong clock costs
+   * only a few producers. Returns null if too few have been idle long enough.
    */
-  #leavingFor(producerId: string, nowMs: number): Iterable<string> | null {
+  #evictionsFor(producerId: string, nowMs: number): Iterable<string> | null {
     if (this.#producers.has(producerId)) return [];
-    const places = producerPlaces([producerId]);
-    const leaving = new Set<string>();
-    // Where more are taken than there are, by an older count, it needs as many as it takes.
-    for (let missing = Math.min(places, this.#producerPlaces + places - PRODUCERS_MAX); missing > 0; ) {
-      const idlest = idlestBeside(this.#producers, leaving);
-      if (nowMs - idlest.lastUsedMs < PRODUCER_IDLE_MS) return null;
-      leaving.add(idlest.producerId);
-      missing -= producerPlaces([idlest.producerId]);
+    const slots = producerPlaces([producerId]);
+    const evicted = new Set<string>();
+    // An older way of counting may have left the stream over the limit. Then free only the slots that this producer needs.
+    for (let missing = Math.min(slots, this.#producerSlots + slots - PRODUCERS_MAX); missing > 0; ) {
+      const oldest = longestIdle(this.#producers, evicted);
+      if (nowMs - oldest.lastUsedMs < PRODUCER_IDLE_MS) return null;
+      evicted.add(oldest.producerId);
+      missing -= producerPlaces([oldest.producerId]);
     }
-    return leaving;
+    return evicted;
   }
 }
 
-function idlestBeside(
+function longestIdle(
   producers: ReadonlyMap<string, ProducerState>,
-  leaving: ReadonlySet<string>,
+  evicted: ReadonlySet<string>,
 ): { readonly producerId: string; readonly lastUsedMs: number } {
-  let idlest = { producerId: "", lastUsedMs: Number.POSITIVE_INFINITY };
+  let oldest = { producerId: "", lastUsedMs: Number.POSITIVE_INFINITY };
   for (const [producerId, { lastUsedMs }] of producers) {
-    if (lastUsedMs < idlest.lastUsedMs && !leaving.has(producerId)) idlest = { producerId, lastUsedMs };
+    if (lastUsedMs < oldest.lastUsedMs && !evicted.has(producerId)) oldest = { producerId, lastUsedMs };
   }
-  return idlest;
+  return oldest;
 }
 
-/** What producers of these ids take of `PRODUCERS_MAX`: a long id counts as several. */
+/** Counts the slots that these producers use, out of `PRODUCERS_MAX`. A long id uses several. */
 export function producerPlaces(producerIds: Iterable<string>): number {
-  let places = 0;
-  for (const id of producerIds) places += Math.max(1, Math.ceil(Buffer.byteLength(id) / PRODUCER_PLACE_BYTES));
-  return places;
+  let slots = 0;
+  for (const id of producerIds) slots += Math.max(1, Math.ceil(Buffer.byteLength(id) / PRODUCER_PLACE_BYTES));
+  return slots;
 }
 
-function broken(streamId: number, fact: string): PicoError {
-  return new PicoError("corrupt", `WAL entries of stream ${streamId} do not follow each other: ${fact}`, {
+function notConsecutive(streamId: number, problem: string): PicoError {
+  return new PicoError("corrupt", `WAL entries of stream ${streamId} are not consecutive: ${problem}`, {
     where: `WAL entries of stream ${streamId}`,
     streamId,
   });

@@ -11,7 +11,7 @@
  *     varint  count of producers; each:
  *             text producer id, u64 epoch, u64 last sequence, varint last used, ms since 1970
  *
- * A version that this program does not know is `incompatible`; any other surprise is `corrupt`.
+ * An unknown version throws `incompatible`; any other invalid content throws `corrupt`.
  */
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -26,7 +26,7 @@ const FLAGS_ALL = FLAG_CLOSED | FLAG_STREAM_SEQ | FLAG_CLOSED_BY;
 
 const NO_PRODUCERS: ReadonlyMap<string, ProducerState> = new Map();
 
-/** Of a stream before its first entry; a fork's begins at its fork offset. */
+/** The state of a stream before its first entry. A fork's state starts at its fork offset. */
 export function emptyTailState(nextOffset = 0): TailState {
   return {
     changeNumber: 0,
@@ -57,7 +57,7 @@ export function encodeTailState(out: ByteWriter, state: TailState): void {
   }
 }
 
-/** Reads one tail state and leaves the reader behind it. */
+/** Reads one tail state and advances the reader past it. */
 export function decodeTailState(reader: ByteReader): TailState {
   const version = reader.u8();
   if (version !== TAIL_STATE_VERSION) {
@@ -85,7 +85,7 @@ export function decodeProducerStamp(reader: ByteReader): ProducerStamp {
   return { producerId: reader.text(), producerEpoch: reader.bigU64(), seq: reader.bigU64() };
 }
 
-/** The count is not trusted: each producer takes bytes, so that the end of the bytes ends the loop. */
+/** The count is untrusted, but each producer consumes bytes, so the loop ends when the input does. */
 function decodeProducers(reader: ByteReader): ReadonlyMap<string, ProducerState> {
   const count = reader.varint();
   if (count === 0) return NO_PRODUCERS;

@@ -1,14 +1,14 @@
 /**
- * What a stream's owner must know to take the next append, as of one change. It travels in the first
- * WAL entry of the stream behind each upload cut, and in every data object that holds the stream, so
- * that it can always be rebuilt: of two tail states the one with the higher change number is the newer.
+ * The state that a stream's owner needs to accept the next append. It is stored in the stream's first WAL entry after each
+ * upload cut and in every data object that holds the stream, so it can always be rebuilt. Of two tail states, the one with
+ * the higher change number is newer.
  */
 
 /** The last accepted append of a producer. Numbers are u64 on the wire, hence bigint. */
 export interface ProducerState {
   readonly producerEpoch: bigint;
   readonly lastSeq: bigint;
-  /** Server time of the last accepted append: decides who gives its place up (`PRODUCERS_MAX`). */
+  /** Server time of the last accepted append. Decides which producer is evicted at `PRODUCERS_MAX`. */
   readonly lastUsedMs: number;
 }
 
@@ -20,17 +20,17 @@ export interface ProducerStamp {
 }
 
 export interface TailState {
-  /** Entries of this stream so far; each entry raises it by one, close-only and producer-only ones too. */
+  /** Number of entries in the stream so far, including those that only close it or update a producer. */
   readonly changeNumber: number;
-  /** Where the next record lands. */
+  /** Offset of the next record. */
   readonly nextOffset: number;
-  /** Of the last record; 0 before the first. */
+  /** Timestamp of the last record, or 0 if there is none. */
   readonly lastTimestampMs: number;
-  /** Last accepted `Stream-Seq` (Durable Streams 5.2). */
+  /** Last accepted `Stream-Seq` (Durable Streams protocol, section 5.2). */
   readonly streamSeq: string | null;
   readonly isClosed: boolean;
-  /** The producer append that closed the stream; null where none did. */
+  /** The producer append that closed the stream, or null if there is none. */
   readonly closedBy: ProducerStamp | null;
-  /** By producer id. Immutable: replaced, never changed. */
+  /** Keyed by producer id. The map is replaced, never mutated. */
   readonly producers: ReadonlyMap<string, ProducerState>;
 }

@@ -13,10 +13,10 @@ import { type EntryRecords, encodeWalEntry, type WalEntryHead } from "./entry.ts
 /** The headers of an entry and its batch, without base, producer and `Stream-Seq`, rounded up. */
 const ENTRY_HEADER_BYTES = 80;
 
-/** One append, as the session decided it. */
+/** One append that the stream's session has accepted. */
 export interface StreamAppend {
   readonly records: NewRecords;
-  /** Of the records; not below the stream's last. */
+  /** Timestamp of the records. Never below the stream's last timestamp. */
   readonly timestampMs: number;
   readonly producer: ProducerStamp | null;
   readonly streamSeq: string | null;
@@ -28,7 +28,7 @@ export interface EncodedEntry {
   readonly head: WalEntryHead & { readonly baseOffset: number };
   readonly start: number;
   readonly end: number;
-  /** Null without records. */
+  /** Null if the entry has no records. */
   readonly batchStart: number | null;
 }
 

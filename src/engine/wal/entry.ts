@@ -7,14 +7,14 @@
  *     u8      flags: 1 = base, 2 = producer, 4 = Stream-Seq, 8 = closes the stream, 16 = records
  *     varint  stream id
  *     varint  change number: the stream's entries count up by one
- *     varint  next offset, behind this entry's records
+ *     varint  next offset, after this entry's records
  *     varint  timestamp, ms since 1970
  *             base, if flag 1: the stream's whole tail state before this entry (`tail-state-format.ts`)
  *             producer, if flag 2: text id, u64 epoch, u64 sequence
  *             text Stream-Seq, if flag 4
  *             a record batch to the end of the entry, if flag 16 (`record-batch-view.ts`)
  *
- * The first entry of a stream behind each upload cut has a base, so that a replay needs no lookup.
+ * A stream's first entry after each upload cut has a base, so that a replay needs no lookup.
  * The segment around the body carries version and checksum.
  */
 import { assert } from "../../lib/assert.ts";
@@ -38,30 +38,30 @@ const LENGTH_BYTES = 4;
 /** Length and flags. */
 const ENTRY_PREFIX_BYTES = LENGTH_BYTES + 1;
 
-/** What an entry says beside its records. */
+/** The fields of an entry other than its records. */
 export interface WalEntryHead {
   readonly streamId: number;
-  /** That of the tail state before it, plus one. */
+  /** The previous change number plus one. */
   readonly changeNumber: number;
-  /** First offset behind its records; the unchanged tail where it has none. */
+  /** First offset after the entry's records; the unchanged tail if it has none. */
   readonly nextOffset: number;
-  /** Of its records, and of the producer's last use, ms since 1970. */
+  /** Timestamp of the records and of the producer's last use, in Unix ms. */
   readonly timestampMs: number;
-  /** Tail state before this entry; null where an earlier entry behind the same upload cut has one. */
+  /** Tail state before this entry. Null if an earlier entry since the same upload cut carries one. */
   readonly base: TailState | null;
   readonly producer: ProducerStamp | null;
   readonly streamSeq: string | null;
   readonly closes: boolean;
 }
 
-/** An entry as read back. Its batch shares memory with the segment's body. */
+/** A decoded entry. Its batch shares memory with the segment's body. */
 export interface WalEntry extends WalEntryHead {
-  /** Its place `[start, end)` in the body. */
+  /** The entry's byte range `[start, end)` in the body. */
   readonly start: number;
   readonly end: number;
-  /** First offset of its records; the next offset where it has none. */
+  /** Offset of the first record; equal to `nextOffset` if there are no records. */
   readonly baseOffset: number;
-  /** Null where it has no records; `batch.start` is the place in the body. */
+  /** Null if there are no records. `batch.start` is a position in the body. */
   readonly batch: RecordBatchView | null;
 }
 
@@ -99,8 +99,8 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
 }
 
 /**
- * The entries in `body`, in order. `what` names the segment in errors. Throws `corrupt` where the bytes
- * are not whole entries, `incompatible` where a tail state is of another version.
+ * Decodes the entries in `body`, in order. `what` names the segment in errors. Throws `corrupt` for malformed or partial
+ * entries, and `incompatible` for a tail state of an unknown version.
  */
 export function* decodeWalEntries(body: Uint8Array, what: string): Generator<WalEntry> {
   for (let at = 0; at < body.length; ) {
@@ -110,12 +110,12 @@ export function* decodeWalEntries(body: Uint8Array, what: string): Generator<Wal
   }
 }
 
-/** Whether the entry that begins at `start` carries a tail state; nothing else of it is looked at. */
+/** Whether the entry at `start` carries a tail state. Reads only its flags. */
 export function hasBase(body: Uint8Array, start: number): boolean {
   return ((body[start + LENGTH_BYTES] ?? 0) & FLAG_BASE) !== 0;
 }
 
-/** How many entries `body` has, by their lengths alone; up to one that cannot be right. */
+/** Counts the entries in `body` from their length fields alone. Stops at an impossible length. */
 export function countWalEntries(body: Uint8Array): number {
   let count = 0;
   for (let at = 0; at < body.length; count++) {
@@ -126,9 +126,9 @@ export function countWalEntries(body: Uint8Array): number {
   return count;
 }
 
-/** The entry that begins at `start` in `body`. */
+/** Decodes the entry that begins at `start` in `body`. */
 export function decodeWalEntry(body: Uint8Array, start: number, what: string): WalEntry {
-  if (body.length - start < ENTRY_PREFIX_BYTES) throw corrupt(what, start, "it is cut short");
+  if (body.length - start < ENTRY_PREFIX_BYTES) throw corrupt(what, start, "it is truncated");
   const byteLength = readU32(body, start);
   if (byteLength < ENTRY_PREFIX_BYTES || byteLength > body.length - start) {
     throw corrupt(what, start, `its length is ${byteLength}`);
@@ -145,7 +145,7 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
   const producer = (flags & FLAG_PRODUCER) !== 0 ? decodeProducerStamp(reader) : null;
   const streamSeq = (flags & FLAG_STREAM_SEQ) !== 0 ? reader.text() : null;
   const batch = (flags & FLAG_RECORDS) !== 0 ? new RecordBatchView(body, reader.at) : null;
-  if ((batch?.end ?? reader.at) !== end) throw corrupt(what, start, "its parts do not fill it");
+  if ((batch?.end ?? reader.at) !== end) throw corrupt(what, start, "its fields do not add up to its length");
   if (batch !== null && batch.endOffset !== nextOffset) throw corrupt(what, start, "its records do not end at its next offset");
   return {
     streamId,
@@ -163,6 +163,6 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
   };
 }
 
-function corrupt(what: string, start: number, fact: string): PicoError {
-  return new PicoError("corrupt", `${what}: entry at byte ${start}: ${fact}`, { where: what, position: start });
+function corrupt(what: string, start: number, problem: string): PicoError {
+  return new PicoError("corrupt", `${what}: entry at byte ${start}: ${problem}`, { where: what, position: start });
 }

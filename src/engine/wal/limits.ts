@@ -1,9 +1,9 @@
 /** Limits and defaults of `engine/wal/`. */
 
-/** Pace of the retries of a segment that the store refuses; their number has no bound. */
+/** Backoff between retries of a failed segment write. The number of retries is unlimited. */
 export const WAL_RETRY_MS_MIN = 20;
 export const WAL_RETRY_MS_MAX = 1000;
-/** A segment that reads back damaged this often is damaged. */
+/** A segment counts as corrupt after this many reads fail validation. */
 export const WAL_BAD_READS_MAX = 3;
-/** A WAL that has not answered for this long is stalled, and appends that wait for it this long are answered, with their outcome open. */
+/** The WAL counts as stalled after this long without a response. Appends that wait this long fail with an unknown outcome. */
 export const STALL_ANSWER_MS = 10_000;

@@ -1,6 +1,7 @@
 /**
- * The WAL segment that takes entries, and the memory that it is written in. One slab serves segment after segment: when a segment
- * is sealed it gets an array of its own size, except that one which fills a grown slab keeps it.
+ * The WAL segment that currently accepts entries, and its buffer. One slab is reused for successive segments. Sealing
+ * copies the bytes into an exactly sized array, unless the segment nearly fills a slab that has grown, in which case it
+ * keeps the slab.
  */
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
@@ -8,7 +9,7 @@ import { KIB } from "../../lib/limits.ts";
 import { type WalPosition, WalSegment } from "./segment.ts";
 import { reserveSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
 
-/** Buffer that small segments are collected in; a segment keeps only what it needs. */
+/** Size of the reusable buffer in which small segments are built. */
 export const WAL_SLAB_BYTES = 64 * KIB;
 
 export class OpenSegment {
@@ -20,7 +21,7 @@ export class OpenSegment {
     return this.#entryCount;
   }
 
-  /** Bytes so far, the header's included; 0 while none is open. */
+  /** Current size including the header, or 0 if no segment is open. */
   get length(): number {
     return this.#segment?.length ?? 0;
   }
@@ -38,7 +39,7 @@ export class OpenSegment {
     this.#segment = WalSegment.open(number, this.#slab);
   }
 
-  /** Adds what `encode` writes as one entry, whatever its size. An error of `encode` leaves no trace. */
+  /** Adds the bytes that `encode` writes as one entry of any size. If `encode` throws, the segment is unchanged. */
   add(encode: (out: ByteWriter) => void): WalPosition {
     const segment = this.#segment;
     const out = this.#slab;
@@ -54,7 +55,7 @@ export class OpenSegment {
     return { segment, start, end: out.length };
   }
 
-  /** Takes the entry added last out again, and returns its bytes. */
+  /** Removes the most recently added entry and returns its bytes. */
   takeBack({ start, end }: WalPosition): Uint8Array {
     const out = this.#slab;
     assert(out !== null && out.length === end, "only the last entry is taken back");
@@ -64,7 +65,7 @@ export class OpenSegment {
     return entry;
   }
 
-  /** Fixes the bytes. None is open behind that. */
+  /** Seals the segment. Afterwards no segment is open. */
   seal(): { readonly segment: WalSegment; readonly entryCount: number } {
     const segment = this.#segment;
     const slab = this.#slab;
@@ -78,7 +79,7 @@ export class OpenSegment {
     return { segment, entryCount };
   }
 
-  /** What is open will never be durable. */
+  /** Marks the open segment as failed: it will never be durable. */
   fail(): void {
     if (this.#segment !== null) this.#segment.state = "failed";
   }

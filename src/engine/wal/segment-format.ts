@@ -3,7 +3,7 @@
  *
  * ```
  *  byte  size  field
- *     0     8  checksum64 of everything behind it: bytes [8, end)
+ *     0     8  checksum64 of the rest: bytes [8, end)
  *     8     4  magic "PICW"
  *    12     2  version, 1
  *    14     1  kind: 1 segment, 2 tombstone
@@ -12,17 +12,17 @@
  *    20     4  body length in bytes
  *    24     8  node epoch
  *    32     8  number, from 1
- *    40     8  trim point: highest number already trimmable when this was written; 0 where none
+ *    40     8  trim point: highest number already trimmable when this was written; 0 if none
  *    48     8  durable number: highest number known durable, with all below it, at that time
  *    56     …  body
  * ```
  *
- * The body of a segment is opaque here: its entries, one behind the other; empty for a proof that the
- * writer is not fenced. The body of a tombstone names the registration that wrote it (node id, node
- * epoch): 12 bytes, a size that no run of entries has, so a stored size alone says what is surely none.
+ * The body of a segment is a sequence of entries, opaque to this file. It is empty in a segment written only to verify
+ * that the writer is not fenced. The body of a tombstone is the 12-byte node id and epoch of the registration that wrote
+ * it. No sequence of entries has that size, so the stored size alone can rule out a tombstone.
  *
- * The checksum stands first and is checked before anything else is believed, the version included: a
- * flipped bit is always `corrupt`, and `incompatible` is always the word of an intact, newer writer.
+ * The checksum comes first and is verified before any other field is trusted, including the version. A flipped bit
+ * therefore always throws `corrupt`, and `incompatible` always means an intact segment from a newer release.
  */
 import { ByteReader, type ByteWriter } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
@@ -32,7 +32,7 @@ import { SEGMENT_BYTES_MAX } from "../../lib/limits.ts";
 
 export const SEGMENT_HEADER_BYTES = 56;
 const TOMBSTONE_BODY_BYTES = 12;
-/** Every tombstone is exactly this long; a stored object of another size is none. */
+/** The exact size of every tombstone. */
 export const TOMBSTONE_BYTES = SEGMENT_HEADER_BYTES + TOMBSTONE_BODY_BYTES;
 
 const MAGIC = 0x50494357;
@@ -42,26 +42,26 @@ const KIND_SEGMENT = 1;
 const KIND_TOMBSTONE = 2;
 const CHECKED_FROM = 8;
 
-/** What a header says besides its kind and length. */
+/** The header fields other than kind and length. */
 export interface SegmentMarks {
   readonly registration: RegistrationName;
   readonly number: number;
-  /** Highest number already trimmable; 0 where none. */
+  /** Highest segment number that can be trimmed, or 0 if none. */
   readonly trimPoint: number;
-  /** Highest number known durable with all below it; 0 where none. */
+  /** Highest number up to which all segments are known to be durable, or 0 if none. */
   readonly durableNumber: number;
 }
 
 export interface DecodedSegment extends SegmentMarks {
-  /** Of the stored bytes; equal checksums mean the same segment. */
+  /** Checksum of the stored bytes. Equal checksums identify the same segment. */
   readonly checksum: bigint;
   /** A view of the entries; empty for a tombstone. */
   readonly body: Uint8Array;
-  /** Who ended the log here; null for a segment. */
+  /** The registration that wrote this tombstone. Null for an ordinary segment. */
   readonly tombstoneBy: RegistrationName | null;
 }
 
-/** Leaves room for the header at the start of an empty writer; the body goes behind it. */
+/** Reserves space for the header at the start of an empty writer. The body follows it. */
 export function reserveSegmentHeader(out: ByteWriter): void {
   out.reserve(SEGMENT_HEADER_BYTES);
   out.length += SEGMENT_HEADER_BYTES;
@@ -72,7 +72,7 @@ export function encodeSegmentHeader(bytes: Uint8Array, marks: SegmentMarks): voi
   writeHeader(bytes, KIND_SEGMENT, marks);
 }
 
-/** The whole tombstone that `takenBy` puts at `marks.number`. */
+/** Encodes the tombstone that `takenBy` writes at `marks.number`. */
 export function encodeTombstone(marks: SegmentMarks, takenBy: RegistrationName): Uint8Array {
   const bytes = new Uint8Array(TOMBSTONE_BYTES);
   const view = new DataView(bytes.buffer);
@@ -82,61 +82,62 @@ export function encodeTombstone(marks: SegmentMarks, takenBy: RegistrationName):
   return bytes;
 }
 
-/** For bytes of our own making: whether they are a tombstone. Checks nothing else. */
+/** Whether the bytes are a tombstone. Does not validate them, so use it only on bytes that this process encoded. */
 export function isTombstone(bytes: Uint8Array): boolean {
   return bytes.length === TOMBSTONE_BYTES && bytes[KIND_AT] === KIND_TOMBSTONE;
 }
 
 /**
- * Checks and opens what a store holds under a number. Throws `corrupt` where a byte is wrong or the
- * segment belongs elsewhere, `incompatible` where a newer program wrote it.
+ * Validates and decodes a stored segment. Throws `corrupt` if it fails validation or belongs to another registration or
+ * number, and `incompatible` if a newer release wrote it.
  */
 export function decodeSegment(bytes: Uint8Array, registration: RegistrationName, number: number): DecodedSegment {
   const where = describeSegment(registration, number);
-  if (bytes.length < SEGMENT_HEADER_BYTES) throw damaged(where, number, `${bytes.length} bytes are no header`);
+  if (bytes.length < SEGMENT_HEADER_BYTES) throw corrupt(where, number, `${bytes.length} bytes are too few for a header`);
   const reader = new ByteReader(bytes, 0, bytes.length, where);
   const checksum = reader.bigU64();
-  if (checksum !== checksum64(bytes.subarray(CHECKED_FROM))) throw damaged(where, number, "the checksum does not match");
-  if (reader.u32() !== MAGIC) throw damaged(where, number, "not a WAL segment");
+  if (checksum !== checksum64(bytes.subarray(CHECKED_FROM))) throw corrupt(where, number, "the checksum does not match");
+  if (reader.u32() !== MAGIC) throw corrupt(where, number, "not a WAL segment");
   const version = reader.u16();
   if (version !== VERSION) {
-    throw new PicoError("incompatible", `${where} has format version ${version}, this program reads ${VERSION}; use a newer one`, {
+    throw new PicoError("incompatible", `${where} has format version ${version}, this program reads ${VERSION}; upgrade PicoMQ`, {
       where,
     });
   }
   const kind = reader.u8();
-  if (reader.u8() !== 0) throw damaged(where, number, "the reserved byte is set");
+  if (reader.u8() !== 0) throw corrupt(where, number, "the reserved byte is set");
   const nodeId = reader.i32();
   const bodyBytes = reader.u32();
   const owner: RegistrationName = { nodeId, nodeEpoch: reader.u64() };
   const storedNumber = reader.u64();
   const trimPoint = reader.u64();
   const durableNumber = reader.u64();
-  if (bodyBytes !== reader.remaining) throw damaged(where, number, `the body has ${reader.remaining} bytes instead of ${bodyBytes}`);
+  if (bodyBytes !== reader.remaining) throw corrupt(where, number, `the body has ${reader.remaining} bytes instead of ${bodyBytes}`);
   if (!sameRegistration(owner, registration) || storedNumber !== number) {
-    throw damaged(where, number, `it is ${describeSegment(owner, storedNumber)}`);
+    throw corrupt(where, number, `it is ${describeSegment(owner, storedNumber)}`);
   }
-  if (trimPoint >= number || durableNumber >= number) throw damaged(where, number, "its marks are not below its number");
+  if (trimPoint >= number || durableNumber >= number)
+    throw corrupt(where, number, "its trim point or durable number is not below its own number");
   const marks = { registration: owner, number, trimPoint, durableNumber, checksum };
   if (kind === KIND_SEGMENT) return { ...marks, body: reader.bytes(bodyBytes), tombstoneBy: null };
-  if (kind !== KIND_TOMBSTONE) throw damaged(where, number, `unknown kind ${kind}`);
+  if (kind !== KIND_TOMBSTONE) throw corrupt(where, number, `unknown kind ${kind}`);
   const tombstoneBy = { nodeId: reader.i32(), nodeEpoch: reader.u64() };
   reader.expectEnd();
   return { ...marks, body: bytes.subarray(bytes.length), tombstoneBy };
 }
 
-/** For messages: `WAL segment 7 of 1@1760000000000`. */
+/** Names a segment in messages: `WAL segment 7 of 1@1760000000000`. */
 export function describeSegment(registration: RegistrationName, number: number): string {
   return `WAL segment ${number} of ${formatRegistration(registration)}`;
 }
 
-function damaged(where: string, number: number, what: string): PicoError {
-  return new PicoError("corrupt", `${where} is damaged: ${what}`, { where, number });
+function corrupt(where: string, number: number, what: string): PicoError {
+  return new PicoError("corrupt", `${where} is corrupt: ${what}`, { where, number });
 }
 
 function writeHeader(bytes: Uint8Array, kind: number, marks: SegmentMarks): void {
   if (bytes.length > SEGMENT_BYTES_MAX) {
-    throw new PicoError("payload_too_large", `a WAL segment of ${bytes.length} bytes, the limit is ${SEGMENT_BYTES_MAX}`, {
+    throw new PicoError("payload_too_large", `a WAL segment of ${bytes.length} bytes exceeds the limit of ${SEGMENT_BYTES_MAX} bytes`, {
       limit: SEGMENT_BYTES_MAX,
       size: bytes.length,
     });

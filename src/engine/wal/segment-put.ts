@@ -1,9 +1,9 @@
 /**
- * Offering one segment to a WAL store until it is known whose segment the number holds.
+ * Writes one segment to a WAL store, retrying until it is known whose bytes hold the segment number.
  *
- * Its number of attempts has no bound, their pace has: the bytes were fixed by the first attempt, so nothing
- * else can be done with the number. An answer that was lost needs no step of its own: the next create says
- * `exists`, and reading back tells whose bytes those are. Absent is not settled, and damaged is not foreign.
+ * Retries back off but are unlimited: the first attempt fixes the bytes, so the number cannot be used for anything else. A
+ * lost response needs no special handling, because the next create returns `exists` and a read shows whose bytes are
+ * stored. A read that finds nothing decides nothing, and corrupt bytes are never attributed to another writer.
  */
 import { backOffMs } from "../../lib/async/backoff.ts";
 import { equalBytes } from "../../lib/bytes.ts";
@@ -15,41 +15,41 @@ import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "./limits.
 import { decodeSegment, describeSegment } from "./segment-format.ts";
 import type { WalStore } from "./wal-store.ts";
 
-export interface SettlementOptions {
+export interface SegmentPutOptions {
   readonly store: WalStore;
   readonly registration: RegistrationName;
   readonly clock: Clock;
   readonly random: Random;
-  /** Ends the attempts. */
+  /** Aborts the retries. */
   readonly signal: AbortSignal;
-  /** Called before each attempt but the first, with what was wrong with the one before. */
+  /** Called before each retry with the previous attempt's error. */
   readonly onRetry: (error: PicoError) => void;
-  /** Resolves when the segment may be offered again, and with the signal. */
+  /** Resolves once the segment may be retried, or when `signal` aborts. */
   readonly whenNext: Promise<void>;
 }
 
-/** Null: a segment, which does not say who wrote it. */
-interface Foreign {
-  readonly foreignBy: RegistrationName | null;
+/** Another writer holds the segment number. `takenBy` is null for an ordinary segment, which does not name its writer. */
+interface Conflict {
+  readonly takenBy: RegistrationName | null;
 }
 
 /**
- * `ours`: the segment is durable. `Foreign`: someone else's, or a tombstone, holds the number. `stopped`: the
- * signal came first. Throws `corrupt` where the number holds damaged bytes, and whatever the store throws that
- * no retry mends: `durability` above all.
+ * Returns `ours` once the segment is durable, a `Conflict` if another writer's segment or tombstone holds the number, and
+ * `stopped` if the signal aborts first. Throws `corrupt` if the stored bytes are corrupt, and rethrows store errors that
+ * are not retryable, such as `durability`.
  */
-export async function settleSegment(options: SettlementOptions, number: number, bytes: Uint8Array): Promise<"ours" | Foreign | "stopped"> {
+export async function settleSegment(options: SegmentPutOptions, number: number, bytes: Uint8Array): Promise<"ours" | Conflict | "stopped"> {
   const { store, registration, clock, random, signal, whenNext } = options;
   let badReads = 0;
   for (let attempt = 1; !signal.aborted; attempt++) {
     let failure: PicoError;
     try {
       if ((await store.create(registration, number, bytes)) === "created") return "ours";
-      const found = judge(await store.read(registration, number), options, number, bytes);
+      const found = classifyStored(await store.read(registration, number), options, number, bytes);
       if (found === "ours" || typeof found === "object") return found;
-      if (found === "damaged" && ++badReads >= WAL_BAD_READS_MAX) {
+      if (found === "corrupt" && ++badReads >= WAL_BAD_READS_MAX) {
         const where = describeSegment(registration, number);
-        throw new PicoError("corrupt", `${where} reads back damaged after it was written`, { where, number });
+        throw new PicoError("corrupt", `${where} reads back corrupt after it was written`, { where, number });
       }
       failure = new PicoError("unknown_outcome", `${describeSegment(registration, number)} exists and reads back ${found}`, { number });
     } catch (error) {
@@ -63,18 +63,18 @@ export async function settleSegment(options: SettlementOptions, number: number, 
   return "stopped";
 }
 
-function judge(
+function classifyStored(
   stored: Uint8Array | null,
-  { registration }: SettlementOptions,
+  { registration }: SegmentPutOptions,
   number: number,
   bytes: Uint8Array,
-): "ours" | Foreign | "absent" | "damaged" {
+): "ours" | Conflict | "absent" | "corrupt" {
   if (stored === null) return "absent";
   if (equalBytes(stored, bytes)) return "ours";
   try {
-    return { foreignBy: decodeSegment(stored, registration, number).tombstoneBy };
+    return { takenBy: decodeSegment(stored, registration, number).tombstoneBy };
   } catch (error) {
-    if (isPicoError(error, "corrupt")) return "damaged";
+    if (isPicoError(error, "corrupt")) return "corrupt";
     throw error;
   }
 }

@@ -1,13 +1,11 @@
-/**
- * A segment in memory, from its first entry on, and where an entry lies in one. Its stored format: `segment-format.ts`.
- */
+/** A WAL segment in memory, and the position of an entry in it. See `segment-format.ts` for the stored format. */
 import { assert } from "../../lib/assert.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
 
-/** `open` takes entries, `sealed` waits for the store, `durable` is acknowledged, `failed` never will be. */
+/** `open` accepts entries, `sealed` waits for the store, `durable` is acknowledged, and `failed` never will be. */
 export type WalSegmentState = "open" | "sealed" | "durable" | "failed";
 
-/** A segment in memory. Whoever refers to its bytes keeps the segment: its buffer moves while it is open. */
+/** A segment in memory. Keep a reference to the segment, not to its bytes: the buffer can be reallocated while it is open. */
 export class WalSegment {
   state: WalSegmentState;
   #bytes: Uint8Array;
@@ -28,22 +26,22 @@ export class WalSegment {
     return new WalSegment(number, out, out.buffer, "open");
   }
 
-  /** A segment that was read back, header included. */
+  /** Wraps a segment read from the store, including its header. */
   static stored(number: number, bytes: Uint8Array): WalSegment {
     return new WalSegment(number, null, bytes, "durable");
   }
 
-  /** Header and body. While the segment is open what lies behind `length` has no meaning. */
+  /** Header and body. While the segment is open, bytes past `length` are undefined. */
   get bytes(): Uint8Array {
     return this.#out === null ? this.#bytes : this.#out.buffer;
   }
 
-  /** Bytes so far, the header's included. */
+  /** Current size, including the header. */
   get length(): number {
     return this.#out === null ? this.#bytes.length : this.#out.length;
   }
 
-  /** Fixes the bytes. `bytes` holds what was written so far, exactly. */
+  /** Makes the segment immutable. `bytes` must be exactly what was written so far. */
   seal(bytes: Uint8Array): void {
     assert(this.state === "open", "only an open segment is sealed");
     this.#out = null;
@@ -52,7 +50,7 @@ export class WalSegment {
   }
 }
 
-/** Where an entry lies: bytes `[start, end)` of `segment.bytes`. */
+/** The position of an entry: bytes `[start, end)` of `segment.bytes`. */
 export interface WalPosition {
   readonly segment: WalSegment;
   readonly start: number;

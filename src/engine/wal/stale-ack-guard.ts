@@ -1,51 +1,52 @@
 /**
- * Whether the store's confirmation of a segment still counts. It may come so late that another node may have fenced this
- * registration since (the process stood still): then it is held until a segment that was sent behind the doubt is confirmed. That
- * one's number was free, so no tombstone lay below it. A slow store alone must not stop appends: a heartbeat that was taken
- * lately is enough, too.
+ * Decides whether the store's confirmation of a segment is recent enough to acknowledge.
+ *
+ * A confirmation can arrive so late, for example after a process pause, that another node may have fenced this
+ * registration. The acks are then held until a segment sent after that moment is confirmed: its number was free, so no
+ * tombstone precedes it. A slow store alone must not stop appends, so a recently accepted heartbeat is also sufficient.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { ageMs, type SentAt } from "../../lib/clock-reading.ts";
 import { FENCE_DOUBT_MARGIN_MS } from "../../lib/limits.ts";
 
-export interface FenceDoubtOptions {
+export interface StaleAckGuardOptions {
   readonly clock: Clock;
-  /** Others fence this registration no sooner than this from its last heartbeat. @default Infinity: nobody else can */
+  /** Minimum time from the last heartbeat until another node can fence this registration. @default Infinity (no other node can) */
   readonly fenceableMs?: number;
-  /** When the last heartbeat that was taken had been sent; null before the first. @default none ever */
+  /** Returns the send time of the last accepted heartbeat, or null before the first. @default no heartbeats */
   readonly lastHeartbeat?: () => SentAt | null;
 }
 
-export class FenceDoubt {
-  readonly #options: FenceDoubtOptions;
-  /** Monotonic time at which an answer was found to be too late; null while there is nothing to prove. */
-  #sinceMs: number | null = null;
+export class StaleAckGuard {
+  readonly #options: StaleAckGuardOptions;
+  /** Monotonic time at which a confirmation was found to be stale. Null while no acks are held. */
+  #heldSinceMs: number | null = null;
 
-  constructor(options: FenceDoubtOptions) {
+  constructor(options: StaleAckGuardOptions) {
     this.#options = options;
   }
 
-  /** Whether a segment that was sent then and is confirmed shows that nobody had fenced this registration lately; no doubt is left then. */
-  isEndedBy(sentAt: SentAt): boolean {
-    if (!this.#isProof(sentAt)) return false;
-    this.#sinceMs = null;
+  /** Whether confirmation of a segment sent at `sentAt` shows that this registration was recently unfenced. If so, ends the hold. */
+  tryRelease(sentAt: SentAt): boolean {
+    if (!this.#isFresh(sentAt)) return false;
+    this.#heldSinceMs = null;
     return true;
   }
 
-  /** False: there is one already. */
-  begin(): boolean {
-    if (this.#sinceMs !== null) return false;
-    this.#sinceMs = this.#options.clock.monotonicMs();
+  /** Starts holding acks. Returns false if they are already held. */
+  hold(): boolean {
+    if (this.#heldSinceMs !== null) return false;
+    this.#heldSinceMs = this.#options.clock.monotonicMs();
     return true;
   }
 
-  #isProof(sentAt: SentAt): boolean {
+  #isFresh(sentAt: SentAt): boolean {
     const { clock, fenceableMs = Number.POSITIVE_INFINITY, lastHeartbeat } = this.#options;
-    // However long it took.
-    if (this.#sinceMs !== null && sentAt.monotonicMs >= this.#sinceMs) return true;
-    const doubtfulMs = fenceableMs - FENCE_DOUBT_MARGIN_MS;
-    if (ageMs(sentAt, clock) < doubtfulMs) return true;
+    // A segment sent after the hold began counts however long it took.
+    if (this.#heldSinceMs !== null && sentAt.monotonicMs >= this.#heldSinceMs) return true;
+    const staleAfterMs = fenceableMs - FENCE_DOUBT_MARGIN_MS;
+    if (ageMs(sentAt, clock) < staleAfterMs) return true;
     const heartbeat = lastHeartbeat?.() ?? null;
-    return heartbeat !== null && ageMs(heartbeat, clock) < doubtfulMs;
+    return heartbeat !== null && ageMs(heartbeat, clock) < staleAfterMs;
   }
 }

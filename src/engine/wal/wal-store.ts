@@ -1,76 +1,73 @@
 /**
- * The WAL store seam: numbered, immutable segments of a registration. Implementations: local disk,
- * object store, Postgres table. One contract suite in `test/engine` runs against each.
+ * The interface of a WAL store, which holds each registration's numbered, immutable segments. There are implementations
+ * for local disk, an object store and a Postgres table; `test/engine/wal/stores/wal-store-contract.ts` tests all three.
  *
  * Contract:
- * - Numbers of a registration start at 1 and have no gaps as written; a number is created once,
- *   whatever its bytes (`exists` tells the loser), and its bytes never change.
- * - `create` resolves only when the bytes would survive a power cut. Several creates may be under way;
- *   they may end in any order. `unknown_outcome` means that the number may or may not be taken: settle
- *   it by reading back. `storage_failed` and `storage_full` mean that it is not taken.
- * - A local store whose sync failed is dead for good: that create and all later ones reject with
- *   `durability` (FAULTS W2).
- * - Tombstones are stored like segments, and `trim` never removes one.
+ * - A registration's numbers start at 1 and are written without gaps. A number is created only once, whatever the bytes
+ *   (the loser gets `exists`), and its bytes never change.
+ * - `create` resolves only once the bytes would survive a power cut. Concurrent creates may finish in any order. After
+ *   `unknown_outcome` the number may or may not be taken; read it back to find out. After `storage_failed` or
+ *   `storage_full` it is not taken.
+ * - A local store stops permanently if a sync fails: that create and all later ones reject with `durability`.
+ * - Tombstones are stored like segments, and `trim` never deletes one.
  */
 
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
 
 /**
- * Given to a trim once the registration is ended, and its tombstone stands unless it ended itself: segments above the
- * end are void, and on local disk one of them would keep its whole file. Of the life that writes, nothing is written behind it.
+ * The `upTo` that trims a whole WAL. Use it once the registration has ended, when it has a tombstone unless it ended
+ * itself. Segments above the end are void, and on local disk each would keep its whole file alive. If the WAL is this
+ * process's own, nothing may be written afterwards.
  */
 export const ALL_NUMBERS = Number.MAX_SAFE_INTEGER;
 
-/** Reason of a trim for what it was not allowed to delete. */
-export const HELD_BACK = "removal is held back";
+/** The reason that `trim` reports for segments that `mayDelete` did not let it delete. */
+export const HELD_BACK = "deletion is on hold";
 
 export interface WalStore {
-  /** For messages: where the WAL is. */
+  /** The WAL's location, for messages. */
   readonly description: string;
   /** Stored in the registration. `local` WALs are replayed only by a holder of the directory's lock. */
   readonly kind: "local" | "object" | "postgres";
-  /** Where its segments are objects, below `<cluster>/wal/`: the store that holds them. */
+  /** The object store, if segments are stored as objects under `<cluster>/wal/`. */
   readonly objects?: ObjectStore;
-  /** Creates that may be under way at once. */
+  /** Maximum number of concurrent creates. */
   readonly inFlightMax: number;
 
   /**
-   * Makes what is shared by all registrations, where a store has such and it is missing. Called once, before anything but
-   * `registrations`, which makes nothing: a start may be refused by what that says.
+   * Creates anything missing that all registrations share, such as a table. Called once, before every other method except
+   * `registrations`, which creates nothing and whose result may make the node refuse to start.
    */
   prepare?(): Promise<void>;
 
-  /**
-   * Prepares for the creates of `registration`, whose life begins: makes room where the store needs it.
-   * Changes nothing of other registrations.
-   */
+  /** Prepares for the creates of a new `registration`, preallocating space if the store needs it. Does not affect other registrations. */
   begin(registration: RegistrationName): Promise<void>;
 
   create(registration: RegistrationName, number: number, bytes: Uint8Array): Promise<"created" | "exists">;
 
-  /** Every registration of which anything is here, of whatever node and cluster age, in no particular order. */
+  /** Returns every registration that has anything stored here, whatever its node or age, in no particular order. */
   registrations(): Promise<readonly RegistrationName[]>;
 
-  /** Those of them of which more than tombstones is here, as far as a list tells. */
+  /** Returns the registrations that have more than tombstones here, as far as a listing shows. */
   registrationsWithSegments(): Promise<readonly RegistrationName[]>;
 
-  /** Numbers present above `above`, ascending; tombstones and damaged ones included, where a number can be told. */
+  /** Returns the numbers above `above` in ascending order, including tombstones and corrupt segments whose number is readable. */
   list(registration: RegistrationName, above: number): Promise<readonly number[]>;
 
-  /** The stored bytes, unchecked; null where absent. The result is the caller's own. */
+  /** Returns the stored bytes without validating them, or null if absent. The caller owns the result. */
   read(registration: RegistrationName, number: number): Promise<Uint8Array | null>;
 
   /**
-   * Resolves when everything that reads back of the registration would survive a power cut. For a reader that
-   * shows segments before they are uploaded; none may be under way.
+   * Resolves once all readable segments of the registration would survive a power cut. Call it before serving segments
+   * that are not uploaded yet. No create of the registration may be in flight.
    */
   persist(registration: RegistrationName): Promise<void>;
 
   /**
-   * Removes segments numbered up to `upTo` (tombstones stay). May leave any of them behind; calling it
-   * again removes the rest. Returns the numbers it could not remove, with the store's reason. `mayDelete` is asked
-   * before each request that deletes, where one trim takes many. @default always
+   * Deletes the segments up to `upTo`, but no tombstones. It may leave some, which a later call deletes. Returns the
+   * numbers that it failed to delete, with the store's reason. A trim that takes several requests calls `mayDelete` before
+   * each one; by default it always proceeds.
    */
   trim(
     registration: RegistrationName,

@@ -1,5 +1,5 @@
 /**
- * The writer of one registration's WAL: group commit over a `WalStore`.
+ * Writes one registration's WAL, with group commit over a `WalStore`.
  *
  * ```
  *  append ──▶ open segment ──seal──▶ queue ──at most inFlightMax──▶ create … settled
@@ -7,26 +7,26 @@
  *                                                                  onDurable
  * ```
  *
- * An idle WAL seals at the end of the turn in which the first entry came and writes at once; while all
- * places of the store are taken the next segment collects. So latency is one store round trip when
- * there is little to do, and batches grow by themselves when there is much.
+ * An idle writer seals a segment at the end of the event loop turn in which its first entry arrived, and writes it
+ * immediately. While all of the store's slots are busy, the next segment accumulates entries. Latency is therefore one
+ * store round trip under light load, and batches grow naturally under heavy load.
  *
- * Writers who are answered together mostly append again together. So behind a segment of several entries the next one
- * waits until as many have come, for as long as that segment took at most: they share few requests instead of
- * spreading over many, each of which costs the store, this process, and money. A lone writer never waits, nor does anybody
- * on a local disk, whose writes cost little.
+ * Clients that are acknowledged together tend to append again together. So after a segment with n > 1 entries, the next
+ * one waits for n more entries, but no longer than the previous write took. This saves requests, which cost store
+ * capacity, CPU and money. A single client never waits, and neither does a WAL on local disk, where writes are cheap.
  *
  * Invariants:
- * - Numbers rise by one from 1. A number's bytes are fixed at its first attempt and are the only ones
- *   ever offered for it.
- * - `onDurable` is called once a segment, in number order, only when it and all below it are durable. It
- *   is the only ground for an acknowledgement: a bare count of another registration says nothing.
- * - What proves too old is held (`stale-ack-guard.ts`).
- * - An outcome that is not known is settled by reading back, never assumed (`segment-put.ts`).
- * - What the store did not take is offered again one segment at a time, the lowest number first, and nothing is sent beside it: that
- *   many share a slow way to the store may be all that is wrong, and would be so again.
- * - Once fenced, failed or abandoned the writer is dead for good: nothing more becomes durable, whatever
- *   creates are still under way, and everyone who waits is told.
+ * - Numbers increase by one from 1. A number's bytes are fixed at its first attempt, and no other bytes are ever sent for
+ *   it.
+ * - `onDurable` is called once per segment, in order, and only when it and all earlier segments are durable. Nothing else
+ *   justifies an ack; a bare segment number from another registration does not.
+ * - If a write is confirmed so late that this node may have been fenced, its acks are held until a newer write succeeds
+ *   (`stale-ack-guard.ts`).
+ * - An unknown outcome is resolved by reading back, never assumed (`segment-put.ts`).
+ * - Failed writes are retried one at a time, lowest number first, and no new segment is sent meanwhile. The failure may
+ *   have been caused by many writes sharing a slow link, and concurrent retries would repeat it.
+ * - A fenced, failed or abandoned writer stops permanently: nothing more counts as durable, even if creates are still in
+ *   flight, and all waiters are rejected.
  */
 import { assert } from "../../lib/assert.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
@@ -43,61 +43,61 @@ import { OpenSegment } from "./open-segment.ts";
 import type { WalPosition, WalSegment } from "./segment.ts";
 import { describeSegment, encodeSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
 import { settleSegment } from "./segment-put.ts";
-import { FenceDoubt, type FenceDoubtOptions } from "./stale-ack-guard.ts";
+import { StaleAckGuard, type StaleAckGuardOptions } from "./stale-ack-guard.ts";
 import type { WalStore } from "./wal-store.ts";
 
-/** How long a segment waits at most for the writers whom the one before has answered. */
-export const GATHER_MS_MAX = 5;
+/** Maximum group-commit delay: how long a segment waits for the clients that the previous segment acknowledged. */
+export const COMMIT_DELAY_MS_MAX = 5;
 
-export interface WalWriterOptions extends FenceDoubtOptions {
+export interface WalWriterOptions extends StaleAckGuardOptions {
   readonly store: WalStore;
   readonly registration: RegistrationName;
   readonly random: Random;
-  /** A segment seals at this size, even while all places of the store are taken. */
+  /** A segment is sealed at this size, even if all of the store's slots are busy. */
   readonly segmentBytes?: number;
   /** How long an idle WAL collects before it writes; 0 writes at the end of the turn. */
   readonly lingerMs?: number;
-  /** The segment and all below it are durable. Must not throw. */
+  /** Called when the segment and all earlier ones are durable. Must not throw. */
   readonly onDurable: (segment: WalSegment) => void;
-  /** The store did not take a segment, which is offered again. Must not throw. */
+  /** Called when a segment write failed and will be retried. Must not throw. */
   readonly onRetry?: (error: PicoError) => void;
-  /** Another registration holds one of our numbers: `fenced_node`. Called once, and then never `onFailed`. */
+  /** Called once with `fenced_node` if another registration holds one of our numbers. `onFailed` is then never called. */
   readonly onFenced: (error: PicoError) => void;
-  /** The writer is dead: `durability`, or `corrupt` where our own segment reads back damaged. Called once, and then never `onFenced`. */
+  /** Called once with `durability`, or with `corrupt` if our own segment reads back corrupt. `onFenced` is then never called. */
   readonly onFailed: (error: PicoError) => void;
 }
 
-/** A sealed segment on its way. */
+/** A sealed segment that is queued or being written. */
 interface Flight {
   readonly segment: WalSegment;
   readonly entryCount: number;
-  /** Just before the first attempt. */
+  /** Taken just before the first attempt. */
   sentAt: SentAt;
   isSettled: boolean;
-  /** Resolved when all below it are settled, or the writer is dead. */
+  /** Resolves once all earlier segments are settled or the writer has stopped. */
   readonly next: PromiseWithResolvers<void>;
 }
 
-/** The open segment takes entries until there are so many, or the timer fires. */
-interface Gathering {
+/** A group-commit delay: the open segment waits until it has `entryCount` entries or the timer fires. */
+interface CommitDelay {
   readonly timer: Timer;
   entryCount: number;
 }
 
-/** What was written, for operators. */
+/** WAL stats for operators. */
 export interface WalFigures {
   /** Segments that the store has confirmed, and their bytes. */
   readonly segmentCount: number;
   readonly segmentBytes: number;
   /** Segments being written. */
   readonly inFlightCount: number;
-  /** Bytes taken that are not durable yet. */
+  /** Accepted bytes that are not durable yet. */
   readonly undurableBytes: number;
-  /** From the first attempt of a segment to its confirmation. */
+  /** Time from a segment's first attempt to its confirmation. */
   readonly flushes: DurationHistogram;
 }
 
-/** No timer waits less. */
+/** The shortest delay that a timer supports. */
 const TIMER_MS = 1;
 
 interface DurableWaiter {
@@ -112,7 +112,7 @@ export class WalWriter {
   readonly #lingerMs: number;
   readonly #stopRetries = new AbortController();
   readonly #open = new OpenSegment();
-  /** Sealed and not yet acknowledged, in number order; those from `#unsent` on were never attempted. */
+  /** Sealed but unacknowledged segments, in number order. Those from index `#unsent` on have not been sent. */
   #flights: Flight[] = [];
   #unsent = 0;
   #inFlight = 0;
@@ -123,12 +123,12 @@ export class WalWriter {
   #settledBytes = 0;
   readonly #flushes = new DurationHistogram();
   #trimPoint = 0;
-  readonly #doubt: FenceDoubt;
-  #provenAt = NEVER_SENT;
+  readonly #staleAckGuard: StaleAckGuard;
+  #notFencedAt = NEVER_SENT;
   #sealIsDue = false;
-  #gathering: Gathering | null = null;
+  #commitDelay: CommitDelay | null = null;
   #waiters: DurableWaiter[] = [];
-  #proof: Promise<void> | null = null;
+  #probe: Promise<void> | null = null;
   #isStopping = false;
   #failure: PicoError | null = null;
 
@@ -136,7 +136,7 @@ export class WalWriter {
     this.#options = options;
     this.#segmentBytes = options.segmentBytes ?? SEGMENT_BYTES_DEFAULT;
     this.#lingerMs = options.lingerMs ?? 0;
-    this.#doubt = new FenceDoubt(options);
+    this.#staleAckGuard = new StaleAckGuard(options);
   }
 
   /** Highest sealed number; 0 before the first. */
@@ -144,7 +144,7 @@ export class WalWriter {
     return this.#sealedNumber;
   }
 
-  /** Highest number that is durable with all below it; 0 before the first. */
+  /** Highest number up to which all segments are durable; 0 before the first. */
   get durableNumber(): number {
     return this.#durableNumber;
   }
@@ -159,30 +159,30 @@ export class WalWriter {
     };
   }
 
-  /** Why the writer is dead; null while it lives. */
+  /** The error that stopped the writer, or null while it is running. */
   get failure(): PicoError | null {
     return this.#failure;
   }
 
-  /** The store refuses, or has not answered for `STALL_ANSWER_MS`: appends should be refused meanwhile. */
+  /** True while a write is being retried or has had no response for `WAL_STALL_MS`. Appends should be rejected meanwhile. */
   get isStalled(): boolean {
     if (this.#retrying > 0) return true;
     const oldest = this.#flights[0];
     return oldest !== undefined && this.#unsent > 0 && this.#options.clock.monotonicMs() - oldest.sentAt.monotonicMs >= STALL_ANSWER_MS;
   }
 
-  /** When this registration was certainly not fenced: taken before the newest durable segment was first sent. */
+  /** The latest time at which this registration was certainly not fenced: just before the newest durable segment was first sent. */
   get provenAt(): SentAt {
-    return this.#provenAt;
+    return this.#notFencedAt;
   }
 
   /**
-   * Adds what `encode` writes as one entry. Nothing is durable before `onDurable` was called with the
-   * segment. Throws the writer's failure, `unavailable` once it stops, or `payload_too_large` for an entry that
-   * no segment holds; these and an error of `encode` leave no trace.
+   * Adds the bytes that `encode` writes as one entry. The entry is not durable until `onDurable` is called with its
+   * segment. Throws the writer's failure, `unavailable` once it is stopping, or `payload_too_large` if the entry fits no
+   * segment. These errors, and any that `encode` throws, leave the WAL unchanged.
    */
   append(encode: (out: ByteWriter) => void): WalPosition {
-    this.#assertTakesAppends();
+    this.#assertAcceptsAppends();
     this.#open.begin(this.#sealedNumber + 1);
     const position = this.#open.add(encode);
     if (position.end > SEGMENT_BYTES_MAX) return this.#moveToNext(position);
@@ -191,7 +191,7 @@ export class WalWriter {
     return position;
   }
 
-  /** Cuts behind the last entry and returns the highest sealed number, the cut's. */
+  /** Seals the open segment if it has entries, and returns the highest sealed number. */
   seal(): number {
     if (this.#failure === null && this.#open.hasEntries) this.#sealOpen();
     return this.#sealedNumber;
@@ -206,24 +206,24 @@ export class WalWriter {
   }
 
   /**
-   * Proves that this registration is not fenced: sends what is open, or an empty segment, and resolves
-   * when it and all below it are durable; `provenAt` then says how old that is. Callers that come meanwhile
-   * share the proof. Rejects with the writer's failure.
+   * Verifies that this registration is not fenced by writing the open segment, or an empty one. Resolves once it and all
+   * earlier segments are durable, which advances `notFencedAt`. Concurrent callers share one write. Rejects with the
+   * writer's failure.
    */
   prove(): Promise<void> {
-    this.#proof ??= this.#sendProof().finally(() => {
-      this.#proof = null;
+    this.#probe ??= this.#sendProbe().finally(() => {
+      this.#probe = null;
     });
-    return this.#proof;
+    return this.#probe;
   }
 
-  /** Highest number already trimmable, for the headers to come. Never falls. */
+  /** Sets the highest trimmable number, which later segment headers record. It never decreases. */
   setTrimPoint(number: number): void {
     assert(number <= this.#durableNumber, "only durable segments are trimmed");
     this.#trimPoint = Math.max(this.#trimPoint, number);
   }
 
-  /** Takes no more appends, seals, and resolves when everything is durable. Rejects with the writer's failure. */
+  /** Stops accepting appends, seals, and resolves once everything is durable. Rejects with the writer's failure. */
   async stop(): Promise<void> {
     this.#isStopping = true;
     const number = this.seal();
@@ -231,45 +231,49 @@ export class WalWriter {
     await this.whenDurable(number);
   }
 
-  /** Gives up at once: nothing more becomes durable, retries end, waiting callers get `unavailable`. */
+  /** Stops immediately: nothing more counts as durable, retries end, and waiters get `unavailable`. */
   abandon(): void {
     this.#die(new PicoError("unavailable", "the WAL writer was stopped before everything was durable", { retryAfterSeconds: 1 }));
   }
 
-  #assertTakesAppends(): void {
+  #assertAcceptsAppends(): void {
     if (this.#failure !== null) throw this.#failure;
     if (this.#isStopping) throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
   }
 
-  /** Moves the entry written last, with which the open segment is too large, into a segment of its own. */
+  /** Moves the last entry, which made the open segment too large, into a new segment. */
   #moveToNext(position: WalPosition): WalPosition {
     const entry = this.#open.takeBack(position);
     if (SEGMENT_HEADER_BYTES + entry.length > SEGMENT_BYTES_MAX) {
-      throw new PicoError("payload_too_large", `a WAL entry of ${entry.length} bytes fits no segment of ${SEGMENT_BYTES_MAX}`, {
-        limit: SEGMENT_BYTES_MAX,
-        size: entry.length,
-      });
+      throw new PicoError(
+        "payload_too_large",
+        `a WAL entry of ${entry.length} bytes exceeds the segment limit of ${SEGMENT_BYTES_MAX} bytes`,
+        {
+          limit: SEGMENT_BYTES_MAX,
+          size: entry.length,
+        },
+      );
     }
     this.#sealOpen();
     return this.append((next) => next.bytes(entry));
   }
 
-  #hasPlace(): boolean {
+  #hasSlot(): boolean {
     return this.#inFlight < this.#options.store.inFlightMax && this.#retrying === 0;
   }
 
-  #hasRoom(): boolean {
-    return this.#hasPlace() && this.#unsent === this.#flights.length;
+  #canSendNow(): boolean {
+    return this.#hasSlot() && this.#unsent === this.#flights.length;
   }
 
-  /** Lets the entries of this turn, and those that are waited for, share a segment. */
+  /** Schedules a seal, so that this turn's entries and any expected ones share a segment. */
   #sealSoon(): void {
-    if (this.#gathering !== null && this.#open.entryCount < this.#gathering.entryCount) return;
-    if (this.#sealIsDue || !this.#hasRoom()) return;
+    if (this.#commitDelay !== null && this.#open.entryCount < this.#commitDelay.entryCount) return;
+    if (this.#sealIsDue || !this.#canSendNow()) return;
     if (this.#lingerMs > 0) {
-      this.#gather(this.#lingerMs, Number.POSITIVE_INFINITY);
+      this.#delayCommit(this.#lingerMs, Number.POSITIVE_INFINITY);
     } else {
-      this.#stopGathering();
+      this.#cancelCommitDelay();
       this.#sealIsDue = true;
       this.#options.clock.soon(this.#sealNow);
     }
@@ -277,58 +281,58 @@ export class WalWriter {
 
   readonly #sealNow = (): void => {
     this.#sealIsDue = false;
-    this.#stopGathering();
-    if (this.#failure === null && this.#open.hasEntries && this.#hasRoom()) this.#sealOpen();
+    this.#cancelCommitDelay();
+    if (this.#failure === null && this.#open.hasEntries && this.#canSendNow()) this.#sealOpen();
   };
 
-  /** One wait at a time, which what comes meanwhile makes no longer. */
-  #gather(timeMs: number, entryCount: number): void {
-    if (this.#gathering === null) this.#gathering = { timer: this.#options.clock.schedule(timeMs, this.#sealNow), entryCount };
-    else this.#gathering.entryCount = entryCount;
+  /** Starts a group-commit delay. If one is running, updates its entry count without extending its timer. */
+  #delayCommit(timeMs: number, entryCount: number): void {
+    if (this.#commitDelay === null) this.#commitDelay = { timer: this.#options.clock.schedule(timeMs, this.#sealNow), entryCount };
+    else this.#commitDelay.entryCount = entryCount;
   }
 
-  #stopGathering(): void {
-    this.#gathering?.timer.cancel();
-    this.#gathering = null;
+  #cancelCommitDelay(): void {
+    this.#commitDelay?.timer.cancel();
+    this.#commitDelay = null;
   }
 
   #sealOpen(): Flight {
     const { segment, entryCount } = this.#open.seal();
     this.#sealedNumber = segment.number;
-    this.#stopGathering();
+    this.#cancelCommitDelay();
     const flight = { segment, entryCount, sentAt: NEVER_SENT, isSettled: false, next: Promise.withResolvers<void>() };
     this.#flights.push(flight);
     this.#send();
     return flight;
   }
 
-  /** Starts queued segments, in number order, as far as the store has places. */
+  /** Sends queued segments in number order while the store has free slots. */
   #send(): void {
     this.#flights.find(({ isSettled }) => !isSettled)?.next.resolve();
-    while (this.#unsent < this.#flights.length && this.#hasPlace()) {
+    while (this.#unsent < this.#flights.length && this.#hasSlot()) {
       const flight = this.#flights[this.#unsent++];
       assert(flight !== undefined, "an unsent flight is queued");
       this.#inFlight++;
-      void this.#fly(flight);
+      void this.#write(flight);
     }
   }
 
   /** Never rejects: every outcome ends in `#settle` or `#die`. */
-  async #fly(flight: Flight): Promise<void> {
+  async #write(flight: Flight): Promise<void> {
     try {
       const { segment, next } = flight;
       flight.sentAt = sentNow(this.#options.clock);
-      // Awaited, so that no outcome, be it the writer's end, comes before the append that sealed has returned.
-      const outcome = await this.#offer(segment, next.promise);
+      // The await ensures that no outcome, not even a failure, is reported before the append that sealed the segment returns.
+      const outcome = await this.#put(segment, next.promise);
       if (this.#failure !== null) return;
       if (outcome === "ours") this.#settle(flight);
-      else if (outcome !== "stopped") this.#die(this.#fencedAt(segment.number, outcome.foreignBy));
+      else if (outcome !== "stopped") this.#die(this.#fencedAt(segment.number, outcome.takenBy));
     } catch (error) {
       this.#die(isPicoError(error) ? error : new PicoError("durability", `the WAL writer failed: ${messageOf(error)}`, {}, error));
     }
   }
 
-  async #offer(segment: WalSegment, whenNext: Promise<void>): ReturnType<typeof settleSegment> {
+  async #put(segment: WalSegment, whenNext: Promise<void>): ReturnType<typeof settleSegment> {
     const { store, registration, clock, random } = this.#options;
     let isRetried = false;
     const onRetry = (error: PicoError) => {
@@ -354,59 +358,59 @@ export class WalWriter {
     flight.isSettled = true;
     this.#inFlight--;
     const flushMs = this.#options.clock.monotonicMs() - flight.sentAt.monotonicMs;
-    const answeredCount = this.#acknowledge();
+    const ackedCount = this.#acknowledge();
     this.#settledCount += 1;
     this.#settledBytes += flight.segment.length;
     this.#flushes.record(flushMs);
     if (this.#failure !== null) return;
     this.#send();
-    if (this.#sealIsDue || !this.#hasRoom()) return;
-    const gatherMs = this.#options.store.kind === "local" ? 0 : Math.min(flushMs, GATHER_MS_MAX);
-    if (this.#lingerMs === 0 && answeredCount > 1 && gatherMs >= TIMER_MS) {
-      this.#gather(gatherMs, this.#open.entryCount + answeredCount);
-    } else if (this.#gathering === null && this.#open.hasEntries) {
-      // What collected while all places were taken has waited long enough.
+    if (this.#sealIsDue || !this.#canSendNow()) return;
+    const delayMs = this.#options.store.kind === "local" ? 0 : Math.min(flushMs, COMMIT_DELAY_MS_MAX);
+    if (this.#lingerMs === 0 && ackedCount > 1 && delayMs >= TIMER_MS) {
+      this.#delayCommit(delayMs, this.#open.entryCount + ackedCount);
+    } else if (this.#commitDelay === null && this.#open.hasEntries) {
+      // The entries that accumulated while all slots were busy have waited long enough.
       this.#sealOpen();
     }
   }
 
   /**
-   * Tells of every settled segment that has no unsettled one below it, unless this registration may be over. Returns how many
-   * entries these have.
+   * Calls `onDurable` for the settled prefix of the queue, unless this registration may have been fenced. Returns the
+   * number of entries acknowledged.
    */
   #acknowledge(): number {
     const firstUnsettled = this.#flights.findIndex(({ isSettled }) => !isSettled);
     const settled = this.#flights.slice(0, firstUnsettled < 0 ? this.#flights.length : firstUnsettled);
     const youngest = settled.at(-1);
     if (youngest === undefined) return 0;
-    if (!this.#doubt.isEndedBy(youngest.sentAt)) {
-      this.#askForProof();
+    if (!this.#staleAckGuard.tryRelease(youngest.sentAt)) {
+      this.#holdAcks();
       return 0;
     }
-    let answeredCount = 0;
+    let ackedCount = 0;
     for (const { segment, entryCount, sentAt } of settled) {
       assert(segment.number === this.#durableNumber + 1, "segments become durable in number order");
       segment.state = "durable";
       this.#durableNumber = segment.number;
-      this.#provenAt = sentAt;
+      this.#notFencedAt = sentAt;
       this.#options.onDurable(segment);
       if (this.#failure !== null) return 0;
-      answeredCount += entryCount;
+      ackedCount += entryCount;
     }
     this.#flights.splice(0, settled.length);
     this.#unsent -= settled.length;
     this.#wakeWaiters();
-    return answeredCount;
+    return ackedCount;
   }
 
-  /** Once a doubt: whatever is sent from here on proves it, an empty segment where nothing waits to be sent. */
-  #askForProof(): void {
-    if (!this.#doubt.begin() || this.#unsent < this.#flights.length) return;
-    this.#sealProof();
+  /** Starts holding acks. Any segment sent from now on releases them, so one is sealed, even if empty, unless one is queued. */
+  #holdAcks(): void {
+    if (!this.#staleAckGuard.hold() || this.#unsent < this.#flights.length) return;
+    this.#sealProbe();
   }
 
-  /** What is open, or an empty segment. */
-  #sealProof(): Flight {
+  /** Seals the open segment, or an empty one. */
+  #sealProbe(): Flight {
     this.#open.begin(this.#sealedNumber + 1);
     return this.#sealOpen();
   }
@@ -421,23 +425,23 @@ export class WalWriter {
     this.#waiters = waiting;
   }
 
-  async #sendProof(): Promise<void> {
-    // Behind a stop the registration ends with the last number there is, and that one is uploaded.
-    this.#assertTakesAppends();
-    await this.whenDurable(this.#sealProof().segment.number);
+  async #sendProbe(): Promise<void> {
+    // After a stop, the registration ends at the last sealed number, which must be uploaded. No further segment may follow.
+    this.#assertAcceptsAppends();
+    await this.whenDurable(this.#sealProbe().segment.number);
   }
 
   #fencedAt(number: number, by: RegistrationName | null): PicoError {
     const { registration } = this.#options;
     const where = describeSegment(registration, number);
-    return fencedNode(registration, by, `${where} is another's`, { where, number });
+    return fencedNode(registration, by, `${where} was written by another process`, { where, number });
   }
 
   #die(failure: PicoError): void {
     if (this.#failure !== null) return;
     this.#failure = failure;
     this.#stopRetries.abort();
-    this.#stopGathering();
+    this.#cancelCommitDelay();
     this.#open.fail();
     for (const { segment, next } of this.#flights) {
       if (segment.state !== "durable") segment.state = "failed";

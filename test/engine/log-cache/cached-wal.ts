@@ -1,4 +1,4 @@
-/** Entries in a log cache, encoded and placed as a WAL leaves them: durable, and with a tail state behind each cut. */
+/** Fills a log cache as a WAL would: with durable entries, and a tail state on each stream's first entry after a cut. */
 import { type CachedSegment, type LogCache, LogEntry } from "../../../src/engine/log-cache/log-cache.ts";
 import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import type { ProducerStamp, TailState } from "../../../src/engine/records/tail-state.ts";
@@ -22,7 +22,7 @@ export interface CachedChange {
 
 export class CachedWal {
   readonly #folds = new Map<number, TailFold>();
-  /** Streams with an entry behind the last cut. */
+  /** Streams that have an entry since the last cut. */
   readonly #begun = new Set<number>();
   #number = 0;
 
@@ -36,7 +36,7 @@ export class CachedWal {
     return this.#number;
   }
 
-  /** The stream begins, or goes on, behind `tail`; without it at 0. */
+  /** Starts or continues the stream after `tail`. By default a stream starts at offset 0. */
   begin(streamId: number, tail: TailState): void {
     this.#folds.set(streamId, new TailFold(tail));
   }

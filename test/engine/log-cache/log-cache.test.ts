@@ -18,7 +18,7 @@ function addSegment(cache: LogCache, number: number, logs: readonly StreamLog[],
 }
 
 describe("the log cache", () => {
-  test("evicts the oldest uploaded segments only, and only as many as its size demands", () => {
+  test("evicts only uploaded segments, oldest first, until it fits its size", () => {
     const probe = new LogCache(0);
     addSegment(probe, 1, [probe.openLog(1, emptyTailState())]);
     const cache = new LogCache(2 * probe.sizeBytes);
@@ -32,7 +32,7 @@ describe("the log cache", () => {
     expect(cache.sizeBytes).toBe(cache.sizeBytesMax);
   });
 
-  test("a segment that is not uploaded holds back the uploaded ones behind it", () => {
+  test("a segment that is not uploaded blocks the eviction of later ones", () => {
     const cache = new LogCache(0);
     const log = cache.openLog(1, emptyTailState());
     addSegment(cache, 1, [log]);
@@ -41,7 +41,7 @@ describe("the log cache", () => {
     expect(log.firstOffset).toBe(0);
   });
 
-  test("a log that is forgotten begins anew, and its entries leave with their segments", () => {
+  test("a forgotten log is recreated on open, and its old entries are evicted with their segments", () => {
     const cache = new LogCache(0);
     const log = cache.openLog(1, emptyTailState());
     const cached = addSegment(cache, 1, [log]);
@@ -55,7 +55,7 @@ describe("the log cache", () => {
     expect([cache.log(1) === next, cache.sizeBytes, cache.entryCount]).toEqual([true, 0, 0]);
   });
 
-  test("a log without entries goes unless a session holds it", () => {
+  test("an empty log is dropped unless a session holds it", () => {
     const cache = new LogCache(0);
     const held = cache.openLog(1, emptyTailState());
     held.isHeld = true;
@@ -67,7 +67,7 @@ describe("the log cache", () => {
     expect(cache.streamCount).toBe(1);
   });
 
-  test("reads begin with the entry that holds the offset, also behind evicted ones", () => {
+  test("reads start at the entry that contains the offset, even after evictions", () => {
     const cache = new LogCache(0);
     const log = cache.openLog(1, emptyTailState(5));
     log.isHeld = true;
@@ -80,7 +80,7 @@ describe("the log cache", () => {
     if (last !== undefined) expect(log.upTo(last).map((entry) => entry.baseOffset)[0]).toBe(75);
   });
 
-  test("what is evicted leaves memory, though its streams and its neighbours stay", async () => {
+  test("evicted segments are garbage collected although their streams stay cached", async () => {
     const cache = new LogCache(0);
     const evicted: WeakRef<WalSegment>[] = [];
     const fill = () => {
@@ -103,11 +103,11 @@ describe("the log cache", () => {
     expect(cache.streamCount).toBe(60);
   });
 
-  test("what is cached of a stream that another node has owned since serves nobody, and leaves with its segments", () => {
+  test("the log of a stream that another node has owned since is replaced, and evicted with its segments", () => {
     const cache = new LogCache(0);
-    const former = cache.openLog(1, emptyTailState());
-    addSegment(cache, 1, [former]).isUploaded = true;
-    expect(cache.openLog(1, { ...emptyTailState(1), changeNumber: 1 })).toBe(former);
+    const previous = cache.openLog(1, emptyTailState());
+    addSegment(cache, 1, [previous]).isUploaded = true;
+    expect(cache.openLog(1, { ...emptyTailState(1), changeNumber: 1 })).toBe(previous);
     const log = cache.openLog(1, { ...emptyTailState(5), changeNumber: 5 });
     expect([log.isEmpty, log.firstOffset, log.durableChangeNumber]).toEqual([true, 5, 5]);
     addSegment(cache, 2, [log]);

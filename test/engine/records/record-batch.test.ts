@@ -6,18 +6,18 @@ import { ByteWriter, concatBytes } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { batchOf, Chance, plainRecord, readable, stored } from "./record-fixtures.ts";
 
-describe("one batch", () => {
-  test("gives back what was written, plain and not, at any position", () => {
-    const chance = new Chance(1);
+describe("a record batch", () => {
+  test("round-trips plain and non-plain records at any position", () => {
+    const random = new Chance(1);
     for (let round = 0; round < 200; round++) {
-      const records = chance.records(1 + chance.below(20), chance.happens(0.5));
-      const baseOffset = chance.below(2 ** 31) * 2 ** 20;
-      const timestampMs = 1_760_000_000_000 + chance.below(1e9);
+      const records = random.records(1 + random.below(20), random.happens(0.5));
+      const baseOffset = random.below(2 ** 31) * 2 ** 20;
+      const timestampMs = 1_760_000_000_000 + random.below(1e9);
       const out = new ByteWriter(1);
-      const before = chance.bytes(chance.below(50));
+      const before = random.bytes(random.below(50));
       out.bytes(before);
       encodeRecordBatch(out, baseOffset, timestampMs, records);
-      out.bytes(chance.bytes(7));
+      out.bytes(random.bytes(7));
       const view = new RecordBatchView(out.copy(), before.length);
       expect(view.baseOffset).toBe(baseOffset);
       expect(view.count).toBe(records.length);
@@ -25,13 +25,13 @@ describe("one batch", () => {
       expect(view.end).toBe(out.length - 7);
       const expected = stored(baseOffset, timestampMs, records);
       expect(readable(view.records())).toEqual(readable(expected));
-      const from = chance.below(records.length);
+      const from = random.below(records.length);
       expect(readable(view.records(baseOffset + from))).toEqual(readable(expected.slice(from)));
       expect(readable([view.record(baseOffset + from)])).toEqual(readable(expected.slice(from, from + 1)));
     }
   });
 
-  test("of a single body is the same by the fast path", () => {
+  test("has the same bytes when encoded by the single-body fast path", () => {
     for (const length of [0, 1, 126, 127, 128, 20_000]) {
       const body = new Uint8Array(length).fill(7);
       const out = new ByteWriter(1);
@@ -40,7 +40,7 @@ describe("one batch", () => {
     }
   });
 
-  test("with a null, an empty and a keyed record tells them apart", () => {
+  test("distinguishes null from empty keys, header values and bodies", () => {
     const records = [
       { key: null, headers: [], body: null },
       { key: new Uint8Array(0), headers: [{ name: "", value: null }], body: new Uint8Array(0) },
@@ -51,9 +51,9 @@ describe("one batch", () => {
     expect(readable(view.records())).toEqual(readable(stored(0, 0, records)));
   });
 
-  test("has its bodies in one slice", () => {
-    const chance = new Chance(2);
-    const records = chance.records(12, false);
+  test("returns any range of bodies as one slice", () => {
+    const random = new Chance(2);
+    const records = random.records(12, false);
     const view = batchOf(100, 1, records);
     for (let from = 100; from <= 112; from++) {
       for (let to = from; to <= 112; to++) {
@@ -63,7 +63,7 @@ describe("one batch", () => {
     }
   });
 
-  test("refuses offsets outside of it and no records at all", () => {
+  test("rejects out-of-range offsets and an empty record list", () => {
     const view = batchOf(10, 1, [plainRecord("a")]);
     expect(() => view.record(9)).toThrow("broken invariant");
     expect(() => view.record(11)).toThrow("broken invariant");
@@ -72,11 +72,11 @@ describe("one batch", () => {
   });
 });
 
-/** Room for the framing of whatever these tests store. */
+/** A framing limit that these tests never reach. */
 const FRAMING = 1e9;
 
 describe("a page", () => {
-  test("takes records up to its limits, at, under and over each", () => {
+  test("takes records up to its limits, tested just under, at and over each", () => {
     for (const isPlain of [true, false]) {
       const records = new Chance(3).records(10, isPlain);
       const sizes = records.map(recordSizeBytes);
@@ -95,7 +95,7 @@ describe("a page", () => {
     }
   });
 
-  test("takes a first record larger than itself only if asked to", () => {
+  test("takes an oversized first record only with takesFirst", () => {
     const view = batchOf(0, 1, [plainRecord("large"), plainRecord("x")]);
     expect(view.fit(0, 10, 4, FRAMING, false)).toEqual({ endOffset: 0, sizeBytes: 0, framingBytes: 0 });
     expect(view.fit(0, 10, 4, FRAMING, true)).toEqual({ endOffset: 1, sizeBytes: 5, framingBytes: 2 });
@@ -104,23 +104,23 @@ describe("a page", () => {
 });
 
 describe("merging", () => {
-  test("consecutive batches gives their records, from and to any offset", () => {
-    const chance = new Chance(4);
+  test("consecutive batches preserves their records for any offset range", () => {
+    const random = new Chance(4);
     for (let round = 0; round < 100; round++) {
       const batches: RecordBatchView[] = [];
       const expected = [];
-      let offset = chance.below(1000);
+      let offset = random.below(1000);
       let timestampMs = 1000;
-      for (let count = 1 + chance.below(5); count > 0; count--) {
-        const records = chance.records(1 + chance.below(4), chance.happens(0.7));
+      for (let count = 1 + random.below(5); count > 0; count--) {
+        const records = random.records(1 + random.below(4), random.happens(0.7));
         batches.push(batchOf(offset, timestampMs, records));
         expected.push(...stored(offset, timestampMs, records));
         offset += records.length;
-        timestampMs += chance.below(1000);
+        timestampMs += random.below(1000);
       }
       const base = batches[0]?.baseOffset ?? 0;
-      const from = base + chance.below(expected.length);
-      const to = from + 1 + chance.below(offset - from);
+      const from = base + random.below(expected.length);
+      const to = from + 1 + random.below(offset - from);
       const out = new ByteWriter(1);
       mergeRecordBatches(out, batches);
       expect(readable(new RecordBatchView(out.copy()).records())).toEqual(readable(expected));
@@ -132,7 +132,7 @@ describe("merging", () => {
     }
   });
 
-  test("batches with a gap, falling timestamps or a range outside is refused", () => {
+  test("rejects a gap, decreasing timestamps or an out-of-range offset", () => {
     const record = [plainRecord("a")];
     const merge = (...args: Parameters<typeof batchOf>[]) =>
       mergeRecordBatches(
@@ -147,8 +147,8 @@ describe("merging", () => {
   });
 });
 
-describe("a damaged batch", () => {
-  /** Reads everything there is; only `corrupt` may come out of it. */
+describe("a malformed batch", () => {
+  /** Reads the whole batch, allowing no error other than `corrupt`. */
   function readAll(bytes: Uint8Array, start: number): void {
     try {
       const view = new RecordBatchView(bytes, start);
@@ -160,37 +160,37 @@ describe("a damaged batch", () => {
     }
   }
 
-  test("with any bit flipped ends in records or in corrupt", () => {
+  test("with any bit flipped either decodes or throws corrupt", () => {
     for (const isPlain of [true, false]) {
       const { bytes } = batchOf(7, 1_760_000_000_000, new Chance(5).records(4, isPlain));
       for (let bit = 0; bit < bytes.length * 8; bit++) {
-        const damaged = bytes.slice();
-        damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-        readAll(damaged, 0);
+        const corrupted = bytes.slice();
+        corrupted[bit >> 3] = (corrupted[bit >> 3] ?? 0) ^ (1 << (bit & 7));
+        readAll(corrupted, 0);
       }
     }
   });
 
-  test("cut at any byte is corrupt", () => {
+  test("truncated at any byte is corrupt", () => {
     const { bytes } = batchOf(7, 1, new Chance(6).records(3, false));
     for (let length = 0; length < bytes.length; length++) {
       expect(() => new RecordBatchView(bytes.slice(0, length))).toThrow("record batch");
     }
   });
 
-  test("of random bytes behind a plausible header ends in records or in corrupt", () => {
-    const chance = new Chance(7);
+  test("with random bytes after a plausible header either decodes or throws corrupt", () => {
+    const random = new Chance(7);
     for (let round = 0; round < 3000; round++) {
       const out = new ByteWriter();
-      const metaBytes = chance.below(40);
-      const bodyBytes = chance.below(40);
+      const metaBytes = random.below(40);
+      const bodyBytes = random.below(40);
       out.u32(BATCH_HEADER_BYTES + metaBytes + bodyBytes);
-      out.u8(chance.below(2));
-      out.u64(chance.below(1e9));
-      out.u32(1 + chance.below(1 + metaBytes / 2));
-      out.u64(chance.below(1e9));
+      out.u8(random.below(2));
+      out.u64(random.below(1e9));
+      out.u32(1 + random.below(1 + metaBytes / 2));
+      out.u64(random.below(1e9));
       out.u32(metaBytes);
-      for (let i = 0; i < metaBytes + bodyBytes; i++) out.u8(chance.happens(0.7) ? chance.below(6) : chance.below(256));
+      for (let i = 0; i < metaBytes + bodyBytes; i++) out.u8(random.happens(0.7) ? random.below(6) : random.below(256));
       readAll(out.copy(), 0);
     }
   });

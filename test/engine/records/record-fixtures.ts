@@ -1,10 +1,10 @@
-/** Random records from a seed, and how tests compare them. */
+/** Seeded random records, and helpers to compare records. */
 import type { NewRecord, StoredRecord } from "../../../src/engine/records/record.ts";
 import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 
-/** Uniform in [0, 1), the same run for the same seed (mulberry32). */
+/** A deterministic generator, uniform in [0, 1) (mulberry32). */
 export function seededFraction(seed: number): () => number {
   let state = seed >>> 0;
   return () => {
@@ -53,14 +53,14 @@ export function plainRecord(body: Uint8Array | string): NewRecord {
   return { key: null, headers: [], body: typeof body === "string" ? new TextEncoder().encode(body) : body };
 }
 
-/** The batch alone in its own bytes. */
+/** Encodes a batch into its own buffer. */
 export function batchOf(baseOffset: number, timestampMs: number, records: readonly NewRecord[]): RecordBatchView {
   const out = new ByteWriter();
   encodeRecordBatch(out, baseOffset, timestampMs, records);
   return new RecordBatchView(out.copy());
 }
 
-/** Records as plain data: views become hexadecimal text, so that they compare by content. */
+/** Converts records to plain data with hexadecimal bytes, so that they compare by content. */
 export function readable(records: Iterable<StoredRecord>): unknown[] {
   const text = (bytes: Uint8Array | null) => (bytes === null ? null : bytes.toHex());
   return Array.from(records, (record) => ({
@@ -72,7 +72,7 @@ export function readable(records: Iterable<StoredRecord>): unknown[] {
   }));
 }
 
-/** What should be read back of records that were appended at `baseOffset`. */
+/** The records that a read should return after `records` were appended at `baseOffset`. */
 export function stored(baseOffset: number, timestampMs: number, records: readonly NewRecord[]): StoredRecord[] {
   return records.map((record, i) => ({ ...record, offset: baseOffset + i, timestampMs }));
 }

@@ -54,13 +54,13 @@ function roundTrip(state: TailState): TailState {
 }
 
 describe("a tail state", () => {
-  test("comes back as it was, empty and with everything", () => {
+  test("round-trips when empty and with every field set", () => {
     expect(roundTrip(emptyTailState())).toEqual(emptyTailState());
     expect(roundTrip(emptyTailState(7))).toEqual(emptyTailState(7));
     expect(roundTrip(fullState)).toEqual(fullState);
   });
 
-  test("of another version is incompatible, cut or with unknown flags it is corrupt", () => {
+  test("is incompatible with another version, and corrupt if truncated or with unknown flags", () => {
     const out = new ByteWriter();
     encodeTailState(out, fullState);
     const bytes = out.copy();
@@ -74,13 +74,13 @@ describe("a tail state", () => {
 });
 
 describe("WAL entries", () => {
-  test("come back as they were, each part present and absent", () => {
-    const chance = new Chance(1);
+  test("round-trip with every combination of optional fields", () => {
+    const random = new Chance(1);
     const written: [WalEntryHead, NewRecord[] | Uint8Array | null][] = [];
     for (let mask = 0; mask < 64; mask++) {
-      const records = (mask & 16) !== 0 ? chance.records(1 + chance.below(4), (mask & 32) !== 0) : null;
+      const records = (mask & 16) !== 0 ? random.records(1 + random.below(4), (mask & 32) !== 0) : null;
       const entry = head({
-        streamId: chance.below(2 ** 31) * 2 ** 21,
+        streamId: random.below(2 ** 31) * 2 ** 21,
         changeNumber: fullState.changeNumber + 1,
         nextOffset: 1000 + mask,
         timestampMs: 1_760_000_000_000 + mask,
@@ -107,7 +107,7 @@ describe("WAL entries", () => {
     expect(at).toBe(body.length);
   });
 
-  test("with one plain body are the same by the fast path, and say where the batch is", () => {
+  test("have the same bytes with the single-body fast path, which returns the batch position", () => {
     const body = Uint8Array.of(1, 2, 3);
     const out = new ByteWriter(1);
     const batchStart = encodeWalEntry(out, head({}), body);
@@ -116,7 +116,7 @@ describe("WAL entries", () => {
     expect(encodeWalEntry(out, head({ changeNumber: 2 }), null)).toBe(-1);
   });
 
-  test("cut at any byte but their borders are corrupt and name the segment", () => {
+  test("truncated inside an entry are corrupt, and the error names the segment", () => {
     const first = encode([[head({ base: emptyTailState(), streamSeq: "a" }), [plainRecord("x")]]]);
     const body = encode([
       [head({ base: emptyTailState(), streamSeq: "a" }), [plainRecord("x")]],
@@ -128,7 +128,7 @@ describe("WAL entries", () => {
     }
   });
 
-  test("with bytes behind their parts are corrupt, with records and without", () => {
+  test("with trailing bytes are corrupt, with or without records", () => {
     for (const records of [null, [plainRecord("x")]]) {
       const body = encode([[head({ streamSeq: "a", closes: true }), records]]);
       const padded = Uint8Array.from([...body, 0, 0, 0]);
@@ -137,12 +137,12 @@ describe("WAL entries", () => {
     }
   });
 
-  test("with any bit flipped or random bytes end in entries, corrupt or incompatible", () => {
-    const chance = new Chance(2);
+  test("with a flipped bit or random bytes either decode or throw corrupt or incompatible", () => {
+    const random = new Chance(2);
     const body = encode([
       [
         head({ changeNumber: fullState.changeNumber + 1, base: fullState, producer: { producerId: "p", producerEpoch: 1n, seq: 2n } }),
-        chance.records(3, false),
+        random.records(3, false),
       ],
       [head({ changeNumber: 2, streamSeq: "s", closes: true }), null],
     ]);
@@ -154,11 +154,11 @@ describe("WAL entries", () => {
       }
     };
     for (let bit = 0; bit < body.length * 8; bit++) {
-      const damaged = body.slice();
-      damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      readAll(damaged);
+      const corrupted = body.slice();
+      corrupted[bit >> 3] = (corrupted[bit >> 3] ?? 0) ^ (1 << (bit & 7));
+      readAll(corrupted);
     }
-    for (let round = 0; round < 2000; round++) readAll(chance.bytes(chance.below(60)));
+    for (let round = 0; round < 2000; round++) readAll(random.bytes(random.below(60)));
   });
 });
 
@@ -168,7 +168,7 @@ describe("folding entries", () => {
     return [...decodeWalEntries(encode(entries), "segment 1")];
   }
 
-  test("gives the state that the owner had, with records, producers, Stream-Seq and close", () => {
+  test("rebuilds the owner's state: records, producers, Stream-Seq and close", () => {
     const producer = { producerId: "p", producerEpoch: 1n, seq: 4n };
     const entries = decoded([
       [head({ nextOffset: 12, timestampMs: 100 }), [plainRecord("a"), plainRecord("b")]],
@@ -202,7 +202,7 @@ describe("folding entries", () => {
     expect(tail).toEqual(states[2] ?? tail);
   });
 
-  test("copies the producers once, however many entries there are, and never changes a state handed out", () => {
+  test("copies the producers only on write and never mutates a returned state", () => {
     const producers = new Map<string, ProducerState>([["p", { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 0 }]]);
     const base = { ...emptyTailState(), producers };
     const fold = new TailFold(base);
@@ -216,7 +216,7 @@ describe("folding entries", () => {
     expect(fold.state().producers.get("p")?.lastSeq).toBe(2n);
   });
 
-  test("refuses a change number or an offset that does not follow", () => {
+  test("rejects a change number or offset that is not consecutive", () => {
     const change = { ...head({}), baseOffset: 0 };
     const apply = (changes: object) => () => applyEntry(emptyTailState(), { ...change, ...changes });
     expect(apply({})).not.toThrow();
@@ -225,12 +225,12 @@ describe("folding entries", () => {
     }
   });
 
-  describe("with all producers remembered", () => {
+  describe("at the producer limit", () => {
     const producers = new Map<string, ProducerState>();
     for (let i = 0; i < PRODUCERS_MAX; i++) producers.set(`p${i}`, { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 1000 - (i % 1000) });
     const full = { ...emptyTailState(), producers };
 
-    test("another one has room once the one that was idle for longest was so for long enough", () => {
+    test("a new producer is accepted once the longest-idle one has been idle long enough", () => {
       const fold = new TailFold(full);
       expect(fold.hasProducerRoom("p3", 0)).toBe(true);
       expect(fold.hasProducerRoom("new", PRODUCER_IDLE_MS)).toBe(false);
@@ -239,14 +239,14 @@ describe("folding entries", () => {
       expect(new TailFold(oneLess).hasProducerRoom("new", 0)).toBe(true);
     });
 
-    test("another one takes the place of that one alone, also where a clock ran ahead by years", () => {
+    test("a new producer evicts only the longest-idle one, even after a forward clock jump", () => {
       const producer = { producerId: "new", producerEpoch: 0n, seq: 0n };
       const { producers: left } = applyEntry(full, { ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: 1e12, producer });
       expect(left.size).toBe(PRODUCERS_MAX);
       expect([...producers.keys()].filter((id) => !left.has(id))).toEqual(["p999"]);
     });
 
-    test("one with a long id takes the places of as many as it needs, and is refused where one of them was not idle for long enough", () => {
+    test("a long id evicts as many producers as it needs slots, and is rejected unless all were idle long enough", () => {
       const producer = { producerId: "n".repeat(PRODUCER_PLACE_BYTES * 10 + 1), producerEpoch: 0n, seq: 0n };
       const fold = new TailFold(full);
       expect(fold.hasProducerRoom(producer.producerId, PRODUCER_IDLE_MS + 1)).toBe(false);
@@ -257,7 +257,7 @@ describe("folding entries", () => {
       expect(fold.producerPlaces).toBe(PRODUCERS_MAX);
     });
 
-    test("what an owner took that counted otherwise is remembered, and nobody is forgotten for it", () => {
+    test("a producer that the owner accepted over the limit is tracked without evicting another", () => {
       const producer = { producerId: "new", producerEpoch: 0n, seq: 0n };
       const { producers: all } = applyEntry(full, { ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_IDLE_MS, producer });
       expect(all.size).toBe(PRODUCERS_MAX + 1);
@@ -274,7 +274,7 @@ describe("folding entries", () => {
   });
 });
 
-/** The tail state behind one change. */
+/** Returns the tail state after one change. */
 function applyEntry(tail: TailState, change: TailChange): TailState {
   const fold = new TailFold(tail);
   fold.apply(change);

@@ -51,23 +51,23 @@ test("a stored segment of this version decodes to what was written", () => {
   expect(decodeGolden(golden("wal-segment-empty-body")).body.length).toBe(0);
 });
 
-test("a stored tombstone names who wrote it, and has a size of its own", () => {
+test("a stored tombstone names its writer and has a fixed size", () => {
   const bytes = golden("wal-segment-tombstone");
   expect(bytes.length).toBe(TOMBSTONE_BYTES);
   expect(isTombstone(bytes)).toBe(true);
   expect(decodeGolden(bytes)).toMatchObject({ ...GOLDEN_MARKS, tombstoneBy: GOLDEN_TAKER });
 });
 
-test("encoding again gives the golden bytes", () => {
+test("encoding reproduces the golden bytes", () => {
   expect(encode(utf8Encoder.encode(GOLDEN_BODY))).toEqual(golden("wal-segment-whole"));
   expect(encodeTombstone(GOLDEN_MARKS, GOLDEN_TAKER)).toEqual(golden("wal-segment-tombstone"));
 });
 
-test("every damaged golden file is corrupt, and only an intact newer one is incompatible", () => {
+test("every malformed golden file is corrupt, and only an intact newer one is incompatible", () => {
   const intact = ["wal-segment-whole.bin", "wal-segment-empty-body.bin", "wal-segment-tombstone.bin"];
-  const damaged = readdirSync(goldenDirectory).filter((name) => name.startsWith("wal-segment-") && !intact.includes(name));
-  expect(damaged.length).toBe(13);
-  for (const name of damaged) {
+  const malformed = readdirSync(goldenDirectory).filter((name) => name.startsWith("wal-segment-") && !intact.includes(name));
+  expect(malformed.length).toBe(13);
+  for (const name of malformed) {
     const expected = name === "wal-segment-newer-version.bin" ? "incompatible" : "corrupt";
     expect([name, codeOf(() => decodeGolden(golden(name.slice(0, -4))))]).toEqual([name, expected]);
   }
@@ -84,14 +84,14 @@ test("any single flipped bit of a segment or tombstone is corrupt", () => {
   }
 });
 
-test("any cut of a segment is corrupt", () => {
+test("a segment truncated at any byte is corrupt", () => {
   const bytes = golden("wal-segment-whole");
   for (let length = 0; length < bytes.length; length++) {
     expect(codeOf(() => decodeGolden(bytes.subarray(0, length)))).toBe("corrupt");
   }
 });
 
-test("a segment longer than the limit is refused, one at the limit is not", () => {
+test("a segment is accepted at the size limit and rejected above it", () => {
   const bytes = new Uint8Array(SEGMENT_BYTES_MAX + 1);
   expect(codeOf(() => encodeSegmentHeader(bytes, GOLDEN_MARKS))).toBe("payload_too_large");
   const largest = bytes.subarray(0, SEGMENT_BYTES_MAX);

@@ -1,4 +1,4 @@
-/** Components of the WAL tests: a seeded random, a clock moved by hand, segments, and stores that misbehave on request. */
+/** Fixtures for the WAL tests: seeded randomness, a clock that never waits, segments, and a store with fault injection. */
 import { encodeSegmentHeader, encodeTombstone, reserveSegmentHeader, type SegmentMarks } from "../../../src/engine/wal/segment-format.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { ByteWriter, utf8Encoder } from "../../../src/lib/bytes.ts";
@@ -26,7 +26,7 @@ export function seededRandom(seed: number): Random {
   };
 }
 
-/** A clock on which every wait is over at once, for what retries. */
+/** A clock whose timers fire immediately, for code that retries. */
 export const hastyClock: Clock = {
   nowMs: () => 1_760_000_000_000,
   monotonicMs: () => 0,
@@ -46,7 +46,7 @@ export const hastyClock: Clock = {
   },
 };
 
-/** A few turns of the event loop: everything that needs no more input has run. */
+/** Waits a few event loop turns, so that everything that needs no more input has run. */
 export async function turn(count = 4): Promise<void> {
   for (let at = 0; at < count; at++) await new Promise<void>((resolve) => setImmediate(resolve));
 }
@@ -81,7 +81,7 @@ export async function codeOf(promise: Promise<unknown>): Promise<string> {
   return "none";
 }
 
-/** A WAL in memory. `beforeCreate` and `afterCreate` may wait or throw: the create did not, or did, take effect then. */
+/** An in-memory WAL. The hooks may wait or throw: `beforeCreate` before the create takes effect, `afterCreate` after. */
 export class MemoryWal implements WalStore {
   readonly description = "memory";
   readonly kind: WalStore["kind"] = "object";

@@ -3,7 +3,7 @@ import { WAL_RETRY_MS_MAX } from "../../../src/engine/wal/limits.ts";
 import { WAL_SLAB_BYTES } from "../../../src/engine/wal/open-segment.ts";
 import type { WalSegment } from "../../../src/engine/wal/segment.ts";
 import { decodeSegment, SEGMENT_HEADER_BYTES } from "../../../src/engine/wal/segment-format.ts";
-import { GATHER_MS_MAX, WalWriter, type WalWriterOptions } from "../../../src/engine/wal/writer.ts";
+import { COMMIT_DELAY_MS_MAX, WalWriter, type WalWriterOptions } from "../../../src/engine/wal/writer.ts";
 import { concatBytes, utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { NEVER_SENT, type SentAt, sentNow } from "../../../src/lib/clock-reading.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
@@ -12,7 +12,7 @@ import { FENCE_DOUBT_MARGIN_MS, SEGMENT_BYTES_MAX } from "../../../src/lib/limit
 import { ManualClock } from "../../support/manual-clock.ts";
 import { codeOf, hastyClock, MemoryWal, OWNER, seededRandom, segmentBytes, TAKER, tombstoneBytes, turn, until } from "./wal-fixtures.ts";
 
-interface Bench {
+interface Harness {
   readonly store: MemoryWal;
   readonly clock: ManualClock;
   readonly writer: WalWriter;
@@ -20,7 +20,7 @@ interface Bench {
   readonly ends: string[];
 }
 
-function bench(options: Partial<WalWriterOptions> & { inFlightMax?: number } = {}): Bench {
+function setUp(options: Partial<WalWriterOptions> & { inFlightMax?: number } = {}): Harness {
   const store = new MemoryWal(options.inFlightMax ?? 2);
   const clock = new ManualClock();
   const durable: number[] = [];
@@ -52,7 +52,7 @@ function storedText(store: MemoryWal, number: number): string {
   return utf8Decoder.decode(decodeSegment(bytes, OWNER, number).body);
 }
 
-/** Holds creates until the test lets them go, by number. */
+/** Blocks each create until the test releases its number. */
 function holdCreates(store: MemoryWal): { release: (number: number, error?: PicoError) => void; waiting: () => number[] } {
   const held = new Map<number, (error?: PicoError) => void>();
   store.beforeCreate = (number) =>
@@ -67,8 +67,8 @@ function holdCreates(store: MemoryWal): { release: (number: number, error?: Pico
   };
 }
 
-test("an append on an idle WAL is written at once, in segment 1", async () => {
-  const { store, writer, durable } = bench();
+test("an append to an idle WAL is written immediately, in segment 1", async () => {
+  const { store, writer, durable } = setUp();
   const position = append(writer, "hello");
   await turn();
   expect(durable).toEqual([1]);
@@ -77,8 +77,8 @@ test("an append on an idle WAL is written at once, in segment 1", async () => {
   expect(utf8Decoder.decode(position.segment.bytes.subarray(position.start, position.end))).toBe("hello");
 });
 
-test("appends of one turn share a segment, and those that come while all places are taken share the next", async () => {
-  const { store, writer, durable } = bench({ inFlightMax: 1 });
+test("appends in one turn share a segment, and appends made while all slots are busy share the next", async () => {
+  const { store, writer, durable } = setUp({ inFlightMax: 1 });
   const held = holdCreates(store);
   append(writer, "a");
   append(writer, "b");
@@ -96,8 +96,8 @@ test("appends of one turn share a segment, and those that come while all places 
   expect([storedText(store, 1), storedText(store, 2)]).toEqual(["ab", "cd"]);
 });
 
-test("acks come in number order, whatever order the store ends in", async () => {
-  const { store, writer, durable } = bench({ inFlightMax: 4 });
+test("acks come in number order, whatever order the creates finish in", async () => {
+  const { store, writer, durable } = setUp({ inFlightMax: 4 });
   const held = holdCreates(store);
   for (const text of ["a", "b", "c", "d"]) {
     append(writer, text);
@@ -118,8 +118,8 @@ test("acks come in number order, whatever order the store ends in", async () => 
   expect(durable).toEqual([1, 2, 3, 4]);
 });
 
-test("a segment seals at its size although all places are taken, and waits its turn", async () => {
-  const { store, writer, durable } = bench({ inFlightMax: 1, segmentBytes: 100 });
+test("a segment is sealed at its size limit and queued if all slots are busy", async () => {
+  const { store, writer, durable } = setUp({ inFlightMax: 1, segmentBytes: 100 });
   const held = holdCreates(store);
   append(writer, "x".repeat(80));
   append(writer, "y".repeat(80));
@@ -134,8 +134,8 @@ test("a segment seals at its size although all places are taken, and waits its t
   expect(durable).toEqual([1, 2, 3]);
 });
 
-test("a large entry keeps its place when the buffer grows under it", async () => {
-  const { store, writer } = bench();
+test("entry positions stay valid when the buffer grows", async () => {
+  const { store, writer } = setUp();
   const first = append(writer, "first");
   const second = append(writer, "x".repeat(3 * WAL_SLAB_BYTES));
   expect(utf8Decoder.decode(first.segment.bytes.subarray(first.start, first.end))).toBe("first");
@@ -144,8 +144,8 @@ test("a large entry keeps its place when the buffer grows under it", async () =>
   expect(second.end).toBe(first.segment.bytes.length);
 });
 
-test("a sealed segment holds no more memory than its bytes, or an eighth above where it is large", async () => {
-  const { writer } = bench();
+test("a sealed segment's buffer is at most an eighth larger than its bytes", async () => {
+  const { writer } = setUp();
   for (const size of [1, 200, 60_000, 70_000, 127_000, 300_000, 500_000]) {
     const { segment } = append(writer, "x".repeat(size));
     writer.seal();
@@ -155,8 +155,8 @@ test("a sealed segment holds no more memory than its bytes, or an eighth above w
   }
 });
 
-test("an entry whose encoding throws leaves no trace", async () => {
-  const { store, writer } = bench();
+test("an entry whose encoding throws leaves the segment unchanged", async () => {
+  const { store, writer } = setUp();
   append(writer, "a");
   expect(() =>
     writer.append((out) => {
@@ -169,8 +169,8 @@ test("an entry whose encoding throws leaves no trace", async () => {
   expect(storedText(store, 1)).toBe("ab");
 });
 
-test("an entry that overfills the open segment goes into the next, and one that fits none is refused without a trace", async () => {
-  const { store, writer, ends } = bench({ segmentBytes: SEGMENT_BYTES_MAX });
+test("an entry that overfills the open segment moves to the next, and an oversized one is rejected without effect", async () => {
+  const { store, writer, ends } = setUp({ segmentBytes: SEGMENT_BYTES_MAX });
   const largest = new Uint8Array(SEGMENT_BYTES_MAX - SEGMENT_HEADER_BYTES);
   append(writer, "a");
   const position = writer.append((out) => out.bytes(largest));
@@ -183,7 +183,7 @@ test("an entry that overfills the open segment goes into the next, and one that 
 });
 
 test("each header carries the trim point and durable number of its first attempt", async () => {
-  const { store, writer } = bench({ inFlightMax: 2 });
+  const { store, writer } = setUp({ inFlightMax: 2 });
   for (const text of ["a", "b"]) {
     append(writer, text);
     await turn();
@@ -202,13 +202,13 @@ test("each header carries the trim point and durable number of its first attempt
   ]);
 });
 
-test("a refused create is tried again with the same bytes, without bound, and the writer is stalled meanwhile", async () => {
-  const { store, clock, writer, durable } = bench();
-  const offered: Uint8Array[] = [];
-  let refusals = 50;
+test("a failed create is retried indefinitely with the same bytes, and the writer is stalled meanwhile", async () => {
+  const { store, clock, writer, durable } = setUp();
+  const attempts: Uint8Array[] = [];
+  let failures = 50;
   store.beforeCreate = (_number, bytes) => {
-    offered.push(bytes.slice());
-    if (refusals-- > 0) throw new PicoError(refusals % 2 === 0 ? "storage_full" : "storage_failed", "503");
+    attempts.push(bytes.slice());
+    if (failures-- > 0) throw new PicoError(failures % 2 === 0 ? "storage_full" : "storage_failed", "503");
   };
   append(writer, "a");
   await turn();
@@ -217,20 +217,20 @@ test("a refused create is tried again with the same bytes, without bound, and th
   for (let at = 0; at < 60; at++) await clock.advance(WAL_RETRY_MS_MAX);
   expect(durable).toEqual([1]);
   expect(writer.isStalled).toBe(false);
-  expect(offered.length).toBe(51);
-  expect(offered.every((bytes) => Buffer.from(bytes).equals(offered[0] ?? new Uint8Array()))).toBe(true);
+  expect(attempts.length).toBe(51);
+  expect(attempts.every((bytes) => Buffer.from(bytes).equals(attempts[0] ?? new Uint8Array()))).toBe(true);
 });
 
-test("segments that are too many for a slow way to the store all become durable, in order", async () => {
+test("segments that overload a slow link all become durable, in order", async () => {
   const segmentCount = 40;
-  // Alone a create takes 3.4 s and it is given up after 14.2 s; 16 that share the way need 54 s.
+  // One create takes 3.4 s and times out after 14.2 s; 16 sharing the link need 54 s.
   const [aloneMs, limitMs, stepMs] = [3400, 14_200, 100];
-  const { store, clock, writer, durable } = bench({ inFlightMax: 16 });
-  const underWay = new Set<{ leftMs: number; readonly endMs: number; readonly end: (error?: PicoError) => void }>();
+  const { store, clock, writer, durable } = setUp({ inFlightMax: 16 });
+  const inFlight = new Set<{ leftMs: number; readonly endMs: number; readonly end: (error?: PicoError) => void }>();
   store.beforeCreate = () =>
     new Promise<void>((resolve, reject) => {
       const end = (error?: PicoError) => (error === undefined ? resolve() : reject(error));
-      underWay.add({ leftMs: aloneMs, endMs: clock.monotonicMs() + limitMs, end });
+      inFlight.add({ leftMs: aloneMs, endMs: clock.monotonicMs() + limitMs, end });
     });
   for (let number = 1; number <= segmentCount; number++) {
     append(writer, `${number}`);
@@ -238,11 +238,11 @@ test("segments that are too many for a slow way to the store all become durable,
   }
   for (let spentMs = 0; durable.length < segmentCount && spentMs < 3 * segmentCount * aloneMs; spentMs += stepMs) {
     await clock.advance(stepMs);
-    const shareMs = stepMs / underWay.size;
-    for (const create of underWay) {
+    const shareMs = stepMs / inFlight.size;
+    for (const create of inFlight) {
       create.leftMs -= shareMs;
       if (create.leftMs > 0 && clock.monotonicMs() < create.endMs) continue;
-      underWay.delete(create);
+      inFlight.delete(create);
       create.end(create.leftMs > 0 ? new PicoError("unknown_outcome", "time-out") : undefined);
     }
   }
@@ -250,8 +250,8 @@ test("segments that are too many for a slow way to the store all become durable,
   expect(writer.isStalled).toBe(false);
 });
 
-test("retries wait at least half of the pace", async () => {
-  const { store, clock, writer } = bench();
+test("a retry waits at least half of the backoff", async () => {
+  const { store, clock, writer } = setUp();
   let attempts = 0;
   store.beforeCreate = () => {
     attempts++;
@@ -266,8 +266,8 @@ test("retries wait at least half of the pace", async () => {
   writer.abandon();
 });
 
-test("a create whose answer was lost is settled by reading back our own bytes", async () => {
-  const { store, clock, writer, durable, ends } = bench();
+test("a create whose response was lost is resolved by reading back our own bytes", async () => {
+  const { store, clock, writer, durable, ends } = setUp();
   let isLost = true;
   store.afterCreate = () => {
     if (isLost) {
@@ -283,8 +283,8 @@ test("a create whose answer was lost is settled by reading back our own bytes", 
   expect(ends).toEqual([]);
 });
 
-test("a create that may not have happened is offered again: absent is not settled", async () => {
-  const { store, clock, writer, durable } = bench();
+test("a create with an unknown outcome is retried until it succeeds", async () => {
+  const { store, clock, writer, durable } = setUp();
   const durableAtAttempts: number[] = [];
   store.beforeCreate = () => {
     durableAtAttempts.push(durable.length);
@@ -297,23 +297,23 @@ test("a create that may not have happened is offered again: absent is not settle
   expect(durable).toEqual([1]);
 });
 
-test("the end by a tombstone names who wrote it, and the remedy", async () => {
-  const { store, writer } = bench();
+test("the error for a tombstone names its writer and the remedy", async () => {
+  const { store, writer } = setUp();
   store.of(OWNER).set(1, tombstoneBytes(1));
   append(writer, "a");
   await turn();
   expect(writer.failure?.facts.by).toBe(formatRegistration(TAKER));
   const taker = `node ${TAKER.nodeId} (${formatRegistration(TAKER)}) has taken over from ${formatRegistration(OWNER)}, `;
   expect(writer.failure?.message).toStartWith(taker);
-  expect(writer.failure?.message).toContain("Remedy: start this node again, unless");
+  expect(writer.failure?.message).toContain("Remedy: restart this node");
 });
 
-test("a tombstone or another's segment under our number fences the writer, and everyone who waits is told", async () => {
-  for (const foreign of [tombstoneBytes(2), segmentBytes(2, "of a twin")]) {
-    const { store, writer, durable, ends } = bench({ inFlightMax: 3 });
+test("a tombstone or another writer's segment at our number fences the writer and rejects all waiters", async () => {
+  for (const conflicting of [tombstoneBytes(2), segmentBytes(2, "of a twin")]) {
+    const { store, writer, durable, ends } = setUp({ inFlightMax: 3 });
     append(writer, "a");
     await turn();
-    store.of(OWNER).set(2, foreign);
+    store.of(OWNER).set(2, conflicting);
     const held = holdCreates(store);
     const doomed = [append(writer, "b"), append(writer, "c")];
     writer.seal();
@@ -336,8 +336,8 @@ test("a tombstone or another's segment under our number fences the writer, and e
   }
 });
 
-test("a store that lost durability ends the writer for good: nothing more is acknowledged", async () => {
-  const { store, writer, durable, ends } = bench({ inFlightMax: 2 });
+test("a durability error stops the writer permanently, and nothing more is acknowledged", async () => {
+  const { store, writer, durable, ends } = setUp({ inFlightMax: 2 });
   const held = holdCreates(store);
   append(writer, "a");
   writer.seal();
@@ -355,11 +355,11 @@ test("a store that lost durability ends the writer for good: nothing more is ack
   expect(held.waiting()).toEqual([]);
 });
 
-test("our own segment that reads back damaged is neither acknowledged nor taken for a fence", async () => {
-  const { store, clock, writer, durable, ends } = bench();
-  const damaged = segmentBytes(1, "torn");
-  damaged[57] = 0;
-  store.of(OWNER).set(1, damaged);
+test("our own segment that reads back corrupt is neither acknowledged nor treated as a fence", async () => {
+  const { store, clock, writer, durable, ends } = setUp();
+  const corrupted = segmentBytes(1, "torn");
+  corrupted[57] = 0;
+  store.of(OWNER).set(1, corrupted);
   append(writer, "a");
   await turn();
   for (let at = 0; at < 5; at++) await clock.advance(WAL_RETRY_MS_MAX);
@@ -367,9 +367,9 @@ test("our own segment that reads back damaged is neither acknowledged nor taken 
   expect(ends).toEqual(["failed corrupt"]);
 });
 
-test("an exception of the completion ends the writer instead of leaving a gap", async () => {
+test("an exception in onDurable stops the writer instead of leaving a gap", async () => {
   const ends: string[] = [];
-  const { writer } = bench({
+  const { writer } = setUp({
     onDurable: () => {
       throw new RangeError("a bug");
     },
@@ -381,17 +381,17 @@ test("an exception of the completion ends the writer instead of leaving a gap", 
   expect(() => append(writer, "b")).toThrow(PicoError);
 });
 
-test("a proof sends an empty segment, shared by those who come meanwhile, and says when it was sent", async () => {
-  const { store, clock, writer, durable } = bench();
+test("concurrent fence checks share one empty segment and record when it was sent", async () => {
+  const { store, clock, writer, durable } = setUp();
   const held = holdCreates(store);
   const sentAt = sentNow(clock);
-  const proofs = [writer.prove(), writer.prove()];
+  const checks = [writer.prove(), writer.prove()];
   await turn();
   await clock.advance(700);
-  proofs.push(writer.prove());
+  checks.push(writer.prove());
   expect(writer.provenAt).toEqual(NEVER_SENT);
   held.release(1);
-  await Promise.all(proofs);
+  await Promise.all(checks);
   expect(writer.provenAt).toEqual(sentAt);
   expect(durable).toEqual([1]);
   expect(storedText(store, 1)).toBe("");
@@ -402,48 +402,48 @@ test("a proof sends an empty segment, shared by those who come meanwhile, and sa
   expect(writer.provenAt).toEqual({ monotonicMs: sentAt.monotonicMs + 700, wallMs: sentAt.wallMs + 700 });
 });
 
-test("a proof is none before all lower numbers are durable", async () => {
-  const { store, writer } = bench({ inFlightMax: 3 });
+test("a fence check waits until all earlier segments are durable", async () => {
+  const { store, writer } = setUp({ inFlightMax: 3 });
   const held = holdCreates(store);
   append(writer, "a");
   writer.seal();
-  let isProven = false;
+  let isVerified = false;
   void writer.prove().then(() => {
-    isProven = true;
+    isVerified = true;
   });
   await turn();
   held.release(2);
   await turn();
-  expect(isProven).toBe(false);
+  expect(isVerified).toBe(false);
   held.release(1);
   await turn();
-  expect(isProven).toBe(true);
+  expect(isVerified).toBe(true);
 });
 
-test("a proof retried over an outage counts from its first attempt", async () => {
-  const { store, clock, writer } = bench();
-  let refusals = 4;
+test("a fence check that is retried through an outage counts from its first attempt", async () => {
+  const { store, clock, writer } = setUp();
+  let failures = 4;
   store.beforeCreate = () => {
-    if (refusals-- > 0) throw new PicoError("unknown_outcome", "time-out");
+    if (failures-- > 0) throw new PicoError("unknown_outcome", "time-out");
   };
   const sentAt = sentNow(clock);
-  const proof = writer.prove();
+  const check = writer.prove();
   await turn();
   for (let at = 0; at < 5; at++) await clock.advance(WAL_RETRY_MS_MAX);
-  await proof;
+  await check;
   expect(writer.provenAt).toEqual(sentAt);
 });
 
-test("behind a stop no proof is sent: the number that the registration ends with stays the last", async () => {
-  const { store, writer } = bench();
+test("a fence check after stop writes no segment beyond the last number", async () => {
+  const { store, writer } = setUp();
   append(writer, "a");
   await writer.stop();
   expect(await codeOf(writer.prove())).toBe("unavailable");
   expect([writer.sealedNumber, await store.list(OWNER, 0)]).toEqual([1, [1]]);
 });
 
-test("a cut returns the number of the last entry, and none is made where nothing is open", async () => {
-  const { writer } = bench();
+test("seal returns the number of the last entry's segment and creates no empty segment", async () => {
+  const { writer } = setUp();
   expect(writer.seal()).toBe(0);
   append(writer, "a");
   append(writer, "b");
@@ -454,8 +454,8 @@ test("a cut returns the number of the last entry, and none is made where nothing
   expect(writer.seal()).toBe(2);
 });
 
-test("a lingering WAL collects for its time, and no longer", async () => {
-  const { store, clock, writer, durable } = bench({ lingerMs: 50 });
+test("with lingerMs, a segment collects entries for that long and no longer", async () => {
+  const { store, clock, writer, durable } = setUp({ lingerMs: 50 });
   append(writer, "a");
   await clock.advance(30);
   append(writer, "b");
@@ -469,10 +469,10 @@ test("a lingering WAL collects for its time, and no longer", async () => {
   expect([1, 2, 3].map((number) => storedText(store, number))).toEqual(["ab", "c", "d"]);
 });
 
-describe("behind a segment that answered several writers", () => {
-  /** Three appends whose segment took so long. */
-  async function answerThree(flushMs = 4): Promise<Bench & { puts: () => number }> {
-    const all = bench({ inFlightMax: 16 });
+describe("after a segment that acknowledged several appends", () => {
+  /** Acknowledges three appends in one segment whose write takes `flushMs`. */
+  async function ackThree(flushMs = 4): Promise<Harness & { puts: () => number }> {
+    const all = setUp({ inFlightMax: 16 });
     const held = holdCreates(all.store);
     for (const text of ["a", "b", "c"]) append(all.writer, text);
     await all.clock.advance(flushMs);
@@ -482,8 +482,8 @@ describe("behind a segment that answered several writers", () => {
     return { ...all, puts: () => held.waiting().length };
   }
 
-  test("the next waits until as many have come", async () => {
-    const { writer, puts } = await answerThree();
+  test("the next segment waits for as many entries", async () => {
+    const { writer, puts } = await ackThree();
     append(writer, "d");
     await turn();
     append(writer, "e");
@@ -492,16 +492,16 @@ describe("behind a segment that answered several writers", () => {
     append(writer, "f");
     await turn();
     expect(puts()).toBe(1);
-    // No more are waited for.
+    // Later entries are not delayed.
     append(writer, "g");
     await turn();
     expect(puts()).toBe(2);
   });
 
-  test("the next waits as long as that took, 5 ms at most, whenever its entries come", async () => {
+  test("the next segment waits no longer than the previous write took, and at most 5 ms", async () => {
     for (const flushMs of [4, 100]) {
-      const { clock, writer, puts } = await answerThree(flushMs);
-      const waitMs = Math.min(flushMs, GATHER_MS_MAX);
+      const { clock, writer, puts } = await ackThree(flushMs);
+      const waitMs = Math.min(flushMs, COMMIT_DELAY_MS_MAX);
       await clock.advance(waitMs - 1);
       append(writer, "d");
       await clock.advance(0.9);
@@ -514,7 +514,7 @@ describe("behind a segment that answered several writers", () => {
     }
   });
 
-  test("a cut, a proof, a stop and an end wait for nobody, and leave no timer", async () => {
+  test("a seal, fence check, stop or abandon ends the delay and cancels its timer", async () => {
     const waits = [
       (writer: WalWriter) => void writer.seal(),
       (writer: WalWriter) => void writer.prove(),
@@ -522,7 +522,7 @@ describe("behind a segment that answered several writers", () => {
       (writer: WalWriter) => writer.abandon(),
     ];
     for (const [at, cut] of waits.entries()) {
-      const { clock, writer, puts } = await answerThree();
+      const { clock, writer, puts } = await ackThree();
       append(writer, "d");
       await turn();
       expect([puts(), clock.timerCount]).toEqual([0, 1]);
@@ -533,8 +533,8 @@ describe("behind a segment that answered several writers", () => {
   });
 });
 
-test("on a local disk nobody waits for others", async () => {
-  const all = bench({ inFlightMax: 2 });
+test("a local WAL has no group-commit delay", async () => {
+  const all = setUp({ inFlightMax: 2 });
   Object.assign(all.store, { kind: "local" });
   const held = holdCreates(all.store);
   for (const text of ["a", "b", "c"]) append(all.writer, text);
@@ -546,8 +546,8 @@ test("on a local disk nobody waits for others", async () => {
   expect(held.waiting()).toEqual([2]);
 });
 
-test("a lone writer never waits for others, however long a round trip takes", async () => {
-  const { store, clock, writer } = bench({ inFlightMax: 16 });
+test("a single client is never delayed, however long a round trip takes", async () => {
+  const { store, clock, writer } = setUp({ inFlightMax: 16 });
   const held = holdCreates(store);
   for (const number of [1, 2, 3]) {
     append(writer, "a");
@@ -559,8 +559,8 @@ test("a lone writer never waits for others, however long a round trip takes", as
   }
 });
 
-test("a stop takes no more appends and ends when everything is durable", async () => {
-  const { store, writer } = bench();
+test("stop rejects new appends and resolves once everything is durable", async () => {
+  const { store, writer } = setUp();
   const held = holdCreates(store);
   append(writer, "a");
   let isStopped = false;
@@ -575,8 +575,8 @@ test("a stop takes no more appends and ends when everything is durable", async (
   expect(storedText(store, 1)).toBe("a");
 });
 
-test("an abandoned writer ends its retries and tells no one but those who wait", async () => {
-  const { store, clock, writer, ends } = bench();
+test("abandon ends the retries and rejects waiters without calling onFailed or onFenced", async () => {
+  const { store, clock, writer, ends } = setUp();
   store.beforeCreate = () => {
     throw new PicoError("storage_failed", "503");
   };
@@ -594,7 +594,7 @@ test("appends made while a segment is acknowledged go into the next", async () =
   const texts: string[] = [];
   let writer: WalWriter | null = null;
   let left = 3;
-  const { store, writer: made } = bench({
+  const { store, writer: made } = setUp({
     inFlightMax: 1,
     onDurable: (segment) => {
       texts.push(textOf(segment));
@@ -608,11 +608,11 @@ test("appends made while a segment is acknowledged go into the next", async () =
   expect([...store.of(OWNER).keys()]).toEqual([1, 2, 3, 4]);
 });
 
-describe("an answer that comes late", () => {
+describe("a late confirmation", () => {
   const FENCEABLE_MS = 5000;
 
-  test("is held until a segment sent behind it is confirmed, an empty one where nothing else waits", async () => {
-    const { store, clock, writer, durable } = bench({ fenceableMs: FENCEABLE_MS });
+  test("is held until a newer segment is confirmed, which is empty if nothing is queued", async () => {
+    const { store, clock, writer, durable } = setUp({ fenceableMs: FENCEABLE_MS });
     const held = holdCreates(store);
     append(writer, "a");
     await turn();
@@ -628,8 +628,8 @@ describe("an answer that comes late", () => {
     expect(storedText(store, 2)).toBe("");
   });
 
-  test("just below the limit counts by itself", async () => {
-    const { store, clock, writer, durable } = bench({ fenceableMs: FENCEABLE_MS });
+  test("is acknowledged immediately just below the limit", async () => {
+    const { store, clock, writer, durable } = setUp({ fenceableMs: FENCEABLE_MS });
     const held = holdCreates(store);
     append(writer, "a");
     await turn();
@@ -640,8 +640,8 @@ describe("an answer that comes late", () => {
     expect(writer.sealedNumber).toBe(1);
   });
 
-  test("is late by the wall clock alone, which goes on while a machine sleeps", async () => {
-    const { store, clock, writer, durable } = bench({ fenceableMs: FENCEABLE_MS });
+  test("is detected by the wall clock, which keeps running while a machine sleeps", async () => {
+    const { store, clock, writer, durable } = setUp({ fenceableMs: FENCEABLE_MS });
     const held = holdCreates(store);
     append(writer, "a");
     await turn();
@@ -651,9 +651,9 @@ describe("an answer that comes late", () => {
     expect(durable).toEqual([]);
   });
 
-  test("counts by itself beside a heartbeat that is younger than the limit, and not beside an older one", async () => {
+  test("is acknowledged immediately with a recent heartbeat, but not with an old one", async () => {
     let lastHeartbeat: SentAt | null = null;
-    const { store, clock, writer, durable } = bench({ fenceableMs: FENCEABLE_MS, lastHeartbeat: () => lastHeartbeat });
+    const { store, clock, writer, durable } = setUp({ fenceableMs: FENCEABLE_MS, lastHeartbeat: () => lastHeartbeat });
     const held = holdCreates(store);
     lastHeartbeat = sentNow(clock);
     append(writer, "a");
@@ -671,8 +671,8 @@ describe("an answer that comes late", () => {
     expect(durable).toEqual([1]);
   });
 
-  test("is never acknowledged where another node has taken over meanwhile", async () => {
-    const { store, clock, writer, durable, ends } = bench({ fenceableMs: FENCEABLE_MS, inFlightMax: 4 });
+  test("is never acknowledged if another node has taken over meanwhile", async () => {
+    const { store, clock, writer, durable, ends } = setUp({ fenceableMs: FENCEABLE_MS, inFlightMax: 4 });
     const held = holdCreates(store);
     for (const text of ["a", "b"]) {
       append(writer, text);
@@ -691,8 +691,8 @@ describe("an answer that comes late", () => {
     expect({ durable, ends, code: await waiting }).toEqual({ durable: [], ends: ["fenced fenced_node"], code: "fenced_node" });
   });
 
-  test("needs one proof, however long that takes: a slow store stops no appends", async () => {
-    const { store, clock, writer, durable } = bench({ fenceableMs: FENCEABLE_MS });
+  test("needs only one newer segment, however slow, so that a slow store does not stop appends", async () => {
+    const { store, clock, writer, durable } = setUp({ fenceableMs: FENCEABLE_MS });
     const held = holdCreates(store);
     append(writer, "a");
     await turn();
@@ -706,8 +706,8 @@ describe("an answer that comes late", () => {
     expect(writer.sealedNumber).toBe(2);
   });
 
-  test("is proven by what waits to be sent, without an empty segment", async () => {
-    const { store, clock, writer, durable } = bench({ fenceableMs: FENCEABLE_MS, inFlightMax: 1 });
+  test("is released by a queued segment, without an empty one", async () => {
+    const { store, clock, writer, durable } = setUp({ fenceableMs: FENCEABLE_MS, inFlightMax: 1 });
     const held = holdCreates(store);
     append(writer, "a");
     await turn();
@@ -724,26 +724,26 @@ describe("an answer that comes late", () => {
 });
 
 test.each([0, 0.3, 1])(
-  "under random delays, refusals, lost answers and clocks that jump at %p of the calls every entry is acknowledged once, in order, as it was given",
-  async (jumpChance) => {
+  "every entry is acknowledged once, in order and intact, under random delays, failures, lost responses and clock jumps (probability %p)",
+  async (jumpProbability) => {
     for (let seed = 1; seed <= 60; seed++) {
       const random = seededRandom(seed);
       const store = new MemoryWal(1 + Math.floor(random.fraction() * 4));
-      // Longer than others wait before they fence: time that passed, a sleep, a clock that was set ahead or back.
+      // Jumps are as long as the failover timeout. They simulate a pause, a sleep, or a clock set forward or back.
       const now = { monotonicMs: 0, wallMs: 0 };
       let lastHeartbeat: SentAt | null = null;
       const jump = () => {
         if (random.fraction() < 0.2) lastHeartbeat = { ...now };
-        if (random.fraction() >= jumpChance) return;
+        if (random.fraction() >= jumpProbability) return;
         if (random.fraction() < 0.5) now.monotonicMs += 5000;
         now.wallMs += (random.fraction() < 0.7 ? 1 : -1) * 5000;
       };
       const misbehave = async () => {
         jump();
         for (let left = Math.floor(random.fraction() * 4); left > 0; left--) await turn(1);
-        const luck = random.fraction();
-        if (luck < 0.15) throw new PicoError("storage_failed", "503");
-        if (luck < 0.3) throw new PicoError("unknown_outcome", "time-out");
+        const roll = random.fraction();
+        if (roll < 0.15) throw new PicoError("storage_failed", "503");
+        if (roll < 0.3) throw new PicoError("unknown_outcome", "time-out");
       };
       store.beforeCreate = misbehave;
       store.afterCreate = async () => {

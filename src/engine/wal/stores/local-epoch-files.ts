@@ -1,7 +1,6 @@
 /**
- * What a local-disk WAL directory holds of one registration: the files with its frames, and its tombstones.
- * Reading it writes nothing, but syncs each file first, so that what is found survives a power cut from
- * then on, also where the process that wrote it died before its own sync.
+ * The files of one registration in a local WAL directory: its frame files and tombstones. Reading changes no file, but
+ * syncs each one first. The data read thus survives a later power cut, even if its writer died before syncing.
  */
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
@@ -9,7 +8,7 @@ import { type RegistrationName, sameRegistration } from "../../../lib/identity/r
 import type { LocalDirectory } from "../../../storage/file/wal-directory.ts";
 import {
   FRAME_HEADER_BYTES,
-  type FramePlace,
+  type FrameLocation,
   formatWalFileName,
   parseWalFileName,
   scanWalFile,
@@ -17,58 +16,59 @@ import {
 } from "./local-file-format.ts";
 import { closeQuietly, type FrameFile } from "./local-file-pool.ts";
 
-/** WAL files of one life that a start scans at once, each through a buffer of 1 MiB. */
+/** WAL files of one registration that startup scans concurrently, each with a 1 MiB buffer. */
 const WAL_FILES_READ_MAX = 4;
 
-export interface WalLife {
+export interface EpochFiles {
   readonly registration: RegistrationName;
   files: FrameFile[];
-  /** Numbers; the files are opened when they are read. */
+  /** Segment numbers of the tombstones. Their files are opened on demand. */
   readonly tombstones: Set<number>;
 }
 
 /** Reads every file of the registration to its end. Throws `corrupt`, `incompatible`, `storage_failed`. */
-export async function readWalLife(directory: LocalDirectory, registration: RegistrationName): Promise<WalLife> {
-  const life: WalLife = { registration, files: [], tombstones: new Set() };
+export async function readEpochFiles(directory: LocalDirectory, registration: RegistrationName): Promise<EpochFiles> {
+  const epoch: EpochFiles = { registration, files: [], tombstones: new Set() };
   const frameFiles: string[] = [];
   for (const text of await directory.list()) {
     const name = parseWalFileName(text);
     if (name === null || !sameRegistration(name.registration, registration)) continue;
-    if (name.kind === "tombstone") life.tombstones.add(name.number);
+    if (name.kind === "tombstone") epoch.tombstones.add(name.number);
     else frameFiles.push(text);
   }
   try {
     await mapConcurrently(frameFiles, WAL_FILES_READ_MAX, async (text) => {
-      life.files.push(await readFrameFile(directory, text, registration));
+      epoch.files.push(await readFrameFile(directory, text, registration));
     });
   } catch (error) {
-    for (const { file } of life.files) await closeQuietly(file);
+    for (const { file } of epoch.files) await closeQuietly(file);
     throw error;
   }
-  return life;
+  return epoch;
 }
 
 /**
- * Writes every frame, header page and tombstone again as it reads back, and syncs it: a sync that failed in the
- * process before leaves pages in memory that count as stored but are not, and only another write of them makes
- * the next sync store them. A power cut on the way tears nothing: each sector keeps its bytes or gets the same.
- * Errors: `storage_failed`, `storage_full`; nothing is known then.
+ * Rewrites and syncs every frame, header page and tombstone. After a failed sync in an earlier process, the page cache can
+ * hold pages that are marked clean but are not on disk; only writing them again makes the next sync store them. A power
+ * cut meanwhile tears nothing, because each sector is overwritten with the same bytes.
+ *
+ * Throws `storage_failed` or `storage_full`, after which durability is unknown.
  */
-export async function persistWalLife(directory: LocalDirectory, life: WalLife): Promise<void> {
+export async function persistEpochFiles(directory: LocalDirectory, epoch: EpochFiles): Promise<void> {
   const page = { position: 0, length: WAL_PAGE_BYTES };
-  for (const { file, places } of life.files) {
-    const frames = [...places.values()].map(({ position, length }) => ({
+  for (const { file, frames } of epoch.files) {
+    const ranges = [...frames.values()].map(({ position, length }) => ({
       position: position - FRAME_HEADER_BYTES,
       length: FRAME_HEADER_BYTES + length,
     }));
-    await rewrite(directory, file.name, [page, ...frames]);
+    await rewrite(directory, file.name, [page, ...ranges]);
   }
-  for (const number of life.tombstones) {
-    await rewrite(directory, formatWalFileName({ kind: "tombstone", registration: life.registration, number }), [page]);
+  for (const number of epoch.tombstones) {
+    await rewrite(directory, formatWalFileName({ kind: "tombstone", registration: epoch.registration, number }), [page]);
   }
 }
 
-/** Through a file opened for it: one whose sync failed is not written to again, but the next attempt may succeed. */
+/** Opens the file again for each attempt: a handle whose sync failed cannot be written to, but a new one may succeed. */
 async function rewrite(
   directory: LocalDirectory,
   name: string,
@@ -83,29 +83,29 @@ async function rewrite(
   }
 }
 
-/** Every number present, ascending, tombstones included. */
-export function numbersOf(life: WalLife): readonly number[] {
-  const numbers = new Set(life.tombstones);
-  for (const { places } of life.files) for (const number of places.keys()) numbers.add(number);
+/** Returns all segment numbers in ascending order, including tombstones. */
+export function numbersOf(epoch: EpochFiles): readonly number[] {
+  const numbers = new Set(epoch.tombstones);
+  for (const { frames } of epoch.files) for (const number of frames.keys()) numbers.add(number);
   return [...numbers].sort((left, right) => left - right);
 }
 
-export function holdsNumber(life: WalLife, number: number): boolean {
-  return life.tombstones.has(number) || life.files.some(({ places }) => places.has(number));
+export function holdsNumber(epoch: EpochFiles, number: number): boolean {
+  return epoch.tombstones.has(number) || epoch.files.some(({ frames }) => frames.has(number));
 }
 
 async function readFrameFile(directory: LocalDirectory, name: string, registration: RegistrationName): Promise<FrameFile> {
   const file = await directory.open(name);
   try {
     await file.sync();
-    const places = new Map<number, FramePlace>();
+    const frames = new Map<number, FrameLocation>();
     let lastNumber = 0;
-    for (const place of await scanWalFile(file, `${directory.path}/${name}`, registration)) {
-      places.set(place.number, place);
-      lastNumber = Math.max(lastNumber, place.number);
+    for (const frame of await scanWalFile(file, `${directory.path}/${name}`, registration)) {
+      frames.set(frame.number, frame);
+      lastNumber = Math.max(lastNumber, frame.number);
     }
-    // Nothing is ever added to the file of another life.
-    return { file, salt: 0n, position: file.sizeBytes, places, lastNumber };
+    // Another incarnation's file is never appended to.
+    return { file, salt: 0n, position: file.sizeBytes, frames, lastNumber };
   } catch (error) {
     await closeQuietly(file);
     throw error;

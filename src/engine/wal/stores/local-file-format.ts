@@ -1,8 +1,8 @@
 /**
  * The stored format of the files of a local-disk WAL, and their names.
  *
- * A file is a header page, then frames, each beginning on a page of its own, so that a torn write of one
- * touches no page of another. A page has 4096 bytes; what no frame covers has no meaning.
+ * A file is a header page followed by frames. Each frame starts on a new 4096-byte page, so a torn write cannot affect
+ * another frame. Bytes outside the frames are undefined.
  *
  * ```
  *  header page                            frame
@@ -19,13 +19,13 @@
  *                                           48     …  the segment
  * ```
  *
- * The salt is random and known to nobody outside: bytes that a client chose, lying at the start of a page
- * within a segment, never pass for a frame, nor do frames of an earlier use of the file. A file is
- * therefore scanned page by page, all of it, whatever lies between.
+ * The salt is random and secret. Client data that happens to start a page inside a segment can therefore never pass for a
+ * frame, and neither can frames from an earlier use of the file. This makes it safe to scan every page of the file,
+ * whatever lies between the frames.
  *
- * A damaged header page hides nothing either: the first frame, always on the second page, has the salt
- * too. A file is used again only when all its segments are trimmed, and only behind a synced header with
- * another salt; should the sync of that header tear it, the first frame reveals trimmed segments at worst.
+ * A corrupt header page loses nothing, because the first frame, always on the second page, also has the salt. A file is
+ * reused only after all its segments are trimmed and a header with a new salt is synced. If that sync tears the header,
+ * the first frame reveals at worst some trimmed segments.
  */
 import { ByteReader } from "../../../lib/bytes.ts";
 import { checksum64 } from "../../../lib/checksum.ts";
@@ -46,10 +46,10 @@ export type WalFileName =
   | { readonly kind: "frames"; readonly registration: RegistrationName; readonly fileNumber: number }
   | { readonly kind: "tombstone"; readonly registration: RegistrationName; readonly number: number };
 
-/** Where a segment lies in its file. */
-export interface FramePlace {
+/** The location of a segment in its file. */
+export interface FrameLocation {
   readonly number: number;
-  /** Of the segment's first byte. */
+  /** Position of the segment's first byte. */
   readonly position: number;
   readonly length: number;
 }
@@ -60,7 +60,7 @@ export function formatWalFileName(name: WalFileName): string {
   return name.kind === "frames" ? `${nodeId}-${nodeEpoch}-${name.fileNumber}.wal` : `${nodeId}-${nodeEpoch}-${name.number}.end`;
 }
 
-/** Null for a file that is not the WAL's. */
+/** Returns null if the name is not that of a WAL file. */
 export function parseWalFileName(text: string): WalFileName | null {
   const match = /^(-?\d+)-(\d+)-(\d+)\.(wal|end)$/.exec(text);
   if (match === null) return null;
@@ -71,7 +71,7 @@ export function parseWalFileName(text: string): WalFileName | null {
   return formatWalFileName(name) === text ? name : null;
 }
 
-/** Bytes that a segment of `length` takes in a file, whole pages. */
+/** Bytes that a segment of `length` bytes takes in a file, rounded up to whole pages. */
 export function frameBytes(length: number): number {
   return Math.ceil((FRAME_HEADER_BYTES + length) / WAL_PAGE_BYTES) * WAL_PAGE_BYTES;
 }
@@ -88,31 +88,31 @@ export function encodeFrameHeader(header: Uint8Array, registration: Registration
 }
 
 /**
- * Every frame of the file, in the order of the file. Whether the segment in a frame is whole is not
- * checked. Throws `corrupt` where the file's salt is lost, `incompatible` for a newer format.
+ * Returns every frame in file order, without validating the segments in them. Throws `corrupt` if the file's salt is lost,
+ * and `incompatible` for a newer format.
  */
-export async function scanWalFile(file: LocalFile, path: string, registration: RegistrationName): Promise<readonly FramePlace[]> {
-  const places: FramePlace[] = [];
+export async function scanWalFile(file: LocalFile, path: string, registration: RegistrationName): Promise<readonly FrameLocation[]> {
+  const frames: FrameLocation[] = [];
   let salt: bigint | null = null;
   const buffer = new Uint8Array(Math.min(SCAN_BYTES, file.sizeBytes));
   for (let from = 0; from < file.sizeBytes; from += SCAN_BYTES) {
     const chunk = await file.read(from, SCAN_BYTES, buffer);
     if (from === 0) {
       salt = findSalt(chunk, path, registration);
-      if (salt === null) return places;
+      if (salt === null) return frames;
     }
     const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.length);
     for (let at = 0; at + FRAME_HEADER_BYTES <= chunk.length; at += WAL_PAGE_BYTES) {
       if (view.getUint32(at + 8) !== FRAME_MAGIC || view.getBigUint64(at + 40) !== salt) continue;
       const fields = readFields(chunk, at, FRAME_MAGIC, path);
       if (fields === null || !sameRegistration(fields.registration, registration)) continue;
-      places.push({ number: fields.number, position: from + at + FRAME_HEADER_BYTES, length: fields.length });
+      frames.push({ number: fields.number, position: from + at + FRAME_HEADER_BYTES, length: fields.length });
     }
   }
-  return places;
+  return frames;
 }
 
-/** The salt of the file's present use; null where it was never used. */
+/** Returns the file's current salt, or null if the file was never used. */
 function findSalt(chunk: Uint8Array, path: string, registration: RegistrationName): bigint | null {
   const header = readFields(chunk, 0, FILE_MAGIC, path);
   const first = readFields(chunk, WAL_PAGE_BYTES, FRAME_MAGIC, path);
@@ -120,7 +120,7 @@ function findSalt(chunk: Uint8Array, path: string, registration: RegistrationNam
   if (fields === null) {
     // A crash between creating a file and its first sync leaves this; no frame is written before that sync.
     if (chunk.subarray(WAL_PAGE_BYTES, 2 * WAL_PAGE_BYTES).every((byte) => byte === 0)) return null;
-    throw new PicoError("corrupt", `${path} is damaged: neither its header nor its first frame is readable`, { where: path });
+    throw new PicoError("corrupt", `${path} is corrupt: neither its header nor its first frame is readable`, { where: path });
   }
   if (!sameRegistration(fields.registration, registration)) {
     throw new PicoError("corrupt", `${path} holds the WAL of ${formatRegistration(fields.registration)}`, { where: path });
@@ -136,7 +136,7 @@ interface HeaderFields {
   readonly salt: bigint;
 }
 
-/** Null where the bytes are not an intact header of this kind. */
+/** Returns null unless the bytes are an intact header with this magic number. */
 function readFields(bytes: Uint8Array, at: number, magic: number, path: string): HeaderFields | null {
   if (bytes.length - at < FRAME_HEADER_BYTES) return null;
   const reader = new ByteReader(bytes, at, at + FRAME_HEADER_BYTES, path);
@@ -144,7 +144,7 @@ function readFields(bytes: Uint8Array, at: number, magic: number, path: string):
   if (checksum !== checksum64(bytes.subarray(at + CHECKED_FROM, at + FRAME_HEADER_BYTES)) || reader.u32() !== magic) return null;
   const version = reader.u16();
   if (version !== VERSION) {
-    throw new PicoError("incompatible", `${path} has format version ${version}, this program reads ${VERSION}; use a newer one`, {
+    throw new PicoError("incompatible", `${path} has format version ${version}, this program reads ${VERSION}; upgrade PicoMQ`, {
       where: path,
     });
   }

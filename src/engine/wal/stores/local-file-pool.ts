@@ -1,30 +1,29 @@
 /**
- * The files that one life of a local-disk WAL writes to: made, prepared ahead of need, and used again.
+ * Creates, preallocates and recycles the files that one incarnation of a local WAL writes to.
  *
- * A file is handed out only behind a synced header. A spare is prepared in the background; files whose
- * segments are all trimmed become spares under a new salt, as many as there are lanes. Where there was no room
- * for a file the next is made only when it is needed, or once room is freed: each attempt fills the disk.
+ * A file is handed out only after its header is synced. Spares are prepared in the background. Fully trimmed files become
+ * spares with a new salt, up to one per lane. After the disk was found full, a file is created only on demand or once
+ * space is freed, because each attempt fills the disk.
  *
- * Errors: `storage_full` where there is no room, now, and `storage_failed` where too many files are open; the
- * half-made file is removed, at once or before the next is made (FAULTS W10). Every other failure is reported to
- * `fail`, which ends the store.
+ * Throws `storage_full` if the disk is full and `storage_failed` if too many files are open. The partial file is deleted,
+ * immediately or before the next file is created. Any other error is passed to `fail`, which stops the store.
  */
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { Random } from "../../../lib/random.ts";
 import { isOutOfDescriptors } from "../../../storage/file/errors.ts";
 import type { LocalDirectory, LocalFile } from "../../../storage/file/wal-directory.ts";
-import { encodeFileHeader, type FramePlace, formatWalFileName, WAL_PAGE_BYTES } from "./local-file-format.ts";
+import { encodeFileHeader, type FrameLocation, formatWalFileName, WAL_PAGE_BYTES } from "./local-file-format.ts";
 
 /** A file of frames. */
 export interface FrameFile {
   readonly file: LocalFile;
   readonly salt: bigint;
-  /** Where the next frame goes; at the end of the file where none may be added. */
+  /** Position of the next frame; the end of the file if no frames may be added. */
   position: number;
-  /** By number: the frames that are synced. */
-  readonly places: Map<number, FramePlace>;
-  /** Highest number written to it; 0 without frames. */
+  /** The synced frames, by segment number. */
+  readonly frames: Map<number, FrameLocation>;
+  /** Highest segment number in the file, or 0 if it has no frames. */
   lastNumber: number;
 }
 
@@ -32,11 +31,11 @@ export interface WalFilePoolOptions {
   readonly directory: LocalDirectory;
   readonly random: Random;
   readonly registration: RegistrationName;
-  /** Size of spares; files of another size are not used again. */
+  /** Size of spare files. Files of any other size are not recycled. */
   readonly fileBytes: number;
-  /** Spares and retired files kept at most. */
+  /** Maximum number of spare and retired files together. */
   readonly sparesMax: number;
-  /** Ends the store, and returns the error that its users get. */
+  /** Stops the store permanently and returns the error for its callers. */
   readonly fail: (error: unknown) => PicoError;
 }
 
@@ -45,58 +44,58 @@ export class WalFilePool {
   #nextFileNumber = 1;
   /** Ready for use. */
   #spares: FrameFile[] = [];
-  /** All trimmed, their headers not yet replaced. */
+  /** Fully trimmed files whose headers have not been replaced yet. */
   #retired: LocalFile[] = [];
   #preparing: Promise<void> | null = null;
-  /** The last file could not be made, and no room was freed since. */
-  #isOutOfRoom = false;
-  /** Names of half-made files that could not be removed yet. */
+  /** True if creating the last file failed and no space has been freed since. */
+  #isOutOfSpace = false;
+  /** Names of partial files that could not be deleted yet. */
   readonly #leftovers = new Set<string>();
 
   constructor(options: WalFilePoolOptions) {
     this.#options = options;
   }
 
-  get isOutOfRoom(): boolean {
-    return this.#isOutOfRoom;
+  get isOutOfSpace(): boolean {
+    return this.#isOutOfSpace;
   }
 
-  /** A file was removed, by whomever. */
-  noteFreedRoom(): void {
-    this.#isOutOfRoom = false;
+  /** Records that a file was deleted, by this pool or by a trim. */
+  noteFreedSpace(): void {
+    this.#isOutOfSpace = false;
   }
 
-  /** An empty file of full size: a spare, the one being prepared, or one made now. */
+  /** Returns an empty full-size file: a spare, the one being prepared, or a new one. */
   async next(): Promise<FrameFile> {
     if (this.#spares.length === 0 && this.#preparing !== null) await this.#preparing;
     return this.#spares.pop() ?? (await this.make(this.#options.fileBytes));
   }
 
-  /** Sees to it that `count` spares are ready some time, one at a time, in the background, while there is room. */
+  /** Starts preparing a spare in the background if fewer than `count` are ready. Prepares one at a time, and none on a full disk. */
   prepareAhead(count: number): void {
-    if (this.#isOutOfRoom || this.#preparing !== null || this.#spares.length >= count) return;
+    if (this.#isOutOfSpace || this.#preparing !== null || this.#spares.length >= count) return;
     this.#preparing = this.make(this.#options.fileBytes).then(
       (spare) => {
         this.#spares.push(spare);
         this.#preparing = null;
       },
       () => {
-        // Whoever needs the file makes it again and meets the error, unless that ended the store.
+        // The caller that needs the file retries and gets the error, unless the error stopped the store.
         this.#preparing = null;
       },
     );
   }
 
-  /** Takes a file whose segments are all trimmed, unless it is of another size or enough are kept. */
+  /** Keeps a fully trimmed file for reuse. Returns false if it has the wrong size or the pool is full. */
   retire(file: LocalFile): boolean {
     const { fileBytes, sparesMax } = this.#options;
     if (file.sizeBytes !== fileBytes || this.#spares.length + this.#retired.length >= sparesMax) return false;
     this.#retired.push(file);
-    this.#isOutOfRoom = false;
+    this.#isOutOfSpace = false;
     return true;
   }
 
-  /** An empty file of `sizeBytes`, its header synced. */
+  /** Returns an empty file of `sizeBytes` with a synced header. */
   async make(sizeBytes: number): Promise<FrameFile> {
     const { directory, random, registration, fileBytes } = this.#options;
     const retired = sizeBytes === fileBytes ? this.#retired.pop() : undefined;
@@ -108,40 +107,40 @@ export class WalFilePool {
       const salt = new DataView(random.bytes(8).buffer).getBigUint64(0);
       file.write([encodeFileHeader(registration, sizeBytes, salt)], 0);
       await file.sync();
-      this.#isOutOfRoom = false;
-      return { file, salt, position: WAL_PAGE_BYTES, places: new Map(), lastNumber: 0 };
+      this.#isOutOfSpace = false;
+      return { file, salt, position: WAL_PAGE_BYTES, frames: new Map(), lastNumber: 0 };
     } catch (error) {
       await closeQuietly(file);
       if (!isPicoError(error, "storage_full") && !isOutOfDescriptors(error)) throw this.#options.fail(error);
-      this.#isOutOfRoom = true;
+      this.#isOutOfSpace = true;
       this.#leftovers.add(name);
-      if (sizeBytes > fileBytes) await this.#giveUpKept();
+      if (sizeBytes > fileBytes) await this.#discardUnused();
       await this.#removeLeftovers();
       throw error;
     }
   }
 
-  /** Hands over the files that nobody uses, once the preparation under way is over. */
+  /** Waits for any preparation in progress, then removes and returns the unused files. */
   async drain(): Promise<readonly FrameFile[]> {
     await this.#preparing;
-    const retired = this.#retired.map((file) => ({ file, salt: 0n, position: file.sizeBytes, places: new Map(), lastNumber: 0 }));
+    const retired = this.#retired.map((file) => ({ file, salt: 0n, position: file.sizeBytes, frames: new Map(), lastNumber: 0 }));
     const drained = [...this.#spares, ...retired];
     this.#spares = [];
     this.#retired = [];
     return drained;
   }
 
-  /** Waits for the preparation under way and closes the files that nobody uses. */
+  /** Waits for any preparation in progress, then closes the unused files. */
   async close(): Promise<void> {
     await this.#preparing;
     for (const { file } of this.#spares) await file.close();
     for (const file of this.#retired) await file.close();
   }
 
-  /** For a larger file, which none of those kept for use again can be. */
-  async #giveUpKept(): Promise<void> {
-    const kept = [...this.#spares.splice(0).map(({ file }) => file), ...this.#retired.splice(0)];
-    for (const file of kept) {
+  /** Discards the spare and retired files, to free space for a file that is larger than they are. */
+  async #discardUnused(): Promise<void> {
+    const unused = [...this.#spares.splice(0).map(({ file }) => file), ...this.#retired.splice(0)];
+    for (const file of unused) {
       this.#leftovers.add(file.name);
       await closeQuietly(file);
     }
@@ -159,7 +158,7 @@ export class WalFilePool {
   }
 }
 
-/** Closes the file of a failure that is reported already. */
+/** Closes a file after a failure that has already been reported, ignoring I/O errors. */
 export async function closeQuietly(file: LocalFile | undefined): Promise<void> {
   try {
     await file?.close();

@@ -1,22 +1,21 @@
 /**
- * The WAL on local disk: preallocated files, two of them written in turn so that their syncs overlap. For
- * one host: the directory's OS lock makes this process its only user, and only a holder of the lock
- * replays what another left.
+ * A WAL on local disk, for a single host. It alternates between two preallocated files so that their syncs overlap. An OS
+ * lock on the directory makes this process its only user, and only the lock holder replays an earlier process's WAL.
  *
- * Two *lanes* each write one frame at a time into a file of their own and sync it, so a lane's file holds
- * acknowledged frames, then at most one that is not. A lane whose file is full takes the next of the pool,
- * which is prepared once half of the lane's is used. A segment larger than a file gets one of its own. While no
- * file can be made a trim takes all but one of the lanes' files, too, and small ones do in their place.
+ * Each of two *lanes* writes one frame at a time to its own file and syncs it, so a lane's file holds acknowledged frames
+ * followed by at most one unacknowledged frame. A lane whose file is full takes the next file from the pool, which is
+ * prepared once the current one is half used. A segment larger than a file gets its own file. While no file can be
+ * created, a trim also reclaims all but one of the lanes' files, and small files replace them.
  *
  * Invariants:
- * - Opening the directory and reading another life's segments changes no byte (FAULTS W1). What is read is
- *   synced first: after a process died its last writes may be in memory only. A sync that failed before then
- *   may have left pages in memory that no later one writes, so `persist` writes what it read again.
- * - A failed write or sync ends the store for good (FAULTS W2): every create under way or to come rejects
- *   with `durability`, nothing is tried again, trimmed or used again. The node recovers from what reads back.
- * - No room for a file is `storage_full` for that create alone, and its number is not taken (FAULTS W10). So is
- *   `storage_failed` where the process has too many files open.
- * - Tombstones are small files of their own, and stay.
+ * - Opening the directory and reading another incarnation's segments changes no bytes. Files are synced before they are
+ *   read, because a dead process's last writes may be only in the page cache. An earlier failed sync may have left pages
+ *   that no later sync writes, so `persist` rewrites what was read.
+ * - A failed write or sync stops the store permanently. All current and future creates reject with `durability`, and
+ *   nothing is retried, trimmed or reused. The node recovers from whatever can be read back.
+ * - Lack of space for a file fails only that create, with `storage_full`, and leaves its number free. Running out of file
+ *   descriptors does the same with `storage_failed`.
+ * - Each tombstone is a small file of its own and is never deleted.
  */
 import { assert } from "../../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
@@ -27,7 +26,7 @@ import { isOutOfDescriptors } from "../../../storage/file/errors.ts";
 import type { LocalDirectory, LocalFile } from "../../../storage/file/wal-directory.ts";
 import { isTombstone } from "../segment-format.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal-store.ts";
-import { holdsNumber, numbersOf, persistWalLife, readWalLife, type WalLife } from "./local-epoch-files.ts";
+import { type EpochFiles, holdsNumber, numbersOf, persistEpochFiles, readEpochFiles } from "./local-epoch-files.ts";
 import {
   encodeFrameHeader,
   FRAME_HEADER_BYTES,
@@ -45,21 +44,21 @@ const WAL_FIRST_FILE_BYTES = 4 * MIB;
 export interface LocalDiskWalOptions {
   readonly directory: LocalDirectory;
   readonly random: Random;
-  /** Size of the two files that a life begins with. */
+  /** Size of the two files that an incarnation starts with. */
   readonly firstFileBytes?: number;
-  /** Size of the files after them. */
+  /** Size of later files. */
   readonly fileBytes?: number;
 }
 
-/** The file is null until there is room for one. */
+/** `file` is null until there is space for one. */
 interface Lane {
   file: FrameFile | null;
   isBusy: boolean;
 }
 
-/** The life that writes. */
-interface OwnLife {
-  readonly life: WalLife;
+/** The files of the incarnation that this process writes. */
+interface OwnEpoch {
+  readonly epoch: EpochFiles;
   readonly pool: WalFilePool;
 }
 
@@ -73,13 +72,13 @@ export class LocalDiskWal implements WalStore {
   readonly #random: Random;
   readonly #firstFileBytes: number;
   readonly #fileBytes: number;
-  /** By registration, once asked for. */
-  readonly #lives = new Map<string, Promise<WalLife>>();
-  #own: OwnLife | null = null;
-  /** Numbers of the own life up to this one are taken, whether their bytes are still there or not. */
+  /** Keyed by registration and loaded on first use. */
+  readonly #epochs = new Map<string, Promise<EpochFiles>>();
+  #own: OwnEpoch | null = null;
+  /** This incarnation's numbers up to here count as taken, even if their bytes have been deleted. */
   #trimmedTo = 0;
-  /** Creates of the own life that have not ended. */
-  readonly #underWay = new Map<number, Promise<"created" | "exists">>();
+  /** This incarnation's creates in flight. */
+  readonly #inFlight = new Map<number, Promise<"created" | "exists">>();
   readonly #lanes: readonly Lane[] = Array.from({ length: SEGMENTS_IN_FLIGHT_LOCAL }, () => ({ file: null, isBusy: false }));
   readonly #laneWaiters: ((lane: Lane) => void)[] = [];
   readonly #frameHeader = new Uint8Array(FRAME_HEADER_BYTES);
@@ -93,11 +92,11 @@ export class LocalDiskWal implements WalStore {
     this.#fileBytes = options.fileBytes ?? WAL_FILE_BYTES;
     this.description = `local disk at ${options.directory.path}`;
     for (const size of [this.#firstFileBytes, this.#fileBytes]) {
-      assert(size >= 2 * WAL_PAGE_BYTES && size % WAL_PAGE_BYTES === 0, "a WAL file has whole pages, a header and room for a frame");
+      assert(size >= 2 * WAL_PAGE_BYTES && size % WAL_PAGE_BYTES === 0, "a WAL file consists of whole pages and fits a header and a frame");
     }
   }
 
-  /** Takes the directory's lock, and nothing else. Throws `locked`, `storage_failed`, `storage_full`. */
+  /** Locks the directory without changing its contents. Throws `locked`, `storage_failed` or `storage_full`. */
   static async open(options: LocalDiskWalOptions): Promise<LocalDiskWal> {
     await options.directory.lock();
     return new LocalDiskWal(options);
@@ -106,15 +105,15 @@ export class LocalDiskWal implements WalStore {
   /** May be called again after `storage_full`. */
   async begin(registration: RegistrationName): Promise<void> {
     this.#assertAlive();
-    this.#own ??= await this.#beginLife(registration);
-    const { life, pool } = this.#own;
-    assert(sameRegistration(life.registration, registration), "a WAL store serves one life");
+    this.#own ??= await this.#beginEpoch(registration);
+    const { epoch, pool } = this.#own;
+    assert(sameRegistration(epoch.registration, registration), "a WAL store writes for one incarnation");
     const made = await Promise.allSettled(
       this.#lanes.map(async (lane) => {
         if (lane.file !== null) return;
         lane.file = await pool.make(this.#firstFileBytes);
-        // Not only when a frame is in it: a first frame that is larger than the file leaves it unused.
-        life.files.push(lane.file);
+        // Track the file even while it is empty: an oversized first frame leaves it unused.
+        epoch.files.push(lane.file);
       }),
     );
     for (const outcome of made) if (outcome.status === "rejected") throw outcome.reason;
@@ -124,19 +123,22 @@ export class LocalDiskWal implements WalStore {
     this.#assertAlive();
     if (isTombstone(bytes)) return this.#createTombstone(registration, number, bytes);
     const own = this.#own;
-    assert(own !== null && sameRegistration(own.life.registration, registration), "only the life that has begun writes segments");
-    const underWay = this.#underWay.get(number);
-    if (underWay !== undefined) {
-      await underWay;
+    assert(
+      own !== null && sameRegistration(own.epoch.registration, registration),
+      "only the incarnation that called begin writes segments",
+    );
+    const inFlight = this.#inFlight.get(number);
+    if (inFlight !== undefined) {
+      await inFlight;
       return "exists";
     }
-    if (number <= this.#trimmedTo || holdsNumber(own.life, number)) return "exists";
+    if (number <= this.#trimmedTo || holdsNumber(own.epoch, number)) return "exists";
     const running = this.#createSegment(own, number, bytes);
-    this.#underWay.set(number, running);
+    this.#inFlight.set(number, running);
     try {
       return await running;
     } finally {
-      this.#underWay.delete(number);
+      this.#inFlight.delete(number);
     }
   }
 
@@ -149,17 +151,17 @@ export class LocalDiskWal implements WalStore {
   }
 
   async list(registration: RegistrationName, above: number): Promise<readonly number[]> {
-    const numbers = numbersOf(await this.#life(registration));
+    const numbers = numbersOf(await this.#loadEpoch(registration));
     return numbers.filter((number) => number > above);
   }
 
   async read(registration: RegistrationName, number: number): Promise<Uint8Array | null> {
-    const life = await this.#life(registration);
-    for (const { file, places } of life.files) {
-      const place = places.get(number);
-      if (place !== undefined) return file.read(place.position, place.length);
+    const epoch = await this.#loadEpoch(registration);
+    for (const { file, frames } of epoch.files) {
+      const frame = frames.get(number);
+      if (frame !== undefined) return file.read(frame.position, frame.length);
     }
-    if (!life.tombstones.has(number)) return null;
+    if (!epoch.tombstones.has(number)) return null;
     const file = await this.#directory.open(formatWalFileName({ kind: "tombstone", registration, number }));
     try {
       return await file.read(0, file.sizeBytes);
@@ -169,47 +171,47 @@ export class LocalDiskWal implements WalStore {
   }
 
   async persist(registration: RegistrationName): Promise<void> {
-    const life = await this.#life(registration);
-    assert(life !== this.#own?.life, "the life that writes syncs what it writes");
-    await persistWalLife(this.#directory, life);
+    const epoch = await this.#loadEpoch(registration);
+    assert(epoch !== this.#own?.epoch, "the writing incarnation syncs its own writes");
+    await persistEpochFiles(this.#directory, epoch);
   }
 
   async trim(registration: RegistrationName, upTo: number): Promise<readonly { readonly number: number; readonly reason: string }[]> {
     this.#assertAlive();
-    const life = await this.#life(registration);
-    const pool = life === this.#own?.life ? this.#own.pool : null;
+    const epoch = await this.#loadEpoch(registration);
+    const pool = epoch === this.#own?.epoch ? this.#own.pool : null;
     if (pool !== null) this.#trimmedTo = Math.max(this.#trimmedTo, upTo);
-    const isOver = upTo === ALL_NUMBERS && this.#underWay.size === 0;
-    if (pool !== null && isOver) await this.#giveUpRoom(life, pool);
-    else if (pool?.isOutOfRoom) this.#leaveTrimmedFiles(upTo);
-    const refused: { number: number; reason: string }[] = [];
-    for (const file of [...life.files]) {
-      // Judged at its turn: while another one was removed it may have taken a segment, and been left by its lane.
+    const isEnded = upTo === ALL_NUMBERS && this.#inFlight.size === 0;
+    if (pool !== null && isEnded) await this.#releaseAllFiles(epoch, pool);
+    else if (pool?.isOutOfSpace) this.#releaseTrimmedFiles(upTo);
+    const failures: { number: number; reason: string }[] = [];
+    for (const file of [...epoch.files]) {
+      // Check each file at its turn: while an earlier one was being deleted, it may have received a segment and been left by its lane.
       if (file.lastNumber > upTo || (pool !== null && this.#isInUse(file))) continue;
-      life.files = life.files.filter((other) => other !== file);
-      if (!isOver && pool?.retire(file.file)) continue;
+      epoch.files = epoch.files.filter((other) => other !== file);
+      if (!isEnded && pool?.retire(file.file)) continue;
       try {
         await this.#directory.remove(file.file.name);
       } catch (error) {
-        life.files.push(file);
-        const numbers = file.places.size > 0 ? [...file.places.keys()] : [file.lastNumber];
-        for (const number of numbers) refused.push({ number, reason: messageOf(error) });
+        epoch.files.push(file);
+        const numbers = file.frames.size > 0 ? [...file.frames.keys()] : [file.lastNumber];
+        for (const number of numbers) failures.push({ number, reason: messageOf(error) });
         continue;
       }
       await file.file.close();
-      this.#own?.pool.noteFreedRoom();
+      this.#own?.pool.noteFreedSpace();
     }
-    return refused;
+    return failures;
   }
 
-  /** Waits for writes under way, closes the files and lets the lock go. */
+  /** Waits for writes in flight, closes the files and releases the lock. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    await Promise.allSettled(this.#underWay.values());
-    const lives = await Promise.allSettled(this.#lives.values());
+    await Promise.allSettled(this.#inFlight.values());
+    const epochs = await Promise.allSettled(this.#epochs.values());
     const files = this.#lanes.flatMap((lane) => lane.file ?? []);
-    for (const life of lives) if (life.status === "fulfilled") files.push(...life.value.files);
+    for (const epoch of epochs) if (epoch.status === "fulfilled") files.push(...epoch.value.files);
     try {
       await this.#own?.pool.close();
       for (const { file } of new Set(files)) await file.close();
@@ -218,26 +220,27 @@ export class LocalDiskWal implements WalStore {
     }
   }
 
-  async #registrationsWith(isMeant: (name: WalFileName) => boolean): Promise<readonly RegistrationName[]> {
+  async #registrationsWith(matches: (name: WalFileName) => boolean): Promise<readonly RegistrationName[]> {
     const names = new Map<string, RegistrationName>();
     for (const text of await this.#directory.list()) {
       const name = parseWalFileName(text);
-      if (name !== null && isMeant(name)) names.set(formatRegistration(name.registration), name.registration);
+      if (name !== null && matches(name)) names.set(formatRegistration(name.registration), name.registration);
     }
     return [...names.values()];
   }
 
-  /** The own life writes no more: what it writes to, or would, is trimmed like the rest. */
-  async #giveUpRoom(life: WalLife, pool: WalFilePool): Promise<void> {
+  /** This incarnation has stopped writing, so its current and spare files can be trimmed like the rest. */
+  async #releaseAllFiles(epoch: EpochFiles, pool: WalFilePool): Promise<void> {
     for (const lane of this.#lanes) lane.file = null;
-    life.files.push(...(await pool.drain()));
+    epoch.files.push(...(await pool.drain()));
   }
 
   /**
-   * Idle lanes let go of files that hold nothing above `upTo`: their room is all that there is. One file stays, the smallest where all
-   * could go, as others may take that room: a life of which a start finds no file counts as lost.
+   * Makes idle lanes release files that hold nothing above `upTo`, since no other space is left. One file is always kept,
+   * the smallest if all qualify: another process may take the freed space, and startup treats an incarnation without files
+   * as lost.
    */
-  #leaveTrimmedFiles(upTo: number): void {
+  #releaseTrimmedFiles(upTo: number): void {
     const held = this.#lanes.filter(({ file }) => file !== null);
     const idle = held.filter(({ file, isBusy }) => !isBusy && file !== null && file.lastNumber <= upTo);
     idle.sort((left, right) => sizeOf(left) - sizeOf(right));
@@ -249,7 +252,7 @@ export class LocalDiskWal implements WalStore {
     assert(!this.#isClosed, "a closed WAL store is not used");
   }
 
-  /** Ends the store: `error` came from a write or sync, and nothing is known about what it left. */
+  /** Stops the store permanently after a failed write or sync, which leaves the file's contents unknown. */
   readonly #die = (error: unknown): PicoError => {
     this.#failure ??= new PicoError(
       "durability",
@@ -260,12 +263,12 @@ export class LocalDiskWal implements WalStore {
     return this.#failure;
   };
 
-  async #beginLife(registration: RegistrationName): Promise<OwnLife> {
-    const life = await this.#life(registration);
-    if (life.files.length > 0 || life.tombstones.size > 0) {
+  async #beginEpoch(registration: RegistrationName): Promise<OwnEpoch> {
+    const epoch = await this.#loadEpoch(registration);
+    if (epoch.files.length > 0 || epoch.tombstones.size > 0) {
       throw new PicoError(
         "storage_failed",
-        `${this.#directory.path} holds a WAL of ${formatRegistration(registration)} already; an epoch is never used again`,
+        `${this.#directory.path} already holds a WAL of ${formatRegistration(registration)}; an epoch must never be reused`,
         { path: this.#directory.path },
       );
     }
@@ -277,33 +280,33 @@ export class LocalDiskWal implements WalStore {
       sparesMax: this.#lanes.length,
       fail: this.#die,
     });
-    return { life, pool };
+    return { epoch, pool };
   }
 
-  /** What the directory holds of a registration; read once. A failed reading is tried again by the next caller. */
-  #life(registration: RegistrationName): Promise<WalLife> {
+  /** Loads a registration's files once. If loading fails, the next caller retries. */
+  #loadEpoch(registration: RegistrationName): Promise<EpochFiles> {
     const key = formatRegistration(registration);
-    const known = this.#lives.get(key);
+    const known = this.#epochs.get(key);
     if (known !== undefined) return known;
-    const reading = readWalLife(this.#directory, registration);
-    this.#lives.set(key, reading);
-    reading.catch(() => this.#lives.delete(key));
+    const reading = readEpochFiles(this.#directory, registration);
+    this.#epochs.set(key, reading);
+    reading.catch(() => this.#epochs.delete(key));
     return reading;
   }
 
-  async #createSegment(own: OwnLife, number: number, bytes: Uint8Array): Promise<"created"> {
+  async #createSegment(own: OwnEpoch, number: number, bytes: Uint8Array): Promise<"created"> {
     const size = frameBytes(bytes.length);
     const lane = await this.#takeLane(own.pool, size);
     try {
-      const target = await this.#makeRoom(own, lane, number, size);
-      // From here to the write nothing is awaited: the position is this frame's alone, and no trim finds a file without it.
-      if (!own.life.files.includes(target)) own.life.files.push(target);
+      const target = await this.#fileFor(own, lane, number, size);
+      // No await until the write: this frame must own the position, and a trim must not see the file without the frame.
+      if (!own.epoch.files.includes(target)) own.epoch.files.push(target);
       if (this.#failure !== null) throw this.#failure;
       const { position } = target;
       target.position += size;
       target.lastNumber = Math.max(target.lastNumber, number);
       try {
-        encodeFrameHeader(this.#frameHeader, own.life.registration, number, bytes.length, target.salt);
+        encodeFrameHeader(this.#frameHeader, own.epoch.registration, number, bytes.length, target.salt);
         const padding = PADDING.subarray(0, size - FRAME_HEADER_BYTES - bytes.length);
         target.file.write([this.#frameHeader, bytes, padding], position);
         if (!this.#isClosed) own.pool.prepareAhead(this.#lanes.filter(isHalfUsed).length);
@@ -312,7 +315,7 @@ export class LocalDiskWal implements WalStore {
         throw this.#die(error);
       }
       if (this.#failure !== null) throw this.#failure;
-      target.places.set(number, { number, position: position + FRAME_HEADER_BYTES, length: bytes.length });
+      target.frames.set(number, { number, position: position + FRAME_HEADER_BYTES, length: bytes.length });
       return "created";
     } finally {
       this.#releaseLane(lane);
@@ -320,14 +323,14 @@ export class LocalDiskWal implements WalStore {
   }
 
   /**
-   * A free lane, of two the one whose file has more room; else the next that becomes free. While no file can be made
-   * a busy lane with room for `size` is waited for, too.
+   * Takes the free lane with the most space left, or waits for the next one. While no file can be created, prefers waiting
+   * for a busy lane with space for `size` to taking a free lane without.
    */
   #takeLane(pool: WalFilePool, size: number): Promise<Lane> | Lane {
-    const roomMin = pool.isOutOfRoom && this.#lanes.some((lane) => roomOf(lane) >= size) ? size : 0;
+    const freeBytesMin = pool.isOutOfSpace && this.#lanes.some((lane) => freeBytesOf(lane) >= size) ? size : 0;
     let best: Lane | null = null;
     for (const lane of this.#lanes) {
-      if (!lane.isBusy && roomOf(lane) >= roomMin && (best === null || roomOf(lane) > roomOf(best))) best = lane;
+      if (!lane.isBusy && freeBytesOf(lane) >= freeBytesMin && (best === null || freeBytesOf(lane) > freeBytesOf(best))) best = lane;
     }
     if (best === null) return new Promise((resolve) => this.#laneWaiters.push(resolve));
     best.isBusy = true;
@@ -340,18 +343,18 @@ export class LocalDiskWal implements WalStore {
     else next(lane);
   }
 
-  /** The file that takes a frame of `size` bytes: the lane's own, its next, or one of fitting size. */
-  async #makeRoom({ life, pool }: OwnLife, lane: Lane, number: number, size: number): Promise<FrameFile> {
-    if (lane.file !== null && size <= roomOf(lane)) return lane.file;
+  /** Returns a file with space for a frame of `size` bytes: the lane's current file, its next one, or a dedicated file. */
+  async #fileFor({ epoch, pool }: OwnEpoch, lane: Lane, number: number, size: number): Promise<FrameFile> {
+    if (lane.file !== null && size <= freeBytesOf(lane)) return lane.file;
     const fittingBytes = WAL_PAGE_BYTES + size;
     if (fittingBytes > this.#fileBytes) return pool.make(fittingBytes);
     try {
       lane.file = await pool.next();
     } catch (error) {
-      // Small ones take the place of what is trimmed, and no more: the rest of the disk may be what an upload needs. Unless the files
-      // hold what is behind this one: they are not trimmed before it is there.
-      const usedCount = life.files.filter(({ lastNumber }) => lastNumber > this.#trimmedTo).length;
-      const isOvertaken = life.files.some(({ lastNumber }) => lastNumber > number);
+      // Small files only replace trimmed ones, because an upload may need the rest of the disk. The exception is when the files already
+      // hold later segments, which cannot be trimmed until this one is written.
+      const usedCount = epoch.files.filter(({ lastNumber }) => lastNumber > this.#trimmedTo).length;
+      const isOvertaken = epoch.files.some(({ lastNumber }) => lastNumber > number);
       if (!isPicoError(error, "storage_full") || (usedCount >= this.#lanes.length && !isOvertaken)) throw error;
       lane.file = await pool.make(Math.max(fittingBytes, this.#firstFileBytes));
     }
@@ -359,13 +362,13 @@ export class LocalDiskWal implements WalStore {
   }
 
   #isInUse(file: FrameFile): boolean {
-    return this.#lanes.some((lane) => lane.file === file) || this.#underWay.has(file.lastNumber);
+    return this.#lanes.some((lane) => lane.file === file) || this.#inFlight.has(file.lastNumber);
   }
 
   async #createTombstone(registration: RegistrationName, number: number, bytes: Uint8Array): Promise<"created" | "exists"> {
-    const life = await this.#life(registration);
-    const isOwn = life === this.#own?.life;
-    if (holdsNumber(life, number) || (isOwn && (number <= this.#trimmedTo || this.#underWay.has(number)))) return "exists";
+    const epoch = await this.#loadEpoch(registration);
+    const isOwn = epoch === this.#own?.epoch;
+    if (holdsNumber(epoch, number) || (isOwn && (number <= this.#trimmedTo || this.#inFlight.has(number)))) return "exists";
     const name = formatWalFileName({ kind: "tombstone", registration, number });
     let file: LocalFile | undefined;
     try {
@@ -374,16 +377,16 @@ export class LocalDiskWal implements WalStore {
       await file.sync();
     } catch (error) {
       if (!isPicoError(error, "storage_full") && !isOutOfDescriptors(error)) throw this.#die(error);
-      // The number must not stay taken by a file that says nothing.
+      // An incomplete file must not keep the number taken.
       await this.#directory.remove(name).catch((failure: unknown) => {
-        // Removing needs a descriptor only to sync the folder: the file is gone.
+        // Removal needs a descriptor only to sync the directory, so the file is already gone.
         if (!isOutOfDescriptors(failure)) throw this.#die(failure);
       });
       throw error;
     } finally {
       await closeQuietly(file);
     }
-    life.tombstones.add(number);
+    epoch.tombstones.add(number);
     return "created";
   }
 }
@@ -392,8 +395,8 @@ function sizeOf({ file }: Lane): number {
   return file?.file.sizeBytes ?? 0;
 }
 
-/** Bytes that its file still takes. */
-function roomOf(lane: Lane): number {
+/** Bytes left in the lane's file. */
+function freeBytesOf(lane: Lane): number {
   return lane.file === null ? 0 : sizeOf(lane) - lane.file.position;
 }
 

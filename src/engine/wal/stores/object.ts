@@ -1,11 +1,11 @@
 /**
- * The WAL in an object store: one object a segment, under `<cluster>/wal/<node>/<epoch>/<number>`, created
- * if absent and never written otherwise. Any node can take it over, by creating the next number itself.
+ * A WAL in an object store. Each segment is one object at `<cluster>/wal/<node>/<epoch>/<number>`, written with
+ * create-if-absent. Any node can take the WAL over by creating the next number itself.
  *
  * Invariants:
- * - The only write is a conditional create, the only delete a trim (FAULTS O3).
- * - A trim deletes no tombstone (FAULTS O1): it deletes what has another size, or what it read and found
- *   to be a segment; what it cannot tell stays, and is reported. An absence tells nothing (FAULTS S1).
+ * - The only write is a conditional create, and only a trim deletes.
+ * - A trim never deletes a tombstone. It deletes an object only if its size rules out a tombstone or a read shows a
+ *   segment. An object that cannot be classified, including one that reads as absent, is kept and reported.
  */
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
@@ -16,10 +16,10 @@ import { HELD_BACK, type WalStore } from "../wal-store.ts";
 
 /** Digits of the largest number that a double holds exactly. */
 const NUMBER_DIGITS = 16;
-/** A key that a segment may have; others below the prefix are not ours. */
+/** Matches segment keys. Other keys under the prefix are not part of the WAL. */
 const NUMBERED = /\/-?\d+\/\d+\/\d{16}$/;
 
-interface Refusal {
+interface TrimFailure {
   readonly number: number;
   readonly reason: string;
 }
@@ -36,7 +36,7 @@ export class ObjectWal implements WalStore {
   readonly objects: ObjectStore;
   readonly #clusterPrefix: string;
 
-  /** `cluster` is the first segment of every key. The store stays the caller's, to close. */
+  /** `cluster` is the first path component of every key. The caller owns `store` and closes it. */
   constructor(store: ObjectStore, cluster: string, inFlightMax = SEGMENTS_IN_FLIGHT_OBJECT) {
     this.objects = store;
     this.#clusterPrefix = `${cluster}/wal/`;
@@ -60,10 +60,10 @@ export class ObjectWal implements WalStore {
     return this.#registrationsWith(({ key, sizeBytes }) => sizeBytes !== TOMBSTONE_BYTES && NUMBERED.test(key));
   }
 
-  async #registrationsWith(isMeant: (object: ListedObject) => boolean): Promise<readonly RegistrationName[]> {
+  async #registrationsWith(matches: (object: ListedObject) => boolean): Promise<readonly RegistrationName[]> {
     const names = new Map<string, RegistrationName>();
     for await (const object of listAll(this.objects, this.#clusterPrefix)) {
-      if (!isMeant(object)) continue;
+      if (!matches(object)) continue;
       const { key } = object;
       const match = /^(-?\d+)\/(\d+)\//.exec(key.slice(this.#clusterPrefix.length));
       if (match !== null) names.set(match[0], { nodeId: Number(match[1]), nodeEpoch: Number(match[2]) });
@@ -81,24 +81,24 @@ export class ObjectWal implements WalStore {
     return this.objects.read(this.#key(registration, number));
   }
 
-  async trim(registration: RegistrationName, upTo: number, mayDelete = async () => true): Promise<readonly Refusal[]> {
-    const refused: Refusal[] = [];
+  async trim(registration: RegistrationName, upTo: number, mayDelete = async () => true): Promise<readonly TrimFailure[]> {
+    const failures: TrimFailure[] = [];
     const numbers: number[] = [];
     for await (const { number, object } of this.#stored(registration, 0)) {
       if (number > upTo) break;
-      const verdict = object.sizeBytes === TOMBSTONE_BYTES ? await this.#judge(registration, number) : "segment";
-      if (verdict === "segment") numbers.push(number);
-      else if (verdict !== "tombstone") refused.push(verdict);
+      const kind = object.sizeBytes === TOMBSTONE_BYTES ? await this.#classify(registration, number) : "segment";
+      if (kind === "segment") numbers.push(number);
+      else if (kind !== "tombstone") failures.push(kind);
     }
     for (let from = 0; from < numbers.length; from += OBJECT_DELETE_KEYS_MAX) {
-      if (!(await mayDelete())) return [...refused, ...numbers.slice(from).map((number) => ({ number, reason: HELD_BACK }))];
-      refused.push(...(await this.#delete(registration, numbers.slice(from, from + OBJECT_DELETE_KEYS_MAX))));
+      if (!(await mayDelete())) return [...failures, ...numbers.slice(from).map((number) => ({ number, reason: HELD_BACK }))];
+      failures.push(...(await this.#delete(registration, numbers.slice(from, from + OBJECT_DELETE_KEYS_MAX))));
     }
-    return refused;
+    return failures;
   }
 
   async persist(): Promise<void> {
-    // An object that was created is stored.
+    // A created object is already durable.
   }
 
   async close(): Promise<void> {
@@ -114,8 +114,8 @@ export class ObjectWal implements WalStore {
   }
 
   /**
-   * Ascending, as keys sort like their numbers; those that are not ours are left alone. Below `above` may lie what a hold of removals
-   * has kept for hours: it is not walked.
+   * Lists the segments above `above` in ascending order (keys sort like their numbers) and ignores unrelated keys. The
+   * listing starts at `above`, because a GC hold can leave hours of segments below it.
    */
   async *#stored(registration: RegistrationName, above: number): AsyncGenerator<StoredNumber> {
     const prefix = this.#prefix(registration);
@@ -125,26 +125,29 @@ export class ObjectWal implements WalStore {
     }
   }
 
-  /** What an object of a tombstone's size is. */
-  async #judge(registration: RegistrationName, number: number): Promise<"segment" | "tombstone" | Refusal> {
+  /** Reads an object that has a tombstone's size to determine what it is. */
+  async #classify(registration: RegistrationName, number: number): Promise<"segment" | "tombstone" | TrimFailure> {
     try {
       const bytes = await this.read(registration, number);
-      if (bytes === null) return { number, reason: "it is listed, and reads as absent" };
+      if (bytes === null) return { number, reason: "it is listed but reads as absent" };
       return decodeSegment(bytes, registration, number).tombstoneBy === null ? "segment" : "tombstone";
     } catch (error) {
       if (!isPicoError(error)) throw error;
-      return { number, reason: `it cannot be told from a tombstone: ${error.message}` };
+      return { number, reason: `cannot determine whether it is a tombstone: ${error.message}` };
     }
   }
 
-  async #delete(registration: RegistrationName, numbers: readonly number[]): Promise<readonly Refusal[]> {
+  async #delete(registration: RegistrationName, numbers: readonly number[]): Promise<readonly TrimFailure[]> {
     const keys = numbers.map((number) => this.#key(registration, number));
     try {
       const outcomes = new Map((await this.objects.delete(keys)).map((outcome) => [outcome.key, outcome]));
       return numbers.flatMap((number, at) => {
         const outcome = outcomes.get(keys[at] ?? "");
         if (outcome?.deleted) return [];
-        return { number, reason: outcome === undefined ? "the store did not say" : `${outcome.code}: ${outcome.message}` };
+        return {
+          number,
+          reason: outcome === undefined ? "the store returned no result for this key" : `${outcome.code}: ${outcome.message}`,
+        };
       });
     } catch (error) {
       if (!isPicoError(error)) throw error;

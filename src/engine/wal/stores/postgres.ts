@@ -1,10 +1,10 @@
 /**
- * The WAL in a table of Postgres: milliseconds for an append without a local disk, and any node can take it over, by
+ * A WAL in a Postgres table. Appends take milliseconds without a local disk, and any node can take the WAL over by
  * creating the next number itself.
  *
  * Invariants:
- * - The only write is the insert of a number that is not there, the only delete a trim.
- * - A row says itself whether it is a tombstone, so a trim reads nothing and deletes none (FAULTS O1).
+ * - The only write inserts a number that is absent, and only a trim deletes.
+ * - Each row records whether it is a tombstone, so a trim keeps tombstones without reading any segment.
  */
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
@@ -17,21 +17,21 @@ export class PostgresWal implements WalStore {
   readonly kind = "postgres";
   readonly inFlightMax: number;
   readonly #table: PostgresSegmentTable;
-  readonly #place: string;
+  readonly #location: string;
   #identity: string | null = null;
-  /** Up to there this process has trimmed, by registration that has not ended. */
+  /** The number up to which this process has trimmed, for each registration that has not ended. */
   readonly #trimmed = new Map<string, number>();
 
-  /** The table is from here on this one's, to close. */
+  /** Takes ownership of `table` and closes it in `close`. */
   constructor(table: PostgresSegmentTable, clusterId: string, inFlightMax: number) {
     this.#table = table;
-    this.#place = `${table.description}, cluster ${clusterId}`;
+    this.#location = `${table.description}, cluster ${clusterId}`;
     this.inFlightMax = inFlightMax;
   }
 
-  /** With the identity once it is prepared. */
+  /** Includes the table's identity once `prepare` has run. */
   get description(): string {
-    return this.#identity === null ? this.#place : withWalIdentity(this.#place, this.#identity);
+    return this.#identity === null ? this.#location : withWalIdentity(this.#location, this.#identity);
   }
 
   async prepare(): Promise<void> {
@@ -43,30 +43,30 @@ export class PostgresWal implements WalStore {
   }
 
   async create(registration: RegistrationName, number: number, bytes: Uint8Array): Promise<"created" | "exists"> {
-    const isCreated = await inStore(this.#table.create(registration, number, bytes, isTombstone(bytes)));
+    const isCreated = await withStorageErrors(this.#table.create(registration, number, bytes, isTombstone(bytes)));
     return isCreated ? "created" : "exists";
   }
 
   async registrations(): Promise<readonly RegistrationName[]> {
-    const all = await inStore(this.#table.registrations());
+    const all = await withStorageErrors(this.#table.registrations());
     return all.map(({ nodeId, nodeEpoch }) => ({ nodeId, nodeEpoch }));
   }
 
   async registrationsWithSegments(): Promise<readonly RegistrationName[]> {
-    const all = await inStore(this.#table.registrations());
+    const all = await withStorageErrors(this.#table.registrations());
     return all.filter(({ hasSegments }) => hasSegments).map(({ nodeId, nodeEpoch }) => ({ nodeId, nodeEpoch }));
   }
 
   list(registration: RegistrationName, above: number): Promise<readonly number[]> {
-    return inStore(this.#table.list(registration, above));
+    return withStorageErrors(this.#table.list(registration, above));
   }
 
   read(registration: RegistrationName, number: number): Promise<Uint8Array | null> {
-    return inStore(this.#table.read(registration, number));
+    return withStorageErrors(this.#table.read(registration, number));
   }
 
   async persist(): Promise<void> {
-    // A row that is seen is committed.
+    // A visible row is already committed.
   }
 
   async trim(
@@ -75,7 +75,7 @@ export class PostgresWal implements WalStore {
     mayDelete = async () => true,
   ): Promise<readonly { readonly number: number; readonly reason: string }[]> {
     const key = formatRegistration(registration);
-    // Behind the end all of it is looked at once more: a create that was given up may have taken effect late.
+    // Once the registration has ended, start from the beginning: an abandoned create may have taken effect late.
     if (upTo === ALL_NUMBERS) this.#trimmed.delete(key);
     let above = this.#trimmed.get(key) ?? 0;
     try {
@@ -97,8 +97,8 @@ export class PostgresWal implements WalStore {
   }
 }
 
-/** A database that holds a WAL is its store, and fails as one. */
-async function inStore<Result>(call: Promise<Result>): Promise<Result> {
+/** Reports database errors as storage errors, since here the database is the WAL store. */
+async function withStorageErrors<Result>(call: Promise<Result>): Promise<Result> {
   try {
     return await call;
   } catch (error) {

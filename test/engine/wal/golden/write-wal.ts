@@ -1,6 +1,6 @@
 /**
  * Writes the golden files of the WAL formats: `bun test/engine/wal/golden/write-wal.ts`. A changed file is a
- * change of format, and its commit says so. Damaged files are named after the damage.
+ * format change, which its commit must say. Each corrupt file is named after its defect.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -27,7 +27,7 @@ function segment(body: string, marks: SegmentMarks = GOLDEN_MARKS): Uint8Array {
   return bytes;
 }
 
-/** A copy with one byte changed; `rechecked` makes the checksum right again. */
+/** Returns a copy with one byte changed. `rechecked` recomputes the checksum. */
 function changed(bytes: Uint8Array, at: number, value: number, rechecked: boolean): Uint8Array {
   const copy = bytes.slice();
   copy[at] = value;
@@ -54,7 +54,7 @@ function walFile(): Uint8Array {
   return file;
 }
 
-/** A copy of the file with one byte of a header changed, and the header's checksum right again on request. */
+/** Returns the file with one header byte changed, and recomputes the header checksum of `recheckedPage`, if given. */
 function changedFile(at: number, value: number, recheckedPage: number | null): Uint8Array {
   const file = walFile();
   file[at] = value;

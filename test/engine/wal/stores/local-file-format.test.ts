@@ -23,28 +23,28 @@ async function numbersIn(file: LocalFile): Promise<number[]> {
   return (await scanWalFile(file, "file", GOLDEN_MARKS.registration)).map(({ number }) => number);
 }
 
-test("a stored file of this version gives its segments", async () => {
+test("a scan finds the segments in a file of the current version", async () => {
   const file = await golden("wal-file-two-frames");
-  const places = await scanWalFile(file, "file", GOLDEN_MARKS.registration);
-  expect(places.map(({ number }) => number)).toEqual([42, 44]);
-  for (const { number, position, length } of places) {
+  const frames = await scanWalFile(file, "file", GOLDEN_MARKS.registration);
+  expect(frames.map(({ number }) => number)).toEqual([42, 44]);
+  for (const { number, position, length } of frames) {
     expect(decodeSegment(await file.read(position, length), GOLDEN_MARKS.registration, number).number).toBe(number);
   }
 });
 
-test("a damaged header page hides no frame", async () => {
+test("a corrupt header page hides no frame", async () => {
   expect(await numbersIn(await golden("wal-file-flipped-header-bit"))).toEqual([42, 44]);
 });
 
-test("a damaged frame header hides its own frame only", async () => {
+test("a corrupt frame header hides only its own frame", async () => {
   expect(await numbersIn(await golden("wal-file-flipped-bit-in-second-frame-header"))).toEqual([42]);
 });
 
-test("a frame of another salt is of another use of the file", async () => {
+test("a frame with a different salt is ignored", async () => {
   expect(await numbersIn(await golden("wal-file-frame-of-another-salt"))).toEqual([42]);
 });
 
-test("a file whose salt is lost is corrupt, one never used is empty, a newer one incompatible", async () => {
+test("a file with a lost salt is corrupt, an unused file is empty, and a newer file is incompatible", async () => {
   expect(await codeOf(numbersIn(await golden("wal-file-header-and-first-frame-lost")))).toBe("corrupt");
   expect(await numbersIn(await golden("wal-file-never-used"))).toEqual([]);
   expect(await codeOf(numbersIn(await golden("wal-file-newer-version")))).toBe("incompatible");
@@ -55,15 +55,15 @@ test("a file under another registration's name is corrupt", async () => {
   expect(await codeOf(scanWalFile(file, "file", { nodeId: 8, nodeEpoch: 1 }))).toBe("corrupt");
 });
 
-test("no bytes make a scan fail with anything but a named error", async () => {
+test("scanning randomly corrupted files throws only PicoError", async () => {
   const whole = new Uint8Array(readFileSync(join(import.meta.dir, "../golden", "wal-file-two-frames.bin")));
   const random = seededRandom(5);
   for (let round = 0; round < 400; round++) {
     const bytes = whole.slice(0, Math.floor(random.fraction() * (whole.length + 1)));
     for (let at = Math.floor(random.fraction() * 12); at > 0 && bytes.length > 0; at--) {
       const page = 4096 * Math.floor(random.fraction() * 3);
-      const place = Math.min(bytes.length - 1, page + Math.floor(random.fraction() * 60));
-      bytes[place] = Math.floor(random.fraction() * 256);
+      const index = Math.min(bytes.length - 1, page + Math.floor(random.fraction() * 60));
+      bytes[index] = Math.floor(random.fraction() * 256);
     }
     try {
       await scanWalFile(await fileOf(bytes), "file", GOLDEN_MARKS.registration);
@@ -73,7 +73,7 @@ test("no bytes make a scan fail with anything but a named error", async () => {
   }
 });
 
-test("file names parse to what was formatted, and nothing else does", () => {
+test("formatted file names round-trip, and other names are rejected", () => {
   const frames = { kind: "frames", registration: { nodeId: -1, nodeEpoch: 1_760_000_000_000 }, fileNumber: 3 } as const;
   expect(formatWalFileName(frames)).toBe("-1-1760000000000-3.wal");
   expect(parseWalFileName("-1-1760000000000-3.wal")).toEqual(frames);

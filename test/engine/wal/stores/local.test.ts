@@ -13,7 +13,7 @@ import { describeWalStore } from "./wal-store-contract.ts";
 
 const FIRST_FILE_BYTES = 4 * WAL_PAGE_BYTES;
 const FILE_BYTES = 8 * WAL_PAGE_BYTES;
-const NEXT_LIFE = { nodeId: OWNER.nodeId, nodeEpoch: OWNER.nodeEpoch + 1 };
+const NEXT_INCARNATION = { nodeId: OWNER.nodeId, nodeEpoch: OWNER.nodeEpoch + 1 };
 
 function open(directory: MemoryDirectory, seed = 1): Promise<LocalDiskWal> {
   return LocalDiskWal.open({ directory, random: seededRandom(seed), firstFileBytes: FIRST_FILE_BYTES, fileBytes: FILE_BYTES });
@@ -32,17 +32,17 @@ describeWalStore(
 describeWalStore(
   "local WAL over a directory on disk",
   async () => {
-    const folder = await makeTemporaryFolder();
+    const temporary = await makeTemporaryFolder();
     const sizes = { firstFileBytes: FIRST_FILE_BYTES, fileBytes: FILE_BYTES };
     return {
-      open: () => LocalDiskWal.open({ directory: new NodeLocalDirectory(`${folder.path}/wal`), random: systemRandom, ...sizes }),
-      dispose: () => folder[Symbol.asyncDispose](),
+      open: () => LocalDiskWal.open({ directory: new NodeLocalDirectory(`${temporary.path}/wal`), random: systemRandom, ...sizes }),
+      dispose: () => temporary[Symbol.asyncDispose](),
     };
   },
   FILE_BYTES,
 );
 
-async function begun(): Promise<{ directory: MemoryDirectory; wal: LocalDiskWal }> {
+async function openAndBegin(): Promise<{ directory: MemoryDirectory; wal: LocalDiskWal }> {
   const directory = new MemoryDirectory();
   const wal = await open(directory);
   await wal.begin(OWNER);
@@ -64,20 +64,20 @@ async function readNumbers(wal: LocalDiskWal): Promise<number[]> {
 
 const range = (from: number, to: number) => Array.from({ length: to - from + 1 }, (_, at) => from + at);
 
-test("opening the WAL and reading another life's segments changes no byte, whatever the files hold", async () => {
-  const { directory, wal } = await begun();
+test("opening the WAL and reading a previous incarnation's segments changes no bytes", async () => {
+  const { directory, wal } = await openAndBegin();
   for (const number of range(1, 40)) await put(wal, number);
   directory.kill();
   const before = directory.snapshot();
   const changes = directory.changes.length;
-  const again = await open(directory, 2);
-  expect(await readNumbers(again)).toEqual(range(1, 40));
-  await again.close();
+  const reopened = await open(directory, 2);
+  expect(await readNumbers(reopened)).toEqual(range(1, 40));
+  await reopened.close();
   expect(directory.snapshot()).toEqual(before);
   expect(directory.changes.length).toBe(changes);
 });
 
-test("every acknowledged segment is there after a power cut over many files, recycled ones too", async () => {
+test("every acknowledged segment survives a power cut, across new and recycled files", async () => {
   for (let seed = 1; seed <= 40; seed++) {
     const random = seededRandom(seed);
     const directory = new MemoryDirectory();
@@ -98,32 +98,32 @@ test("every acknowledged segment is there after a power cut over many files, rec
     }
     const files = new Set(directory.changes.filter((change) => change.startsWith("create")));
     expect(files.size).toBeGreaterThanOrEqual(4);
-    // The last two are written and their syncs never come back.
+    // The last two are written, but their syncs never return.
     directory.onSync = () => new Promise<void>(() => {});
     void put(wal, number + 1);
     void put(wal, number + 2);
     await turn();
     directory.powerCut(random);
-    const again = await open(directory, seed + 1000);
-    const found = new Set(await readNumbers(again));
+    const reopened = await open(directory, seed + 1000);
+    const found = new Set(await readNumbers(reopened));
     for (const each of acknowledged) if (each > trimmed) expect([seed, each, found.has(each)]).toEqual([seed, each, true]);
   }
 });
 
-test("trimmed files of full size are used again, and frames of their earlier use are not listed", async () => {
+test("trimmed full-size files are reused, and their old frames are not listed", async () => {
   for (const last of range(50, 70)) {
-    const { directory, wal } = await begun();
+    const { directory, wal } = await openAndBegin();
     for (const number of range(1, last)) {
       await put(wal, number);
       await turn(1);
       await wal.trim(OWNER, number - 3);
     }
-    // Without reuse so many frames take 2 first files and at least 7 of full size.
+    // Without reuse, these frames would need 2 initial files and at least 7 full-size ones.
     expect(directory.changes.filter((change) => change.startsWith("create")).length).toBeLessThanOrEqual(7);
     directory.kill();
-    const again = await open(directory, 2);
-    expect(await again.list(OWNER, last - 3)).toEqual(range(last - 2, last));
-    // Numbers rise within one use of a file; a rest of an earlier use would make them fall.
+    const reopened = await open(directory, 2);
+    expect(await reopened.list(OWNER, last - 3)).toEqual(range(last - 2, last));
+    // Numbers increase within one use of a file, so a leftover frame would be out of order.
     for (const name of directory.files.keys()) {
       const numbers = (await scanWalFile(await directory.open(name), name, OWNER)).map(({ number }) => number);
       expect(numbers).toEqual([...numbers].sort((left, right) => left - right));
@@ -131,8 +131,8 @@ test("trimmed files of full size are used again, and frames of their earlier use
   }
 });
 
-test("a life that has ended leaves no file: those it wrote to, spares and retired ones go, and its numbers stay taken", async () => {
-  const { directory, wal } = await begun();
+test("a full trim deletes active, spare and retired files, and the numbers stay taken", async () => {
+  const { directory, wal } = await openAndBegin();
   for (const number of range(1, 60)) {
     await put(wal, number);
     if (number % 20 === 0) await wal.trim(OWNER, number - 3);
@@ -145,8 +145,8 @@ test("a life that has ended leaves no file: those it wrote to, spares and retire
   await wal.close();
 });
 
-test("files of an ended life that the disk does not give up are told, empty ones too, and go with the next trim", async () => {
-  const { directory, wal } = await begun();
+test("files that a full trim cannot delete are reported, even if empty, and the next trim deletes them", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.onRemove = () => {
     throw new PicoError("storage_failed", "busy");
   };
@@ -160,8 +160,8 @@ test("files of an ended life that the disk does not give up are told, empty ones
   await wal.close();
 });
 
-test("a first file that a larger frame left unused goes at the next trim", async () => {
-  const { directory, wal } = await begun();
+test("the next trim deletes an initial file that an oversized frame left unused", async () => {
+  const { directory, wal } = await openAndBegin();
   const first = [...directory.files.keys()];
   const large = "x".repeat(FIRST_FILE_BYTES);
   for (const number of range(1, 4)) await put(wal, number, large);
@@ -173,7 +173,7 @@ test("a first file that a larger frame left unused goes at the next trim", async
 
 test("a power cut during the first frame of a file never makes the file unreadable", async () => {
   for (let seed = 1; seed <= 60; seed++) {
-    const { directory, wal } = await begun();
+    const { directory, wal } = await openAndBegin();
     let number = 0;
     for (; number < 40 && seed % 2 === 0; number++) {
       await put(wal, number + 1);
@@ -181,22 +181,22 @@ test("a power cut during the first frame of a file never makes the file unreadab
       await wal.trim(OWNER, number - 3);
     }
     const steady = number;
-    // Then frames are written until both lanes wait for a sync that never comes, in files of any age.
+    // Write frames until both lanes hang in a sync, in new or recycled files.
     directory.onSync = () => (seed % 3 === 0 || number > steady + (seed % 14) ? new Promise<void>(() => {}) : undefined);
     for (let at = 0; at < 16; at++) {
       void put(wal, ++number);
       await turn(1);
     }
     directory.powerCut(seededRandom(seed));
-    const again = await open(directory, 2);
-    const listed = await again.list(OWNER, steady - 3);
+    const reopened = await open(directory, 2);
+    const listed = await reopened.list(OWNER, steady - 3);
     expect([seed, listed.slice(0, Math.min(3, steady))]).toEqual([seed, range(steady - 2, steady).filter((each) => each > 0)]);
   }
 });
 
-test("a file that takes a segment while a trim removes another one stays", async () => {
-  const { directory, wal } = await begun();
-  // Behind these the first file is full and nobody's, and the second has room for one frame.
+test("a trim keeps a file that receives a segment while another file is being deleted", async () => {
+  const { directory, wal } = await openAndBegin();
+  // After these, the first file is full and no lane uses it, and the second has space for one frame.
   await put(wal, 1, "x".repeat(2 * WAL_PAGE_BYTES));
   await put(wal, 2);
   await Promise.all([put(wal, 3), put(wal, 4)]);
@@ -210,9 +210,9 @@ test("a file that takes a segment while a trim removes another one stays", async
   expect(await (await open(directory, 2)).list(OWNER, 4)).toEqual(range(5, 8));
 });
 
-test("a file made for one large segment stays, at whatever moment a trim comes", async () => {
+test("a concurrent trim keeps the dedicated file of a large segment, whatever the timing", async () => {
   for (const moment of range(0, 40)) {
-    const { directory, wal } = await begun();
+    const { directory, wal } = await openAndBegin();
     const created = put(wal, 1, "x".repeat(FILE_BYTES));
     for (let at = 0; at < moment; at++) await Promise.resolve();
     await Promise.all([created, wal.trim(OWNER, 0)]);
@@ -222,7 +222,7 @@ test("a file made for one large segment stays, at whatever moment a trim comes",
 });
 
 test("a trimmed number stays taken", async () => {
-  const { wal } = await begun();
+  const { wal } = await openAndBegin();
   for (const number of range(1, 20)) await put(wal, number);
   await wal.trim(OWNER, 15);
   for (const number of [1, 15]) {
@@ -231,8 +231,8 @@ test("a trimmed number stays taken", async () => {
   }
 });
 
-test("a failed sync ends the store although the next sync would succeed, and nothing of that batch is acknowledged", async () => {
-  const { directory, wal } = await begun();
+test("a failed sync stops the store permanently, and no concurrent create is acknowledged", async () => {
+  const { directory, wal } = await openAndBegin();
   for (const number of range(1, 12)) await put(wal, number);
   let syncs = 0;
   directory.onSync = () => {
@@ -247,13 +247,13 @@ test("a failed sync ends the store although the next sync would succeed, and not
   expect(await codeOf(wal.begin(OWNER))).toBe("durability");
   expect(directory.snapshot()).toEqual(before);
   directory.powerCut(seededRandom(3));
-  const again = await open(directory, 2);
-  expect((await readNumbers(again)).slice(0, 12)).toEqual(range(1, 12));
+  const reopened = await open(directory, 2);
+  expect((await readNumbers(reopened)).slice(0, 12)).toEqual(range(1, 12));
 });
 
-test("what reads back after a failed sync survives a power cut only once it is written again", async () => {
+test("persist makes the segments that are readable after a failed sync survive a power cut", async () => {
   for (const seed of range(1, 20)) {
-    const { directory, wal } = await begun();
+    const { directory, wal } = await openAndBegin();
     for (const number of range(1, 6)) await put(wal, number);
     directory.onSync = () => {
       throw new PicoError("storage_failed", "EIO");
@@ -271,8 +271,8 @@ test("what reads back after a failed sync survives a power cut only once it is w
   }
 });
 
-test("a failed write ends the store", async () => {
-  const { directory, wal } = await begun();
+test("a failed write stops the store", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.onWrite = () => {
     throw new PicoError("storage_full", "the file system copies on write and is full");
   };
@@ -281,8 +281,8 @@ test("a failed write ends the store", async () => {
   expect(await codeOf(put(wal, 2))).toBe("durability");
 });
 
-test("a failed sync of a file's header ends the store at the roll-over although the next sync would succeed", async () => {
-  const { directory, wal } = await begun();
+test("a failed sync of a new file's header stops the store permanently", async () => {
+  const { directory, wal } = await openAndBegin();
   const names = new Set(directory.files.keys());
   let failures = 0;
   directory.onSync = (name) => {
@@ -295,8 +295,8 @@ test("a failed sync of a file's header ends the store at the roll-over although 
   expect(await codeOf(put(wal, number))).toBe("durability");
 });
 
-test("a failed sync of a tombstone ends the store although the next sync would succeed, and it is not confirmed", async () => {
-  const { directory, wal } = await begun();
+test("a failed sync of a tombstone stops the store permanently without confirming it", async () => {
+  const { directory, wal } = await openAndBegin();
   await put(wal, 1);
   let syncs = 0;
   directory.onSync = () => {
@@ -306,15 +306,15 @@ test("a failed sync of a tombstone ends the store although the next sync would s
   expect(await codeOf(wal.create(OWNER, 2, tombstoneBytes(2)))).toBe("durability");
 });
 
-test("a full disk refuses the create that needs a file, and the same number is taken once there is room", async () => {
-  const { directory, wal } = await begun();
+test("a full disk fails the create that needs a file, and the same number succeeds once there is space", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.capacityBytes = 2 * FIRST_FILE_BYTES;
   let number = 0;
   let outcome = "none";
   while (outcome === "none") outcome = await codeOf(put(wal, ++number));
   expect(outcome).toBe("storage_full");
   expect(await codeOf(put(wal, number))).toBe("storage_full");
-  // No half-prepared file stays behind.
+  // No partial file is left.
   expect(directory.files.size).toBe(2);
   expect(await readNumbers(wal)).toEqual(range(1, number - 1));
   directory.capacityBytes = Number.POSITIVE_INFINITY;
@@ -322,8 +322,8 @@ test("a full disk refuses the create that needs a file, and the same number is t
   expect(await readNumbers(wal)).toEqual(range(1, number + 20));
 });
 
-test("the room of the last file that the disk takes is used to its end", async () => {
-  const { directory, wal } = await begun();
+test("the last file that fits on the disk is filled completely", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.capacityBytes = 2 * FIRST_FILE_BYTES + FILE_BYTES;
   // Each frame takes a page, as does the header of each file.
   const frameCount = directory.capacityBytes / WAL_PAGE_BYTES - 3;
@@ -332,60 +332,60 @@ test("the room of the last file that the disk takes is used to its end", async (
   expect(await readNumbers(wal)).toEqual(range(1, frameCount));
 });
 
-test("a disk without room for a spare is not filled again with each segment, until a file is needed", async () => {
+test("after a spare did not fit on the disk, no file is created until one is needed", async () => {
   const directory = new MemoryDirectory();
   const wal = await LocalDiskWal.open({ directory, random: seededRandom(1), firstFileBytes: FILE_BYTES, fileBytes: FILE_BYTES });
   await wal.begin(OWNER);
   const creates = () => directory.changes.filter((change) => change.startsWith("create")).length - 2;
   directory.capacityBytes = 2 * FILE_BYTES;
-  // Both files have a page left behind these.
+  // After these, each file has one page left.
   for (const number of range(1, 12)) {
     await put(wal, number);
     await turn();
   }
   expect(creates()).toBe(1);
-  // Room that comes from elsewhere is found once a file is needed.
+  // Space freed by other processes is found once a file is needed.
   directory.capacityBytes = Number.POSITIVE_INFINITY;
   for (const number of range(13, 15)) expect(await put(wal, number)).toBe("created");
-  // And then a spare for the other lane.
+  // A spare for the other lane follows.
   await until(() => creates() === 3);
 });
 
-test("a spare that had no room is prepared once a trim has freed some", async () => {
-  const { directory, wal } = await begun();
+test("a spare that did not fit is prepared once a trim frees space", async () => {
+  const { directory, wal } = await openAndBegin();
   await put(wal, 1);
   directory.kill();
-  const again = await open(directory, 2);
-  await again.begin(NEXT_LIFE);
+  const reopened = await open(directory, 2);
+  await reopened.begin(NEXT_INCARNATION);
   directory.capacityBytes = 4 * FIRST_FILE_BYTES;
   const putNext = async (number: number) => {
-    await again.create(NEXT_LIFE, number, segmentBytes(number, "x", { registration: NEXT_LIFE }));
+    await reopened.create(NEXT_INCARNATION, number, segmentBytes(number, "x", { registration: NEXT_INCARNATION }));
     await turn();
   };
   for (const number of range(1, 4)) await putNext(number);
   expect(directory.files.size).toBe(4);
-  expect(await again.trim(OWNER, ALL_NUMBERS)).toEqual([]);
+  expect(await reopened.trim(OWNER, ALL_NUMBERS)).toEqual([]);
   await putNext(5);
   expect(directory.files.size).toBe(3);
 });
 
-test("two segments at once share the last file that the disk takes, and fill it", async () => {
-  const { directory, wal } = await begun();
+test("concurrent segments share and fill the last file that fits on the disk", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.capacityBytes = 2 * FIRST_FILE_BYTES + FILE_BYTES;
   const frameCount = directory.capacityBytes / WAL_PAGE_BYTES - 3;
-  const refused: number[] = [];
+  const failed: number[] = [];
   for (let number = 1; number < frameCount; number += 2) {
     const pair = [number, number + 1];
     const outcomes = await Promise.all(pair.map((each) => codeOf(put(wal, each))));
-    refused.push(...pair.filter((_, at) => outcomes[at] !== "none"));
+    failed.push(...pair.filter((_, at) => outcomes[at] !== "none"));
   }
-  // The one that finds out that there is room for one file only.
-  expect(refused).toEqual([8]);
+  // Only the create that discovers the full disk fails.
+  expect(failed).toEqual([8]);
   expect([await codeOf(put(wal, 8)), await codeOf(put(wal, frameCount))]).toEqual(["none", "none"]);
 });
 
-test("a disk that two files fill takes the next segment once what they hold is trimmed", async () => {
-  const { directory, wal } = await begun();
+test("a disk filled by two files accepts the next segment after a trim", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.capacityBytes = 2 * FILE_BYTES + 3 * WAL_PAGE_BYTES;
   let number = 1;
   for (let round = 0; round < 5; round++) {
@@ -397,7 +397,7 @@ test("a disk that two files fill takes the next segment once what they hold is t
   }
 });
 
-test("a disk that no file of full size fits on takes more once what it holds is trimmed, and is left some room", async () => {
+test("a disk too small for a full-size file accepts segments after a trim and keeps some space free", async () => {
   const directory = new MemoryDirectory();
   directory.capacityBytes = 3 * FIRST_FILE_BYTES;
   const sizes = { firstFileBytes: FIRST_FILE_BYTES, fileBytes: 4 * FIRST_FILE_BYTES };
@@ -414,12 +414,12 @@ test("a disk that no file of full size fits on takes more once what it holds is 
   }
 });
 
-test("a file of the life that writes stays on a full disk, however much is trimmed", async () => {
-  const { directory, wal } = await begun();
+test("a trim on a full disk keeps one file of the writing incarnation", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.capacityBytes = 2 * FIRST_FILE_BYTES;
   let number = 1;
   while ((await codeOf(put(wal, number))) === "none") number += 1;
-  // Others take each byte that is freed.
+  // Other processes take all freed space.
   directory.capacityBytes = 0;
   for (let round = 0; round < 3; round++) {
     expect(await wal.trim(OWNER, number - 1)).toEqual([]);
@@ -430,8 +430,8 @@ test("a file of the life that writes stays on a full disk, however much is trimm
   expect(await put(wal, number)).toBe("created");
 });
 
-test("a segment without room gets that of trimmed ones, though a smaller one behind it was taken meanwhile", async () => {
-  const { directory, wal } = await begun();
+test("a segment that did not fit uses trimmed space, even if a later, smaller one was written meanwhile", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.capacityBytes = 2 * FIRST_FILE_BYTES;
   for (const number of range(1, 5)) await put(wal, number);
   const body = "x".repeat(5000);
@@ -441,28 +441,28 @@ test("a segment without room gets that of trimmed ones, though a smaller one beh
   expect(await put(wal, 6, body)).toBe("created");
 });
 
-test("a segment larger than a file gets the room of files that are kept for use again", async () => {
-  const { directory, wal } = await begun();
+test("a segment larger than a file reclaims the space of spare files", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.capacityBytes = 2 * FILE_BYTES + FIRST_FILE_BYTES + 3 * WAL_PAGE_BYTES;
   let number = 1;
   while ((await codeOf(put(wal, number))) === "none") number += 1;
   await wal.trim(OWNER, number - 1);
   const large = segmentBytes(number, "x".repeat(2 * FILE_BYTES));
-  // The first attempt finds out.
+  // The first attempt discovers the full disk and discards the spares.
   expect(await codeOf(wal.create(OWNER, number, large))).toBe("storage_full");
   expect(await wal.create(OWNER, number, large)).toBe("created");
 });
 
-test.each(["every file", "the folder"])("where %s cannot be opened as too many are, creates fail and succeed later", async (which) => {
-  await using folder = await makeTemporaryFolder();
-  const path = `${folder.path}/wal`;
+test.each(["every file", "the directory"])("creates fail only while opening %s gives EMFILE", async (which) => {
+  await using temporary = await makeTemporaryFolder();
+  const path = `${temporary.path}/wal`;
   const sizes = { firstFileBytes: FIRST_FILE_BYTES, fileBytes: FILE_BYTES };
   const wal = await LocalDiskWal.open({ directory: new NodeLocalDirectory(path), random: systemRandom, ...sizes });
   await wal.begin(OWNER);
   await put(wal, 1);
   const { open: realOpen } = fs;
   const opened = spyOn(fs, "open").mockImplementation(async (...parameters) => {
-    if (which === "the folder" && parameters[0] !== path) return realOpen(...parameters);
+    if (which === "the directory" && parameters[0] !== path) return realOpen(...parameters);
     throw Object.assign(new Error("EMFILE: too many open files"), { code: "EMFILE" });
   });
   let number = 1;
@@ -481,8 +481,8 @@ test.each(["every file", "the folder"])("where %s cannot be opened as too many a
   await wal.close();
 });
 
-test("a half-prepared file that cannot be removed is removed before the next is made", async () => {
-  const { directory, wal } = await begun();
+test("a partial file that cannot be deleted is deleted before the next file is created", async () => {
+  const { directory, wal } = await openAndBegin();
   directory.capacityBytes = 2 * FIRST_FILE_BYTES;
   directory.onRemove = () => {
     throw new PicoError("storage_failed", "EIO");
@@ -497,35 +497,35 @@ test("a half-prepared file that cannot be removed is removed before the next is 
   await until(() => [...directory.files.values()].every(({ cached }) => cached.length > 0));
 });
 
-test("a life can begin later where the disk is full, and what is there can be read meanwhile", async () => {
-  const { directory, wal } = await begun();
+test("begin can be retried after a full disk, and existing segments are readable meanwhile", async () => {
+  const { directory, wal } = await openAndBegin();
   for (const number of range(1, 5)) await put(wal, number);
   directory.kill();
   directory.capacityBytes = 0;
-  const again = await open(directory, 2);
-  expect(await codeOf(again.begin(NEXT_LIFE))).toBe("storage_full");
-  expect(await readNumbers(again)).toEqual(range(1, 5));
-  expect(await codeOf(again.create(OWNER, 6, tombstoneBytes(6)))).toBe("storage_full");
-  expect(await again.list(OWNER, 5)).toEqual([]);
+  const reopened = await open(directory, 2);
+  expect(await codeOf(reopened.begin(NEXT_INCARNATION))).toBe("storage_full");
+  expect(await readNumbers(reopened)).toEqual(range(1, 5));
+  expect(await codeOf(reopened.create(OWNER, 6, tombstoneBytes(6)))).toBe("storage_full");
+  expect(await reopened.list(OWNER, 5)).toEqual([]);
   directory.capacityBytes = Number.POSITIVE_INFINITY;
-  await again.begin(NEXT_LIFE);
-  expect(await again.create(NEXT_LIFE, 1, segmentBytes(1, "x", { registration: NEXT_LIFE }))).toBe("created");
-  expect(await again.create(OWNER, 6, tombstoneBytes(6))).toBe("created");
+  await reopened.begin(NEXT_INCARNATION);
+  expect(await reopened.create(NEXT_INCARNATION, 1, segmentBytes(1, "x", { registration: NEXT_INCARNATION }))).toBe("created");
+  expect(await reopened.create(OWNER, 6, tombstoneBytes(6))).toBe("created");
 });
 
-test("an epoch whose files are there already does not begin", async () => {
-  const { directory } = await begun();
+test("begin fails if the epoch already has files", async () => {
+  const { directory } = await openAndBegin();
   directory.kill();
   expect(await codeOf((await open(directory, 2)).begin(OWNER))).toBe("storage_failed");
 });
 
-test("a second process is refused by the lock", async () => {
-  const { directory } = await begun();
+test("the lock rejects a second process", async () => {
+  const { directory } = await openAndBegin();
   expect(await codeOf(open(directory, 2))).toBe("locked");
 });
 
-test("a bad page hides no frame but its own, in whatever file it is", async () => {
-  const { directory, wal } = await begun();
+test("a corrupt page in any file hides at most its own frame", async () => {
+  const { directory, wal } = await openAndBegin();
   for (const number of range(1, 24)) await put(wal, number);
   directory.kill();
   const intact = new Map([...directory.files].map(([name, { cached }]) => [name, cached.slice()]));
@@ -534,28 +534,28 @@ test("a bad page hides no frame but its own, in whatever file it is", async () =
       const inode = directory.files.get(name);
       inode?.cached.set(bytes);
       inode?.cached.fill(page % 2 === 0 ? 0 : 0xa5, page * WAL_PAGE_BYTES, (page + 1) * WAL_PAGE_BYTES);
-      const again = await open(directory, 2);
-      const readable = await readNumbers(again);
+      const reopened = await open(directory, 2);
+      const readable = await readNumbers(reopened);
       expect(readable.length).toBeGreaterThanOrEqual(page === 0 ? 24 : 23);
-      await again.close();
+      await reopened.close();
     }
     directory.files.get(name)?.cached.set(bytes);
   }
 });
 
-test("a file without readable header and first frame is named, not taken for empty", async () => {
-  const { directory, wal } = await begun();
+test("a file with an unreadable header and first frame is reported as corrupt, not empty", async () => {
+  const { directory, wal } = await openAndBegin();
   for (const number of range(1, 4)) await put(wal, number);
   directory.kill();
   const [name, inode] = [...directory.files][0] ?? ["", null];
   inode?.cached.fill(0xa5, 0, 2 * WAL_PAGE_BYTES);
-  const again = await open(directory, 2);
-  const failure = await again.list(OWNER, 0).catch((error: unknown) => error);
+  const reopened = await open(directory, 2);
+  const failure = await reopened.list(OWNER, 0).catch((error: unknown) => error);
   expect(failure).toMatchObject({ code: "corrupt", facts: { where: `${directory.path}/${name}` } });
 });
 
-test("a file that a crash left unfinished holds nothing and hides nothing", async () => {
-  const { directory, wal } = await begun();
+test("a file left unfinished by a crash is treated as empty", async () => {
+  const { directory, wal } = await openAndBegin();
   for (const number of range(1, 3)) await put(wal, number);
   directory.kill();
   for (const [at, size] of [0, 17, WAL_PAGE_BYTES, WAL_PAGE_BYTES + 5, FILE_BYTES].entries()) {
@@ -564,8 +564,8 @@ test("a file that a crash left unfinished holds nothing and hides nothing", asyn
   expect(await readNumbers(await open(directory, 2))).toEqual([1, 2, 3]);
 });
 
-test("bytes within a segment that look like a frame never pass for one", async () => {
-  const { directory, wal } = await begun();
+test("bytes inside a segment that look like a frame are not treated as one", async () => {
+  const { directory, wal } = await openAndBegin();
   const body = new Uint8Array(3 * WAL_PAGE_BYTES);
   // The body begins 48 + 56 bytes into its first page; a frame is put where the second and third page begin.
   for (const page of [1, 2]) {
@@ -575,17 +575,17 @@ test("bytes within a segment that look like a frame never pass for one", async (
   }
   await wal.create(OWNER, 1, segmentBytes(1, body));
   directory.kill();
-  const again = await open(directory, 2);
-  expect(await again.list(OWNER, 0)).toEqual([1]);
+  const reopened = await open(directory, 2);
+  expect(await reopened.list(OWNER, 0)).toEqual([1]);
 });
 
 test("a torn tombstone still holds its number", async () => {
-  const { directory, wal } = await begun();
+  const { directory, wal } = await openAndBegin();
   await put(wal, 1);
   directory.kill();
-  const again = await open(directory, 2);
+  const reopened = await open(directory, 2);
   directory.onSync = (name) => (name.endsWith(".end") ? new Promise<void>(() => {}) : undefined);
-  void again.create(OWNER, 2, tombstoneBytes(2));
+  void reopened.create(OWNER, 2, tombstoneBytes(2));
   await turn();
   directory.powerCut({ bytes: (length) => new Uint8Array(length), fraction: () => 0.99 });
   const third = await open(directory, 3);
@@ -593,15 +593,15 @@ test("a torn tombstone still holds its number", async () => {
   expect(await third.create(OWNER, 2, tombstoneBytes(2))).toBe("exists");
 });
 
-test("a file that cannot be removed is reported with its numbers and tried again", async () => {
-  const { directory, wal } = await begun();
+test("a file that cannot be deleted is reported with its numbers and retried", async () => {
+  const { directory, wal } = await openAndBegin();
   for (const number of range(1, 20)) await put(wal, number);
   directory.onRemove = () => {
     throw new PicoError("storage_failed", "EPERM");
   };
-  const refused = await wal.trim(OWNER, 20);
-  expect(refused.length).toBeGreaterThan(0);
-  expect(refused[0]).toMatchObject({ reason: "EPERM" });
+  const failed = await wal.trim(OWNER, 20);
+  expect(failed.length).toBeGreaterThan(0);
+  expect(failed[0]).toMatchObject({ reason: "EPERM" });
   directory.onRemove = () => {};
   expect(await wal.trim(OWNER, 20)).toEqual([]);
 });

@@ -1,4 +1,4 @@
-/** A `LocalDirectory` in memory that counts what is synced: it can fail a call, fill up, or lose its power. */
+/** An in-memory `LocalDirectory` that tracks what is synced. It can simulate failed calls, a full disk and a power cut. */
 import { PicoError } from "../../../../src/lib/errors.ts";
 import type { Random } from "../../../../src/lib/random.ts";
 import type { LocalDirectory, LocalFile } from "../../../../src/storage/file/wal-directory.ts";
@@ -6,9 +6,9 @@ import type { LocalDirectory, LocalFile } from "../../../../src/storage/file/wal
 const PAGE_BYTES = 4096;
 
 interface Inode {
-  /** What a process sees. */
+  /** The contents of the page cache, which a process reads. */
   cached: Uint8Array;
-  /** What survives a power cut. */
+  /** The contents on disk, which survive a power cut. */
   stored: Uint8Array;
   readonly dirtyPages: Set<number>;
 }
@@ -17,7 +17,7 @@ export class MemoryDirectory implements LocalDirectory {
   readonly path = "/memory/wal";
   readonly files = new Map<string, Inode>();
   isLocked = false;
-  /** Bytes that files may take together. */
+  /** Maximum total size of the files. */
   capacityBytes = Number.POSITIVE_INFINITY;
   /** Called before each call takes effect; may throw or wait. */
   onSync: (name: string) => Promise<void> | void = () => {};
@@ -45,7 +45,7 @@ export class MemoryDirectory implements LocalDirectory {
     for (const { cached } of this.files.values()) usedBytes += cached.length;
     this.changes.push(`create ${name}`);
     const inode: Inode = { cached: new Uint8Array(0), stored: new Uint8Array(0), dirtyPages: new Set() };
-    // A full disk leaves the short file behind, as a plain file system would.
+    // On a full disk the empty file remains, as on a real file system.
     this.files.set(name, inode);
     if (usedBytes + sizeBytes > this.capacityBytes) throw new PicoError("storage_full", `no space for ${name}`);
     inode.cached = new Uint8Array(sizeBytes);
@@ -86,7 +86,7 @@ export class MemoryDirectory implements LocalDirectory {
           await this.onSync(name);
           for (const page of pages) storePage(inode, page);
         } finally {
-          // After a failed sync too, as Linux does it: no later sync stores what this one did not.
+          // As on Linux, a failed sync also marks the pages clean, so no later sync stores them.
           for (const page of pages) inode.dirtyPages.delete(page);
         }
       },
@@ -95,7 +95,7 @@ export class MemoryDirectory implements LocalDirectory {
     };
   }
 
-  /** The process dies: what it wrote stays, synced or not. */
+  /** Simulates a process crash: its writes remain, synced or not. */
   kill(): void {
     this.isLocked = false;
     this.onSync = () => {};
@@ -103,21 +103,21 @@ export class MemoryDirectory implements LocalDirectory {
     this.onRemove = () => {};
   }
 
-  /** The power fails: of the pages that were not synced any may be on the disk, whole or torn. */
+  /** Simulates a power cut: each unsynced page is stored, torn or lost at random. */
   powerCut(random: Random): void {
     this.kill();
     for (const inode of this.files.values()) {
       for (const page of inode.dirtyPages) {
-        const luck = random.fraction();
-        if (luck < 0.4) storePage(inode, page);
-        else if (luck < 0.6) storePage(inode, page, 512 * Math.floor(random.fraction() * 8));
+        const roll = random.fraction();
+        if (roll < 0.4) storePage(inode, page);
+        else if (roll < 0.6) storePage(inode, page, 512 * Math.floor(random.fraction() * 8));
       }
       inode.dirtyPages.clear();
       inode.cached = inode.stored.slice();
     }
   }
 
-  /** Every byte as a process sees it. */
+  /** Returns a hash of each file's cached contents. */
   snapshot(): Record<string, string> {
     return Object.fromEntries([...this.files].map(([name, { cached }]) => [name, Bun.hash(cached).toString()]));
   }

@@ -8,14 +8,14 @@ import { silentLog } from "../../../support/silent-log.ts";
 import { describeWalStore } from "./wal-store-contract.ts";
 
 describeOnMinio("WAL on MinIO", (server) => {
-  let places = 0;
+  let bucketCount = 0;
   describeWalStore(
     "object WAL over S3",
     async () => {
-      places += 1;
-      await server().makeBucket(`wal-${places}`);
+      bucketCount += 1;
+      await server().makeBucket(`wal-${bucketCount}`);
       const place = {
-        bucket: `wal-${places}`,
+        bucket: `wal-${bucketCount}`,
         prefix: "",
         region: null,
         endpoint: server().endpoint,

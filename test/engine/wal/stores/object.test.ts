@@ -23,24 +23,24 @@ describeWalStore(
 describeWalStore(
   "object WAL over a file store",
   async () => {
-    const folder = await makeTemporaryFolder();
-    const objects = await FileObjectStore.open({ path: `${folder.path}/objects`, clock: systemClock, random: systemRandom });
+    const directory = await makeTemporaryFolder();
+    const objects = await FileObjectStore.open({ path: `${directory.path}/objects`, clock: systemClock, random: systemRandom });
     return {
       open: async () => new ObjectWal(objects, "test"),
       dispose: async () => {
         await objects.close();
-        await folder[Symbol.asyncDispose]();
+        await directory[Symbol.asyncDispose]();
       },
     };
   },
   64 * 1024,
 );
 
-/** A memory store whose pages are short and whose deletes can be refused, key by key or whole. */
-class UnkindStore implements ObjectStore {
-  readonly description = "unkind";
+/** A memory store with short list pages, whose deletes can fail per key or entirely. */
+class FaultyStore implements ObjectStore {
+  readonly description = "faulty";
   readonly deletedKeys: string[] = [];
-  refuses: (key: string) => boolean = () => false;
+  rejectsDelete: (key: string) => boolean = () => false;
   failsWholeDelete = false;
   failsRead = false;
   readonly #inner = new MemoryObjectStore(systemClock);
@@ -63,11 +63,11 @@ class UnkindStore implements ObjectStore {
   }
 
   async delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
-    if (this.failsWholeDelete) throw new PicoError("unknown_outcome", "no answer");
+    if (this.failsWholeDelete) throw new PicoError("unknown_outcome", "no response");
     this.deletedKeys.push(...keys);
-    const outcomes = await this.#inner.delete(keys.filter((key) => !this.refuses(key)));
-    const refused = keys.filter((key) => this.refuses(key));
-    return [...outcomes, ...refused.map((key) => ({ key, deleted: false as const, code: "AccessDenied", message: "locked" }))];
+    const outcomes = await this.#inner.delete(keys.filter((key) => !this.rejectsDelete(key)));
+    const failed = keys.filter((key) => this.rejectsDelete(key));
+    return [...outcomes, ...failed.map((key) => ({ key, deleted: false as const, code: "AccessDenied", message: "locked" }))];
   }
 
   close(): Promise<void> {
@@ -77,8 +77,8 @@ class UnkindStore implements ObjectStore {
 
 const keyOf = (number: number) => `test/wal/3/1760000000000/${String(number).padStart(16, "0")}`;
 
-async function filled(count: number): Promise<{ objects: UnkindStore; wal: ObjectWal }> {
-  const objects = new UnkindStore();
+async function filled(count: number): Promise<{ objects: FaultyStore; wal: ObjectWal }> {
+  const objects = new FaultyStore();
   const wal = new ObjectWal(objects, "test");
   for (let number = 1; number <= count; number++) await wal.create(OWNER, number, segmentBytes(number, `body ${number}`));
   return { objects, wal };
@@ -89,42 +89,42 @@ test("keys are cluster, node, epoch and padded number", async () => {
   expect(await objects.size(keyOf(1))).not.toBeNull();
 });
 
-test("a list has the numbers of all its pages", async () => {
+test("list returns the numbers from all pages", async () => {
   const { wal } = await filled(11);
   expect(await wal.list(OWNER, 4)).toEqual([5, 6, 7, 8, 9, 10, 11]);
 });
 
-test("a key of a batch that the store refused to delete is reported and stays", async () => {
+test("a key that the store fails to delete is reported and kept", async () => {
   const { objects, wal } = await filled(5);
-  objects.refuses = (key) => key === keyOf(2);
+  objects.rejectsDelete = (key) => key === keyOf(2);
   expect(await wal.trim(OWNER, 4)).toEqual([{ number: 2, reason: "AccessDenied: locked" }]);
   expect(await wal.list(OWNER, 0)).toEqual([2, 5]);
-  objects.refuses = () => false;
+  objects.rejectsDelete = () => false;
   expect(await wal.trim(OWNER, 4)).toEqual([]);
   expect(await wal.list(OWNER, 0)).toEqual([5]);
 });
 
-test("a delete without an answer is reported for every key of it", async () => {
+test("a delete request with no response is reported for each of its keys", async () => {
   const { objects, wal } = await filled(3);
   objects.failsWholeDelete = true;
   expect((await wal.trim(OWNER, 3)).map(({ number }) => number)).toEqual([1, 2, 3]);
   expect(await wal.list(OWNER, 0)).toEqual([1, 2, 3]);
 });
 
-test("what has a tombstone's size and cannot be read or decoded is never deleted", async () => {
+test("a tombstone-sized object that cannot be read or decoded is never deleted", async () => {
   const { objects, wal } = await filled(2);
   await wal.create(OWNER, 3, tombstoneBytes(3));
   const broken = tombstoneBytes(4);
   broken[40] = 0xff;
   await wal.create(OWNER, 4, broken);
-  const refused = await wal.trim(OWNER, 4);
-  expect(refused.map(({ number }) => number)).toEqual([4]);
+  const failed = await wal.trim(OWNER, 4);
+  expect(failed.map(({ number }) => number)).toEqual([4]);
   objects.failsRead = true;
   expect((await wal.trim(OWNER, 4)).map(({ number }) => number)).toEqual([3, 4]);
   expect(objects.deletedKeys).toEqual([keyOf(1), keyOf(2)]);
 });
 
-test("what is listed, has a tombstone's size and reads as absent is never deleted", async () => {
+test("a tombstone-sized object that is listed but reads as absent is never deleted", async () => {
   const { objects, wal } = await filled(2);
   await wal.create(OWNER, 3, tombstoneBytes(3));
   objects.read = async () => null;
@@ -132,17 +132,17 @@ test("what is listed, has a tombstone's size and reads as absent is never delete
   expect(objects.deletedKeys).toEqual([keyOf(1), keyOf(2)]);
 });
 
-test("a trim asks before each delete whether it may go on, and names what it leaves", async () => {
+test("trim calls mayDelete before each delete request and reports the segments that it leaves", async () => {
   const objects = new MemoryObjectStore(systemClock);
   const wal = new ObjectWal(objects, "test");
   for (let number = 1; number <= 2500; number++) await wal.create(OWNER, number, segmentBytes(number, ""));
-  let asked = 0;
-  const left = await wal.trim(OWNER, 2500, async () => ++asked < 2);
+  let calls = 0;
+  const left = await wal.trim(OWNER, 2500, async () => ++calls < 2);
   expect([left.length, left[0]?.number]).toEqual([1500, 1001]);
   expect((await wal.list(OWNER, 0)).length).toBe(1500);
 });
 
-test("more segments than one delete may take are trimmed in several", async () => {
+test("trim uses several delete requests if one cannot hold all keys", async () => {
   const objects = new MemoryObjectStore(systemClock);
   const wal = new ObjectWal(objects, "test");
   for (let number = 1; number <= 2500; number++) await wal.create(OWNER, number, segmentBytes(number, ""));
@@ -150,7 +150,7 @@ test("more segments than one delete may take are trimmed in several", async () =
   expect((await wal.list(OWNER, 0)).length).toBe(100);
 });
 
-test("a list begins behind the number asked, however much lies below", async () => {
+test("list starts after the given number without paging through lower ones", async () => {
   const objects = new CountingStore(systemClock);
   const wal = new ObjectWal(objects, "test");
   for (let number = 1; number <= 3000; number++) await wal.create(OWNER, number, segmentBytes(number, ""));
@@ -158,7 +158,7 @@ test("a list begins behind the number asked, however much lies below", async () 
   expect(objects.lists).toBe(1);
 });
 
-test("a trim lists no further than it removes", async () => {
+test("trim stops listing at the last number to delete", async () => {
   const objects = new CountingStore(systemClock);
   const wal = new ObjectWal(objects, "test");
   for (let number = 1; number <= 3000; number++) await wal.create(OWNER, number, segmentBytes(number, ""));
@@ -167,7 +167,7 @@ test("a trim lists no further than it removes", async () => {
   expect((await wal.list(OWNER, 0))[0]).toBe(11);
 });
 
-test("a list that fails in a later page fails whole", async () => {
+test("list fails if a later page fails", async () => {
   const { objects, wal } = await filled(8);
   const list = objects.list.bind(objects);
   let pages = 0;

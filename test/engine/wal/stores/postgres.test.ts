@@ -32,20 +32,20 @@ describeOnPostgres("WAL in Postgres", (server) => {
     64 * 1024,
   );
 
-  test("of an owner and a taker that race for a number one wins, and the other reads what it lost to", async () => {
+  test("if an owner and a successor race for a number, one wins and both read the winner's bytes", async () => {
     await clearDatabase(server());
-    const [owner, taker] = [await open(), await open()];
+    const [owner, successor] = [await open(), await open()];
     for (let number = 1; number <= 50; number++) {
       const [segment, tombstone] = [segmentBytes(number, "body"), tombstoneBytes(number)];
-      const outcomes = await Promise.all([owner.create(OWNER, number, segment), taker.create(OWNER, number, tombstone)]);
+      const outcomes = await Promise.all([owner.create(OWNER, number, segment), successor.create(OWNER, number, tombstone)]);
       expect(outcomes.toSorted()).toEqual(["created", "exists"]);
       const winner = outcomes[0] === "created" ? segment : tombstone;
-      for (const reader of [owner, taker]) expect(await reader.read(OWNER, number)).toEqual(winner);
+      for (const reader of [owner, successor]) expect(await reader.read(OWNER, number)).toEqual(winner);
     }
-    await Promise.all([owner.close(), taker.close()]);
+    await Promise.all([owner.close(), successor.close()]);
   });
 
-  test("clusters of one database do not mix", async () => {
+  test("clusters that share a database are isolated", async () => {
     await clearDatabase(server());
     const [one, other] = [await open("one"), await open("other")];
     await one.create(OWNER, 1, segmentBytes(1, "one"));
@@ -55,7 +55,7 @@ describeOnPostgres("WAL in Postgres", (server) => {
     await Promise.all([one.close(), other.close()]);
   });
 
-  test("a database without identity gets one for each cluster, and what was registered without is known by its URL", async () => {
+  test("a database without an identity gets one per cluster, and older registrations are matched by URL", async () => {
     await clearDatabase(server());
     const wals = [await open(), await open("test", { hosts: [{ host: "localhost", port: server().port }] }), await open("other")] as const;
     await wals[0].create(OWNER, 1, segmentBytes(1, "one"));
@@ -64,14 +64,14 @@ describeOnPostgres("WAL in Postgres", (server) => {
     await admin.end();
     await Promise.all(wals.map((wal) => wal.prepare()));
     const sharing = (registered: string) => wals.map(({ description }) => isSameWal(registered, description));
-    // What has the identity under another name may be a copy.
+    // The same identity under another host name may be a copy.
     expect(sharing(wals[0].description)).toEqual([true, false, false]);
     expect(sharing(`postgres://127.0.0.1:${server().port}/${testPlace(server()).database}, cluster test`)).toEqual([true, false, false]);
     expect(await wals[1].list(OWNER, 0)).toEqual([1]);
     await Promise.all(wals.map((wal) => wal.close()));
   });
 
-  test("many segments go, and while removal is held back none", async () => {
+  test("trim deletes many segments, and none during a GC hold", async () => {
     await clearDatabase(server());
     const wal = await open();
     const numbers = Array.from({ length: 250 }, (_, at) => at + 1);
@@ -83,7 +83,7 @@ describeOnPostgres("WAL in Postgres", (server) => {
     await wal.close();
   });
 
-  test("a transaction that somebody leaves open in the database makes no trim dearer", async () => {
+  test("a long-running transaction does not make trims touch more blocks", async () => {
     await clearDatabase(server());
     const wal = await open();
     const [admin, other] = [server().client(), server().client()];
@@ -103,11 +103,11 @@ describeOnPostgres("WAL in Postgres", (server) => {
     await Promise.all([admin.end(), other.end()]);
   }, 30_000);
 
-  test("registrations are found by as many blocks, however many segments these have", async () => {
+  test("listing registrations touches few blocks, however many segments they have", async () => {
     await clearDatabase(server());
     const wal = await open();
     const admin = server().client();
-    // The last life of the first node, and that of the last one, have but a tombstone left.
+    // The last incarnations of the first and last nodes have only a tombstone left.
     const [nodes, count] = [5, 3000];
     await admin`INSERT INTO pico.wal_segments (cluster_id, node_id, node_epoch, number, is_tombstone, bytes)
       SELECT cluster, node, node * 10 + epoch, number, node IN (1, ${nodes}) AND epoch = 2, ''
@@ -125,7 +125,7 @@ describeOnPostgres("WAL in Postgres", (server) => {
     await admin.end();
   }, 30_000);
 
-  test("large segments go in parts, each of which the server manages in time, and one beyond the bound goes by itself", async () => {
+  test("trim deletes large segments in size-limited batches, and an oversized one alone", async () => {
     await clearDatabase(server());
     const wal = await open();
     const table = new PostgresSegmentTable({ place: testPlace(server()), clusterId: "test", clock: systemClock, isUnsafeAllowed: true });
@@ -146,14 +146,14 @@ describeOnPostgres("WAL in Postgres", (server) => {
     await Promise.all([admin.end(), table.close(), wal.close()]);
   }, 60_000);
 
-  test("a large segment is created over a connection that brings it in more time than any other call has", async () => {
+  test("a large segment is created over a slow connection that exceeds the normal query timeout", async () => {
     await clearDatabase(server());
     const wal = await open();
     const wire = await startSlowWire(server().port, 1.2 * MIB);
     const place = testPlace(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
     const slow = new PostgresSegmentTable({ place, clusterId: "test", clock: systemClock, isUnsafeAllowed: true });
     try {
-      // 13 MiB on the way, on a connection that has not seen the statement.
+      // 13 MiB on the wire, over a connection that has not prepared the statement.
       const bytes = systemRandom.bytes(6.5 * MIB);
       expect(await slow.create(OWNER, 1, bytes, false)).toBe(true);
       expect(Buffer.from(bytes).equals((await wal.read(OWNER, 1)) ?? new Uint8Array())).toBe(true);
@@ -163,12 +163,12 @@ describeOnPostgres("WAL in Postgres", (server) => {
     }
   }, 60_000);
 
-  test("a large segment is read over a connection that brings it in more time than one call has", async () => {
+  test("a large segment is read over a slow connection that exceeds the timeout of one query", async () => {
     await clearDatabase(server());
     const wal = await open();
     const wire = await startSlowWire(server().port, 8 * MIB);
     const place = testPlace(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
-    // A call has 2 s, and 32 MiB are on the way.
+    // The query timeout is 2 s, and 32 MiB cross the wire.
     const slow = new PostgresSegmentTable({ place, clusterId: "test", clock: new HastyClock({ haste: 5 }), isUnsafeAllowed: true });
     try {
       const bytes = systemRandom.bytes(16 * MIB + 1);
@@ -180,7 +180,7 @@ describeOnPostgres("WAL in Postgres", (server) => {
     }
   }, 60_000);
 
-  test("a server that is away is a store that failed, or an outcome that is not known, and no exception", async () => {
+  test("an unreachable server gives storage_failed or unknown_outcome", async () => {
     await clearDatabase(server());
     const wal = await open();
     await wal.create(OWNER, 1, segmentBytes(1, "one"));
@@ -197,7 +197,7 @@ describeOnPostgres("WAL in Postgres", (server) => {
     await wal.close();
   });
 
-  test("a server that takes over with fsync = off gets no segment, unless that is allowed, until another one does", async () => {
+  test("after a failover to a server with fsync = off, creates fail unless that is allowed or a durable server returns", async () => {
     await clearDatabase(server());
     await server().halt("SIGINT");
     const durable = await startPostgres(server().dataPath, ["fsync=on"]);
@@ -227,7 +227,7 @@ describeOnPostgres("WAL in Postgres", (server) => {
     }
   }, 60_000);
 
-  test("a create that a standby did not confirm is unknown, and says that the number exists only behind the standby", async () => {
+  test("a create is unknown_outcome until the standby confirms it, even on a retry", async () => {
     await clearDatabase(server());
     const wal = await open();
     const admin = server().client();
@@ -238,12 +238,12 @@ describeOnPostgres("WAL in Postgres", (server) => {
     const number = 1;
     const offer = async () => {
       const outcome = codeOf(wal.create(OWNER, number, segmentBytes(number, "one")));
-      // An answer without a wait is seen below.
+      // If the create returns without waiting, the assertion below fails.
       await Promise.race([cancelOne(), outcome]);
       return outcome;
     };
     try {
-      await setStandbys(server(), "nobody");
+      await setStandbys(server(), "absent");
       expect([await offer(), await offer()]).toEqual(["unknown_outcome", "unknown_outcome"]);
     } finally {
       await setStandbys(server(), "");

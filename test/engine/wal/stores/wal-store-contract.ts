@@ -5,73 +5,73 @@ import { ALL_NUMBERS, type WalStore } from "../../../../src/engine/wal/wal-store
 import type { RegistrationName } from "../../../../src/lib/identity/registration.ts";
 import { OWNER, segmentBytes, tombstoneBytes } from "../wal-fixtures.ts";
 
-/** A place that keeps a WAL. Each `open` is a process that finds what the one before left. */
-export interface WalPlace {
+/** Storage for a WAL. Each `open` simulates a new process that finds the previous one's data. */
+export interface WalStorage {
   open(): Promise<WalStore>;
   dispose(): Promise<void>;
 }
 
-const NEXT_LIFE = { nodeId: OWNER.nodeId, nodeEpoch: OWNER.nodeEpoch + 1 };
+const NEXT_INCARNATION = { nodeId: OWNER.nodeId, nodeEpoch: OWNER.nodeEpoch + 1 };
 const OTHER_NODE = { nodeId: -7, nodeEpoch: OWNER.nodeEpoch };
 
-/** `fileBytes` is what one file of the store holds, for sizes around it; any number where there are none. */
-export function describeWalStore(name: string, makePlace: () => Promise<WalPlace>, fileBytes: number): void {
+/** `fileBytes` is the store's file size, for testing segment sizes around it. Pass any number if the store has no files. */
+export function describeWalStore(name: string, makeStorage: () => Promise<WalStorage>, fileBytes: number): void {
   describe(name, () => {
-    const places: WalPlace[] = [];
+    const storages: WalStorage[] = [];
     const stores: WalStore[] = [];
 
-    async function newPlace(): Promise<WalPlace> {
-      const place = await makePlace();
-      places.push(place);
+    async function newStorage(): Promise<WalStorage> {
+      const storage = await makeStorage();
+      storages.push(storage);
       return {
         open: async () => {
-          const store = await place.open();
+          const store = await storage.open();
           stores.push(store);
           return store;
         },
-        dispose: () => place.dispose(),
+        dispose: () => storage.dispose(),
       };
     }
 
-    async function begun(): Promise<{ store: WalStore; place: WalPlace }> {
-      const place = await newPlace();
-      const store = await place.open();
+    async function openAndBegin(): Promise<{ store: WalStore; storage: WalStorage }> {
+      const storage = await newStorage();
+      const store = await storage.open();
       await store.begin(OWNER);
-      return { store, place };
+      return { store, storage };
     }
 
-    async function reopen(place: WalPlace, store: WalStore): Promise<WalStore> {
+    async function reopen(storage: WalStorage, store: WalStore): Promise<WalStore> {
       await store.close();
-      return place.open();
+      return storage.open();
     }
 
     afterEach(async () => {
       for (const store of stores.splice(0)) await store.close();
-      for (const place of places.splice(0)) await place.dispose();
+      for (const storage of storages.splice(0)) await storage.dispose();
     });
 
-    test("it names every registration of which a segment or a tombstone is there", async () => {
-      const { store, place } = await begun();
+    test("registrations lists every registration that has a segment or a tombstone", async () => {
+      const { store, storage } = await openAndBegin();
       await store.create(OWNER, 1, segmentBytes(1, "body"));
       await store.create(OTHER_NODE, 1, tombstoneBytes(1, { registration: OTHER_NODE }));
       const byNode = (names: readonly RegistrationName[]) => names.toSorted((left, right) => left.nodeId - right.nodeId);
       expect(byNode(await store.registrations())).toEqual([OTHER_NODE, OWNER]);
-      expect(byNode(await (await reopen(place, store)).registrations())).toEqual([OTHER_NODE, OWNER]);
+      expect(byNode(await (await reopen(storage, store)).registrations())).toEqual([OTHER_NODE, OWNER]);
     });
 
-    test("those of which more than tombstones is there are told from the others", async () => {
-      const { store, place } = await begun();
+    test("registrationsWithSegments omits registrations that have only tombstones", async () => {
+      const { store, storage } = await openAndBegin();
       await store.create(OWNER, 1, segmentBytes(1, "body"));
       await store.create(OTHER_NODE, 1, tombstoneBytes(1, { registration: OTHER_NODE }));
       expect(await store.registrationsWithSegments()).toEqual([OWNER]);
-      const again = await reopen(place, store);
-      expect(await again.registrationsWithSegments()).toEqual([OWNER]);
-      await again.trim(OWNER, ALL_NUMBERS);
-      expect(await again.registrationsWithSegments()).toEqual([]);
+      const reopened = await reopen(storage, store);
+      expect(await reopened.registrationsWithSegments()).toEqual([OWNER]);
+      await reopened.trim(OWNER, ALL_NUMBERS);
+      expect(await reopened.registrationsWithSegments()).toEqual([]);
     });
 
-    test("what was created is listed in order and read back as it was", async () => {
-      const { store, place } = await begun();
+    test("created segments are listed in order and read back unchanged", async () => {
+      const { store, storage } = await openAndBegin();
       for (let number = 1; number <= 12; number++)
         expect(await store.create(OWNER, number, segmentBytes(number, `body ${number}`))).toBe("created");
       const expectAll = async (at: WalStore) => {
@@ -81,44 +81,44 @@ export function describeWalStore(name: string, makePlace: () => Promise<WalPlace
         expect(await at.read(OWNER, 10)).toEqual(segmentBytes(10, "body 10"));
       };
       await expectAll(store);
-      await expectAll(await reopen(place, store));
+      await expectAll(await reopen(storage, store));
     });
 
     test("a number is taken once, whatever the bytes", async () => {
-      const { store } = await begun();
+      const { store } = await openAndBegin();
       await store.create(OWNER, 1, segmentBytes(1, "first"));
       expect(await store.create(OWNER, 1, segmentBytes(1, "second"))).toBe("exists");
       expect(await store.create(OWNER, 1, tombstoneBytes(1))).toBe("exists");
       expect(await store.read(OWNER, 1)).toEqual(segmentBytes(1, "first"));
     });
 
-    test("of racing creates of a number one wins", async () => {
-      const { store } = await begun();
+    test("exactly one of several racing creates of a number wins", async () => {
+      const { store } = await openAndBegin();
       const outcomes = await Promise.all([1, 2, 3].map((at) => store.create(OWNER, 1, segmentBytes(1, `racer ${at}`))));
       expect(outcomes.sort()).toEqual(["created", "exists", "exists"]);
       expect(await store.list(OWNER, 0)).toEqual([1]);
     });
 
     test("a number held by a tombstone is taken, also after a reopen", async () => {
-      const { store, place } = await begun();
+      const { store, storage } = await openAndBegin();
       expect(await store.create(OWNER, 1, tombstoneBytes(1))).toBe("created");
       expect(await store.create(OWNER, 1, segmentBytes(1, "late"))).toBe("exists");
-      const again = await reopen(place, store);
-      expect(await again.create(OWNER, 1, tombstoneBytes(1))).toBe("exists");
-      expect(await again.list(OWNER, 0)).toEqual([1]);
-      expect(await again.read(OWNER, 1)).toEqual(tombstoneBytes(1));
+      const reopened = await reopen(storage, store);
+      expect(await reopened.create(OWNER, 1, tombstoneBytes(1))).toBe("exists");
+      expect(await reopened.list(OWNER, 0)).toEqual([1]);
+      expect(await reopened.read(OWNER, 1)).toEqual(tombstoneBytes(1));
     });
 
-    test("creates under way together all end, each with its own bytes", async () => {
-      const { store } = await begun();
+    test("concurrent creates all complete, each with its own bytes", async () => {
+      const { store } = await openAndBegin();
       const numbers = Array.from({ length: 40 }, (_, at) => at + 1);
       await Promise.all(numbers.map((number) => store.create(OWNER, number, segmentBytes(number, "x".repeat(number * 97)))));
       expect(await store.list(OWNER, 0)).toEqual(numbers);
       for (const number of numbers) expect(await store.read(OWNER, number)).toEqual(segmentBytes(number, "x".repeat(number * 97)));
     });
 
-    test("segments of every size around a page and a file read back", async () => {
-      const { store, place } = await begun();
+    test("segments with sizes around the page and file size read back unchanged", async () => {
+      const { store, storage } = await openAndBegin();
       const sizes = [
         0,
         1,
@@ -134,71 +134,72 @@ export function describeWalStore(name: string, makePlace: () => Promise<WalPlace
         fileBytes * 3 + 1,
       ];
       for (const [at, size] of sizes.entries()) await store.create(OWNER, at + 1, segmentBytes(at + 1, new Uint8Array(size).fill(at + 1)));
-      const again = await reopen(place, store);
-      expect(await again.list(OWNER, 0)).toEqual(sizes.map((_, at) => at + 1));
+      const reopened = await reopen(storage, store);
+      expect(await reopened.list(OWNER, 0)).toEqual(sizes.map((_, at) => at + 1));
       for (const [at, size] of sizes.entries()) {
-        expect(await again.read(OWNER, at + 1)).toEqual(segmentBytes(at + 1, new Uint8Array(size).fill(at + 1)));
+        expect(await reopened.read(OWNER, at + 1)).toEqual(segmentBytes(at + 1, new Uint8Array(size).fill(at + 1)));
       }
     });
 
-    test("registrations do not mix", async () => {
-      const { store, place } = await begun();
+    test("registrations are isolated", async () => {
+      const { store, storage } = await openAndBegin();
       await store.create(OWNER, 1, segmentBytes(1, "mine"));
-      const again = await reopen(place, store);
-      expect(await again.list(NEXT_LIFE, 0)).toEqual([]);
-      expect(await again.list(OTHER_NODE, 0)).toEqual([]);
-      expect(await again.read(NEXT_LIFE, 1)).toBeNull();
-      await again.begin(NEXT_LIFE);
-      await again.create(NEXT_LIFE, 1, segmentBytes(1, "next", { registration: NEXT_LIFE }));
-      await again.create(OTHER_NODE, 5, tombstoneBytes(5, { registration: OTHER_NODE }));
-      expect(await again.list(OWNER, 0)).toEqual([1]);
-      expect(await again.list(OTHER_NODE, 0)).toEqual([5]);
-      expect(await again.read(OWNER, 1)).toEqual(segmentBytes(1, "mine"));
+      const reopened = await reopen(storage, store);
+      expect(await reopened.list(NEXT_INCARNATION, 0)).toEqual([]);
+      expect(await reopened.list(OTHER_NODE, 0)).toEqual([]);
+      expect(await reopened.read(NEXT_INCARNATION, 1)).toBeNull();
+      await reopened.begin(NEXT_INCARNATION);
+      await reopened.create(NEXT_INCARNATION, 1, segmentBytes(1, "next", { registration: NEXT_INCARNATION }));
+      await reopened.create(OTHER_NODE, 5, tombstoneBytes(5, { registration: OTHER_NODE }));
+      expect(await reopened.list(OWNER, 0)).toEqual([1]);
+      expect(await reopened.list(OTHER_NODE, 0)).toEqual([5]);
+      expect(await reopened.read(OWNER, 1)).toEqual(segmentBytes(1, "mine"));
     });
 
     test("an absent number reads as null", async () => {
-      const { store } = await begun();
+      const { store } = await openAndBegin();
       await store.create(OWNER, 1, segmentBytes(1, "one"));
       expect(await store.read(OWNER, 2)).toBeNull();
     });
 
-    test("persisting another life's segments changes none of them", async () => {
-      const { store, place } = await begun();
+    test("persist does not change a previous incarnation's segments", async () => {
+      const { store, storage } = await openAndBegin();
       for (let number = 1; number <= 9; number++) await store.create(OWNER, number, segmentBytes(number, "x".repeat(number * 1000)));
       await store.create(OWNER, 10, tombstoneBytes(10));
-      const again = await reopen(place, store);
-      await again.persist(OWNER);
-      await again.persist(NEXT_LIFE);
-      const thirdTime = await reopen(place, again);
+      const reopened = await reopen(storage, store);
+      await reopened.persist(OWNER);
+      await reopened.persist(NEXT_INCARNATION);
+      const thirdTime = await reopen(storage, reopened);
       for (let number = 1; number <= 9; number++) {
         expect(await thirdTime.read(OWNER, number)).toEqual(segmentBytes(number, "x".repeat(number * 1000)));
       }
       expect(await thirdTime.read(OWNER, 10)).toEqual(tombstoneBytes(10));
     });
 
-    test("a trim takes nothing above its number and answers with what it could not remove", async () => {
-      const { store, place } = await begun();
+    test("trim keeps the segments above its number and reports no failures", async () => {
+      const { store, storage } = await openAndBegin();
       for (let number = 1; number <= 9; number++) await store.create(OWNER, number, segmentBytes(number, `body ${number}`));
       expect(await store.trim(OWNER, 5)).toEqual([]);
       expect(await store.trim(OWNER, 5)).toEqual([]);
-      const again = await reopen(place, store);
-      expect(await again.list(OWNER, 5)).toEqual([6, 7, 8, 9]);
-      for (let number = 6; number <= 9; number++) expect(await again.read(OWNER, number)).toEqual(segmentBytes(number, `body ${number}`));
+      const reopened = await reopen(storage, store);
+      expect(await reopened.list(OWNER, 5)).toEqual([6, 7, 8, 9]);
+      for (let number = 6; number <= 9; number++)
+        expect(await reopened.read(OWNER, number)).toEqual(segmentBytes(number, `body ${number}`));
     });
 
     test("a trim of an ended WAL leaves the tombstone and nothing else", async () => {
-      const { store, place } = await begun();
+      const { store, storage } = await openAndBegin();
       const likeATombstone = new Uint8Array(TOMBSTONE_BYTES - segmentBytes(1, "").length);
       await store.create(OWNER, 1, segmentBytes(1, ""));
       await store.create(OWNER, 2, segmentBytes(2, likeATombstone));
       await store.create(OWNER, 3, segmentBytes(3, "x".repeat(5000)));
       await store.create(OWNER, 4, tombstoneBytes(4));
       await store.create(OWNER, 5, segmentBytes(5, "void"));
-      const again = await reopen(place, store);
-      expect(await again.trim(OWNER, ALL_NUMBERS)).toEqual([]);
-      expect(await again.list(OWNER, 0)).toEqual([4]);
-      expect(await again.read(OWNER, 4)).toEqual(tombstoneBytes(4));
-      const thirdTime = await reopen(place, again);
+      const reopened = await reopen(storage, store);
+      expect(await reopened.trim(OWNER, ALL_NUMBERS)).toEqual([]);
+      expect(await reopened.list(OWNER, 0)).toEqual([4]);
+      expect(await reopened.read(OWNER, 4)).toEqual(tombstoneBytes(4));
+      const thirdTime = await reopen(storage, reopened);
       expect(await thirdTime.list(OWNER, 0)).toEqual([4]);
     });
   });
