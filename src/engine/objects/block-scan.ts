@@ -1,7 +1,7 @@
 /**
- * The blocks of one section of a data object, in order, each checked against its index entry. What comes next is known
- * from the index before any block is read: a block that nobody needs is passed over unread. Many are read at once, and
- * one that is larger than such a window is in memory only while it is worked on.
+ * Iterates over the blocks of one section of a data object, validating each against its index entry. The index shows what
+ * comes next, so unneeded blocks are skipped without being read. Blocks are read a window at a time; a block larger than
+ * the window stays in memory only while it is processed.
  */
 import { assert } from "../../lib/assert.ts";
 import { checksum64 } from "../../lib/checksum.ts";
@@ -9,14 +9,14 @@ import { readU32, readU64 } from "../records/record-batch-view.ts";
 import { DIRECTORY_ENTRY_BYTES, type IndexEntry, PART_COUNT_BYTES } from "./format.ts";
 import { corrupt, type ScannedObject } from "./scan-source.ts";
 
-/** A part of a stream in a block. */
+/** One stream's part of a block. */
 interface BlockPart {
   readonly streamId: number;
   readonly start: number;
   readonly end: number;
 }
 
-/** A block that is read and checked. */
+/** A block that has been read and validated. */
 interface OpenBlock {
   readonly bytes: Uint8Array;
   readonly parts: readonly BlockPart[];
@@ -25,11 +25,11 @@ interface OpenBlock {
   partAt: number;
 }
 
-/** The blocks of one section. It stands on a part, or before a block that is not read yet. */
+/** A cursor over one section. It is either on a part of an open block or before an unread block. */
 export class BlockScan {
   #at = 0;
   #block: OpenBlock | null = null;
-  /** Bytes read ahead, of the entries `[firstAt, endAt)`. */
+  /** Prefetched bytes, from object position `start` up to the block at index `endAt`. */
   #window: { readonly bytes: Uint8Array; readonly start: number; readonly endAt: number } | null = null;
 
   constructor(
@@ -39,45 +39,45 @@ export class BlockScan {
     private readonly windowBytes: number,
   ) {}
 
-  /** Of what comes next; null at the end. */
+  /** Stream id of the next part, or null at the end. */
   get streamId(): number | null {
     if (this.#block !== null) return this.#block.parts[this.#block.partAt]?.streamId ?? null;
     return this.entries[this.#at]?.streamId ?? null;
   }
 
-  /** The entry of the block that comes next and is not read; null where one is open, or at the end. */
+  /** The index entry of the next, unread block. Null if a block is open or the scan has ended. */
   get unread(): IndexEntry | null {
     return this.#block === null ? (this.entries[this.#at] ?? null) : null;
   }
 
-  /** Passes over a block that is not read. */
-  passUnread(): void {
+  /** Skips the next block without reading it. */
+  skipUnread(): void {
     assert(this.#block === null, "the block is not read");
     this.#at += 1;
   }
 
-  /** The block that comes next holds nothing but the stream that it begins with. */
+  /** True if the next block is unread and contains only one stream. */
   get isUnreadOfOneStream(): boolean {
     const entry = this.unread;
     if (entry === null) return false;
     return (this.entries[this.#at + 1]?.streamId ?? this.lastStreamId) === entry.streamId;
   }
 
-  /** Offset that the block behind the one that comes next begins with, where that is of the same stream; else null. */
-  get offsetBehindUnread(): number | null {
+  /** First offset of the block after the next one, or null if that block starts with another stream. */
+  get offsetAfterUnread(): number | null {
     const next = this.entries[this.#at + 1];
     return next !== undefined && next.streamId === this.unread?.streamId ? next.offset : null;
   }
 
-  /** The open block and the part it stands on; reads the block where that is not done. */
+  /** Returns the current block and part, reading the block if necessary. */
   async part(): Promise<{ readonly block: OpenBlock; readonly part: BlockPart }> {
     this.#block ??= await this.#open();
     const part = this.#block.parts[this.#block.partAt];
-    assert(part !== undefined, "a scan stands on a part");
+    assert(part !== undefined, "the scan is on a part");
     return { block: this.#block, part };
   }
 
-  /** Steps behind the part that it stands on. */
+  /** Advances past the current part. */
   next(): void {
     const block = this.#block;
     assert(block !== null, "the block is read");
@@ -97,14 +97,14 @@ export class BlockScan {
     return this.object.checked(position, position + length, (what) => {
       if (checksum64(bytes) !== checksum) throw corrupt(what, "the checksum does not match");
       const parts = partsOf(bytes, what);
-      if (parts[0]?.streamId !== entry.streamId) throw corrupt(what, "a block begins with another stream than its index says");
+      if (parts[0]?.streamId !== entry.streamId) throw corrupt(what, "a block's first stream does not match its index entry");
       const following = this.entries[this.#at + 1]?.streamId ?? this.lastStreamId;
-      if ((parts.at(-1)?.streamId ?? 0) > following) throw corrupt(what, "a block ends with a stream that comes later");
+      if ((parts.at(-1)?.streamId ?? 0) > following) throw corrupt(what, "a block's last stream is out of order");
       return { bytes, parts, entry, partAt: 0 };
     });
   }
 
-  /** The block and the ones behind it, as many as a window takes. */
+  /** Reads the block and as many following blocks as fit into a window. */
   async #readWindow(first: IndexEntry) {
     let end = first.position;
     let endAt = this.#at;
@@ -117,7 +117,7 @@ export class BlockScan {
   }
 }
 
-/** The directory of a block. Throws `corrupt` where it makes no sense. */
+/** Decodes a block's directory. Throws `corrupt` if it is malformed. */
 function partsOf(block: Uint8Array, what: string): readonly BlockPart[] {
   const count = block.length < PART_COUNT_BYTES ? 0 : readU32(block, block.length - PART_COUNT_BYTES);
   const directoryStart = block.length - PART_COUNT_BYTES - count * DIRECTORY_ENTRY_BYTES;
@@ -129,8 +129,7 @@ function partsOf(block: Uint8Array, what: string): readonly BlockPart[] {
     const start = readU32(block, entryAt + 8);
     const end = at + 1 === count ? directoryStart : readU32(block, entryAt + DIRECTORY_ENTRY_BYTES + 8);
     const before = parts.at(-1);
-    if (start !== (before?.end ?? 0) || end <= start || end > directoryStart)
-      throw corrupt(what, "a block's parts do not follow each other");
+    if (start !== (before?.end ?? 0) || end <= start || end > directoryStart) throw corrupt(what, "a block's parts are not contiguous");
     if (before !== undefined && streamId <= before.streamId) throw corrupt(what, "a block's parts are out of order");
     parts.push({ streamId, start, end });
   }

@@ -1,6 +1,6 @@
 /**
- * Writes blocks of a data object, one behind the other, and remembers their index entries. The layout
- * is in `format.ts`. Parts come in ascending order of stream ids.
+ * Writes consecutive blocks of a data object and collects their index entries. See `format.ts` for the layout. Parts must
+ * be written in ascending order of stream id.
  */
 import { assert } from "../../lib/assert.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
@@ -8,7 +8,7 @@ import { checksum64 } from "../../lib/checksum.ts";
 import { DIRECTORY_ENTRY_BYTES, type IndexEntry, PART_COUNT_BYTES } from "./format.ts";
 
 export class BlockSectionWriter {
-  /** Of the blocks that are ended; positions count from the begin of `out`. */
+  /** Index entries of the finished blocks. Positions are relative to the start of `out`. */
   readonly entries: IndexEntry[] = [];
   #blockStart: number;
   #firstOffset = 0;
@@ -20,13 +20,13 @@ export class BlockSectionWriter {
     this.#blockStart = out.length;
   }
 
-  /** Bytes of the open block as it stands, with its directory; 0 where none is open. */
+  /** Current size of the open block including its directory, or 0 if no block is open. */
   get blockBytes(): number {
     if (this.#starts.length === 0) return 0;
     return this.out.length - this.#blockStart + this.#starts.length * DIRECTORY_ENTRY_BYTES + PART_COUNT_BYTES;
   }
 
-  /** What follows in `out` belongs to the stream. `offset`: of the first record that follows. */
+  /** Assigns the bytes written to `out` from now on to the stream. `offset` is that of the first record. */
   startPart(streamId: number, offset: number): void {
     const last = this.#streamIds.at(-1);
     if (last === streamId) return;

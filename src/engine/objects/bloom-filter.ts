@@ -1,6 +1,6 @@
 /**
- * Which stream ids a data object may hold. A Bloom filter of 14.4 bits and 10 hashes an id: no id that
- * was added is ever denied, and one in a thousand of the others is let through.
+ * A Bloom filter over the stream ids in a data object. With 14.4 bits and 10 hashes per id, the false positive rate is
+ * 0.1%.
  *
  * Stored form: u32 count of bits, u8 count of hashes, then the bits, lowest first in each byte.
  */
@@ -28,7 +28,9 @@ export class BloomFilter {
     const bitCount = reader.u32();
     const hashCount = reader.u8();
     if (bitCount === 0 || bitCount % 8 !== 0 || hashCount === 0 || hashCount > HASH_COUNT_MAX) {
-      throw new PicoError("corrupt", `${reader.what}: a filter of ${bitCount} bits and ${hashCount} hashes`, { where: reader.what });
+      throw new PicoError("corrupt", `${reader.what}: invalid Bloom filter with ${bitCount} bits and ${hashCount} hashes`, {
+        where: reader.what,
+      });
     }
     return new BloomFilter(reader.bytes(bitCount / 8), hashCount);
   }

@@ -1,6 +1,6 @@
 /**
- * The end of a data object, from the filter on: what tells where everything else is. It is read once
- * an object, checked, and kept as one run of bytes; this gives it meaning in place.
+ * The metadata at the end of a data object, called its head: the filter, top index and footer, which locate everything
+ * else. It is read and validated once per object, cached as one buffer, and decoded in place.
  */
 import { ByteReader } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
@@ -8,7 +8,7 @@ import { PicoError } from "../../lib/errors.ts";
 import { BloomFilter } from "./bloom-filter.ts";
 import { type DataObjectFooter, decodeFooter, INDEX_ENTRY_BYTES, IndexEntries } from "./format.ts";
 
-/** What the metadata says of an object. */
+/** The identity and size of an object according to the cluster metadata. */
 export interface ObjectIdentity {
   readonly clusterId: string;
   readonly objectId: number;
@@ -22,7 +22,7 @@ export class DataObjectHead {
   readonly stateLeaves: IndexEntries;
   readonly #filter: BloomFilter | null;
 
-  /** `bytes`: the object from its filter to its end, checked by `checkHead`. */
+  /** `bytes` is the object from its filter to its end, already validated by `checkHead`. */
   constructor(bytes: Uint8Array, what: string) {
     const { footer } = decodeFooter(bytes, what);
     const { filterLength, recordLeafCount, stateLeafCount } = footer;
@@ -41,8 +41,8 @@ export class DataObjectHead {
 }
 
 /**
- * Where the head begins in the object, by its footer, which ends `bytes`. Throws `corrupt` where the
- * footer is damaged or is that of another object.
+ * Returns the position of the head in the object, according to the footer at the end of `bytes`. Throws `corrupt` if the
+ * footer is corrupt or belongs to another object.
  */
 export function headStart(bytes: Uint8Array, identity: ObjectIdentity, what: string): number {
   const { footer, footerLength } = decodeFooter(bytes, what);
@@ -53,15 +53,15 @@ export function headStart(bytes: Uint8Array, identity: ObjectIdentity, what: str
   const topLength = (footer.recordLeafCount + footer.stateLeafCount) * INDEX_ENTRY_BYTES;
   const end = footer.filterPosition + footer.filterLength + footer.topLength + footerLength;
   if (footer.topLength !== topLength || end !== identity.sizeBytes) {
-    throw new PicoError("corrupt", `${what}: its parts do not fill its ${identity.sizeBytes} bytes`, { where: what });
+    throw new PicoError("corrupt", `${what}: its sections do not add up to its size of ${identity.sizeBytes} bytes`, { where: what });
   }
   return footer.filterPosition;
 }
 
-/** Throws `corrupt` where filter and top index are damaged. */
+/** Throws `corrupt` if the filter and top index do not match their checksum. */
 export function checkHead(bytes: Uint8Array, what: string): void {
   const { footer } = decodeFooter(bytes, what);
   if (checksum64(bytes.subarray(0, footer.filterLength + footer.topLength)) !== footer.headChecksum) {
-    throw new PicoError("corrupt", `${what}: the filter or the top index is damaged`, { where: what });
+    throw new PicoError("corrupt", `${what}: the filter or the top index is corrupt`, { where: what });
   }
 }

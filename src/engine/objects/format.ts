@@ -1,28 +1,28 @@
 /**
  * The layout of data objects: the records and tail states of many streams, in the order of stream ids.
  *
- *     "PICODATA"       8 bytes, for whoever looks at the object with other tools
+ *     "PICODATA"       8 bytes, identifies the format to other tools
  *     record blocks    the records, in the order of (stream id, offset)
  *     state blocks     the tail state of each stream that ends in this object
  *     leaves           index entries of the record blocks, then of the state blocks
  *     filter           over the stream ids, level 0 only (`bloom-filter.ts`)
- *     top index        one index entry a leaf: first those of record leaves, then those of state leaves
+ *     top index        one index entry per leaf: first those of record leaves, then those of state leaves
  *     footer
  *
- * A block holds parts of several streams: the parts, then a directory, then u32 the count of parts.
- * A directory entry is u64 stream id, u32 where its part begins in the block; ids rise. A part of a
- * record block is record batches one behind the other, a part of a state block is one tail state.
+ * A block holds parts of several streams: the parts, then a directory, then a u32 part count. A directory entry is a u64
+ * stream id and the u32 position of its part in the block, in ascending order of id. A part of a record block is a
+ * sequence of record batches; a part of a state block is one tail state.
  *
- * An index entry says where the block (or the leaf) is that begins with a place:
+ * An index entry locates the block or leaf that begins at a record position (stream id and offset):
  *
  *     u64 stream id, u64 offset (0 in state blocks), u32 position, u32 length, u64 checksum
  *
- * The footer, from its begin:
+ * The footer:
  *
  *     u64  object id
  *     u8   level
  *     u32  count of streams         u64  count of records
- *     u64, u64  first place         u64, u64  last place
+ *     u64, u64  first position      u64, u64  last position (stream id, offset)
  *     u32  count of record leaves   u32  count of state leaves
  *     u32  position of the filter   u32  its length   u32  length of the top index
  *     u64  checksum of filter and top index
@@ -30,9 +30,9 @@
  *     u16  length of the footer     u16  version, 1   u32  0x5049434f
  *     u64  checksum of the footer's bytes before this one
  *
- * Invariants: every byte that a reader trusts is under a checksum that sits in what it read before:
- * the footer covers filter and top index, they cover the leaves, those cover the blocks. The footer
- * names object and cluster, so a whole but wrong object is recognised, and so is a wrong block.
+ * Invariants: every byte that a reader trusts is covered by a checksum that it has already read. The footer covers the
+ * filter and top index, the top index covers the leaves, and the leaves cover the blocks. The footer names the object and
+ * cluster, so an intact but wrong object is detected, as is a wrong block.
  */
 import { ByteReader, type ByteWriter } from "../../lib/bytes.ts";
 import { CHECKSUM_BYTES, checksum64 } from "../../lib/checksum.ts";
@@ -47,10 +47,10 @@ const FOOTER_MAGIC = 0x5049434f;
 export const DIRECTORY_ENTRY_BYTES = 12;
 export const PART_COUNT_BYTES = 4;
 export const INDEX_ENTRY_BYTES = 32;
-/** Footer length, version, magic and checksum: their place does not depend on the version. */
+/** Size of the footer length, version, magic and checksum, whose position is the same in every version. */
 const FOOTER_END_BYTES = 16;
 
-/** A run of bytes of an object, and the place that it begins with. */
+/** A byte range of an object, and the record position at which it begins. */
 export interface IndexEntry extends RecordPlace {
   readonly position: number;
   readonly length: number;
@@ -70,7 +70,7 @@ export interface DataObjectFooter {
   /** 0: no filter. */
   readonly filterLength: number;
   readonly topLength: number;
-  /** Of filter and top index together. */
+  /** Checksum of the filter and top index together. */
   readonly headChecksum: bigint;
   readonly clusterId: string;
 }
@@ -81,9 +81,9 @@ export function encodeFooter(out: ByteWriter, footer: DataObjectFooter): void {
   out.u8(footer.level);
   out.u32(footer.streamCount);
   out.u64(footer.recordCount);
-  for (const place of [footer.first, footer.last]) {
-    out.u64(place.streamId);
-    out.u64(place.offset);
+  for (const record of [footer.first, footer.last]) {
+    out.u64(record.streamId);
+    out.u64(record.offset);
   }
   out.u32(footer.recordLeafCount);
   out.u32(footer.stateLeafCount);
@@ -99,8 +99,8 @@ export function encodeFooter(out: ByteWriter, footer: DataObjectFooter): void {
 }
 
 /**
- * Reads the footer that ends with `bytes`, the end of an object that `what` names. Throws `corrupt`
- * for damage, `incompatible` for a version that this program does not read.
+ * Decodes the footer at the end of `bytes`. `what` names the object in errors. Throws `corrupt` if validation fails, and
+ * `incompatible` for an unsupported version.
  */
 export function decodeFooter(bytes: Uint8Array, what: string): { readonly footer: DataObjectFooter; readonly footerLength: number } {
   const reader = new ByteReader(bytes, Math.max(0, bytes.length - FOOTER_END_BYTES), bytes.length, what);
@@ -109,7 +109,7 @@ export function decodeFooter(bytes: Uint8Array, what: string): { readonly footer
   const isOurs = reader.u32() === FOOTER_MAGIC && footerLength <= bytes.length && footerLength > FOOTER_END_BYTES;
   const start = bytes.length - footerLength;
   if (!isOurs || reader.bigU64() !== checksum64(bytes.subarray(start, bytes.length - CHECKSUM_BYTES))) {
-    throw new PicoError("corrupt", `${what}: the footer is damaged`, { where: what });
+    throw new PicoError("corrupt", `${what}: the footer is corrupt`, { where: what });
   }
   if (version !== DATA_OBJECT_VERSION) {
     const message = `${what}: a data object of version ${version}, this program reads version ${DATA_OBJECT_VERSION}`;
@@ -135,7 +135,7 @@ export function decodeFooter(bytes: Uint8Array, what: string): { readonly footer
   return { footer, footerLength };
 }
 
-/** Index entries in place: a leaf, or one half of a top index. */
+/** A zero-copy view of index entries: a leaf, or the record or state half of a top index. */
 export class IndexEntries {
   constructor(
     private readonly bytes: Uint8Array,
@@ -152,7 +152,7 @@ export class IndexEntries {
     return { streamId: reader.u64(), offset: reader.u64(), position: reader.u32(), length: reader.u32(), checksum: reader.bigU64() };
   }
 
-  /** The last entry whose place is at or below the one given; -1 where all are above it. */
+  /** Returns the index of the last entry at or below the given record position, or -1 if there is none. */
   lastAtOrBelow(streamId: number, offset: number): number {
     let low = 0;
     let high = this.count;
@@ -176,7 +176,7 @@ export function encodeIndexEntry(out: ByteWriter, entry: IndexEntry): void {
   out.bigU64(entry.checksum);
 }
 
-/** The part of a stream in a block; null where the block has none. Throws `corrupt` where the directory makes no sense. */
+/** Finds a stream's part in a block, or returns null if it has none. Throws `corrupt` if the directory is malformed. */
 export function findPart(block: Uint8Array, streamId: number, what: string): { readonly start: number; readonly end: number } | null {
   const count = block.length < PART_COUNT_BYTES ? -1 : readU32(block, block.length - PART_COUNT_BYTES);
   const directoryStart = block.length - PART_COUNT_BYTES - count * DIRECTORY_ENTRY_BYTES;

@@ -4,9 +4,9 @@ import { KIB } from "../../lib/limits.ts";
 /** Target sizes of a block and of an index leaf in a data object. */
 export const BLOCK_BYTES_TARGET = 64 * KIB;
 export const INDEX_LEAF_BYTES = 16 * KIB;
-/** First read of an object, from its end: holds footer, top index and filter of up to some 30,000 streams. */
+/** Size of the first read from an object's end. Covers the footer, top index and filter for up to about 30,000 streams. */
 export const OBJECT_HEAD_READ_BYTES = 64 * KIB;
-/** How long a prepared object may stay uncommitted; those of an upload 1 ms longer for each KiB of it, as a store of 1 MB/s takes. */
+/** How long a prepared object may stay uncommitted. An upload adds 1 ms per KiB, which allows for a store as slow as 1 MB/s. */
 export const PREPARED_OBJECT_TTL_MS = 15 * 60_000;
 /** Backoff between attempts of an upload. */
 export const UPLOAD_RETRY_MS_MIN = 100;

@@ -1,6 +1,6 @@
 /**
- * Walks a whole data object in order, for compaction: its index is read first, and then its record blocks and its state
- * blocks as they are asked for. Errors as in `scan-source.ts`.
+ * Scans a whole data object in order, for compaction. It reads the index first, then record and state blocks on demand.
+ * See `scan-source.ts` for the errors.
  */
 import { concatBytes } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
@@ -17,34 +17,34 @@ export class ObjectScan {
   private constructor(
     readonly entry: ObjectEntry,
     readonly footer: DataObjectFooter,
-    /** Of the record blocks and of the state blocks, in order. */
+    /** Index entries of the record blocks and of the state blocks, in order. */
     readonly recordEntries: readonly IndexEntry[],
     readonly stateEntries: readonly IndexEntry[],
     readonly records: RecordScan,
     readonly states: StateScan,
   ) {}
 
-  /** Reads the object's end and its leaves. `windowBytes`: of blocks that are read at once. */
-  static async open(components: ScanComponents, entry: ObjectEntry, windowBytes: number): Promise<ObjectScan> {
-    const object = new ScannedObject(components, entry);
+  /** Reads the object's head and leaves. `windowBytes` limits how many bytes of blocks one request reads. */
+  static async open(deps: ScanComponents, entry: ObjectEntry, windowBytes: number): Promise<ObjectScan> {
+    const object = new ScannedObject(deps, entry);
     const readFrom = Math.max(0, object.sizeBytes - OBJECT_HEAD_READ_BYTES);
     let end = await object.read(readFrom, object.sizeBytes);
     let from = readFrom;
-    const reach = async (position: number) => {
+    const extendTo = async (position: number) => {
       if (position >= from) return;
       end = concatBytes([await object.read(position, from), end]);
       from = position;
     };
-    const identity = { clusterId: components.clusterId, objectId: object.objectId, sizeBytes: object.sizeBytes };
+    const identity = { clusterId: deps.clusterId, objectId: object.objectId, sizeBytes: object.sizeBytes };
     const start = object.checked(from, object.sizeBytes, (what) => headStart(end, identity, what));
-    await reach(start);
+    await extendTo(start);
     const head = object.checked(start, object.sizeBytes, (what) => {
       const bytes = end.subarray(start - from);
       checkHead(bytes, what);
       return new DataObjectHead(bytes, what);
     });
     const { footer } = head;
-    await reach(leavesStart(head, start));
+    await extendTo(leavesStart(head, start));
     const leaf = ({ position, length, checksum }: IndexEntry) =>
       object.checked(position, position + length, (what) => {
         const bytes = end.subarray(position - from, position - from + length);

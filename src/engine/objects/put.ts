@@ -1,12 +1,12 @@
 /**
- * Brings finished data objects into the store, for whoever will commit them: prepared by command, created
- * under a key with 64 random bits, and read back where an answer leaves doubt.
+ * Puts finished data objects into the object store for the caller to commit. Each object is prepared by a command, created
+ * under a key with 64 random bits, and read back if the outcome of the create is unknown.
  *
  * Invariants:
- * - No create is begun that the prepared object's expiry could overtake: past that the object may be
- *   destroyed, and what arrives then would lie in the store unknown.
- * - What is given up is destroyed by command, and only while it is prepared: a live object is nobody's
- *   to give up, whatever became of the commit's answer.
+ * - No create starts unless it will finish before the prepared object expires. After that the object may be destroyed, and
+ *   a late write would leave an orphan in the store.
+ * - Abandoned objects are destroyed by a command, and only while they are prepared. A live object is never abandoned, even
+ *   if the commit's result was lost.
  */
 import { assert } from "../../lib/assert.ts";
 import { backOffMs } from "../../lib/async/backoff.ts";
@@ -23,9 +23,9 @@ import type { ObjectStore } from "../../storage/object-store.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "./limits.ts";
 import type { DataObjectDraft } from "./writer.ts";
 
-/** Tries of one object before the whole attempt begins again. */
+/** Attempts to create one object before the whole upload or compaction starts over. */
 const OBJECT_CREATE_ATTEMPTS_MAX = 5;
-/** A failed attempt waits this long for the commands that give its objects up. */
+/** How long a failed attempt waits for the commands that destroy its objects. */
 export const OBJECT_GIVE_UP_MS = 10_000;
 
 export interface ObjectStorerComponents {
@@ -42,18 +42,18 @@ export class ObjectStorer {
   objectCount = 0;
   objectBytes = 0;
 
-  constructor(readonly components: ObjectStorerComponents) {}
+  constructor(readonly deps: ObjectStorerComponents) {}
 
-  /** Objects that one command will commit together, each at most `ttlMs` after it was begun. */
+  /** Starts a batch of objects that one command will commit. Each object expires `ttlMs` after it is prepared. */
   begin(signal: AbortSignal, ttlMs = PREPARED_OBJECT_TTL_MS): ObjectBatch {
     return new ObjectBatch(this, signal, ttlMs);
   }
 }
 
 export class ObjectBatch {
-  /** Stored so far, in the order given. */
+  /** The objects stored so far, in order. */
   readonly summaries: ObjectSummary[] = [];
-  /** Database time up to which all of them may be committed. */
+  /** Database time until which the whole batch can be committed. */
   expiresAtMs = Number.POSITIVE_INFINITY;
   readonly #preparedIds: number[] = [];
   #isInCommit = false;
@@ -64,25 +64,25 @@ export class ObjectBatch {
     private readonly ttlMs: number,
   ) {}
 
-  /** A command that names them was proposed: what that came to decides whether they may be given up. */
+  /** True once a command naming the objects was proposed. Its outcome decides whether they may be abandoned. */
   get isInCommit(): boolean {
     return this.#isInCommit;
   }
 
-  /** The objects, for the command that makes them live. */
+  /** Returns the objects for the command that makes them live. */
   forCommit(): readonly ObjectSummary[] {
     this.#isInCommit = true;
     return this.summaries;
   }
 
-  /** Throws `storage_failed` and the like where the whole attempt is worth repeating, `fenced_node` where it is not. */
+  /** Stores one object. Throws a retryable error such as `storage_failed` if the attempt can be repeated, and `fenced_node` if not. */
   async store(draft: DataObjectDraft): Promise<void> {
     const { storer } = this;
-    const { metadata, random, clusterId } = storer.components;
+    const { metadata, random, clusterId } = storer.deps;
     const objectRandom = randomHex(random, 8);
     const expiresAtMs = metadata.databaseNowMs() + this.ttlMs;
     const outcome = await metadata.propose({ type: "prepare_objects", randoms: [objectRandom], expiresAtMs }).outcome;
-    if (!outcome.applied) throw lostRegistration(`an object could not be prepared (${outcome.code})`);
+    if (!outcome.applied) throw lostRegistration(`failed to prepare a data object (${outcome.code})`);
     const objectId = outcome.facts.firstObjectId;
     assert(objectId !== undefined, "a prepared object has an id");
     this.#preparedIds.push(objectId);
@@ -95,14 +95,14 @@ export class ObjectBatch {
   }
 
   /**
-   * Destroys what of the batch is still prepared. The caller knows that no command of its own can make them
-   * live any more. Best effort: what it cannot reach soon, maintenance destroys behind the expiry.
+   * Destroys the batch's objects that are still prepared. The caller must know that none of its commands can still make
+   * them live. Best effort: after a timeout, maintenance destroys the rest once they expire.
    */
   async giveUp(): Promise<void> {
-    const { metadata, clock, log } = this.storer.components;
+    const { metadata, clock, log } = this.storer.deps;
     const proposals: Proposal[] = [];
     for (const objectId of this.#preparedIds) {
-      // One command each: a neighbour that was destroyed already must not keep it.
+      // One command per object, so that an already destroyed object cannot fail the command for the others.
       if (metadata.view.object(objectId)?.state !== "prepared") continue;
       proposals.push(metadata.propose({ type: "destroy_objects", objectIds: [objectId] }));
     }
@@ -114,14 +114,14 @@ export class ObjectBatch {
     ]);
     if (await isLate) {
       for (const proposal of proposals) proposal.withdraw();
-      log.info("objects of a failed attempt are left to their expiry", { objects: proposals.length });
+      log.info("timed out destroying the objects of a failed attempt; leaving them to expire", { objects: proposals.length });
     }
     waited.abort();
   }
 
-  /** What is under the key already can only be an earlier try of ours. */
+  /** An existing object under this key can only come from an earlier attempt of this call. */
   async #create(key: string, bytes: Uint8Array, expiresAtMs: number): Promise<void> {
-    const { clock, random, metadata, store } = this.storer.components;
+    const { clock, random, metadata, store } = this.storer.deps;
     for (let attempt = 1; ; attempt++) {
       if (metadata.databaseNowMs() + OBJECT_CREATE_MS_MAX > expiresAtMs) {
         throw new PicoError("storage_failed", `data object ${key} could not be stored before its preparation expired`, { path: key });
@@ -129,7 +129,7 @@ export class ObjectBatch {
       try {
         if ((await store.create(key, bytes)) === "created") return;
         const stored = await store.read(key);
-        if (stored === null) throw new PicoError("storage_failed", `data object ${key} exists, and reads as absent`, { path: key });
+        if (stored === null) throw new PicoError("storage_failed", `data object ${key} exists but reads as absent`, { path: key });
         if (equalBytes(stored, bytes)) return;
         throw new PicoError("corrupt", `data object ${key} reads back differently from what was written`, { where: key });
       } catch (error) {
@@ -141,7 +141,7 @@ export class ObjectBatch {
   }
 }
 
-/** The same work may succeed when it is done again. */
+/** Whether the failed operation may succeed if it is retried. */
 export function isRetryable(error: unknown): boolean {
   return (
     isPicoError(error, "storage_failed") ||
@@ -155,10 +155,10 @@ export function stopping(cause?: unknown): PicoError {
   return new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 }, cause);
 }
 
-export function lostRegistration(fact: string): PicoError {
+export function lostRegistration(problem: string): PicoError {
   return new PicoError(
     "fenced_node",
-    `${fact}: this registration is over, another process has fenced it. Start this node again, unless a second one has its --node-id`,
+    `${problem}: another process has fenced this registration. Restart this node, unless another node uses the same --node-id`,
     {},
   );
 }

@@ -1,8 +1,8 @@
 /**
- * A committed data object that is read in order, past the block cache, and whose bytes are checked by whoever reads them.
+ * A committed data object that is read sequentially, bypassing the block cache. The caller validates the bytes.
  *
- * Errors: `corrupt` and `incompatible` name the object's key and the bytes, with fact `objectId`, those of the store
- * come as they are; an object that is not in the store is a `MissingObject`.
+ * `corrupt` and `incompatible` errors name the object's key and byte range and carry the detail `objectId`. Store errors
+ * keep their code and message. A missing object throws `MissingObject`.
  */
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
@@ -14,7 +14,7 @@ export interface ScanComponents {
   readonly clusterId: string;
   /** Wraps each wait for the store. */
   readonly idle: <Result>(wait: Promise<Result>) => Promise<Result>;
-  /** Told how many bytes came. */
+  /** Called with the size of each read. */
   readonly onRead: (bytes: number) => void;
 }
 
@@ -34,18 +34,18 @@ export class ScannedObject {
   readonly sizeBytes: number;
 
   constructor(
-    readonly components: ScanComponents,
+    readonly deps: ScanComponents,
     entry: ObjectEntry,
   ) {
     assert(entry.summary !== null, "only committed objects are scanned");
     this.objectId = entry.objectId;
-    this.key = objectKey(components.clusterId, entry);
+    this.key = objectKey(deps.clusterId, entry);
     this.sizeBytes = entry.summary.sizeBytes;
   }
 
   async read(start: number, end: number): Promise<Uint8Array> {
-    const { store, idle, onRead } = this.components;
-    const bytes = await idle(store.read(this.key, { start, end }).catch((error) => this.#named(error)));
+    const { store, idle, onRead } = this.deps;
+    const bytes = await idle(store.read(this.key, { start, end }).catch((error) => this.#throwWithObjectId(error)));
     if (bytes === null) throw new MissingObject(this.objectId, this.key);
     onRead(bytes.length);
     return this.checked(start, end, (what) => {
@@ -54,13 +54,13 @@ export class ScannedObject {
     });
   }
 
-  /** A store may refuse one object for ever, and serve the others. */
-  #named(error: unknown): never {
+  /** Adds the object id to a store error, because a store may fail permanently on one object while serving the others. */
+  #throwWithObjectId(error: unknown): never {
     if (!isPicoError(error, "storage_failed")) throw error;
     throw new PicoError(error.code, error.message, { ...error.facts, objectId: this.objectId }, error);
   }
 
-  /** Runs a check of bytes; its error then names the object, also as a fact. */
+  /** Runs a check on a byte range, and names the object in the message and details of any error. */
   checked<Result>(start: number, end: number, check: (what: string) => Result): Result {
     try {
       return check(`data object ${this.key}, bytes ${start} to ${end}`);
@@ -71,7 +71,7 @@ export class ScannedObject {
   }
 }
 
-/** What a check throws: `what` names the bytes, and `fact` what is wrong with them. */
-export function corrupt(what: string, fact: string): PicoError {
-  return new PicoError("corrupt", `${what}: ${fact}`, { where: what });
+/** Builds the error for a failed check. `what` names the bytes and `problem` says what is wrong with them. */
+export function corrupt(what: string, problem: string): PicoError {
+  return new PicoError("corrupt", `${what}: ${problem}`, { where: what });
 }

@@ -1,4 +1,4 @@
-/** The tail states of a data object, in the order of their streams. */
+/** Iterates over the tail states of a data object in order of stream id. */
 import { ByteReader } from "../../lib/bytes.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { decodeTailState } from "../records/tail-state-format.ts";
@@ -10,12 +10,12 @@ export class StateScan {
 
   constructor(private readonly blocks: BlockScan) {}
 
-  /** Of the tail state that comes next; null at the end. */
+  /** Stream id of the next tail state, or null at the end. */
   get streamId(): number | null {
     return this.blocks.streamId;
   }
 
-  /** Takes the tail state that comes next. */
+  /** Reads and consumes the next tail state. */
   async take(): Promise<TailState> {
     const { block, part } = await this.blocks.part();
     const { position, length } = block.entry;
@@ -28,10 +28,10 @@ export class StateScan {
     return state;
   }
 
-  /** Passes the tail state that comes next; unread where that can be. */
+  /** Skips the next tail state, without reading its block if possible. */
   async skip(): Promise<void> {
     if (this.blocks.isUnreadOfOneStream) {
-      this.blocks.passUnread();
+      this.blocks.skipUnread();
       return;
     }
     await this.blocks.part();

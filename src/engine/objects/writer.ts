@@ -4,19 +4,18 @@
  *     for each stream: startStream (or startPart), add for each of its batches in order, finishStream
  *     finish
  *
- * After each of these calls `takeFinished` gives the objects that are complete, until null; so the
- * writer holds one object at a time, and the caller may pause between any two calls.
+ * After each of these calls, `takeFinished` returns the completed objects until it returns null. The writer thus holds one
+ * object at a time, and the caller may pause between any two calls.
  *
  * Invariants:
- * - The places of the objects are disjoint and ascend. A stream may span objects; its tail state, if it
- *   has one here, is in the one with its last records.
- * - An object with a tail state reaches at least up to the last record that the state knows of, wherever that
- *   record is: by this the newest one is found (`object-index.ts`).
- * - An object is at most `OBJECT_BYTES_TARGET` long, unless it holds a single record or tail state that
- *   is longer by itself. Room for the tail state is kept from the start of its stream.
+ * - The objects cover disjoint, ascending ranges of record positions. A stream may span objects; its tail state, if given,
+ *   goes into the object with its last records.
+ * - The range of an object with a tail state extends at least to the last record that the state covers, wherever that
+ *   record is stored. This is how readers find the newest state (`object-index.ts`).
+ * - An object is at most `OBJECT_BYTES_TARGET` long, unless a single record or tail state is longer. Space for a tail
+ *   state is reserved from the start of its stream.
  * - A block is at most `BLOCK_BYTES_TARGET` long, unless it holds a single record or tail state.
- * - The object id is given last, by `seal`: what is built needs no id to be reserved before it is known
- *   how many objects there are.
+ * - The object id is assigned last, by `seal`, so no ids need to be reserved before the number of objects is known.
  */
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
@@ -46,9 +45,9 @@ const INDEX_TOP_BYTES_MAX = 64 * KIB;
 
 export interface DataObjectWriterOptions {
   readonly clusterId: string;
-  /** 0: from an upload, with a filter. */
+  /** Level 0 objects come from uploads and have a Bloom filter. */
   readonly level: number;
-  /** What will be written about, in bytes, so that the buffer need not grow; the objects are bounded anyway. */
+  /** Estimated total size, used to preallocate the buffer. It does not affect the size limit of objects. */
   readonly bytesExpected: number;
   /** @default OBJECT_BYTES_TARGET */
   readonly objectBytesTarget?: number;
@@ -64,7 +63,7 @@ export interface OffsetRange {
   readonly end: number;
 }
 
-/** A stored object and what a commit says of it. */
+/** An object's final bytes and the summary that a commit records. */
 export interface SealedDataObject {
   /** Exactly the object; shares memory with the draft. */
   readonly bytes: Uint8Array;
@@ -93,13 +92,13 @@ export class DataObjectDraft {
   }
 }
 
-/** How much a merge may lengthen a batch: its first timestamp is written as a difference then. */
+/** How much a merge can lengthen a batch, by rewriting its first timestamp as a delta. */
 const TIMESTAMP_GROWTH_BYTES = 7;
-/** Of a filter, over what is counted for each stream; and of footer and the rest, without the cluster id. */
+/** Upper bound for the footer (without the cluster id), the filter's fixed part and other overhead. */
 const OBJECT_FIXED_BYTES = 256;
 const FILTER_BYTES_PER_STREAM = 2;
 
-/** What one record costs, in bytes copied: in a small batch, which is taken whole, and in a large one, which is split. */
+/** The cost of one record, expressed in copied bytes: in a small batch, which is copied whole, and in a large one, which is split. */
 const WHOLE_RECORD_WORK_BYTES = 12;
 const SPLIT_RECORD_WORK_BYTES = 128;
 
@@ -112,7 +111,7 @@ export function workBytesOf(batch: RecordBatchView): number {
 /** The object being built. */
 class ObjectInProgress {
   readonly records: BlockSectionWriter;
-  /** Its own bytes, moved behind the record blocks at the end. */
+  /** A separate buffer, appended after the record blocks when the object is finished. */
   readonly states = new BlockSectionWriter(new ByteWriter(4096));
   readonly streamIds: number[] = [];
   recordCount = 0;
@@ -128,13 +127,13 @@ class ObjectInProgress {
     return this.first === null;
   }
 
-  notePlaces(streamId: number, firstOffset: number, lastOffset: number): void {
+  extendRange(streamId: number, firstOffset: number, lastOffset: number): void {
     this.first ??= { streamId, offset: firstOffset };
     this.last = { streamId, offset: lastOffset };
     if (this.streamIds.at(-1) !== streamId) this.streamIds.push(streamId);
   }
 
-  /** Upper bound of the object's length if it were finished as it stands; open blocks count in full. */
+  /** Upper bound of the object's length if it were finished now. The open record block counts as full. */
   bytesBound(blockBytesTarget: number): number {
     const openBlock = this.records.blockBytes;
     const blockCount = this.records.entries.length + this.states.entries.length + 2;
@@ -153,13 +152,13 @@ class ObjectInProgress {
 /** The stream between `startStream` and `finishStream`. */
 interface OpenStream {
   readonly streamId: number;
-  /** Records outside are dropped. */
-  readonly kept: OffsetRange;
-  /** Null: its tail state is in another object. */
+  /** Records outside this range are dropped. */
+  readonly retained: OffsetRange;
+  /** Null if the tail state is in another object. */
   readonly tail: TailState | null;
-  /** The records are all that the tail state knows of, from the first of them on. */
+  /** True if the tail state covers all the records that are added. */
   readonly isWhole: boolean;
-  /** Behind the last record taken. */
+  /** Offset after the last record added. */
   offset: number;
 }
 
@@ -179,7 +178,7 @@ export class DataObjectWriter {
   #pending: RecordBatchView[] = [];
   #pendingFrom = 0;
   #pendingTo = 0;
-  /** Upper bound of the bytes that they will take. */
+  /** Upper bound of the pending records' encoded size. */
   #pendingBytes = 0;
   #finished: DataObjectDraft[] = [];
 
@@ -192,48 +191,48 @@ export class DataObjectWriter {
     this.#leafBytes = options.leafBytes ?? INDEX_LEAF_BYTES;
   }
 
-  /** Begins a stream whose id is above all before. Its records outside of `kept` are dropped. */
-  startStream(streamId: number, tail: TailState, kept: OffsetRange = { start: 0, end: OFFSET_MAX }): void {
-    this.#start(streamId, tail, kept, true);
+  /** Begins a stream, whose id must be above all earlier ones. Records outside `retained` are dropped. */
+  startStream(streamId: number, tail: TailState, retained: OffsetRange = { start: 0, end: OFFSET_MAX }): void {
+    this.#start(streamId, tail, retained, true);
   }
 
   /**
-   * Begins what some objects hold of a stream whose id is above all before; records outside of `kept` are
-   * dropped. Its tail state may be in another object (null), or be older than the records.
+   * Like `startStream`, but for the portion of a stream that some input objects hold. The tail state may be in another
+   * object (null) or be older than the records.
    */
-  startPart(streamId: number, tail: TailState | null, kept: OffsetRange): void {
-    this.#start(streamId, tail, kept, false);
+  startPart(streamId: number, tail: TailState | null, retained: OffsetRange): void {
+    this.#start(streamId, tail, retained, false);
   }
 
-  #start(streamId: number, tail: TailState | null, kept: OffsetRange, isWhole: boolean): void {
+  #start(streamId: number, tail: TailState | null, retained: OffsetRange, isWhole: boolean): void {
     assert(this.#stream === null, "a stream is finished before the next begins");
     assert(streamId > this.#lastStreamId, "streams come in ascending order of ids");
     this.#state.length = 0;
     if (tail !== null) encodeTailState(this.#state, tail);
-    this.#stream = { streamId, kept, tail, isWhole, offset: 0 };
+    this.#stream = { streamId, retained, tail, isWhole, offset: 0 };
     this.#lastStreamId = streamId;
     const object = this.#object;
     if (object !== null && this.#bytesBound(object) > this.#objectBytesTarget) this.#finishObject(object);
   }
 
-  /** Takes a batch of the stream; it must lie behind those before it. The bytes are read at the latest in `finishStream`. */
+  /** Adds the stream's next batch, in offset order. Its bytes must stay unchanged until `finishStream`. */
   add(batch: RecordBatchView): void {
     const stream = this.#openStream();
-    const { kept } = stream;
-    if (batch.endOffset <= kept.start || batch.baseOffset >= kept.end) return;
+    const { retained } = stream;
+    if (batch.endOffset <= retained.start || batch.baseOffset >= retained.end) return;
     assert(batch.baseOffset >= stream.offset, "the batches of a stream come in order");
-    assert(!stream.isWhole || batch.endOffset <= (stream.tail?.nextOffset ?? 0), "the tail state is behind the records");
+    assert(!stream.isWhole || batch.endOffset <= (stream.tail?.nextOffset ?? 0), "the tail state covers the records");
     stream.offset = batch.endOffset;
     const wholeBytes = batch.byteLength - BATCH_HEADER_BYTES + TIMESTAMP_GROWTH_BYTES + (batch.isPlain ? 2 * batch.count : 0);
-    const isKeptWhole = batch.baseOffset >= kept.start && batch.endOffset <= kept.end;
-    if (isKeptWhole && BATCH_HEADER_BYTES + wholeBytes <= this.#blockBytesTarget / 2) {
+    const isRetainedWhole = batch.baseOffset >= retained.start && batch.endOffset <= retained.end;
+    if (isRetainedWhole && BATCH_HEADER_BYTES + wholeBytes <= this.#blockBytesTarget / 2) {
       this.#take(stream, batch, batch.baseOffset, batch.endOffset, wholeBytes);
       return;
     }
     const cursor = new RecordCursor(batch);
     let growthBytes = TIMESTAMP_GROWTH_BYTES;
-    while (cursor.next() && cursor.offset < kept.end) {
-      if (cursor.offset < kept.start) continue;
+    while (cursor.next() && cursor.offset < retained.end) {
+      if (cursor.offset < retained.start) continue;
       const recordBytes = cursor.storedBytes + growthBytes + (batch.isPlain ? 2 : 0);
       this.#take(stream, batch, cursor.offset, cursor.offset + 1, recordBytes);
       growthBytes = 0;
@@ -254,26 +253,26 @@ export class DataObjectWriter {
     const { nextOffset } = stream.tail;
     const { last } = object;
     const lastOffset = last?.streamId === stream.streamId ? Math.max(last.offset, nextOffset - 1) : nextOffset;
-    object.notePlaces(stream.streamId, nextOffset, lastOffset);
+    object.extendRange(stream.streamId, nextOffset, lastOffset);
   }
 
-  /** Completes the last object; the writer is used no more. */
+  /** Completes the last object. The writer must not be used afterwards. */
   finish(): void {
     assert(this.#stream === null, "the last stream is finished");
     if (this.#object !== null) this.#finishObject(this.#object);
   }
 
-  /** `takeFinished` has an object to give. */
+  /** True if `takeFinished` would return an object. */
   get hasFinished(): boolean {
     return this.#finished.length > 0;
   }
 
-  /** The next complete object, null where there is none. */
+  /** Returns the next completed object, or null if there is none. */
   takeFinished(): DataObjectDraft | null {
     return this.#finished.shift() ?? null;
   }
 
-  /** Puts records behind the pending ones, in another block or object where this one has no room for them. */
+  /** Appends records to the pending ones, starting a new block or object if they do not fit. */
   #take(stream: OpenStream, batch: RecordBatchView, from: number, to: number, bytes: number): void {
     if (this.#pending.length > 0 && from !== this.#pendingTo) this.#writePending(stream);
     let object = this.#openObject();
@@ -306,7 +305,7 @@ export class DataObjectWriter {
     object.records.startPart(stream.streamId, this.#pendingFrom);
     mergeRecordBatches(object.out, this.#pending, this.#pendingFrom, this.#pendingTo);
     object.recordCount += this.#pendingTo - this.#pendingFrom;
-    object.notePlaces(stream.streamId, this.#pendingFrom, this.#pendingTo - 1);
+    object.extendRange(stream.streamId, this.#pendingFrom, this.#pendingTo - 1);
     this.#pending = [];
     this.#pendingBytes = 0;
   }
@@ -366,7 +365,7 @@ export class DataObjectWriter {
     return leaves;
   }
 
-  /** With the room that the open stream's tail state will take. */
+  /** Upper bound of the object's length, including the open stream's tail state. */
   #bytesBound(object: ObjectInProgress): number {
     const streamBytes = this.#state.length + DIRECTORY_ENTRY_BYTES * 2 + PART_COUNT_BYTES + 2 * INDEX_ENTRY_BYTES + FILTER_BYTES_PER_STREAM;
     return object.bytesBound(this.#blockBytesTarget) + streamBytes + this.#clusterId.length * 3;

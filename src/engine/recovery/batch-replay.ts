@@ -1,11 +1,11 @@
 /**
- * Replays a WAL that has an end into data objects, batch by batch as it is read.
+ * Replays a fenced WAL into data objects, uploading it in batches as it is read.
  *
- * Nothing of it goes into the log cache: a WAL of any length costs the bytes of two batches, of which one is read while
- * the other is uploaded, and the tail states of its streams; and what is long gives way to appends and reads.
+ * It bypasses the log cache. A WAL of any length needs memory only for its streams' tail states and two batches: one is
+ * read while the other is uploaded. Long steps yield to appends and reads.
  *
- * It can be repeated from any point: it begins at the position of the fence (the tail states are there), the upload at the
- * present committed position.
+ * It can be retried after a failure at any point. The replay starts at the position of the fence, where the tail states
+ * are, and the upload starts at the current committed position.
  */
 
 import { WorkSlices } from "../../lib/async/time-slicer.ts";
@@ -29,7 +29,7 @@ export interface BatchReplayComponents {
   readonly clock: Clock;
   readonly metadata: Metadata;
   readonly uploader: Uploader;
-  /** Uploaded at a time. */
+  /** Segment bytes per upload. */
   readonly batchBytes: number;
 }
 
@@ -40,22 +40,22 @@ export interface BatchReplayOptions {
 }
 
 export interface ReplayedWal {
-  /** Everything up to here is committed, and nothing lies behind. */
+  /** The WAL's last segment number. Everything up to it is committed. */
   readonly lastNumber: number;
   readonly segments: number;
   readonly bytes: number;
-  /** Those that it has entries of. */
+  /** The streams that have entries in the WAL. */
   readonly streamIds: readonly number[];
 }
 
-/** Rejects with `corrupt` for damage, with `fenced_node` where a commit was refused, and with `unavailable` once `signal` aborts. */
+/** Rejects with `corrupt` if the WAL is corrupt, `fenced_node` if a commit is rejected, and `unavailable` once `signal` aborts. */
 export async function replayInBatches(
-  components: BatchReplayComponents,
-  victim: RegistrationName,
+  deps: BatchReplayComponents,
+  registration: RegistrationName,
   taken: TakenWal,
   { signal, onReplayed }: BatchReplayOptions,
 ): Promise<ReplayedWal> {
-  const replay = new BatchReplay(components, victim, signal);
+  const replay = new BatchReplay(deps, registration, signal);
   try {
     for await (const segment of taken.segments()) {
       if (signal.aborted) throw stopping();
@@ -72,30 +72,30 @@ export async function replayInBatches(
 class BatchReplay {
   segmentCount = 0;
   byteCount = 0;
-  /** Everything up to here is in data objects, or in an upload. */
+  /** Segments up to this number are uploaded or being uploaded. */
   uploadedNumber: number;
-  /** The upload that was begun last. */
+  /** The most recently started upload. */
   #uploading: Promise<void> = Promise.resolve();
-  readonly #components: BatchReplayComponents;
-  readonly #victim: RegistrationName;
+  readonly #deps: BatchReplayComponents;
+  readonly #registration: RegistrationName;
   readonly #signal: AbortSignal;
   readonly #slices: WorkSlices;
   readonly #folds = new Map<number, TailFold>();
-  /** Read and not uploaded. */
+  /** Segments that have been read but not uploaded. */
   #batch: CachedSegment[] = [];
   #batchBytes = 0;
-  /** Streams that it closes. */
+  /** Number of streams that the batch closes. */
   #batchCloses = 0;
   /** Streams with entries in the batch. */
   #batchLogs = new Map<number, StreamLog>();
 
-  constructor(components: BatchReplayComponents, victim: RegistrationName, signal: AbortSignal) {
-    this.#components = components;
-    this.#victim = victim;
+  constructor(deps: BatchReplayComponents, registration: RegistrationName, signal: AbortSignal) {
+    this.#deps = deps;
+    this.#registration = registration;
     this.#signal = signal;
-    this.#slices = new WorkSlices(components.clock);
-    const entry = components.metadata.view.registration(victim);
-    if (entry === null) throw new PicoError("internal", `registration ${formatRegistration(victim)} is not known`);
+    this.#slices = new WorkSlices(deps.clock);
+    const entry = deps.metadata.view.registration(registration);
+    if (entry === null) throw new PicoError("internal", `registration ${formatRegistration(registration)} is not known`);
     this.uploadedNumber = entry.committedNumber;
   }
 
@@ -106,8 +106,8 @@ class BatchReplay {
   async take({ number, bytes }: ReplayedSegment): Promise<void> {
     this.segmentCount += 1;
     this.byteCount += bytes.length;
-    const cached = new CachedSegment(this.#victim, WalSegment.stored(number, bytes), 0);
-    const what = describeSegment(this.#victim, number);
+    const cached = new CachedSegment(this.#registration, WalSegment.stored(number, bytes), 0);
+    const what = describeSegment(this.#registration, number);
     for (let at = SEGMENT_HEADER_BYTES; at < bytes.length; ) {
       const entry = decodeWalEntry(bytes, at, what);
       this.#fold(entry, what);
@@ -122,23 +122,23 @@ class BatchReplay {
     if (number <= this.uploadedNumber) return;
     this.#batch.push(cached);
     this.#batchBytes += bytes.length;
-    if (this.#batchBytes >= this.#components.batchBytes || this.#batchCloses >= CLOSES_PER_COMMIT_MAX) await this.#upload(number);
+    if (this.#batchBytes >= this.#deps.batchBytes || this.#batchCloses >= CLOSES_PER_COMMIT_MAX) await this.#upload(number);
   }
 
-  /** `lastNumber`: where the WAL ends. Resolves when everything up to there is committed. */
+  /** Resolves once everything up to `lastNumber`, the end of the WAL, is committed. */
   async finish(lastNumber: number): Promise<void> {
     if (lastNumber > this.uploadedNumber) await this.#upload(lastNumber);
     await this.#uploading;
   }
 
-  /** Resolves when nothing of it is under way any more, however that ended. */
+  /** Resolves once no upload is in flight, whether it succeeded or failed. */
   async settled(): Promise<void> {
     await this.#uploading.catch(() => {});
   }
 
   #fold(entry: WalEntry, what: string): void {
     let fold = this.#folds.get(entry.streamId);
-    if (fold === undefined || isBehindLost(fold, entry.base)) {
+    if (fold === undefined || resumesAfterGap(fold, entry.base)) {
       if (entry.base === null) {
         throw new PicoError("corrupt", `${what}: stream ${entry.streamId} appears without its tail state`, { where: what });
       }
@@ -165,9 +165,9 @@ class BatchReplay {
       if (fold !== undefined) tails.set(streamId, fold.state());
     }
     const before = this.#uploading;
-    const source = { wal: this.#victim, from: this.uploadedNumber, to, segments: this.#batch, tails, before };
-    this.#uploading = this.#components.uploader.upload(source, this.#signal);
-    // Whoever waits for the next one, or for the end, hears of a failure.
+    const source = { wal: this.#registration, from: this.uploadedNumber, to, segments: this.#batch, tails, before };
+    this.#uploading = this.#deps.uploader.upload(source, this.#signal);
+    // A failure is reported when the next upload, or `finish`, awaits this one.
     this.#uploading.catch(() => {});
     this.uploadedNumber = to;
     this.#batch = [];
@@ -178,7 +178,7 @@ class BatchReplay {
   }
 }
 
-/** Behind a log that was lost and given up a stream may go on at a higher offset than it ended: its state says so. */
-function isBehindLost(fold: TailFold, base: TailState | null): boolean {
+/** After `--accept-missing` has discarded a lost WAL, a stream can resume at a higher offset. The entry's base shows this. */
+function resumesAfterGap(fold: TailFold, base: TailState | null): boolean {
   return base !== null && base.changeNumber === fold.changeNumber && base.nextOffset > fold.nextOffset;
 }

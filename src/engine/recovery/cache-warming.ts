@@ -1,6 +1,7 @@
 /**
- * An heir has uploaded a WAL sooner than it may serve its streams, and all their clients wait for that moment. Meanwhile it reads what they
- * ask for first, tail states and last records, into the block cache. What is read is thrown away: no answer depends on it.
+ * A successor finishes uploading a WAL before it may serve the WAL's streams, and their clients are all waiting. It uses
+ * that time to load what they will request first, tail states and last records, into the block cache. The results are
+ * discarded, so correctness does not depend on this.
  */
 
 import { WorkSlices } from "../../lib/async/time-slicer.ts";
@@ -16,11 +17,14 @@ export interface CacheWarmingComponents {
   readonly engine: Pick<Engine, "committedTailState" | "read">;
 }
 
-/** Ends early once `signal` aborts, and with the first read that fails: whoever asks for that stream is told why. Rejects for what is no `PicoError`. */
-export async function warmCache(components: CacheWarmingComponents, streamIds: readonly number[], signal: AbortSignal): Promise<void> {
-  const slices = new WorkSlices(components.clock);
+/**
+ * Stops early if `signal` aborts or a read fails; a client that requests that stream gets the error itself. Rejects only
+ * with errors other than `PicoError`.
+ */
+export async function warmCache(deps: CacheWarmingComponents, streamIds: readonly number[], signal: AbortSignal): Promise<void> {
+  const slices = new WorkSlices(deps.clock);
   for (let from = 0; from < streamIds.length && !signal.aborted; from += OBJECT_READS_MAX) {
-    const reads = streamIds.slice(from, from + OBJECT_READS_MAX).map((streamId) => readTail(components, streamId));
+    const reads = streamIds.slice(from, from + OBJECT_READS_MAX).map((streamId) => readTail(deps, streamId));
     const failures = (await Promise.allSettled(reads)).filter((read) => read.status === "rejected");
     for (const { reason } of failures) if (!isPicoError(reason)) throw reason;
     if (failures.length > 0) return;

@@ -1,12 +1,12 @@
 /**
- * Recovery of another node's fenced registration, beside the work of this one: its WAL gets an end, what lies below is
- * uploaded batch by batch as it is read, and the registration is ended, with this node as the heir of its streams.
+ * Recovers a peer's fenced registration while this node keeps serving. It ends the peer's WAL with a tombstone, uploads
+ * the segments below it in batches, and ends the registration with this node as the successor for its streams.
  *
- * Nothing of it goes into the log cache, which belongs to this node's own backlog (`batch-replay.ts`).
+ * It bypasses the log cache, which is reserved for this node's own backlog (`batch-replay.ts`).
  *
- * Everything can be repeated from any point, by this node or another, also by several at once: the replay always begins
- * at the position of the fence (the tail states are there), the upload at the present committed position, and the end is
- * refused while that is not the last number (DESIGN 6). Of two recoverers one finds its commit refused, and gives way.
+ * Recovery can be retried from any point, by any node, even concurrently. The replay always starts at the position of the
+ * fence, where the tail states are. The upload starts at the current committed position, and the `end` command is rejected
+ * until that position is the WAL's last number. If two nodes race, one has its commit rejected and backs off.
  */
 import { sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -20,7 +20,7 @@ import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
 import { type BatchReplayComponents, replayInBatches } from "./batch-replay.ts";
 import { type EarlySurvey, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 
-/** Of a longer WAL the ends of streams are not read into the block cache: they could push out what the heir's own readers need. */
+/** A larger WAL does not warm the block cache, since that could evict blocks that the successor's own readers need. */
 const RECOVERY_WARM_BYTES_MAX = 32 * MIB;
 
 export interface ForeignRecoveryComponents extends BatchReplayComponents {
@@ -32,13 +32,13 @@ export interface ForeignRecoveryComponents extends BatchReplayComponents {
   readonly toldNumber: number | null;
   /** See `TakeoverOptions`. */
   readonly onOutrun?: TakeoverOptions["onOutrun"];
-  /** Told of the streams of a short WAL once it is uploaded: there is time to prepare for their clients. */
+  /** Called with the streams of a small WAL once it is uploaded, while there is still time to prepare for their clients. */
   readonly warm?: (streamIds: readonly number[]) => void;
 }
 
 export interface RecoveryAttempt {
   readonly signal: AbortSignal;
-  /** Called with each segment that was read or replayed. */
+  /** Called for each segment that is read or replayed. */
   readonly onProgress?: () => void;
   /** See `TakeoverOptions`. */
   readonly early?: EarlySurvey | null;
@@ -47,24 +47,25 @@ export interface RecoveryAttempt {
 export interface RecoveredWal {
   readonly segments: number;
   readonly bytes: number;
-  /** Until its WAL was read and had an end, and from there until all of it was uploaded. */
+  /** Time to read the WAL and write its tombstone, and time from then until all of it was uploaded. */
   readonly takeoverMs: number;
   readonly uploadMs: number;
 }
 
 /**
- * Resolves when the registration, which is fenced, has ended. Rejects with `corrupt` where its WAL is damaged, as the stores
- * do, with `fenced_node` where a commit or the end was refused, and with `unavailable` once `signal` aborts: it may be tried again.
+ * Resolves once the fenced registration has ended. Rejects with `corrupt` if its WAL is corrupt, with store errors as they
+ * are, with `fenced_node` if a commit or the `end` command is rejected, and with `unavailable` once `signal` aborts. It
+ * can be retried.
  */
 export async function recoverForeign(
-  components: ForeignRecoveryComponents,
+  deps: ForeignRecoveryComponents,
   victim: RegistrationName,
   self: RegistrationName,
   { signal, onProgress = () => {}, early = null }: RecoveryAttempt,
 ): Promise<RecoveredWal> {
-  const { wal: store, clock, random, log, metadata, trimmer, toldNumber, onOutrun } = components;
+  const { wal: store, clock, random, log, metadata, trimmer, toldNumber, onOutrun } = deps;
   const position = metadata.view.registration(victim)?.fencedNumber ?? null;
-  if (position === null) throw new PicoError("internal", `registration ${formatRegistration(victim)} is recovered before it is fenced`);
+  if (position === null) throw new PicoError("internal", `cannot recover registration ${formatRegistration(victim)}: it is not fenced`);
   const startedMs = clock.monotonicMs();
   const taken = await takeOverWal({
     store,
@@ -78,19 +79,19 @@ export async function recoverForeign(
     onOutrun,
     takenBy: self,
     signal,
-    onSurveyed: onProgress,
+    onScanned: onProgress,
   });
   const tombstoneMs = clock.monotonicMs();
-  const { lastNumber, segments, bytes, streamIds } = await replayInBatches(components, victim, taken, { signal, onReplayed: onProgress });
+  const { lastNumber, segments, bytes, streamIds } = await replayInBatches(deps, victim, taken, { signal, onReplayed: onProgress });
   const uploadMs = Math.round(clock.monotonicMs() - tombstoneMs);
-  if (bytes <= RECOVERY_WARM_BYTES_MAX) components.warm?.(streamIds);
+  if (bytes <= RECOVERY_WARM_BYTES_MAX) deps.warm?.(streamIds);
   await sleep(clock, tombstoneMs + RECOVERY_END_MS - clock.monotonicMs(), signal);
   if (signal.aborted) throw stopping();
   const outcome = await metadata.propose({ type: "end", victim, lastNumber, heir: self }).outcome;
   if (!outcome.applied) {
-    throw new PicoError("fenced_node", `the end of registration ${formatRegistration(victim)} was refused (${outcome.code})`);
+    throw new PicoError("fenced_node", `the command to end registration ${formatRegistration(victim)} was rejected (${outcome.code})`);
   }
-  // Its tombstone stays.
+  // The trim keeps the tombstone.
   trimmer.want(victim, ALL_NUMBERS);
   return { segments, bytes, takeoverMs: Math.round(tombstoneMs - startedMs), uploadMs };
 }

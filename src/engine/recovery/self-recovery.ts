@@ -1,13 +1,13 @@
 /**
- * Recovery of a fenced registration: its WAL gets an end, what lies below is replayed into the log cache
- * and uploaded, and the registration is ended, with the recoverer as the heir of its streams.
+ * Recovers a fenced registration at startup. It ends the WAL with a tombstone, replays the segments below it into the log
+ * cache, uploads them, and ends the registration with the recovering node as the successor for its streams.
  *
- * A WAL that is longer than the backlog of a node can be is uploaded batch by batch instead, and not cached: such a one is
- * found where the database is older than the WAL, as behind a backup.
+ * A WAL larger than a node's backlog limit is uploaded in batches instead and is not cached. This happens if the database
+ * is older than the WAL, for example after a restore from backup.
  *
- * Everything here can be repeated from any point, by this node or another: the replay always begins at
- * the position of the fence, the upload at the present committed position, and the end is refused while
- * that is not the last number (DESIGN 6; FAULTS W6).
+ * Recovery can be retried from any point, by any node. The replay always starts at the position of the fence. The upload
+ * starts at the current committed position, and the `end` command is rejected until that position is the WAL's last
+ * number.
  */
 import { sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
@@ -31,7 +31,7 @@ export interface RecoveryComponents extends BatchReplayComponents {
   readonly log: Logger;
   readonly wal: WalStore;
   readonly cache: LogCache;
-  /** Memory that what is not uploaded may take. */
+  /** Memory limit for entries that are not uploaded yet. */
   readonly backlogBytesMax: number;
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
@@ -40,129 +40,129 @@ export interface RecoveryComponents extends BatchReplayComponents {
   readonly onOutrun?: TakeoverOptions["onOutrun"];
   /** Aborts when the node stops. */
   readonly signal: AbortSignal;
-  /** What is replayed waits in the log cache for a store that does not take it. */
+  /** Called after each failed upload attempt. The replayed entries stay in the log cache meanwhile. */
   readonly onUploadFailed?: () => Promise<void>;
-  /** Told of each step. */
+  /** Called whenever the progress changes. */
   readonly report: (progress: RecoveryProgress) => void;
 }
 
 /** Progress, for `/ready`. */
 export interface RecoveryProgress {
   readonly victim: RegistrationName;
-  /** `survey`: all that is there is read and checked, before any of it is replayed. */
+  /** In `survey`, all segments are read and validated before any is replayed. */
   readonly step: "survey" | "replay" | "upload" | "end" | "done";
-  /** Surveyed so far, and from the replay on replayed so far. */
+  /** Segments scanned so far during the first step, and replayed so far afterwards. */
   readonly segments: number;
   readonly bytes: number;
 }
 
 export class Recovery {
-  readonly #components: RecoveryComponents;
+  readonly #deps: RecoveryComponents;
   readonly #victim: RegistrationName;
-  /** Segments in the log cache: a replay that broke off goes on behind them, for none may come there twice. */
+  /** Segments added to the log cache. An interrupted replay resumes after them, since none may be added twice. */
   readonly #replayed: CachedSegment[] = [];
-  /** Segments behind which a commit ends, as it closes enough streams; and streams closed behind the last of them. */
+  /** Segment numbers at which a commit must end because it closes many streams, and the closes counted since the last one. */
   readonly #cuts: number[] = [];
   #closeCount = 0;
-  /** What the WAL holds survives a power cut, so that readers may see it. */
+  /** True once the WAL's contents would survive a power cut, so that readers may see them. */
   #isPersisted = false;
-  /** Where the WAL ended when it was replayed to its end; null before. */
+  /** The WAL's last number once it has been fully replayed; null until then. */
   #lastNumber: number | null = null;
-  /** Monotonic time at which its tombstone was first known to be there. */
+  /** Monotonic time at which the tombstone was first seen. */
   #tombstoneMs: number | null = null;
   #replayedBytes = 0;
   #progress: RecoveryProgress;
 
-  constructor(components: RecoveryComponents, victim: RegistrationName) {
-    this.#components = components;
+  constructor(deps: RecoveryComponents, victim: RegistrationName) {
+    this.#deps = deps;
     this.#victim = victim;
     this.#progress = { victim, step: "survey", segments: 0, bytes: 0 };
   }
 
   /**
-   * Replays without ending anything: for a start that cannot write yet, whose readers are shown what is replayed.
-   * Valid only while the WAL is certainly not written by others (its directory's lock is held).
+   * Replays the WAL without ending it, so that a node that cannot write yet can serve reads. Valid only while no other
+   * process can write the WAL, that is, while this process holds the directory lock.
    */
   async inspect(position: number): Promise<void> {
-    const { wal, clock, random, signal } = this.#components;
-    // Also what was replayed to be uploaded, and is not: until then it may be in memory only.
+    const { wal, clock, random, signal } = this.#deps;
+    // This includes segments that were replayed for an upload that has not succeeded: they may be only in the page cache.
     if (!this.#isPersisted) await wal.persist(this.#victim);
     this.#isPersisted = true;
-    // A late commit may have passed a replay that broke off: the tails are then those of the data objects.
+    // A late commit may have overtaken an interrupted replay. The tail states then come from the data objects.
     for (const cached of this.#replayed) cached.isUploaded ||= cached.number <= position;
     if (this.#lastNumber !== null) return;
-    const onSurveyed = this.#count("survey");
-    const seen = await inspectWal({ store: wal, clock, random, registration: this.#victim, position, onSurveyed, signal });
-    if (this.#isLong(seen)) {
-      const what = `the WAL of ${formatRegistration(this.#victim)} takes ${seen.cacheCostBytes} bytes of memory`;
-      throw unavailable(`${what}, the limit is ${this.#components.backlogBytesMax}: its streams can be read once it is uploaded`);
+    const onScanned = this.#beginStep("survey");
+    const seen = await inspectWal({ store: wal, clock, random, registration: this.#victim, position, onScanned, signal });
+    if (this.#exceedsBacklog(seen)) {
+      const what = `the WAL of ${formatRegistration(this.#victim)} needs ${seen.cacheCostBytes} bytes of memory`;
+      throw unavailable(`${what}, the limit is ${this.#deps.backlogBytesMax}: its streams can be read once it is uploaded`);
     }
     await this.#replay(seen);
   }
 
   /**
-   * Ends the WAL, uploads what is not uploaded, ends the registration in favour of `self`, no sooner than `endMs` behind
-   * its tombstone: 0 where its process is certainly dead, and so answers nothing more.
+   * Ends the WAL, uploads the remaining segments, and ends the registration with `self` as the successor. The last step
+   * waits until `endMs` after the tombstone. Pass 0 if the old process is certainly dead and cannot respond to clients.
    */
   async run(self: RegistrationName, endMs = 0): Promise<void> {
-    const { wal, clock, random, trimmer, log, signal, onOutrun } = this.#components;
+    const { wal, clock, random, trimmer, log, signal, onOutrun } = this.#deps;
     const registration = this.#victim;
     const position = this.#entry().fencedNumber;
     if (position === null)
-      throw new PicoError("internal", `registration ${formatRegistration(registration)} is recovered before it is fenced`);
-    const toldNumber = await this.#components.toldNumber(registration);
-    const onSurveyed = this.#count("survey");
-    const options = { store: wal, clock, random, registration, position, toldNumber, onSurveyed, onOutrun, signal };
+      throw new PicoError("internal", `cannot recover registration ${formatRegistration(registration)}: it is not fenced`);
+    const toldNumber = await this.#deps.toldNumber(registration);
+    const onScanned = this.#beginStep("survey");
+    const options: TakeoverOptions = { store: wal, clock, random, registration, position, toldNumber, onScanned, onOutrun, signal };
     const taken = await takeOverWal({ ...options, log, takenBy: self });
     this.#tombstoneMs ??= clock.monotonicMs();
-    const lastNumber = this.#isLong(taken) ? await this.#uploadInBatches(taken) : await this.#uploadAtOnce(taken);
-    this.#tell({ step: "end" });
+    const lastNumber = this.#exceedsBacklog(taken) ? await this.#uploadInBatches(taken) : await this.#uploadThroughCache(taken);
+    this.#report({ step: "end" });
     if (endMs > 0) await sleep(clock, this.#tombstoneMs + endMs - clock.monotonicMs(), signal);
     await this.#end(lastNumber, self);
     this.letGo();
-    this.#tell({ step: "done" });
+    this.#report({ step: "done" });
     log.info("recovered a registration", {
       registration: formatRegistration(registration),
       segments: this.#progress.segments,
       bytes: this.#progress.bytes,
     });
-    // Its tombstone stays.
+    // The trim keeps the tombstone.
     trimmer.want(registration, ALL_NUMBERS);
   }
 
-  /** The registration has ended, by whichever node: what is cached of it is in data objects, and keeps nothing else in memory. */
+  /** Call once any node has ended the registration. Its cached entries are then in data objects and no longer block eviction. */
   letGo(): void {
-    const { cache, metadata } = this.#components;
+    const { cache, metadata } = this.#deps;
     for (const cached of this.#replayed) cached.isUploaded = true;
-    // What is left of a stream that the state does not know is in no data object. A database that is older than the WAL gives the
-    // stream's id out again, and the next one to have it must not find this log.
+    // Entries of a stream that the view does not know are in no data object. A database that is older than the WAL will reuse the
+    // stream's id, and the new stream must not find this log.
     for (const { streamId, last } of cache.logs()) {
       if (last?.cached.isUploaded === true && metadata.view.streamById(streamId) === null) cache.forgetLog(streamId);
     }
     cache.evict();
   }
 
-  /** Longer than what a node leaves behind that dies on this database. */
-  #isLong({ cacheCostBytes }: TakenWal): boolean {
-    return cacheCostBytes > this.#components.backlogBytesMax;
+  /** True if the WAL is larger than any backlog that a node using this database could have left. */
+  #exceedsBacklog({ cacheCostBytes }: TakenWal): boolean {
+    return cacheCostBytes > this.#deps.backlogBytesMax;
   }
 
-  /** Resolves with the number up to which all is committed then. */
+  /** Returns the number up to which everything is committed. */
   async #uploadInBatches(taken: TakenWal): Promise<number> {
-    const { signal } = this.#components;
-    const replayed = await replayInBatches(this.#components, this.#victim, taken, { signal, onReplayed: this.#count("upload") });
+    const { signal } = this.#deps;
+    const replayed = await replayInBatches(this.#deps, this.#victim, taken, { signal, onReplayed: this.#beginStep("upload") });
     return replayed.lastNumber;
   }
 
-  /** The same. */
-  async #uploadAtOnce(taken: TakenWal): Promise<number> {
-    const { uploader, onUploadFailed: onFailed, signal } = this.#components;
+  /** Replays the whole WAL into the log cache and uploads it. Returns the number up to which everything is committed. */
+  async #uploadThroughCache(taken: TakenWal): Promise<number> {
+    const { uploader, onUploadFailed: onFailed, signal } = this.#deps;
     if (this.#lastNumber === null) await this.#replay(taken);
     this.#assertSame(taken);
     const from = this.#entry().committedNumber;
     for (const cached of this.#replayed) cached.isUploaded = cached.number <= from;
-    this.#tellReplayed("upload");
-    // Below the committed position where a power cut took from a local disk what an earlier recovery had uploaded.
+    this.#reportReplayed("upload");
+    // The WAL can end below the committed position if a power cut lost local segments that an earlier recovery had uploaded.
     const lastNumber = Math.max(taken.lastNumber, from);
     for (const to of [...this.#cuts, lastNumber]) {
       const { committedNumber } = this.#entry();
@@ -175,41 +175,41 @@ export class Recovery {
   }
 
   #entry(): RegistrationEntry {
-    const entry = this.#components.metadata.view.registration(this.#victim);
+    const entry = this.#deps.metadata.view.registration(this.#victim);
     if (entry === null)
       throw new PicoError("corrupt", `registration ${formatRegistration(this.#victim)} is not known`, { where: "metadata" });
     return entry;
   }
 
-  #tell(change: Partial<RecoveryProgress>): void {
+  #report(change: Partial<RecoveryProgress>): void {
     this.#progress = { ...this.#progress, ...change };
-    this.#components.report(this.#progress);
+    this.#deps.report(this.#progress);
   }
 
-  /** Begins the step; to be called with the size of each segment. */
-  #count(step: "survey" | "upload"): (bytes: number) => void {
-    this.#tell({ step, segments: 0, bytes: 0 });
-    return (bytes) => this.#tell({ segments: this.#progress.segments + 1, bytes: this.#progress.bytes + bytes });
+  /** Starts a step and returns a callback to call with the size of each segment. */
+  #beginStep(step: "survey" | "upload"): (bytes: number) => void {
+    this.#report({ step, segments: 0, bytes: 0 });
+    return (bytes) => this.#report({ segments: this.#progress.segments + 1, bytes: this.#progress.bytes + bytes });
   }
 
-  #tellReplayed(step: "replay" | "upload"): void {
-    this.#tell({ step, segments: this.#replayed.length, bytes: this.#replayedBytes });
+  #reportReplayed(step: "replay" | "upload"): void {
+    this.#report({ step, segments: this.#replayed.length, bytes: this.#replayedBytes });
   }
 
   async #replay(taken: TakenWal): Promise<void> {
-    this.#tellReplayed("replay");
+    this.#reportReplayed("replay");
     let position: number | null = null;
     for await (const segment of taken.segments()) {
       position ??= segment.number - 1;
       if (segment.number <= (this.#replayed.at(-1)?.number ?? 0)) continue;
       this.#replayed.push(this.#cache(segment, position));
       this.#replayedBytes += segment.bytes.length;
-      this.#tellReplayed("replay");
+      this.#reportReplayed("replay");
     }
     this.#lastNumber = taken.lastNumber;
   }
 
-  /** What was inspected before the takeover must be what the takeover found, unless a late commit has gone beyond all of it. */
+  /** Checks that the takeover found the same end as the earlier inspection, unless a late commit has passed that end. */
   #assertSame(taken: TakenWal): void {
     if (taken.lastNumber === Math.max(this.#lastNumber ?? 0, this.#entry().fencedNumber ?? 0)) return;
     const where = `WAL ${formatRegistration(this.#victim)}`;
@@ -220,9 +220,9 @@ export class Recovery {
     );
   }
 
-  /** Adds a replayed segment's entries to the log cache; they are durable. The replay began behind `position`. */
+  /** Adds a replayed segment's entries to the log cache as durable. The replay started after `position`. */
   #cache({ number, bytes }: ReplayedSegment, position: number): CachedSegment {
-    const { cache, clock } = this.#components;
+    const { cache, clock } = this.#deps;
     const cached = cache.addSegment(this.#victim, WalSegment.stored(number, bytes), clock.monotonicMs());
     const what = describeSegment(this.#victim, number);
     for (let at = SEGMENT_HEADER_BYTES; at < bytes.length; ) {
@@ -239,22 +239,22 @@ export class Recovery {
   }
 
   #cacheEntry(cached: CachedSegment, entry: WalEntry, position: number, what: string): void {
-    const { cache } = this.#components;
+    const { cache } = this.#deps;
     const cachedLog = cache.log(entry.streamId);
     const last = cachedLog?.last?.cached;
-    // That of an earlier life may end below this entry, which then has the stream's state. So may that of a replay which broke off
-    // before a late commit moved the position.
+    // A log from an earlier incarnation may end below this entry, which then carries a base. So may a log from a replay that was
+    // interrupted before a late commit moved the position.
     const known = last?.wal === this.#victim && last.number > position ? cachedLog : undefined;
     if (known === undefined && entry.base === null) {
       throw new PicoError("corrupt", `${what}: stream ${entry.streamId} appears without its tail state`, { where: what });
     }
-    // Behind a log that was lost and given up a stream may go on at a higher offset than it ended: its state says so.
+    // After `--accept-missing` has discarded a lost WAL, a stream can resume at a higher offset. The entry's base shows this.
     const isContinued = known !== undefined && known.durableChangeNumber !== entry.base?.changeNumber;
     const log = isContinued ? known : cache.openLog(entry.streamId, entry.base ?? emptyTailState());
     if (log.durableOffset !== entry.baseOffset || log.durableChangeNumber + 1 !== entry.changeNumber) {
       const found = `offset ${entry.baseOffset}, change ${entry.changeNumber}`;
       const expected = `offset ${log.durableOffset}, change ${log.durableChangeNumber + 1}`;
-      throw new PicoError("corrupt", `${what}: stream ${entry.streamId} goes on at ${found} instead of ${expected}`, { where: what });
+      throw new PicoError("corrupt", `${what}: stream ${entry.streamId} continues at ${found} instead of ${expected}`, { where: what });
     }
     const { start, end, changeNumber, baseOffset, nextOffset, batch } = entry;
     cache.addEntry(cached, new LogEntry(log, cached, start, end, changeNumber, baseOffset, nextOffset, batch?.start ?? -1, null));
@@ -262,10 +262,14 @@ export class Recovery {
     log.durableChangeNumber = changeNumber;
   }
 
-  async #end(lastNumber: number, heir: RegistrationName): Promise<void> {
-    const outcome = await this.#components.metadata.propose({ type: "end", victim: this.#victim, lastNumber, heir }).outcome;
+  async #end(lastNumber: number, successor: RegistrationName): Promise<void> {
+    const outcome = await this.#deps.metadata.propose({ type: "end", victim: this.#victim, lastNumber, heir: successor }).outcome;
     if (!outcome.applied && outcome.code !== "already_ended") {
-      throw new PicoError("fenced_node", `the end of registration ${formatRegistration(this.#victim)} was refused (${outcome.code})`, {});
+      throw new PicoError(
+        "fenced_node",
+        `the command to end registration ${formatRegistration(this.#victim)} was rejected (${outcome.code})`,
+        {},
+      );
     }
   }
 }

@@ -1,23 +1,24 @@
 /**
- * Reads the WAL of a node that is about to be fenced, while its failover limit runs out: its takeover then has little left to
- * read before the tombstone. Nothing is written, nothing is decided, and nobody waits for it.
+ * Prefetches the WAL of a node that is about to be fenced while its failover timeout runs out, so that the takeover has
+ * little left to read before it writes the tombstone. Prefetching writes nothing, decides nothing and blocks nothing.
  *
- * Invariant: one WAL at a time, of which at most `TAKEOVER_KEPT_BYTES` are held; what is taken is held by its recovery.
+ * Invariant: it reads one WAL at a time and caches at most `TAKEOVER_CACHE_BYTES` of it. After `take`, the recovery owns
+ * those bytes.
  */
 import { InvariantError } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
-import { type EarlySurvey, surveyEarly, type TakeoverOptions } from "./wal-takeover.ts";
+import { type EarlySurvey, startPrefetch, type TakeoverOptions } from "./wal-takeover.ts";
 
 export class WalReadAhead {
-  #current: { readonly registration: RegistrationName; readonly survey: EarlySurvey; readonly end: AbortController } | null = null;
+  #current: { readonly registration: RegistrationName; readonly scan: EarlySurvey; readonly end: AbortController } | null = null;
 
   constructor(
-    private readonly seams: Pick<TakeoverOptions, "store" | "clock" | "random">,
+    private readonly deps: Pick<TakeoverOptions, "store" | "clock" | "random">,
     private readonly onFatal: (error: unknown) => void,
   ) {}
 
-  /** Begins with this one's WAL, unless it has; what was read of another is dropped. Null: nobody's. */
+  /** Starts prefetching the suspect's WAL, unless it already has, and discards any other prefetch. Null stops prefetching. */
   turnTo(suspect: Pick<RegistrationEntry, "name" | "committedNumber"> | null): void {
     if (sameRegistration(suspect?.name ?? null, this.#current?.registration ?? null)) return;
     this.#current?.end.abort();
@@ -25,18 +26,18 @@ export class WalReadAhead {
     if (suspect === null) return;
     const { name: registration, committedNumber: position } = suspect;
     const end = new AbortController();
-    const survey = surveyEarly({ ...this.seams, registration, position, signal: end.signal }, (error) => {
-      // Else the takeover reads what is left, and is told then what is the matter.
+    const scan = startPrefetch({ ...this.deps, registration, position, signal: end.signal }, (error) => {
+      // Other errors are ignored: the takeover reads the rest and hits them itself.
       if (error instanceof InvariantError) this.onFatal(error);
     });
-    this.#current = { registration, survey, end };
+    this.#current = { registration, scan, end };
   }
 
-  /** What was read of this one's WAL so far, once; no more is read. Null where that is nothing. */
+  /** Stops prefetching and hands over what was read of the registration's WAL. Returns null if it was not being prefetched. */
   take(victim: RegistrationName): EarlySurvey | null {
     const current = this.#current;
     if (current === null || !sameRegistration(current.registration, victim)) return null;
     this.turnTo(null);
-    return current.survey;
+    return current.scan;
   }
 }

@@ -1,21 +1,21 @@
 /**
- * Taking over the WAL of a registration whose fence is applied (DESIGN 6): what is in it, whether it is
- * whole, and an end that its writer cannot pass.
+ * Takes over the WAL of a fenced registration: finds its segments, checks that none is missing, and writes a tombstone
+ * that its writer cannot pass. See "When a node dies" in docs/architecture.md.
  *
- * 1. *Survey*: list and read everything above the position *p* of the fence.
- * 2. *Damage*: a number that some readable segment, or the writer's last heartbeat, knew to be durable is missing
- *    or bad. The takeover stops there, before anything is written, and names it.
- * 3. *End*: without a tombstone the log ends below the first number above *p* that is missing or bad (a torn
- *    tail), and a tombstone that says so goes to the first missing number: the old writer, whose numbers
- *    have no gaps, meets it before any acknowledgement beyond. Refused: someone was faster; survey again.
- * 4. The answer is always taken from a survey that saw the end in place (FAULTS O2), and it is the word of
- *    the lowest tombstone. So running it again, or on several nodes at once, gives the same answer, even
- *    where a torn tail reads well another time.
+ * 1. *Scan.* List and read everything above the position *p* of the fence.
+ * 2. *Check.* If a readable segment or the writer's last heartbeat reports a number as durable, and that segment is
+ *    missing or corrupt, fail with an error that names it, before writing anything.
+ * 3. *End.* If there is no tombstone, the log ends before the first missing or corrupt number above *p* (a torn tail).
+ *    Write a tombstone that records this end at the first missing number. The old writer's numbers have no gaps, so it
+ *    hits the tombstone before it can acknowledge anything later. If another write wins the number, scan again.
+ * 4. *Result.* The result always comes from a scan that saw a tombstone, and the lowest tombstone decides the end.
+ *    Repeated and concurrent takeovers therefore agree, even if a torn tail later reads back intact.
  *
- * What lies above the end is void for ever.
+ * Segments above the end are permanently void.
  *
- * A segment that was read intact before the fence, and that another one knew to be durable, need not be read again: its bytes
- * never change, and no end lies below it. Which numbers there are, and the tail that decides the end, is found out behind the fence.
+ * A segment that was read intact before the fence, and that a later segment reports as durable, is not read again: its
+ * bytes never change and the end cannot be below it. The listing, and the tail that decides the end, are always read after
+ * the fence.
  */
 import { assert } from "../../lib/assert.ts";
 import { backOffMs } from "../../lib/async/backoff.ts";
@@ -32,40 +32,40 @@ import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "../wal/li
 import { type DecodedSegment, decodeSegment, describeSegment, encodeTombstone } from "../wal/segment-format.ts";
 import type { WalStore } from "../wal/wal-store.ts";
 
-/** Reads of a takeover under way at once: of small segments so many, of large ones as many as are about so many bytes. */
+/** A takeover's concurrent reads are limited by count, and approximately by total size. */
 export const TAKEOVER_READS_MAX = 32;
 const TAKEOVER_READ_BYTES = 64 * MIB;
-/** Segment bytes that a takeover keeps from its check to its replay; what is beyond is read again. */
-const TAKEOVER_KEPT_BYTES = 64 * MIB;
+/** Segment bytes that a takeover caches between the scan and the replay. The remaining segments are read again. */
+const TAKEOVER_CACHE_BYTES = 64 * MIB;
 /** Attempts of one read or create in a takeover before it gives up; the caller may start it again. */
 const TAKEOVER_ATTEMPTS_MAX = 20;
-/** Times that a takeover may find a writer, not yet aware of its fence, to have been faster. */
+/** How many times a takeover may lose the race to a writer that does not know yet that it is fenced. */
 const TAKEOVER_ROUNDS_MAX = 1000;
-/** Each time it has lost so many it leaves the writer a fence notice. One or two are what a dead writer's last creates take. */
-const TAKEOVER_ROUNDS_OUTRUN = 3;
+/** Lost races between fence notices to the writer. A dead writer's last creates account for one or two. */
+const TAKEOVER_ROUNDS_PER_NOTICE = 3;
 
-/** Each of the reads under way at once is followed by so many less one before their number is decided anew. */
+/** Reads per concurrent slot before the concurrency is recomputed from the segment sizes seen. */
 const READS_PER_SIZE = 4;
 
 export interface TakeoverOptions {
   readonly store: WalStore;
   readonly clock: Clock;
   readonly random: Random;
-  /** Whose WAL. */
+  /** The registration that wrote the WAL. */
   readonly registration: RegistrationName;
-  /** The committed position at the fence, where every recoverer replays from. */
+  /** The committed position at the time of the fence. Every recovery replays from here. */
   readonly position: number;
-  /** Its writer has told elsewhere that everything up to here was durable. Null: an operator gives up what is missing. @default 0 */
+  /** The durable number that the writer reported in its last heartbeat. Null with `--accept-missing`. @default 0 */
   readonly toldNumber?: number | null;
-  /** Of the same WAL, from before the fence. @default none */
+  /** Segments of the same WAL that were prefetched before the fence. @default none */
   readonly early?: EarlySurvey | null;
-  /** Told of each segment that was read and looked at, and its size. */
-  readonly onSurveyed?: (bytes: number) => void;
-  /** Called again and again while the writer keeps being faster: it should be told of its fence by another way. */
+  /** Called with the size of each segment scanned. */
+  readonly onScanned?: (bytes: number) => void;
+  /** Called repeatedly while the writer keeps winning the race, so that it can be notified of its fence another way. */
   readonly onOutrun?: (() => void) | undefined;
   /** Gets a warning if a takeover discards segments after the end. */
   readonly log?: Logger;
-  /** Once it aborts the store is asked for nothing more, and the takeover ends with `unavailable`. */
+  /** Once it aborts, no further store requests are made and the takeover rejects with `unavailable`. */
   readonly signal?: AbortSignal;
 }
 
@@ -77,34 +77,34 @@ export interface ReplayedSegment {
 }
 
 export interface TakenWal {
-  /** The last number to replay; the position where there is none. */
+  /** The last number to replay; equal to `position` if there is nothing to replay. */
   readonly lastNumber: number;
-  /** The log has an end that its writer cannot pass. False only for what `inspectWal` saw before a takeover. */
+  /** True if the log has a tombstone that its writer cannot pass. Only `inspectWal` can return false. */
   readonly isFenced: boolean;
-  /** Memory that the log cache would take for all but the largest segment: a backlog is above its bound by one entry at most. */
+  /** Log cache memory needed for all segments but the largest, which is left out because a backlog can exceed its limit by one entry. */
   readonly cacheCostBytes: number;
   /**
-   * The segments above the position up to the last number, in order, a few in memory at a time. Throws
-   * `corrupt` where one does not read back as it did before, `storage_failed` where the store fails for long.
+   * Yields the segments above `position` up to `lastNumber` in order, prefetching a few. Throws `corrupt` if one differs
+   * from what the scan read, and `storage_failed` if the store keeps failing.
    */
   segments(): AsyncGenerator<ReplayedSegment>;
 }
 
 /**
- * Ends the WAL and says what it holds. Throws `corrupt` (facts `where`, `number`) for damage, before anything
- * is written; `incompatible` for segments of a newer program; `storage_failed`, `storage_full` or
- * `unknown_outcome` where the store fails for long: it may be called again then.
+ * Ends the WAL and returns its contents. Throws `corrupt` (with details `where` and `number`) before writing anything if
+ * the WAL is corrupt, and `incompatible` for segments from a newer release. If the store keeps failing, throws
+ * `storage_failed`, `storage_full` or `unknown_outcome`, and can be retried.
  */
 export async function takeOverWal(options: TakeoverOptions & { readonly takenBy: RegistrationName }): Promise<TakenWal> {
-  const survey = new Survey(options);
+  const scan = new WalScan(options);
   for (let round = 0; round < TAKEOVER_ROUNDS_MAX; round++) {
-    await survey.lookWhole();
-    const end = survey.findEnd();
+    await scan.scanAndCheck();
+    const end = scan.findEnd();
     if (end.tombstoneGoesTo === null) {
-      survey.logDiscardedTail(end.lastNumber);
-      return survey.result(end.lastNumber, true);
+      scan.logDiscardedTail(end.lastNumber);
+      return scan.result(end.lastNumber, true);
     }
-    if (round > 0 && round % TAKEOVER_ROUNDS_OUTRUN === 0) options.onOutrun?.();
+    if (round > 0 && round % TAKEOVER_ROUNDS_PER_NOTICE === 0) options.onOutrun?.();
     await putTombstone(options, end.lastNumber, end.tombstoneGoesTo);
   }
   const { registration, store } = options;
@@ -114,27 +114,27 @@ export async function takeOverWal(options: TakeoverOptions & { readonly takenBy:
 }
 
 /**
- * What a takeover would replay, without writing anything: for a start while the disk is full. Valid only as
- * long as nobody writes. Errors as `takeOverWal`.
+ * Returns what a takeover would replay, without writing anything, for a startup on a full disk. Valid only while no
+ * process writes the WAL. Throws the same errors as `takeOverWal`.
  */
 export async function inspectWal(options: TakeoverOptions): Promise<TakenWal> {
-  const survey = new Survey(options);
-  await survey.lookWhole();
-  const end = survey.findEnd();
-  return survey.result(end.lastNumber, end.tombstoneGoesTo === null);
+  const scan = new WalScan(options);
+  await scan.scanAndCheck();
+  const end = scan.findEnd();
+  return scan.result(end.lastNumber, end.tombstoneGoesTo === null);
 }
 
-/** Segments of a WAL that were read while its writer may have gone on. */
-export type EarlySurvey = Pick<Survey, "takeDurable">;
+/** Segments of a WAL that were read while its writer may still have been writing. */
+export type EarlySurvey = Pick<WalScan, "takeDurable">;
 
-/** Begins to read what one list names; `position` is the committed one of now. Writes nothing, and takes nothing for damage. */
-export function surveyEarly(options: TakeoverOptions, onFailed: (error: unknown) => void): EarlySurvey {
-  const survey = new Survey(options);
-  survey.look().catch(onFailed);
-  return survey;
+/** Starts reading the segments of one listing above `position`, the current committed position. Writes nothing and checks for no gaps. */
+export function startPrefetch(options: TakeoverOptions, onFailed: (error: unknown) => void): EarlySurvey {
+  const scan = new WalScan(options);
+  scan.scan().catch(onFailed);
+  return scan;
 }
 
-interface SurveyedSegment {
+interface ScannedSegment {
   readonly checksum: bigint;
   readonly isTombstone: boolean;
   readonly durableNumber: number;
@@ -145,20 +145,20 @@ interface SurveyedSegment {
   readonly cacheCostBytes: number;
 }
 
-/** A reason where the bytes are no intact segment. */
-type Surveyed = SurveyedSegment | { readonly damage: string };
+/** `corruption` says why the stored bytes are not an intact segment. */
+type ScanResult = ScannedSegment | { readonly corruption: string };
 
-class Survey {
+class WalScan {
   readonly #options: TakeoverOptions;
-  readonly #found = new Map<number, Surveyed>();
-  /** Bytes of segments from the survey to the replay, the lowest numbers first as far as they come. */
-  readonly #kept = new Map<number, Uint8Array>();
-  #keptBytes = 0;
-  /** Of the segments that were read. */
+  readonly #found = new Map<number, ScanResult>();
+  /** Segment bytes cached from the scan for the replay. They are read in ascending order, so low numbers tend to be cached. */
+  readonly #cached = new Map<number, Uint8Array>();
+  #cachedBytes = 0;
+  /** Size of the largest segment read so far. */
   #largestBytes = 0;
-  /** The highest mark of those. */
+  /** Highest mark among the segments read so far. */
   #highestMark = 0;
-  /** What is replayed lies above: the position, or the end of what is given up. */
+  /** The replay starts above this number: `position`, or the end of the gap that `--accept-missing` skips. */
   #start: number;
 
   constructor(options: TakeoverOptions) {
@@ -167,37 +167,39 @@ class Survey {
   }
 
   /**
-   * What reads back from a local disk may be in the page cache only, where a failed sync of the dead left it
-   * (FAULTS W2): a tombstone's word that it was readable vouches for nothing that a power cut takes. None of
-   * it was ever acknowledged, and one node alone takes such a WAL over, so its end may come down.
+   * Data read from a local disk may be only in the page cache, left there by a failed sync of the dead process. A local
+   * tombstone therefore cannot confirm that the segments below it survive a power cut. Such segments were never
+   * acknowledged, and only one node takes over a local WAL, so its end may safely move down.
    */
   get #isLocal(): boolean {
     return this.#options.store.kind === "local";
   }
 
   /**
-   * Looks until nothing is missing that a segment vouches for, twice at most: the pages of a list are of different moments, so that one
-   * of a writer that goes on may name a segment and not the one before, which was on its way. Throws `corrupt` where it is missing.
+   * Scans the WAL, and scans once more if a segment that is known to be durable is missing. The pages of a listing are
+   * taken at different times, so with an active writer it can include a segment but miss an earlier one that was in
+   * flight. Throws `corrupt` if the segment is still missing.
    */
-  async lookWhole(): Promise<void> {
-    await this.look();
-    const { mark } = this.#vouchedFor();
+  async scanAndCheck(): Promise<void> {
+    await this.scan();
+    const { mark } = this.#knownDurable();
     for (let number = this.#options.position + 1; number <= mark; number++) {
       if (this.#found.has(number)) continue;
-      await this.look();
+      await this.scan();
       break;
     }
-    if (this.#options.toldNumber === null) this.#passMissing();
-    this.#assertWhole();
+    if (this.#options.toldNumber === null) this.#skipMissing();
+    this.#assertComplete();
   }
 
   /**
-   * What was uploaded is trimmed, and a database that was set back behind the upload does not know it. The replay can begin behind what is
-   * missing, where each stream has its tail state again; or there is nothing left to replay. A segment below that no trim point passes
-   * was not uploaded: it would be given up with the gap, so that the gap stays damage.
+   * Skips missing segments for `--accept-missing`. Uploaded segments get trimmed, and a database restored to before the
+   * upload does not know that. The replay can start after the gap, where each stream carries its tail state again, or
+   * there may be nothing left to replay. But if a segment exists below the gap and no trim point covers the gap, that
+   * segment was not uploaded. Skipping would lose it too, so the gap still counts as corruption.
    */
-  #passMissing(): void {
-    const { mark } = this.#vouchedFor();
+  #skipMissing(): void {
+    const { mark } = this.#knownDurable();
     let missing = 0;
     for (let number = this.#options.position + 1; number <= mark; number++) if (!this.#found.has(number)) missing = number;
     if (missing === 0) return;
@@ -205,55 +207,55 @@ class Survey {
     let isTrimmed = true;
     for (const [number, found] of this.#found) {
       if ("checksum" in found) trimPoint = Math.max(trimPoint, found.trimPoint);
-      if ("damage" in found || !found.isTombstone) isTrimmed &&= number > missing;
+      if ("corruption" in found || !found.isTombstone) isTrimmed &&= number > missing;
     }
     if (missing <= trimPoint || isTrimmed) this.#start = Math.max(missing, trimPoint);
   }
 
-  /** Lists again, and reads what was not seen before. */
-  async look(): Promise<void> {
+  /** Lists the WAL and reads the segments not seen before. */
+  async scan(): Promise<void> {
     const { store, registration, position } = this.#options;
-    const numbers = await patiently(this.#options, () => store.list(registration, position));
+    const numbers = await withRetries(this.#options, () => store.list(registration, position));
     for (const number of numbers) {
-      assert(number > position, "a WAL store lists above the number asked");
-      if (!this.#found.has(number)) this.#adoptEarly(number);
+      assert(number > position, "a WAL store lists only numbers above the given one");
+      if (!this.#found.has(number)) this.#adoptPrefetched(number);
     }
     const unseen = numbers.filter((number) => !this.#found.has(number));
-    // A store does not say beforehand how large a segment is: each may be as large as the largest so far.
+    // Segment sizes are unknown before reading, so assume that each is as large as the largest so far.
     for (let from = 0; from < unseen.length; ) {
       const fitting = Math.floor(TAKEOVER_READ_BYTES / (this.#largestBytes || SEGMENT_BYTES_DEFAULT));
-      const readsAtOnce = Math.min(Math.max(fitting, 1), TAKEOVER_READS_MAX);
-      const group = unseen.slice(from, from + readsAtOnce * (this.#largestBytes === 0 ? 1 : READS_PER_SIZE));
-      await mapConcurrently(group, readsAtOnce, (number) => this.#read(number));
+      const concurrency = Math.min(Math.max(fitting, 1), TAKEOVER_READS_MAX);
+      const group = unseen.slice(from, from + concurrency * (this.#largestBytes === 0 ? 1 : READS_PER_SIZE));
+      await mapConcurrently(group, concurrency, (number) => this.#read(number));
       from += group.length;
     }
   }
 
-  /** What is known of a segment, and its bytes where they were kept, which they are no longer. Null: not read, bad, or vouched for by none. */
-  takeDurable(number: number): { readonly found: SurveyedSegment; readonly bytes: Uint8Array | null } | null {
+  /** Hands over a scanned segment and its bytes, if cached. Returns null if it is unread, corrupt or not known to be durable. */
+  takeDurable(number: number): { readonly found: ScannedSegment; readonly bytes: Uint8Array | null } | null {
     const found = this.#found.get(number);
-    if (found === undefined || "damage" in found || number > this.#highestMark) return null;
-    const bytes = this.#kept.get(number) ?? null;
-    this.#kept.delete(number);
+    if (found === undefined || "corruption" in found || number > this.#highestMark) return null;
+    const bytes = this.#cached.get(number) ?? null;
+    this.#cached.delete(number);
     return { found, bytes };
   }
 
-  #adoptEarly(number: number): void {
+  #adoptPrefetched(number: number): void {
     const early = this.#options.early?.takeDurable(number) ?? null;
     if (early === null) return;
     this.#found.set(number, early.found);
     this.#largestBytes = Math.max(this.#largestBytes, early.found.sizeBytes);
-    if (early.bytes !== null) this.#keep(number, early.bytes);
+    if (early.bytes !== null) this.#cache(number, early.bytes);
   }
 
   async #read(number: number): Promise<void> {
     const { store, registration } = this.#options;
     for (let badReads = 1; ; badReads++) {
-      const bytes = await patiently(this.#options, () => store.read(registration, number));
-      // Gone since it was listed: the same as never listed.
+      const bytes = await withRetries(this.#options, () => store.read(registration, number));
+      // Deleted since the listing; treat it as not listed.
       if (bytes === null) return;
       this.#largestBytes = Math.max(this.#largestBytes, bytes.length);
-      if (badReads === 1) this.#options.onSurveyed?.(bytes.length);
+      if (badReads === 1) this.#options.onScanned?.(bytes.length);
       try {
         const segment = decodeSegment(bytes, registration, number);
         const mark = Math.max(segment.trimPoint, segment.durableNumber);
@@ -267,70 +269,76 @@ class Survey {
           sizeBytes: bytes.length,
           cacheCostBytes: cacheCostBytes(segment.body),
         });
-        this.#keep(number, bytes);
+        this.#cache(number, bytes);
         return;
       } catch (error) {
         if (!isPicoError(error, "corrupt")) throw error;
         if (badReads < WAL_BAD_READS_MAX) continue;
-        this.#found.set(number, { damage: error.message });
+        this.#found.set(number, { corruption: error.message });
         return;
       }
     }
   }
 
-  #keep(number: number, bytes: Uint8Array): void {
-    if (this.#keptBytes + bytes.length > TAKEOVER_KEPT_BYTES) return;
-    this.#keptBytes += bytes.length;
-    this.#kept.set(number, bytes);
+  #cache(number: number, bytes: Uint8Array): void {
+    if (this.#cachedBytes + bytes.length > TAKEOVER_CACHE_BYTES) return;
+    this.#cachedBytes += bytes.length;
+    this.#cached.set(number, bytes);
   }
 
-  /** Up to which number everything must be there, and the segment that says so; null: the last heartbeat did, or the position of the fence. */
-  #vouchedFor(): { readonly mark: number; readonly witness: number | null } {
+  /**
+   * Returns the number up to which all segments must exist, and the segment that attests it. `attestedBy` is null if the
+   * number comes from the last heartbeat or the position of the fence.
+   */
+  #knownDurable(): { readonly mark: number; readonly attestedBy: number | null } {
     const { position, toldNumber } = this.#options;
     let mark = Math.max(position, toldNumber ?? 0);
-    let witness: number | null = null;
+    let attestedBy: number | null = null;
     for (const [number, found] of this.#found) {
-      if ("damage" in found || found.mark <= mark || (found.isTombstone && this.#isLocal)) continue;
+      if ("corruption" in found || found.mark <= mark || (found.isTombstone && this.#isLocal)) continue;
       mark = found.mark;
-      witness = number;
+      attestedBy = number;
     }
-    return { mark, witness };
+    return { mark, attestedBy };
   }
 
-  /** Throws `corrupt` for the first number that is missing, bad or a tombstone although a segment vouches for it. */
-  #assertWhole(): void {
+  /** Throws `corrupt` for the first number that is known to be durable but is missing, corrupt or a tombstone. */
+  #assertComplete(): void {
     const { registration, position } = this.#options;
-    const { mark, witness } = this.#vouchedFor();
+    const { mark, attestedBy } = this.#knownDurable();
     for (let number = this.#start + 1; number <= mark; number++) {
       const found = this.#found.get(number);
       if (found !== undefined && "checksum" in found && !found.isTombstone) continue;
       const where = describeSegment(registration, number);
-      const what = found === undefined ? "is missing" : "damage" in found ? `cannot be read (${found.damage})` : "is a tombstone";
+      const what = found === undefined ? "is missing" : "corruption" in found ? `cannot be read (${found.corruption})` : "is a tombstone";
       const why =
-        witness === null
-          ? `the last heartbeat of its writer vouches for everything up to ${mark}; the WAL is damaged or older than the database: copy it again from where it is whole, or start once with --accept-missing, which gives up what is not here`
-          : `number ${witness} vouches for everything up to ${mark}; the WAL is damaged or the database is older than it. If no whole copy of it is left, start once with --accept-missing; where that is refused as well, move the WAL aside before: what was uploaded stays`;
-      throw new PicoError("corrupt", `${where} in ${this.#options.store.description} ${what}, yet ${why}`, {
+        attestedBy === null
+          ? `its writer's last heartbeat reports everything up to ${mark} as durable. The WAL is corrupt or older than the database. Restore it from an intact copy, or start once with --accept-missing to discard the missing segments`
+          : `segment ${attestedBy} reports everything up to ${mark} as durable. The WAL is corrupt or newer than the database. If no intact copy exists, start once with --accept-missing. If that also fails, move the WAL aside first; uploaded data is kept`;
+      throw new PicoError("corrupt", `${where} in ${this.#options.store.description} ${what}, but ${why}`, {
         where,
         number,
-        witness,
+        witness: attestedBy,
         mark,
         position,
       });
     }
   }
 
-  /** Where the log ends, and the number that a tombstone must take to make it so; null where the end is in place. */
+  /** Finds the log's last number, and the number at which to write a tombstone (null if one already exists). */
   findEnd(): { readonly lastNumber: number; readonly tombstoneGoesTo: number | null } {
     let number = this.#start + 1;
     let firstBad: number | null = null;
     for (; ; number++) {
       const found = this.#found.get(number);
       if (found === undefined) break;
-      if ("damage" in found) firstBad ??= number;
+      if ("corruption" in found) firstBad ??= number;
       else if (found.isTombstone) {
-        const word = Math.max(this.#start, found.durableNumber);
-        return { lastNumber: firstBad !== null && this.#isLocal ? Math.min(word, firstBad - 1) : word, tombstoneGoesTo: null };
+        const recordedEnd = Math.max(this.#start, found.durableNumber);
+        return {
+          lastNumber: firstBad !== null && this.#isLocal ? Math.min(recordedEnd, firstBad - 1) : recordedEnd,
+          tombstoneGoesTo: null,
+        };
       }
     }
     return { lastNumber: (firstBad ?? number) - 1, tombstoneGoesTo: number };
@@ -340,7 +348,7 @@ class Survey {
   logDiscardedTail(lastNumber: number): void {
     const { log, registration, store } = this.#options;
     const discarded = [...this.#found]
-      .filter(([number, found]) => number > lastNumber && ("damage" in found || !found.isTombstone))
+      .filter(([number, found]) => number > lastNumber && ("corruption" in found || !found.isTombstone))
       .sort(([left], [right]) => left - right);
     const [first] = discarded;
     if (first === undefined) return;
@@ -351,7 +359,7 @@ class Survey {
       lastKeptNumber: lastNumber,
       firstDiscardedNumber: firstNumber,
       segments: discarded.length,
-      reason: "damage" in found ? found.damage : `segment ${lastNumber + 1} was not complete when the WAL was ended`,
+      reason: "corruption" in found ? found.corruption : `segment ${lastNumber + 1} was not complete when the WAL was ended`,
     });
   }
 
@@ -359,7 +367,7 @@ class Survey {
     let sum = 0;
     let largest = 0;
     for (const [number, found] of this.#found) {
-      if (number > lastNumber || "damage" in found) continue;
+      if (number > lastNumber || "corruption" in found) continue;
       sum += found.cacheCostBytes;
       largest = Math.max(largest, found.cacheCostBytes);
     }
@@ -372,15 +380,15 @@ class Survey {
     let aheadBytes = 0;
     const sizeOf = (number: number) => {
       const found = this.#found.get(number);
-      assert(found !== undefined && !("damage" in found), "every number to replay was surveyed");
+      assert(found !== undefined && !("corruption" in found), "every number to replay was scanned");
       return found.sizeBytes;
     };
     for (let number = next; number <= lastNumber; number++) {
-      // One is always under way; more only as far as they are small.
-      while (next <= lastNumber && (ahead.length === 0 || (ahead.length < TAKEOVER_READS_MAX && aheadBytes < TAKEOVER_KEPT_BYTES / 2))) {
+      // One read is always in flight; more start only while the prefetched bytes are few.
+      while (next <= lastNumber && (ahead.length === 0 || (ahead.length < TAKEOVER_READS_MAX && aheadBytes < TAKEOVER_CACHE_BYTES / 2))) {
         aheadBytes += sizeOf(next);
         const reading = this.#readAgain(next++);
-        // The failure is met when its turn comes, or never where the caller stops before.
+        // A failure surfaces when this read is awaited, or never if the caller stops first.
         reading.catch(() => {});
         ahead.push(reading);
       }
@@ -394,10 +402,10 @@ class Survey {
   async #readAgain(number: number): Promise<ReplayedSegment> {
     const { store, registration } = this.#options;
     const found = this.#found.get(number);
-    const kept = this.#kept.get(number);
-    this.#kept.delete(number);
+    const cached = this.#cached.get(number);
+    this.#cached.delete(number);
     for (let attempt = 0; attempt < WAL_BAD_READS_MAX; attempt++) {
-      const bytes = kept ?? (await patiently(this.#options, () => store.read(registration, number)));
+      const bytes = cached ?? (await withRetries(this.#options, () => store.read(registration, number)));
       if (bytes === null) break;
       try {
         const segment = decodeSegment(bytes, registration, number);
@@ -407,11 +415,11 @@ class Survey {
       }
     }
     const where = describeSegment(registration, number);
-    throw new PicoError("corrupt", `${where} in ${store.description} no longer reads back as it did`, { where, number });
+    throw new PicoError("corrupt", `${where} in ${store.description} changed since it was first read`, { where, number });
   }
 }
 
-/** Returns once the number is taken, by this tombstone or by whatever came first; the next survey tells. */
+/** Resolves once the number is taken, by this tombstone or by an earlier write. The next scan shows which. */
 async function putTombstone(
   options: TakeoverOptions & { readonly takenBy: RegistrationName },
   lastNumber: number,
@@ -419,11 +427,11 @@ async function putTombstone(
 ): Promise<void> {
   const { store, registration, position, takenBy } = options;
   const bytes = encodeTombstone({ registration, number, trimPoint: position, durableNumber: lastNumber }, takenBy);
-  await patiently(options, () => store.create(registration, number, bytes));
+  await withRetries(options, () => store.create(registration, number, bytes));
 }
 
-/** Repeats a call to the store that failed or whose answer was lost; every call here can be repeated. */
-async function patiently<T>(options: TakeoverOptions, call: () => Promise<T>): Promise<T> {
+/** Retries a store call that failed or whose response was lost. All calls in this file are safe to repeat. */
+async function withRetries<T>(options: TakeoverOptions, call: () => Promise<T>): Promise<T> {
   const { clock, random, signal } = options;
   for (let attempt = 1; ; attempt++) {
     if (signal?.aborted) throw stopping();

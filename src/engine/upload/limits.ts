@@ -1,4 +1,4 @@
 /** Limits and defaults of `engine/upload/`. */
 
-/** Streams that one commit closes, give or take a segment of a replayed WAL: every node changes them all in one turn of its event loop. */
+/** Maximum streams closed per commit, since every node applies them in one event loop turn. A replayed WAL may exceed it by one segment. */
 export const CLOSES_PER_COMMIT_MAX = 5000;

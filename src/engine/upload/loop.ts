@@ -1,16 +1,15 @@
 /**
- * When a live registration uploads: at so many bytes, segments or closed streams, at an age of the oldest entry, and when
- * somebody asks. Each round takes everything that is in the WAL at its beginning. That is one cut, or several where more
- * streams were closed than one commit may close.
+ * Decides when a live registration uploads: at a threshold of bytes, segments, closed streams or entry age, and on
+ * request. Each round uploads everything that is in the WAL when it starts. That is one cut, or several if more streams
+ * were closed than one commit allows.
  *
- * A WAL on local disk that has filled its disk gets room only behind an upload, and a cut cannot be lowered. So what
- * such a WAL does not take is uploaded from memory with the rest of its cut. It goes into the WAL behind that all the same:
- * nothing is acknowledged, or counts as committed here, before.
+ * A local WAL on a full disk regains space only after an upload, and a cut cannot be moved back. Segments that such a WAL
+ * cannot store are therefore uploaded from memory with the rest of their cut. They are still written to the WAL
+ * afterwards, and until then are neither acknowledged nor counted as committed here.
  *
  * Invariants:
- * - Rounds follow each other; the committed position only grows.
- * - The first entry of a stream behind each cut carries the stream's whole tail state: a cut is known to
- *   whoever appends from the moment that the segment is sealed.
+ * - Rounds never overlap, and the committed position only increases.
+ * - A stream's first entry after each cut carries its full tail state. Appends see a cut as soon as its segment is sealed.
  */
 import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -29,15 +28,15 @@ export interface UploadLoopOptions {
   readonly cache: LogCache;
   readonly uploader: Uploader;
   readonly trimmer: WalTrimmer;
-  /** Segments that start an upload; 0: no such trigger. */
+  /** Segment count that triggers an upload; 0 disables the trigger. */
   readonly uploadSegments: number;
-  /** Age of the oldest entry that starts an upload; 0: no such trigger. */
+  /** Age of the oldest entry that triggers an upload; 0 disables the trigger. */
   readonly uploadIntervalMs: number;
-  /** Aborts when the engine fails or gives up. */
+  /** Aborts when the engine fails or is abandoned. */
   readonly signal: AbortSignal;
-  /** Called at each look, also while an upload is under way. */
-  readonly onLook: () => void;
-  /** The segments' entries are in data objects. */
+  /** Called on each poll, including during an upload. */
+  readonly onPoll: () => void;
+  /** Called once the segments' entries are in committed data objects. */
   readonly onUploaded: (segments: readonly CachedSegment[]) => void;
   readonly onFailed: (error: PicoError) => void;
 }
@@ -47,19 +46,19 @@ export class UploadLoop {
   #cutNumber = 0;
   /** Cuts that no round has taken yet. */
   #cuts: number[] = [];
-  /** Streams closed behind the last cut. */
+  /** Streams closed since the last cut. */
   #closeCount = 0;
   #committedNumber = 0;
   #oldestPendingMs: number | null = null;
   #running: Promise<void> | null = null;
-  /** Settles at the end of the round under way, or of the next. */
+  /** Settles when the most recently started round ends. */
   #round: Promise<void> = Promise.resolve();
   #isWanted = false;
   #isStopping = false;
   #endWait: (() => void) | null = null;
-  /** Ends the wait of the round under way for the WAL. */
+  /** Ends the current round's wait for WAL durability. */
   #endDurableWait: (() => void) | null = null;
-  /** Up to here everything is in data objects, be it in the WAL or not. */
+  /** Segments up to this number are in data objects, whether or not the WAL has stored them. */
   #uploadedNumber = 0;
 
   constructor(options: UploadLoopOptions) {
@@ -76,7 +75,7 @@ export class UploadLoop {
     return this.#committedNumber;
   }
 
-  /** Monotonic time of the oldest entry behind the last cut; null: there is none. */
+  /** Monotonic time of the oldest entry after the last cut, or null if there is none. */
   get oldestPendingMs(): number | null {
     return this.#oldestPendingMs;
   }
@@ -87,7 +86,7 @@ export class UploadLoop {
     signal.addEventListener("abort", () => this.want(), { once: true });
   }
 
-  /** An entry went into the WAL, which may close its stream. */
+  /** Records that an entry was added to the WAL. `closes` is true if it closes its stream. */
   noteEntry(closes: boolean): void {
     this.#oldestPendingMs ??= this.#options.clock.monotonicMs();
     if (closes) this.#closeCount += 1;
@@ -96,26 +95,26 @@ export class UploadLoop {
     this.want();
   }
 
-  /** Also one without entries, as answers are proven by: only a commit lets it go. */
+  /** Records a durable segment. Empty segments from ownership checks count too, because only a commit lets them be trimmed. */
   noteDurable(number: number): void {
     const { uploadSegments } = this.#options;
     if (uploadSegments > 0 && number - this.#committedNumber >= uploadSegments) this.want();
   }
 
-  /** Begins a round as soon as none is under way. */
+  /** Requests a round, which starts as soon as none is in progress. */
   want(): void {
     this.#isWanted = true;
     this.#endWait?.();
   }
 
-  /** The WAL has no room for a segment, which is offered to it again; nobody else can write there. */
+  /** Records that the local WAL has no space for a segment and is retrying it. No other process can write that WAL. */
   noteFull(): void {
     this.#endWait?.();
     this.#endDurableWait?.();
     if (this.#uploadedNumber > this.#committedNumber) this.#trimDurable();
   }
 
-  /** Uploads what the WAL holds now. Resolves with true when it is committed, with false when the engine has ended before. */
+  /** Uploads the WAL's current contents. Returns true once they are committed, or false if the engine stops first. */
   async uploadNow(): Promise<boolean> {
     const target = this.#options.writer.seal();
     this.want();
@@ -123,14 +122,14 @@ export class UploadLoop {
     return this.#committedNumber >= target;
   }
 
-  /** Uploads everything and ends; the WAL takes nothing any more. */
+  /** Uploads everything and stops. The WAL must no longer accept appends. */
   async stop(): Promise<void> {
     this.#isStopping = true;
     this.want();
     await this.#running;
   }
 
-  /** Round by round until the engine stops or fails. */
+  /** Runs rounds until the engine stops or fails. */
   async #run(): Promise<void> {
     const { signal, uploader, onFailed } = this.#options;
     while (!signal.aborted) {
@@ -140,7 +139,7 @@ export class UploadLoop {
       const isStopping = this.#isStopping;
       this.#round = this.#uploadOnce();
       try {
-        await this.#looking(this.#round);
+        await this.#pollDuring(this.#round);
         uploader.record.succeeded();
       } catch (error) {
         onFailed(error instanceof PicoError ? error : new PicoError("internal", messageOf(error), {}, error));
@@ -150,14 +149,14 @@ export class UploadLoop {
     }
   }
 
-  /** An upload may wait for the very segment that a stalled WAL does not take: those behind it are looked at meanwhile. */
-  async #looking(upload: Promise<void>): Promise<void> {
-    const { clock, onLook } = this.#options;
-    const look = () => {
-      onLook();
-      timer = clock.schedule(UPLOAD_LOOK_MS, look);
+  /** Keeps polling during an upload. It may be waiting for a stalled segment, and the appends that wait must still time out. */
+  async #pollDuring(upload: Promise<void>): Promise<void> {
+    const { clock, onPoll } = this.#options;
+    const poll = () => {
+      onPoll();
+      timer = clock.schedule(UPLOAD_LOOK_MS, poll);
     };
-    let timer = clock.schedule(UPLOAD_LOOK_MS, look);
+    let timer = clock.schedule(UPLOAD_LOOK_MS, poll);
     try {
       await upload;
     } finally {
@@ -167,27 +166,27 @@ export class UploadLoop {
 
   #untilDue(): Promise<void> {
     if (this.#isWanted) return Promise.resolve();
-    const { clock, uploadIntervalMs, uploader, onLook } = this.#options;
+    const { clock, uploadIntervalMs, uploader, onPoll } = this.#options;
     return new Promise((resolve) => {
       const waitMs = uploadIntervalMs > 0 ? Math.min(uploadIntervalMs, UPLOAD_LOOK_MS) : UPLOAD_LOOK_MS;
-      const look = () => {
-        onLook();
+      const poll = () => {
+        onPoll();
         uploader.record.succeeded();
         const ageMs = this.#oldestPendingMs === null ? 0 : clock.monotonicMs() - this.#oldestPendingMs;
         if (uploadIntervalMs > 0 && ageMs >= uploadIntervalMs) finish();
-        else timer = clock.schedule(waitMs, look);
+        else timer = clock.schedule(waitMs, poll);
       };
       const finish = () => {
         timer.cancel();
         this.#endWait = null;
         resolve();
       };
-      let timer = clock.schedule(waitMs, look);
+      let timer = clock.schedule(waitMs, poll);
       this.#endWait = finish;
     });
   }
 
-  /** Ends an interval behind the last entry. */
+  /** Ends the current upload interval after the last entry. */
   #cut(): void {
     const to = this.#options.writer.seal();
     this.#closeCount = 0;
@@ -197,7 +196,7 @@ export class UploadLoop {
     this.#cuts.push(to);
   }
 
-  /** Everything that is in the WAL now. */
+  /** Uploads everything that is in the WAL now. */
   async #uploadOnce(): Promise<void> {
     this.#cut();
     const cuts = this.#cuts;
@@ -224,7 +223,7 @@ export class UploadLoop {
     trimmer.want(registration, to);
   }
 
-  /** Makes room for the rest of a cut that is uploaded. */
+  /** Frees WAL space for the remaining segments of a cut that is already uploaded. */
   #trimDurable(): void {
     const { writer, trimmer, registration } = this.#options;
     trimmer.want(registration, Math.min(writer.durableNumber, this.#uploadedNumber));

@@ -1,16 +1,16 @@
 /**
- * Uploads an interval of a WAL: its records, sorted by stream, into data objects of level 0, and then
- * the one command that commits them. The same code serves a live node's own WAL and the replay of a
- * dead one's.
+ * Uploads an interval of a WAL: writes its records, sorted by stream, into level 0 data objects, then commits them with
+ * one command. It serves both a live node's own WAL and the replay of a dead node's WAL.
  *
  * Invariants:
- * - An interval is a whole prefix of what is not committed; all of it is durable, unless a local WAL has no room (`loop.ts`).
+ * - An interval is a prefix of the uncommitted segments. All of it is durable, unless a local WAL is out of space
+ *   (`loop.ts`).
  * - A commit names only objects that the store has confirmed.
- * - Streams that the state does not know by then are deleted, or were never created, and are left out; so
- *   the interval waits for the outcome of each create that it carries.
- * - Each stream's tail state goes along, folded from its entries; the first of them has the base.
- * - An object that is complete is stored before the building goes on, so that few bytes are held twice.
- * - The objects of a try that failed are given up, unless its commit may have been applied.
+ * - Streams that the view does not know were deleted or never created, and are left out. An upload therefore first waits
+ *   for the outcome of any pending create among its streams.
+ * - Each stream's tail state is included, computed from its entries, the first of which carries the base.
+ * - A finished object is stored before building continues, so that few bytes are in memory twice.
+ * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
 import { assert } from "../../lib/assert.ts";
 import { backOffMs } from "../../lib/async/backoff.ts";
@@ -33,7 +33,7 @@ import { DataObjectWriter, type OffsetRange, workBytesOf } from "../objects/writ
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
 
-/** A node whose uploads have failed for this long takes no streams of others: they could not leave again. */
+/** A node whose uploads have failed for this long accepts no streams from other nodes, since it could not hand them off again. */
 export const UPLOADS_FAILING_MS = 5_000;
 
 /** The interval (from, to] of a WAL, with its segments that hold entries. */
@@ -42,11 +42,11 @@ export interface UploadSource {
   readonly from: number;
   readonly to: number;
   readonly segments: readonly CachedSegment[];
-  /** Tail states behind the interval, of its streams. @default folded from what is cached of each stream, of which the first entry has the base */
+  /** Tail state of each stream at the end of the interval. @default computed from the stream's cached entries */
   readonly tails?: ReadonlyMap<number, TailState>;
-  /** The commit of the interval before, where that is still under way: this one comes behind it, or fails as it does. */
+  /** The previous interval's commit, if it is still in flight. This commit waits for it and fails if it fails. */
   readonly before?: Promise<void>;
-  /** Called behind each try that failed, and waited for before the next. */
+  /** Called after each failed attempt and awaited before the next. */
   readonly onFailed?: () => Promise<void>;
 }
 
@@ -59,22 +59,22 @@ export interface UploaderComponents {
   readonly store: ObjectStore;
 }
 
-/** What was uploaded, for operators. */
+/** Upload stats for operators. */
 export interface UploadFigures {
-  /** Intervals committed, and tries that failed. */
+  /** Committed intervals and failed attempts. */
   readonly uploadCount: number;
   readonly failureCount: number;
   /** Data objects that the store has confirmed, and their bytes. */
   readonly objectCount: number;
   readonly objectBytes: number;
-  /** Of committed intervals, failed tries included. */
+  /** Duration of each committed upload, including its failed attempts. */
   readonly durations: DurationHistogram;
 }
 
-/** Between two looks of the upload loop at what there is to upload. */
+/** Poll interval of the upload loop. */
 export const UPLOAD_LOOK_MS = 1000;
 
-/** One try of an upload. */
+/** One attempt of an upload. */
 interface Attempt {
   readonly source: UploadSource;
   readonly writer: DataObjectWriter;
@@ -83,19 +83,19 @@ interface Attempt {
 }
 
 export class Uploader {
-  /** Rounds of the loop that uploads; failures are those of single tries. */
+  /** Stats of the upload loop. Each failed attempt counts as a failure. */
   readonly record: LoopRecord;
-  readonly #components: UploaderComponents;
-  /** Streams written before their create is decided, each with the outcome. */
+  readonly #deps: UploaderComponents;
+  /** Streams that were written before their create was decided, each with a promise for the outcome. */
   readonly #undecided = new Map<number, Promise<unknown>>();
   readonly #durations = new DurationHistogram();
   readonly #storer: ObjectStorer;
   #uploadCount = 0;
 
-  constructor(components: UploaderComponents) {
-    this.#components = components;
-    this.#storer = new ObjectStorer(components);
-    this.record = new LoopRecord("upload", UPLOAD_LOOK_MS, components.clock);
+  constructor(deps: UploaderComponents) {
+    this.#deps = deps;
+    this.#storer = new ObjectStorer(deps);
+    this.record = new LoopRecord("upload", UPLOAD_LOOK_MS, deps.clock);
   }
 
   get figures(): UploadFigures {
@@ -108,14 +108,14 @@ export class Uploader {
     };
   }
 
-  /** Tries have failed for a while, and nothing has succeeded since. */
+  /** True if attempts have been failing for `UPLOADS_FAILING_MS` without a success. */
   get isFailing(): boolean {
     const { failingSinceMs, lastFailureMs } = this.record;
-    // A try that is under way may be a long one, and succeed.
+    // Measure up to the last failure, not to now: an attempt in flight may be slow and still succeed.
     return failingSinceMs !== null && lastFailureMs !== null && lastFailureMs - failingSinceMs >= UPLOADS_FAILING_MS;
   }
 
-  /** No upload passes the stream's entries before `decided` settles. */
+  /** Delays uploads of the stream's entries until `decided` settles. */
   hold(streamId: number, decided: Promise<unknown>): void {
     const settled = decided.then(
       () => {},
@@ -128,12 +128,12 @@ export class Uploader {
   }
 
   /**
-   * Uploads and commits the interval, however often the store or the database has to be asked again.
-   * Throws `fenced_node` where the interval is not this node's to commit any more, `corrupt` where its
-   * entries do not fit together, and `unavailable` once `signal` aborts.
+   * Uploads and commits the interval, retrying store and database failures without limit. Throws `fenced_node` if this
+   * node may no longer commit the interval, `corrupt` if its entries are inconsistent, and `unavailable` once `signal`
+   * aborts.
    */
   async upload(source: UploadSource, signal: AbortSignal): Promise<void> {
-    const { clock, random, log } = this.#components;
+    const { clock, random, log } = this.#deps;
     const startedMs = clock.monotonicMs();
     for (let attempt = 1; ; attempt++) {
       try {
@@ -146,7 +146,7 @@ export class Uploader {
         this.record.failed(error);
         if (!isRetryable(error)) throw error;
         if (signal.aborted) throw stopping(error);
-        log.warn("an upload failed and is tried again", {
+        log.warn("upload failed; retrying", {
           wal: formatRegistration(source.wal),
           from: source.from,
           to: source.to,
@@ -160,7 +160,7 @@ export class Uploader {
     }
   }
 
-  /** A create may wait for the database for as long as that is away, so that a stop must not wait for the create. */
+  /** Waits for the interval's pending creates. A create can wait for as long as the database is down, so `signal` ends the wait. */
   async #settleCreates(source: UploadSource, signal: AbortSignal): Promise<void> {
     if (this.#undecided.size === 0) return;
     if (signal.aborted) throw stopping();
@@ -179,14 +179,14 @@ export class Uploader {
   }
 
   async #attempt(source: UploadSource, signal: AbortSignal): Promise<void> {
-    // However much there is, the first object must last until the last one is stored.
+    // Scale the TTL with the size, so that the first object does not expire before the last one is stored.
     const objects = this.#storer.begin(signal, PREPARED_OBJECT_TTL_MS + Math.floor(bytesOf(source) / KIB));
     try {
       const closedStreams = await this.#storeObjects(source, objects);
       await source.before;
       await this.#commit(source, objects, closedStreams);
     } catch (error) {
-      // A commit without an outcome may have made them live.
+      // A commit with an unknown outcome may have made the objects live.
       if (!isPicoError(error, "unknown_outcome") || !objects.isInCommit) await objects.giveUp();
       throw error;
     }
@@ -194,31 +194,31 @@ export class Uploader {
 
   /** Returns the streams that the interval closes. */
   async #storeObjects(source: UploadSource, objects: ObjectBatch): Promise<readonly number[]> {
-    const { metadata, clusterId, clock } = this.#components;
+    const { metadata, clusterId, clock } = this.#deps;
     const byStream = Map.groupBy(entriesOf(source), (entry) => entry.log.streamId);
     const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected: bytesOf(source) });
-    // Appends and reads go on between slices.
+    // Appends and reads run between slices.
     const attempt: Attempt = { source, writer, slices: new WorkSlices(clock), objects };
     const closedStreams: number[] = [];
     for (const streamId of [...byStream.keys()].sort((left, right) => left - right)) {
       const entries = byStream.get(streamId) ?? [];
-      const kept = keptRangeOf(metadata.view, streamId);
-      if (kept === null) continue;
-      if ((await this.#write(attempt, streamId, kept, entries)).isClosed) closedStreams.push(streamId);
+      const retained = keptRangeOf(metadata.view, streamId);
+      if (retained === null) continue;
+      if ((await this.#write(attempt, streamId, retained, entries)).isClosed) closedStreams.push(streamId);
     }
     writer.finish();
     await this.#storeFinished(attempt);
     return closedStreams;
   }
 
-  /** Adds what is kept of one stream's records, and its tail state, to the objects; returns that state. */
-  async #write(attempt: Attempt, streamId: number, kept: OffsetRange, entries: readonly LogEntry[]): Promise<TailState> {
+  /** Writes one stream's retained records and its tail state to the objects, and returns that state. */
+  async #write(attempt: Attempt, streamId: number, retained: OffsetRange, entries: readonly LogEntry[]): Promise<TailState> {
     const { source, writer, slices } = attempt;
     const last = entries.at(-1);
     assert(last !== undefined, "a stream of an interval has entries in it");
-    // From all that is cached: a replay may begin before the interval, and the base lie there.
+    // Use all cached entries: a replay may start before the interval, and the base may be there.
     const tail = source.tails?.get(streamId) ?? (await foldEntriesInSlices(last.log.upTo(last), source.wal, slices)).state();
-    writer.startStream(streamId, tail, kept);
+    writer.startStream(streamId, tail, retained);
     for (const entry of entries) {
       const batch = entry.batchStart < 0 ? null : new RecordBatchView(entry.segment.bytes, entry.batchStart);
       if (batch !== null) writer.add(batch);
@@ -238,13 +238,13 @@ export class Uploader {
   async #commit(source: UploadSource, batch: ObjectBatch, closedStreams: readonly number[]): Promise<void> {
     const { wal, from, to } = source;
     const objects = batch.forCommit();
-    const outcome = await this.#components.metadata.propose({ type: "commit", wal, from, to, objects, closedStreams }).outcome;
+    const outcome = await this.#deps.metadata.propose({ type: "commit", wal, from, to, objects, closedStreams }).outcome;
     if (outcome.applied) return;
-    // The objects were given up meanwhile: they are written again under new keys.
+    // The objects expired and were destroyed. The retry writes them again under new keys.
     if (outcome.code === "object_state" || outcome.code === "unknown_object") {
-      throw new PicoError("storage_failed", `a commit was refused (${outcome.code}): its prepared objects expired`);
+      throw new PicoError("storage_failed", `a commit was rejected (${outcome.code}): its prepared objects expired`);
     }
-    throw lostRegistration(`the commit of WAL ${formatRegistration(wal)} (${from}, ${to}] was refused (${outcome.code})`);
+    throw lostRegistration(`the commit of WAL ${formatRegistration(wal)} (${from}, ${to}] was rejected (${outcome.code})`);
   }
 }
 

@@ -12,10 +12,10 @@ function stored(filter: BloomFilter): BloomFilter {
   return decoded;
 }
 
-test("a filter never denies an id that was added, also after it was stored", () => {
-  const chance = new Chance(1);
+test("a filter has no false negatives, before or after encoding", () => {
+  const random = new Chance(1);
   for (const count of [0, 1, 2, 1000]) {
-    const ids = Array.from({ length: count }, () => chance.below(2 ** 21) * 2 ** 32 + chance.below(2 ** 32));
+    const ids = Array.from({ length: count }, () => random.below(2 ** 21) * 2 ** 32 + random.below(2 ** 32));
     for (const filter of [BloomFilter.of(ids), stored(BloomFilter.of(ids))]) {
       for (const id of ids) expect(filter.mayContain(id)).toBe(true);
     }
@@ -23,13 +23,13 @@ test("a filter never denies an id that was added, also after it was stored", () 
   expect(BloomFilter.of([]).mayContain(1)).toBe(false);
 });
 
-test("a filter lets at most 0.15 % of other ids through, for dense, spaced and random ids", () => {
-  const chance = new Chance(2);
+test("a filter has at most 0.15% false positives for dense, spaced and random ids", () => {
+  const random = new Chance(2);
   const kinds = [
     (i: number) => i,
     (i: number) => i * 2 ** 20,
     (i: number) => i * 2 ** 32,
-    () => chance.below(2 ** 21) * 2 ** 32 + chance.below(2 ** 32),
+    () => random.below(2 ** 21) * 2 ** 32 + random.below(2 ** 32),
   ];
   for (const idOf of kinds) {
     const filter = BloomFilter.of(Array.from({ length: 20_000 }, (_, i) => idOf(2 * i)));
@@ -39,7 +39,7 @@ test("a filter lets at most 0.15 % of other ids through, for dense, spaced and r
   }
 });
 
-test("a stored filter that makes no sense is corrupt", () => {
+test("a malformed filter is corrupt", () => {
   for (const bytes of [[0, 0, 0, 0, 10], [0, 0, 0, 7, 10, 0], [0, 0, 0, 8, 0, 0], [0, 0, 0, 8, 33, 0], [0, 0, 0, 16, 10, 0], [0]]) {
     expect(() => BloomFilter.decode(new ByteReader(Uint8Array.from(bytes)))).toThrow(expect.objectContaining({ code: "corrupt" }));
   }

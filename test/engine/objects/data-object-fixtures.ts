@@ -1,4 +1,4 @@
-/** Data objects for tests: built from plain descriptions, stored where a test can damage and count. */
+/** Builds data objects for tests, and a store in which tests can corrupt them and count reads. */
 
 import { DataObjectWriter, type DataObjectWriterOptions, type SealedDataObject } from "../../../src/engine/objects/writer.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
@@ -13,7 +13,7 @@ import { batchOf, plainRecord } from "../records/record-fixtures.ts";
 
 export const CLUSTER_ID = "cluster0";
 
-/** What a stream brings into the objects. */
+/** One stream's input to the object writer. */
 export interface StreamInput {
   readonly streamId: number;
   readonly tail: TailState;
@@ -21,7 +21,7 @@ export interface StreamInput {
   readonly fromOffset?: number;
 }
 
-/** A stream of `count` records, each in a batch of its own, whose bodies name stream and offset (FAULTS R4). */
+/** A stream of `count` single-record batches. Each body names its stream and offset, so a misplaced record is detected. */
 export function namedStream(streamId: number, firstOffset: number, count: number, bodyBytes = 0): StreamInput {
   const batches = Array.from({ length: count }, (_, i) =>
     batchOf(firstOffset + i, 1000 + firstOffset + i, [plainRecord(bodyName(streamId, firstOffset + i).padEnd(bodyBytes, "."))]),
@@ -62,12 +62,12 @@ export function buildObjects(
   return objects;
 }
 
-/** Holds objects as they are given, refuses everything but reads, and remembers the ranges read. */
+/** A store that supports only reads and records the ranges read. */
 export class ReadOnlyStore implements ObjectStore {
   readonly description = "test:";
   readonly reads: { readonly key: string; readonly start: number; readonly end: number }[] = [];
   readonly objects = new Map<string, Uint8Array>();
-  /** The next reads fail with it. */
+  /** While set, reads fail with this error. */
   failure: Error | null = null;
 
   put(object: SealedDataObject): ReadableObject {
@@ -82,14 +82,14 @@ export class ReadOnlyStore implements ObjectStore {
     return this.objects.get(key)?.slice(range.start, range.end) ?? null;
   }
 
-  create = refuse;
-  size = refuse;
-  list = refuse;
-  delete = refuse;
-  close = refuse;
+  create = unsupported;
+  size = unsupported;
+  list = unsupported;
+  delete = unsupported;
+  close = unsupported;
 }
 
-async function refuse(): Promise<never> {
+async function unsupported(): Promise<never> {
   throw new Error("only reads are modelled");
 }
 

@@ -9,25 +9,25 @@ import type { RecordPlace } from "../../../src/metadata/commands/command.ts";
 import { batchOf, Chance, plainRecord, readable } from "../records/record-fixtures.ts";
 import { bodyName, buildObjects, CLUSTER_ID, namedStream, ReadOnlyStore, readersOf, type StreamInput } from "./data-object-fixtures.ts";
 
-/** Small blocks, leaves and objects, so that few records cross every border. */
+/** Small blocks, leaves and objects, so that a few records cross every boundary. */
 const SMALL: Partial<DataObjectWriterOptions> = { objectBytesTarget: 6000, blockBytesTarget: 300, leafBytes: 128 };
 
-interface Scene {
+interface Fixture {
   readonly store: ReadOnlyStore;
   readonly objects: readonly ReadableObject[];
 }
 
-function store(streams: readonly StreamInput[], options: Partial<DataObjectWriterOptions> = {}): Scene {
+function store(streams: readonly StreamInput[], options: Partial<DataObjectWriterOptions> = {}): Fixture {
   const readOnly = new ReadOnlyStore();
   return { store: readOnly, objects: buildObjects(streams, options).map((object) => readOnly.put(object)) };
 }
 
-/** Every record of a stream from an offset on, page by page, over all objects in their order. */
-async function readAll(scene: Scene, streamId: number, fromOffset: number, bytesMax: number, readAheadBytes = 0, cacheBytes = 1 << 20) {
-  const { readers } = readersOf(scene.store, cacheBytes);
+/** Reads a stream's records from an offset, page by page, across all objects in order. */
+async function readAll(fixture: Fixture, streamId: number, fromOffset: number, bytesMax: number, readAheadBytes = 0, cacheBytes = 1 << 20) {
+  const { readers } = readersOf(fixture.store, cacheBytes);
   const records = [];
   let offset = fromOffset;
-  for (const object of scene.objects) {
+  for (const object of fixture.objects) {
     for (;;) {
       const reading = readers.readBatches(object, streamId, offset, bytesMax);
       if (readAheadBytes > 0) await readers.readAhead(object, streamId, offset, 2 ** 53, readAheadBytes);
@@ -57,40 +57,40 @@ function names(streamId: number, from: number, to: number): string {
 }
 
 describe("data objects", () => {
-  test("give back every stream's records and tail state, whatever the sizes, and no byte of another", async () => {
+  test("return each stream's own records and tail state, whatever the sizes", async () => {
     for (let seed = 1; seed <= 8; seed++) {
-      const chance = new Chance(seed);
+      const random = new Chance(seed);
       const streams: StreamInput[] = [];
-      for (let streamId = chance.below(5); streams.length < 60; streamId += 1 + chance.below(4)) {
-        const count = chance.happens(0.1) ? chance.below(150) : chance.below(4);
-        const firstOffset = chance.happens(0.5) ? 0 : chance.below(2 ** 40);
-        const stream = namedStream(streamId, firstOffset, count, chance.happens(0.05) ? 400 : 0);
-        streams.push(chance.happens(0.2) ? { ...stream, fromOffset: firstOffset + chance.below(count + 2) } : stream);
+      for (let streamId = random.below(5); streams.length < 60; streamId += 1 + random.below(4)) {
+        const count = random.happens(0.1) ? random.below(150) : random.below(4);
+        const firstOffset = random.happens(0.5) ? 0 : random.below(2 ** 40);
+        const stream = namedStream(streamId, firstOffset, count, random.happens(0.05) ? 400 : 0);
+        streams.push(random.happens(0.2) ? { ...stream, fromOffset: firstOffset + random.below(count + 2) } : stream);
       }
-      const scene = store(streams, { ...SMALL, level: seed % 2 });
-      const { readers } = readersOf(scene.store);
+      const fixture = store(streams, { ...SMALL, level: seed % 2 });
+      const { readers } = readersOf(fixture.store);
       for (const { streamId, tail, batches, fromOffset = 0 } of streams) {
         const first = Math.max(fromOffset, batches[0]?.baseOffset ?? 0);
-        const kept = batches.flatMap((batch) => [...batch.records()]).filter((record) => record.offset >= fromOffset);
-        const from = chance.happens(0.5) ? 0 : first + chance.below(kept.length + 2);
-        const records = await readAll(scene, streamId, from, chance.below(800), chance.below(600), chance.happens(0.5) ? 2000 : 1 << 20);
-        expect(readable(records)).toEqual(readable(kept.filter((record) => record.offset >= from)));
-        const states = await Promise.all(scene.objects.map((object) => readers.readTailState(object, streamId)));
+        const retained = batches.flatMap((batch) => [...batch.records()]).filter((record) => record.offset >= fromOffset);
+        const from = random.happens(0.5) ? 0 : first + random.below(retained.length + 2);
+        const records = await readAll(fixture, streamId, from, random.below(800), random.below(600), random.happens(0.5) ? 2000 : 1 << 20);
+        expect(readable(records)).toEqual(readable(retained.filter((record) => record.offset >= from)));
+        const states = await Promise.all(fixture.objects.map((object) => readers.readTailState(object, streamId)));
         expect(states.filter((state) => state !== null)).toEqual([tail]);
         for (const other of [streamId - 1, streamId + 1]) {
           if (streams.some((stream) => stream.streamId === other)) continue;
-          expect(await readAll(scene, other, 0, 1000)).toEqual([]);
-          for (const object of scene.objects) expect(await readers.readTailState(object, other)).toBeNull();
+          expect(await readAll(fixture, other, 0, 1000)).toEqual([]);
+          for (const object of fixture.objects) expect(await readers.readTailState(object, other)).toBeNull();
         }
       }
     }
   });
 
-  test("have disjoint, ascending places and true figures, and stay within their size", () => {
+  test("have disjoint, ascending ranges and correct summaries, and respect the size limit", () => {
     for (let seed = 1; seed <= 25; seed++) {
-      const chance = new Chance(100 + seed);
+      const random = new Chance(100 + seed);
       const streams = Array.from({ length: 80 }, (_, i) =>
-        namedStream(i * 3, chance.below(50), chance.happens(0.1) ? 200 : chance.below(5)),
+        namedStream(i * 3, random.below(50), random.happens(0.1) ? 200 : random.below(5)),
       );
       const objects = buildObjects(streams, { ...SMALL, level: seed % 2 });
       expect(objects.length).toBeGreaterThan(1);
@@ -112,7 +112,7 @@ describe("data objects", () => {
     }
   });
 
-  test("have blocks within their size, unless a block is a single record, for records around every border", () => {
+  test("respect the block size limit, except for a block with a single record", () => {
     for (let bodyBytes = 80; bodyBytes <= 310; bodyBytes++) {
       const streams = [namedStream(1, 0, 1), namedStream(2, 0, 5, bodyBytes), namedStream(3, 0, 40), namedStream(4, 0, 1, bodyBytes)];
       for (const { bytes } of buildObjects(streams, SMALL)) {
@@ -131,17 +131,17 @@ describe("data objects", () => {
     }
   });
 
-  test("split one long stream; only the last of them has the tail state", async () => {
+  test("split a long stream, with the tail state only in the last object", async () => {
     const stream = namedStream(7, 5, 2000);
-    const scene = store([stream], SMALL);
-    expect(scene.objects.length).toBeGreaterThan(3);
-    expect(bodiesOf(await readAll(scene, 7, 0, 100))).toBe(names(7, 5, 2005));
-    const { readers } = readersOf(scene.store);
-    const states = await Promise.all(scene.objects.map((object) => readers.readTailState(object, 7)));
+    const fixture = store([stream], SMALL);
+    expect(fixture.objects.length).toBeGreaterThan(3);
+    expect(bodiesOf(await readAll(fixture, 7, 0, 100))).toBe(names(7, 5, 2005));
+    const { readers } = readersOf(fixture.store);
+    const states = await Promise.all(fixture.objects.map((object) => readers.readTailState(object, 7)));
     expect(states.slice(0, -1).every((state) => state === null)).toBe(true);
     expect(states.at(-1)).toEqual(stream.tail);
-    for (const [i, object] of scene.objects.entries()) {
-      const next = scene.objects[i + 1]?.summary?.first ?? { streamId: 7, offset: 2005 };
+    for (const [i, object] of fixture.objects.entries()) {
+      const next = fixture.objects[i + 1]?.summary?.first ?? { streamId: 7, offset: 2005 };
       expect(object.summary?.last).toEqual({ streamId: 7, offset: next.offset - 1 });
     }
   });
@@ -151,31 +151,31 @@ describe("data objects", () => {
       Array.from({ length: 500 }, (_, i) => [`producer ${i}`, { producerEpoch: 1n, lastSeq: BigInt(i), lastUsedMs: i }]),
     );
     const large = { ...namedStream(2, 0, 1, 9000), tail: { ...emptyTailState(1), changeNumber: 3, producers } };
-    const scene = store([namedStream(1, 0, 3), large, namedStream(3, 0, 3)], SMALL);
-    const { readers } = readersOf(scene.store);
-    for (const streamId of [1, 3]) expect(bodiesOf(await readAll(scene, streamId, 0, 10))).toBe(names(streamId, 0, 3));
-    expect((await readAll(scene, 2, 0, 10))[0]?.body?.length).toBe(9000);
-    const states = await Promise.all(scene.objects.map((object) => readers.readTailState(object, 2)));
+    const fixture = store([namedStream(1, 0, 3), large, namedStream(3, 0, 3)], SMALL);
+    const { readers } = readersOf(fixture.store);
+    for (const streamId of [1, 3]) expect(bodiesOf(await readAll(fixture, streamId, 0, 10))).toBe(names(streamId, 0, 3));
+    expect((await readAll(fixture, 2, 0, 10))[0]?.body?.length).toBe(9000);
+    const states = await Promise.all(fixture.objects.map((object) => readers.readTailState(object, 2)));
     expect(states.filter((state) => state !== null)).toEqual([large.tail]);
   });
 
-  test("of streams without records hold their tail states, at the place of their next offset", async () => {
+  test("hold the tail state of a stream without records at its next offset", async () => {
     const streams = [4, 9].map((streamId) => ({ streamId, tail: { ...emptyTailState(streamId * 10), changeNumber: 1 }, batches: [] }));
-    const scene = store(streams);
-    expect(scene.objects[0]?.summary).toMatchObject({
+    const fixture = store(streams);
+    expect(fixture.objects[0]?.summary).toMatchObject({
       streamCount: 2,
       recordCount: 0,
       first: { streamId: 4, offset: 40 },
       last: { streamId: 9, offset: 90 },
     });
-    const { readers } = readersOf(scene.store);
-    const [object] = scene.objects;
+    const { readers } = readersOf(fixture.store);
+    const [object] = fixture.objects;
     if (object === undefined) throw new Error("no object");
     expect(await readers.readTailState(object, 9)).toEqual(streams[1]?.tail ?? null);
     expect(await readers.readBatches(object, 9, 0, 100)).toEqual([]);
   });
 
-  test("drop the records below a trim point, also within a batch, at, under and over its borders", async () => {
+  test("drop the records below a trim point that is before, inside or after a batch", async () => {
     for (let fromOffset = 9; fromOffset <= 14; fromOffset++) {
       const batch = batchOf(
         10,
@@ -183,24 +183,24 @@ describe("data objects", () => {
         Array.from({ length: 3 }, (_, i) => plainRecord(bodyName(1, 10 + i))),
       );
       const tail = { ...emptyTailState(13), changeNumber: 1 };
-      const scene = store([{ streamId: 1, tail, batches: [batch], fromOffset }, namedStream(2, 0, 1)]);
+      const fixture = store([{ streamId: 1, tail, batches: [batch], fromOffset }, namedStream(2, 0, 1)]);
       const first = Math.max(10, Math.min(13, fromOffset));
-      expect(bodiesOf(await readAll(scene, 1, 0, 100))).toBe(names(1, first, 13));
-      expect(bodiesOf(await readAll(scene, 2, 0, 100))).toBe(names(2, 0, 1));
+      expect(bodiesOf(await readAll(fixture, 1, 0, 100))).toBe(names(1, first, 13));
+      expect(bodiesOf(await readAll(fixture, 2, 0, 100))).toBe(names(2, 0, 1));
     }
   });
 
-  test("keep a gap between batches as it is, within a block and across blocks", async () => {
+  test("preserve a gap between batches, within a block and across blocks", async () => {
     const stream = namedStream(5, 0, 200);
     const batches = stream.batches.filter((_, i) => i < 3 || (i >= 50 && i < 120) || i >= 190);
-    const scene = store([namedStream(4, 0, 2), { ...stream, batches }], SMALL);
+    const fixture = store([namedStream(4, 0, 2), { ...stream, batches }], SMALL);
     for (let from = 0; from < 200; from++) {
-      const offsets = (await readAll(scene, 5, from, 50)).map((record) => record.offset);
+      const offsets = (await readAll(fixture, 5, from, 50)).map((record) => record.offset);
       expect(offsets).toEqual(batches.map((batch) => batch.baseOffset).filter((offset) => offset >= from));
     }
   });
 
-  test("are the same bytes for the same input, sealed twice, and of no input there are none", () => {
+  test("have the same bytes when sealed twice, and empty input produces none", () => {
     const writer = new DataObjectWriter({ clusterId: CLUSTER_ID, level: 0, bytesExpected: 0 });
     writer.startStream(1, emptyTailState());
     writer.finishStream();
@@ -212,7 +212,7 @@ describe("data objects", () => {
     expect(buildObjects([])).toEqual([]);
   });
 
-  test("refuse streams and batches out of order, and records beyond the tail state", () => {
+  test("reject out-of-order streams and batches, and records beyond the tail state", () => {
     const writer = new DataObjectWriter({ clusterId: CLUSTER_ID, level: 0, bytesExpected: 0 });
     const [first, second, third] = namedStream(3, 0, 3).batches;
     if (first === undefined || second === undefined || third === undefined) throw new Error("no batches");

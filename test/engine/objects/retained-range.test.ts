@@ -5,68 +5,68 @@ import { CompactionBench } from "../compaction/compaction-fixture.ts";
 
 const ALL_FROM = (start: number) => ({ start, end: OFFSET_MAX });
 
-test("a stream needs what is above its trim point, one that nobody knows nothing at all", async () => {
+test("a stream retains the records from its trim point, and an unknown stream has no range", async () => {
   const bench = new CompactionBench();
   const streamId = await bench.create();
-  const kept = () => keptRangeOf(bench.metadata.view, streamId);
-  expect(kept()).toEqual(ALL_FROM(0));
+  const retained = () => keptRangeOf(bench.metadata.view, streamId);
+  expect(retained()).toEqual(ALL_FROM(0));
   await bench.trim(streamId, 7);
-  expect(kept()).toEqual(ALL_FROM(7));
+  expect(retained()).toEqual(ALL_FROM(7));
   await bench.delete(streamId);
-  expect(kept()).toBeNull();
+  expect(retained()).toBeNull();
 });
 
-test("a source keeps what forks read of it below their fork offset, also when it is trimmed further itself", async () => {
+test("a source retains the records that its forks read, even if it is trimmed further", async () => {
   const bench = new CompactionBench();
   const source = await bench.create();
   await bench.trim(source, 3);
   const fork = await bench.create(source, 10);
-  const kept = () => keptRangeOf(bench.metadata.view, source);
+  const retained = () => keptRangeOf(bench.metadata.view, source);
   await bench.trim(source, 20);
-  expect(kept()).toEqual(ALL_FROM(3));
+  expect(retained()).toEqual(ALL_FROM(3));
   await bench.trim(fork, 5);
-  expect(kept()).toEqual(ALL_FROM(5));
+  expect(retained()).toEqual(ALL_FROM(5));
   await bench.trim(fork, 10);
-  expect(kept()).toEqual(ALL_FROM(20));
+  expect(retained()).toEqual(ALL_FROM(20));
 });
 
-test("a deleted source keeps nothing at or above the highest fork offset, and only its tail state where no fork reads it", async () => {
+test("a deleted source retains nothing from the highest fork offset on, and only its tail state if no fork reads it", async () => {
   const bench = new CompactionBench();
   const source = await bench.create();
   const [low, high] = [await bench.create(source, 4), await bench.create(source, 9)];
   await bench.delete(source);
-  const kept = () => keptRangeOf(bench.metadata.view, source);
-  expect(kept()).toEqual({ start: 0, end: 9 });
+  const retained = () => keptRangeOf(bench.metadata.view, source);
+  expect(retained()).toEqual({ start: 0, end: 9 });
   await bench.trim(high, 9);
-  expect(kept()).toEqual({ start: 0, end: 4 });
+  expect(retained()).toEqual({ start: 0, end: 4 });
   await bench.trim(low, 6);
-  expect(kept()).toEqual({ start: 0, end: 0 });
+  expect(retained()).toEqual({ start: 0, end: 0 });
   await bench.delete(low);
   await bench.delete(high);
-  expect(kept()).toBeNull();
+  expect(retained()).toBeNull();
 });
 
-test("forks of forks read through to the source, deleted ones between included, each as far as the lowest fork offset on its way", async () => {
+test("forks of forks retain source records up to the lowest fork offset on their path, even through deleted forks", async () => {
   const bench = new CompactionBench();
   const source = await bench.create();
   const middle = await bench.create(source, 10);
   const [short, long] = [await bench.create(middle, 6), await bench.create(middle, 30)];
   await bench.trim(source, 50);
   await bench.trim(middle, 8);
-  const kept = (streamId: number) => keptRangeOf(bench.metadata.view, streamId);
-  expect(kept(source)).toEqual(ALL_FROM(0));
+  const retained = (streamId: number) => keptRangeOf(bench.metadata.view, streamId);
+  expect(retained(source)).toEqual(ALL_FROM(0));
   await bench.delete(middle);
   await bench.delete(source);
-  expect(kept(source)).toEqual({ start: 0, end: 10 });
-  expect(kept(middle)).toEqual({ start: 0, end: 30 });
+  expect(retained(source)).toEqual({ start: 0, end: 10 });
+  expect(retained(middle)).toEqual({ start: 0, end: 30 });
   await bench.trim(long, 12);
-  expect(kept(source)).toEqual({ start: 0, end: 6 });
-  expect(kept(middle)).toEqual({ start: 0, end: 30 });
+  expect(retained(source)).toEqual({ start: 0, end: 6 });
+  expect(retained(middle)).toEqual({ start: 0, end: 30 });
   await bench.trim(short, 2);
-  expect(kept(source)).toEqual({ start: 2, end: 6 });
+  expect(retained(source)).toEqual({ start: 2, end: 6 });
 });
 
-test("a chain of thousands of forks is walked, not climbed", async () => {
+test("a chain of thousands of forks does not overflow the stack", async () => {
   const bench = new CompactionBench();
   const source = await bench.create();
   let last = source;

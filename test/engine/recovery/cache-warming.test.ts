@@ -10,49 +10,49 @@ import { create, entryOf, NodeGroup } from "../../ownership/node-group.ts";
 
 const STREAM_IDS = Array.from({ length: 2 * OBJECT_READS_MAX + 1 }, (_, at) => at + 1);
 
-/** Of streams that have a record each and are gone since, unless `entry` says otherwise; returns those whose tail state was asked for. */
-async function warm(onAsked: (end: AbortController, streamId: number) => void, entry: StreamEntry | null = null): Promise<number[]> {
-  const asked: number[] = [];
+/** Warms streams that have one record each and, unless `entry` is given, no longer exist. Returns the ids whose tail state was read. */
+async function warm(onRead: (end: AbortController, streamId: number) => void, entry: StreamEntry | null = null): Promise<number[]> {
+  const requested: number[] = [];
   const end = new AbortController();
   const engine = {
     committedTailState: async (streamId: number) => {
-      asked.push(streamId);
-      onAsked(end, streamId);
+      requested.push(streamId);
+      onRead(end, streamId);
       return emptyTailState(1);
     },
     read: () => {
-      throw new InvariantError("a stream without records to show is not read");
+      throw new InvariantError("a stream without readable records is not read");
     },
   };
   await warmCache({ clock: systemClock, view: { streamById: () => entry }, engine }, STREAM_IDS, end.signal);
-  return asked;
+  return requested;
 }
 
-test("each stream is asked for once, and one that is gone is passed over", async () => {
+test("each tail state is read once, and the records of a missing stream are skipped", async () => {
   expect(await warm(() => {})).toEqual(STREAM_IDS);
 });
 
-test("behind the end of the recovery no more streams are begun", async () => {
+test("no further streams are read after the signal aborts", async () => {
   expect(await warm((end) => end.abort())).toHaveLength(OBJECT_READS_MAX);
 });
 
-test.each([{ isDeleted: true }, { startOffset: 1 }])("a stream with %j is passed over", async (changes) => {
+test.each([{ isDeleted: true }, { startOffset: 1 }])("a stream with %j is skipped", async (changes) => {
   using group = new NodeGroup();
   const node = await group.start(1);
   await create(node, "/s");
   expect(await warm(() => {}, { ...entryOf(node, "/s"), ...changes })).toEqual(STREAM_IDS);
 });
 
-test("behind a read that fails no more streams are begun", async () => {
-  const asked = await warm(() => {
-    throw new PicoError("storage_failed", "no way to the store");
+test("no further streams are read after a read fails", async () => {
+  const requested = await warm(() => {
+    throw new PicoError("storage_failed", "the store is unreachable");
   });
-  expect(asked).toHaveLength(OBJECT_READS_MAX);
+  expect(requested).toHaveLength(OBJECT_READS_MAX);
 });
 
-test.each([new InvariantError("broken"), new TypeError("a mistake")])("%p is passed on, also behind a read that fails", async (error) => {
+test.each([new InvariantError("broken"), new TypeError("a mistake")])("%p is rethrown even if an earlier read fails", async (error) => {
   const warming = warm((_, streamId) => {
-    throw streamId === 2 ? error : new PicoError("storage_failed", "no way to the store");
+    throw streamId === 2 ? error : new PicoError("storage_failed", "the store is unreachable");
   });
   await expect(warming).rejects.toBe(error);
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { RECOVERY_BATCH_BYTES } from "../../../src/core/limits.ts";
-import { recoverForeign } from "../../../src/engine/recovery/peer-recovery.ts";
+import { type ForeignRecoveryComponents, recoverForeign } from "../../../src/engine/recovery/peer-recovery.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
@@ -14,8 +14,8 @@ const VICTIM: RegistrationName = { nodeId: 1, nodeEpoch: 1 };
 const SECOND: RegistrationName = { nodeId: 2, nodeEpoch: 1 };
 const THIRD: RegistrationName = { nodeId: 3, nodeEpoch: 1 };
 
-/** A clock on which work takes no time, and that waits for nothing; what it was asked to wait for is noted. */
-class NotingClock implements Clock {
+/** A clock that never advances. It records each requested delay and fires the timer immediately. */
+class RecordingClock implements Clock {
   readonly waits: number[] = [];
   nowMs = () => systemClock.nowMs();
   monotonicMs = () => 0;
@@ -26,29 +26,29 @@ class NotingClock implements Clock {
   }
 }
 
-/** A node with these streams, fenced by another one; nothing of it is uploaded unless the test does. */
+/** Returns a node that ran `prepare` and was then fenced. Nothing is uploaded unless `prepare` does it. */
 async function fencedNode(prepare: (node: TestNode) => Promise<void>): Promise<TestNode> {
   const node = await new TestNode().start(1);
   await prepare(node);
   node.kill();
-  for (const taker of [SECOND, THIRD]) node.metadata.register(taker);
+  for (const successor of [SECOND, THIRD]) node.metadata.register(successor);
   node.metadata.registration = SECOND;
   const outcome = await node.metadata.propose({ type: "fence", victim: VICTIM }).outcome;
-  if (!outcome.applied) throw new Error(`the fence was refused: ${outcome.code}`);
+  if (!outcome.applied) throw new Error(`the fence was rejected: ${outcome.code}`);
   return node;
 }
 
-/** What a recovery of the node is made of, and who serves its streams behind it. */
-function takerOf(node: TestNode, { batchBytes = RECOVERY_BATCH_BYTES }: { readonly batchBytes?: number } = {}) {
-  const taker = node.successor();
-  taker.own.add(formatRegistration(SECOND));
-  const clock = new NotingClock();
-  const { metadata, uploader } = taker;
-  const stores = { metadata, wal: taker.wal, uploader, trimmer: taker.engine.trimmer, toldNumber: 0 };
+/** Sets up a recovery of `node`, and the successor that serves its streams afterwards. */
+function setUpRecovery(node: TestNode, { batchBytes = RECOVERY_BATCH_BYTES }: { readonly batchBytes?: number } = {}) {
+  const successor = node.successor();
+  successor.own.add(formatRegistration(SECOND));
+  const clock = new RecordingClock();
+  const { metadata, uploader } = successor;
+  const stores = { metadata, wal: successor.wal, uploader, trimmer: successor.engine.trimmer };
   const { log, lines } = noted();
-  const parts = { clock, random: systemRandom, log, ...stores, batchBytes };
-  const run = (signal = new AbortController().signal) => recoverForeign(parts, VICTIM, SECOND, { signal });
-  return { taker, clock, run, lines };
+  const deps: ForeignRecoveryComponents = { clock, random: systemRandom, log, ...stores, toldNumber: 0, batchBytes };
+  const run = (signal = new AbortController().signal) => recoverForeign(deps, VICTIM, SECOND, { signal });
+  return { successor, clock, run, lines };
 }
 
 const producer = (seq: number) => ({ producer: { producerId: "p", producerEpoch: 0n, seq: BigInt(seq) } });
@@ -59,83 +59,83 @@ async function fill(node: TestNode, count: number): Promise<void> {
   for (let seq = 0; seq < count; seq++) for (const name of ["/a", "/b"]) await node.append(name, `${name}${seq}`, producer(seq));
 }
 
-async function expectServed(taker: TestNode, count: number): Promise<void> {
+async function expectServed(successor: TestNode, count: number): Promise<void> {
   for (const name of ["/a", "/b"]) {
-    expect(await taker.bodies(name)).toEqual(Array.from({ length: count }, (_, seq) => `${name}${seq}`));
-    expect(taker.streams.inspect(taker.metadata.view.streamByName(name)?.streamId ?? 0)?.producers.get("p")?.lastSeq).toBe(
+    expect(await successor.bodies(name)).toEqual(Array.from({ length: count }, (_, seq) => `${name}${seq}`));
+    expect(successor.streams.inspect(successor.metadata.view.streamByName(name)?.streamId ?? 0)?.producers.get("p")?.lastSeq).toBe(
       BigInt(count - 1),
     );
   }
 }
 
-describe("the recovery of another node", () => {
+describe("peer recovery", () => {
   test("logs a torn tail that it discards", async () => {
     const node = await fencedNode((victim) => fill(victim, 1));
     const lastKeptNumber = (await node.wal.list(VICTIM, 0)).at(-1) ?? 0;
     await node.wal.create(VICTIM, lastKeptNumber + 1, new Uint8Array(100));
-    const { taker, run, lines } = takerOf(node);
+    const { successor, run, lines } = setUpRecovery(node);
     await run();
     expect(lines).toMatchObject([{ text: expect.stringContaining("torn WAL tail"), fields: { lastKeptNumber, segments: 1 } }]);
-    await expectServed(taker, 1);
+    await expectServed(successor, 1);
   });
 
-  test("brings all that it acknowledged into data objects, whatever the size of the batches, and inherits its streams", async () => {
+  test("uploads all acknowledged records with any batch size, and takes over the streams", async () => {
     const objectCounts: number[] = [];
     for (const batchBytes of [1, 500, 1_000_000]) {
       const node = await fencedNode((victim) => fill(victim, 4));
-      const { taker, run } = takerOf(node, { batchBytes });
+      const { successor, run } = setUpRecovery(node, { batchBytes });
       expect(await run()).toMatchObject({ segments: 8, bytes: expect.any(Number) });
       expect(stateOf(node)).toBe("ended");
       objectCounts.push([...node.metadata.view.objects()].length);
-      await expectServed(taker, 4);
+      await expectServed(successor, 4);
     }
     expect(objectCounts).toEqual([8, expect.any(Number), 1]);
     expect(objectCounts[1]).toBeLessThan(8);
   });
 
-  test("puts nothing into this node's log cache, and keeps no more than a batch", async () => {
+  test("puts nothing into this node's log cache", async () => {
     const node = await fencedNode((victim) => fill(victim, 5));
-    const { taker, run } = takerOf(node);
+    const { successor, run } = setUpRecovery(node);
     await run();
-    expect([taker.engine.cache.entryCount, taker.engine.cache.streamCount]).toEqual([0, 0]);
+    expect([successor.engine.cache.entryCount, successor.engine.cache.streamCount]).toEqual([0, 0]);
   });
 
-  test("uploads only what lies above the committed position, with tail states from below it", async () => {
+  test("uploads only segments above the committed position, with complete tail states", async () => {
     const node = await fencedNode(async (victim) => {
       await fill(victim, 3);
       await victim.engine.uploadNow();
       for (let seq = 3; seq < 6; seq++) for (const name of ["/a", "/b"]) await victim.append(name, `${name}${seq}`, producer(seq));
     });
     const before = [...node.metadata.view.objects()].length;
-    const { taker, run } = takerOf(node);
+    const { successor, run } = setUpRecovery(node);
     expect((await run()).segments).toBe(6);
     expect([...node.metadata.view.objects()].length).toBe(before + 1);
-    await expectServed(taker, 6);
+    await expectServed(successor, 6);
   });
 
-  test("stores a batch while the one before is stored, commits them in order, and has no third under way", async () => {
+  test("uploads at most two batches concurrently and commits them in order", async () => {
     const node = await fencedNode((victim) => fill(victim, 6));
-    const { taker, run } = takerOf(node, { batchBytes: 1 });
-    let underWay = 0;
-    let most = 0;
+    const { successor, run } = setUpRecovery(node, { batchBytes: 1 });
+    let inFlight = 0;
+    let inFlightMax = 0;
     const create = node.store.create.bind(node.store);
     node.store.create = async (key, bytes) => {
       const isData = key.includes("/data/");
-      if (isData) most = Math.max(most, ++underWay);
+      if (isData) inFlightMax = Math.max(inFlightMax, ++inFlight);
       await Bun.sleep(isData ? 5 : 0);
-      if (isData) underWay -= 1;
+      if (isData) inFlight -= 1;
       return create(key, bytes);
     };
     await run();
-    expect(most).toBe(2);
-    await expectServed(taker, 6);
+    expect(inFlightMax).toBe(2);
+    await expectServed(successor, 6);
   });
 
-  test("where it broke off it goes on, by this node or another, and no offset is twice in data objects", async () => {
+  test("resumes after an interruption without uploading any offset twice", async () => {
     const node = await fencedNode((victim) => fill(victim, 10));
     let commits = 0;
     const abort = new AbortController();
-    const first = takerOf(node, { batchBytes: 1 });
+    const first = setUpRecovery(node, { batchBytes: 1 });
     const { propose } = node.metadata;
     node.metadata.propose = (command) => {
       if (command.type === "commit" && ++commits === 4) abort.abort();
@@ -144,20 +144,20 @@ describe("the recovery of another node", () => {
     expect(await codeOf(() => first.run(abort.signal))).toBe("unavailable");
     expect([stateOf(node), (node.metadata.view.registration(VICTIM)?.committedNumber ?? 0) >= 4]).toEqual(["fenced", true]);
     node.metadata.propose = propose;
-    const second = takerOf(node);
+    const second = setUpRecovery(node);
     await second.run();
-    await expectServed(second.taker, 10);
+    await expectServed(second.successor, 10);
     const records = [...node.metadata.view.objects()].reduce((sum, { summary }) => sum + (summary?.recordCount ?? 0), 0);
     expect(records).toBe(20);
   });
 
-  test("that is broken off reads no more of its WAL", async () => {
+  test("stops reading the WAL once aborted", async () => {
     const node = await fencedNode((victim) => fill(victim, 40));
     const abort = new AbortController();
-    const { taker, run } = takerOf(node);
-    const read = taker.wal.read.bind(taker.wal);
+    const { successor, run } = setUpRecovery(node);
+    const read = successor.wal.read.bind(successor.wal);
     let reads = 0;
-    taker.wal.read = (registration, number) => {
+    successor.wal.read = (registration, number) => {
       if (++reads === 10) abort.abort();
       return read(registration, number);
     };
@@ -165,44 +165,44 @@ describe("the recovery of another node", () => {
     expect(reads).toBe(10);
   });
 
-  test("of two at once one ends it, the other finds its commit or its end refused", async () => {
+  test("lets at most one of two concurrent recoveries succeed, and rejects the other's commit or end", async () => {
     const node = await fencedNode((victim) => fill(victim, 10));
-    const [left, right] = [takerOf(node, { batchBytes: 300 }), takerOf(node, { batchBytes: 700 })];
+    const [left, right] = [setUpRecovery(node, { batchBytes: 300 }), setUpRecovery(node, { batchBytes: 700 })];
     const codes = await Promise.all([left, right].map(({ run }) => codeOf(run)));
     expect(codes.filter((code) => code === null).length).toBeLessThanOrEqual(1);
     for (const code of codes) expect([null, "fenced_node"]).toContain(code);
-    if (stateOf(node) === "fenced") await takerOf(node).run();
-    await expectServed(left.taker, 10);
+    if (stateOf(node) === "fenced") await setUpRecovery(node).run();
+    await expectServed(left.successor, 10);
   });
 
-  test("ends it no sooner than its tombstone is old enough for the last answers of its owner", async () => {
+  test("waits after the tombstone, for the old owner's last responses, before ending the registration", async () => {
     const node = await fencedNode((victim) => fill(victim, 1));
-    const { clock, run } = takerOf(node);
+    const { clock, run } = setUpRecovery(node);
     await run();
     expect(Math.max(...clock.waits)).toBe(RECOVERY_END_MS);
   });
 
-  test("of one that has never written anything is an end", async () => {
+  test("ends a registration that never wrote", async () => {
     const node = await fencedNode(async () => {});
-    expect(await takerOf(node).run()).toMatchObject({ segments: 0, bytes: 0 });
+    expect(await setUpRecovery(node).run()).toMatchObject({ segments: 0, bytes: 0 });
     expect(stateOf(node)).toBe("ended");
   });
 
-  test("stops at damage, names it, and uploads nothing of what lies behind", async () => {
+  test("fails on a missing segment, names it and uploads nothing", async () => {
     const node = await fencedNode((victim) => fill(victim, 3));
     await node.wal.trim(VICTIM, 2);
-    const error: unknown = await takerOf(node)
+    const error: unknown = await setUpRecovery(node)
       .run()
       .catch((thrown: unknown) => thrown);
-    if (!(error instanceof PicoError)) throw new Error("it was not refused");
+    if (!(error instanceof PicoError)) throw new Error("the recovery did not fail");
     expect([error.code, error.message.includes("segment 1 ")]).toEqual(["corrupt", true]);
     expect([stateOf(node), [...node.metadata.view.objects()]]).toEqual(["fenced", []]);
   });
 
-  test("a stream that this node owned before goes on where its last owner left it", async () => {
+  test("continues a stream that this node owned earlier from its last owner's tail", async () => {
     const node = await fencedNode((victim) => fill(victim, 3));
-    const { taker, run } = takerOf(node);
-    // What is left in the cache of the time when it was this node's.
+    const { successor, run } = setUpRecovery(node);
+    // A stale log from when this node owned the stream.
     const streamId = node.metadata.view.streamByName("/a")?.streamId ?? 0;
     const tail = {
       changeNumber: 1,
@@ -213,8 +213,8 @@ describe("the recovery of another node", () => {
       closedBy: null,
       producers: new Map(),
     };
-    taker.engine.cache.openLog(streamId, tail);
+    successor.engine.cache.openLog(streamId, tail);
     await run();
-    await expectServed(taker, 3);
+    await expectServed(successor, 3);
   });
 });

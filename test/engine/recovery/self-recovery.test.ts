@@ -24,7 +24,7 @@ interface ForgedEntry {
   readonly base: TailState | null;
 }
 
-/** A node that died with `segments` as its whole WAL, and the stream "/a". */
+/** Returns a dead node with the stream "/a" and one WAL segment per forged entry. A null entry leaves a gap. */
 async function deadNode(forge: (streamId: number) => readonly (ForgedEntry | null)[]): Promise<TestNode> {
   const node = await new TestNode().start(1);
   const { info } = await node.create("/a");
@@ -47,29 +47,29 @@ function segmentOf(number: number, { streamId, baseOffset, changeNumber, base }:
   return bytes;
 }
 
-async function refusal(node: TestNode): Promise<PicoError> {
+async function recoveryError(node: TestNode): Promise<PicoError> {
   const error: unknown = await node
     .successor()
     .start(2)
     .catch((thrown: unknown) => thrown);
-  if (!isPicoError(error)) throw new Error(`recovery was not refused: ${String(error)}`);
+  if (!isPicoError(error)) throw new Error(`recovery did not fail: ${String(error)}`);
   return error;
 }
 
 const first = (streamId: number): ForgedEntry => ({ streamId, baseOffset: 0, changeNumber: 1, base: emptyTailState() });
 
-describe("a log that was trimmed further than what was committed", () => {
-  test("a WAL that begins above the committed position stops recovery, which names the segment", async () => {
+describe("a WAL trimmed beyond the committed position", () => {
+  test("fails recovery with an error that names the first missing segment", async () => {
     const node = await deadNode((streamId) => [null, { ...first(streamId), baseOffset: 1, changeNumber: 2, base: null }]);
-    const error = await refusal(node);
+    const error = await recoveryError(node);
     expect(error.code).toBe("corrupt");
     expect(error.message).toContain("segment 1 ");
     expect(node.metadata.view.registration(SELF)?.state).toBe("fenced");
   });
 
-  test("a stream whose entries have a hole stops recovery, which names stream and segment and uploads nothing", async () => {
+  test("a gap in a stream's offsets fails recovery, names the stream and segment, and uploads nothing", async () => {
     const node = await deadNode((streamId) => [first(streamId), { streamId, baseOffset: 5, changeNumber: 6, base: null }]);
-    const error = await refusal(node);
+    const error = await recoveryError(node);
     const entry = node.metadata.view.streamByName("/a");
     expect(error.code).toBe("corrupt");
     expect(error.message).toContain(`stream ${entry?.streamId} `);
@@ -78,19 +78,19 @@ describe("a log that was trimmed further than what was committed", () => {
     expect(node.metadata.view.registration(SELF)?.state).toBe("fenced");
   });
 
-  test("a stream whose offsets go on where its changes do not is a hole too", async () => {
+  test("a gap in a stream's change numbers fails recovery", async () => {
     const node = await deadNode((streamId) => [first(streamId), { streamId, baseOffset: 1, changeNumber: 3, base: null }]);
-    expect((await refusal(node)).code).toBe("corrupt");
+    expect((await recoveryError(node)).code).toBe("corrupt");
   });
 
-  test("a stream that goes on in the log without its beginning stops recovery", async () => {
+  test("a stream whose first entry has no tail state fails recovery", async () => {
     const node = await deadNode((streamId) => [{ streamId, baseOffset: 3, changeNumber: 4, base: null }]);
-    const error = await refusal(node);
+    const error = await recoveryError(node);
     expect(error.code).toBe("corrupt");
     expect(error.message).toContain("without its tail state");
   });
 
-  test("where its state says that records lie below which no object holds, they are damage, and those above are served", async () => {
+  test("records below the tail state that no object holds read as corrupt, and later ones are served", async () => {
     const base = { ...emptyTailState(5), changeNumber: 5 };
     const node = await deadNode((streamId) => [{ streamId, baseOffset: 5, changeNumber: 6, base }]);
     const next = await node.successor().start(2);
@@ -99,13 +99,13 @@ describe("a log that was trimmed further than what was committed", () => {
   });
 
   test.each([
-    ["at once", {}],
+    ["through the cache", {}],
     ["in batches", { backlogBytesMax: 0 }],
-  ])("where its state says that offsets were lost in between, the stream goes on behind them; uploaded %s", async (_, settings) => {
+  ])("a stream continues after offsets that its tail state marks as lost, when uploaded %s", async (_, settings) => {
     const base = { ...emptyTailState(5), changeNumber: 1 };
     const node = await deadNode((streamId) => [first(streamId), { streamId, baseOffset: 5, changeNumber: 2, base }]);
     let next = node;
-    // From memory, and from the store.
+    // Read from the log cache, then from the store.
     for (const logCacheBytes of [MIB, 0]) {
       next = await next.restart({ settings: { logCacheBytes, ...settings } });
       const { streams } = next;
@@ -117,36 +117,36 @@ describe("a log that was trimmed further than what was committed", () => {
   });
 });
 
-describe("a WAL that a copied database is far behind", () => {
+describe("a WAL far ahead of a restored database", () => {
   const LIMIT_BYTES = 20_000;
   const COUNT = 1000;
   const bodies = Array.from({ length: COUNT }, (_, offset) => `offset ${offset}`);
-  /** Of which the first entry alone has the tail state. */
+  /** Only the first entry has a tail state. */
   const entries = (streamId: number) =>
     bodies.map((_, offset) => ({ streamId, baseOffset: offset, changeNumber: offset + 1, base: offset === 0 ? emptyTailState() : null }));
 
-  /** The next life, and the most that its log cache held at any read of the WAL and any upload. */
+  /** Returns the next incarnation, and the peak size of its log cache at any WAL read or upload. */
   function watched(node: TestNode, changes: TestNodeOptions = {}) {
     const settings = { logCacheBytes: LIMIT_BYTES, backlogBytesMax: LIMIT_BYTES };
     const next = node.successor({ settings, recoveryBatchBytes: LIMIT_BYTES, ...changes });
     const held = { bytes: 0 };
-    const look = () => {
+    const sample = () => {
       held.bytes = Math.max(held.bytes, next.engine.cache.sizeBytes);
     };
     const read = next.wal.read.bind(next.wal);
     next.wal.read = (registration, number) => {
-      look();
+      sample();
       return read(registration, number);
     };
     const upload = next.uploader.upload.bind(next.uploader);
     next.uploader.upload = (source, signal) => {
-      look();
+      sample();
       return upload(source, signal);
     };
     return { next, held };
   }
 
-  test("is uploaded in batches, whatever its length, and memory holds no more than these", async () => {
+  test("is uploaded in batches with bounded log cache use", async () => {
     const { next, held } = watched(await deadNode(entries));
     await next.start(2);
     expect(next.uploader.figures.uploadCount).toBeGreaterThan(3);
@@ -154,24 +154,24 @@ describe("a WAL that a copied database is far behind", () => {
     expect(await next.bodies("/a")).toEqual(bodies);
   });
 
-  test("is not read from memory where nothing can be uploaded", async () => {
+  test("is not replayed into memory for a read-only start", async () => {
     const { next, held } = watched(await deadNode(entries));
     next.metadata.register({ nodeId: 1, nodeEpoch: 2 });
     expect(await codeOf(() => next.recovery(SELF).inspect(0))).toBe("unavailable");
     expect(held.bytes).toBe(0);
   });
 
-  test("may lie between the shorter ones of other lives", async () => {
+  test("is recovered between shorter WALs of other incarnations", async () => {
     const node = await deadNode(() => []);
     const streamId = node.metadata.view.streamByName("/a")?.streamId ?? 0;
     let offset = 0;
     for (const [at, count] of [1, 100, 1].entries()) {
-      const life = { nodeId: 1, nodeEpoch: at + 1 };
-      if (at > 0) node.metadata.register(life);
+      const incarnation = { nodeId: 1, nodeEpoch: at + 1 };
+      if (at > 0) node.metadata.register(incarnation);
       for (let number = 1; number <= count; number++) {
         const base = number === 1 ? { ...emptyTailState(offset), changeNumber: offset } : null;
         const entry = { streamId, baseOffset: offset, changeNumber: ++offset, base };
-        await node.wal.create(life, number, segmentOf(number, entry, life));
+        await node.wal.create(incarnation, number, segmentOf(number, entry, incarnation));
       }
     }
     const { next } = watched(node);
@@ -179,7 +179,7 @@ describe("a WAL that a copied database is far behind", () => {
     expect(await next.bodies("/a")).toEqual(bodies.slice(0, 102));
   });
 
-  test("is one upload as long as a node could have left it, which is then read from memory", async () => {
+  test("is cached and uploaded in one commit if it fits the backlog limit", async () => {
     const node = await new TestNode({ settings: { backlogBytesMax: LIMIT_BYTES } }).start(1);
     await node.create("/a");
     const create = node.store.create.bind(node.store);
@@ -196,12 +196,12 @@ describe("a WAL that a copied database is far behind", () => {
   });
 });
 
-test("what was replayed to be uploaded, and could not be, is persisted before readers see it", async () => {
+test("segments replayed for a failed upload are persisted before readers see them", async () => {
   const next = (await deadNode((streamId) => [first(streamId)])).successor();
   const persist = spyOn(next.wal, "persist");
   const self = { nodeId: 1, nodeEpoch: 2 };
   next.metadata.register(self);
-  next.uploader.upload = () => Promise.reject(unavailable("the database is away"));
+  next.uploader.upload = () => Promise.reject(unavailable("the database is unreachable"));
   const recovery = next.recovery(SELF);
   expect(await codeOf(() => recovery.run(self))).toBe("unavailable");
   for (let times = 0; times < 2; times++) await recovery.inspect(0);
@@ -209,9 +209,9 @@ test("what was replayed to be uploaded, and could not be, is persisted before re
 });
 
 test.each([
-  ["goes on with its next entry", 3, 3],
+  ["continues with its next entry", 3, 3],
   ["has its tail in the data objects", 2, undefined],
-])("where the position has passed a replay that broke off, a stream %s", async (_, entryCount, pendingTail) => {
+])("if the committed position has passed an interrupted replay, a stream %s", async (_, entryCount, pendingTail) => {
   const base = { ...emptyTailState(2), changeNumber: 2 };
   const node = await deadNode((streamId) => [
     first(streamId),
@@ -222,7 +222,7 @@ test.each([
   const { cache } = next.engine;
   const add = cache.addSegment.bind(cache);
   const adds = spyOn(cache, "addSegment").mockImplementation((wal, segment, nowMs) => {
-    if (segment.number === 2) throw new PicoError("storage_failed", "the disk does not answer");
+    if (segment.number === 2) throw new PicoError("storage_failed", "the disk does not respond");
     return add(wal, segment, nowMs);
   });
   const recovery = next.recovery(SELF);
@@ -232,9 +232,9 @@ test.each([
   expect([...cache.logs()].map((log) => cache.pendingTailState(log.streamId)?.nextOffset)).toEqual([pendingTail]);
 });
 
-test("a stream shows nothing of one that had its id and is not in the restored database", async () => {
+test("a new stream shows no records of a lost stream that had its id before a database restore", async () => {
   const node = await deadNode(() => []);
-  // The next life gets the ids that the dead one reserved behind the copy.
+  // The next incarnation reuses the ids that the dead one reserved after the backup.
   const streamId = node.metadata.view.counters.nextStreamId;
   await node.wal.create(SELF, 1, segmentOf(1, first(streamId)));
   await node.wal.create(SELF, 2, segmentOf(2, { streamId, baseOffset: 1, changeNumber: 2, base: null }));
@@ -246,7 +246,7 @@ test("a stream shows nothing of one that had its id and is not in the restored d
   expect(next.fatal).toEqual([]);
 });
 
-test("a recovery asks a store that fails for nothing more once its node stops", async () => {
+test("recovery stops retrying a failing store once the node stops", async () => {
   const node = await new TestNode().start(1);
   node.kill();
   const stop = new AbortController();
@@ -256,7 +256,7 @@ test("a recovery asks a store that fails for nothing more once its node stops", 
       list: async () => {
         lists += 1;
         stop.abort();
-        throw new PicoError("storage_failed", "list refused: the store is closed");
+        throw new PicoError("storage_failed", "list failed: the store is closed");
       },
     });
   const next = node.successor({ wal: closing });
@@ -266,15 +266,15 @@ test("a recovery asks a store that fails for nothing more once its node stops", 
   expect(lists).toBe(1);
 });
 
-describe("a recovery that is tried again", () => {
-  /** Reads of this number fail from the second on: the takeover sees it, the replay does not. */
-  function breakingOffAt(number: number) {
+describe("a retried recovery", () => {
+  /** Fails all but the first read of this number, so that the scan succeeds and the replay fails. */
+  function failReplayAt(number: number) {
     const breakage = { isOn: true };
     const wrap = (wal: WalStore): WalStore => {
       let reads = 0;
-      const read = async (registration: RegistrationName, asked: number) => {
-        if (asked === number && ++reads > 1 && breakage.isOn) throw new PicoError("unavailable", "the store is away");
-        return wal.read(registration, asked);
+      const read = async (registration: RegistrationName, requested: number) => {
+        if (requested === number && ++reads > 1 && breakage.isOn) throw new PicoError("unavailable", "the store is unreachable");
+        return wal.read(registration, requested);
       };
       return new Proxy(wal, {
         get: (target, key) => {
@@ -287,14 +287,14 @@ describe("a recovery that is tried again", () => {
     return { breakage, wrap };
   }
 
-  test("goes on where its replay broke off: every record is there once", async () => {
+  test("resumes an interrupted replay and commits each record once", async () => {
     const node = await new TestNode().start(1);
     await node.create("/a");
-    // More than a takeover keeps from its check to its replay.
+    // More than a takeover caches between its scan and its replay.
     const big = "x".repeat(24 * 1024 * 1024);
     for (const body of ["0", "1", "2", "3"]) await node.append("/a", body + big);
     node.kill();
-    const { breakage, wrap } = breakingOffAt(4);
+    const { breakage, wrap } = failReplayAt(4);
     const next = node.successor({ wal: wrap });
     const self = { nodeId: 1, nodeEpoch: 2 };
     next.metadata.register(self);
@@ -306,7 +306,7 @@ describe("a recovery that is tried again", () => {
     expect(log.reduce((sum, { summary }) => sum + (summary?.recordCount ?? 0), 0)).toBe(4);
   });
 
-  test("leaves the WAL whole until all of it is committed", async () => {
+  test("does not trim the WAL until all of it is committed", async () => {
     const node = await new TestNode({ settings: { segmentBytes: 1 } }).start(1);
     await node.create("/a");
     for (const body of ["0", "1", "2"]) await node.append("/a", body);
@@ -324,7 +324,7 @@ describe("a recovery that is tried again", () => {
     expect(await next.wal.list(SELF, 0)).toEqual([4]);
   });
 
-  test("after an upload that failed half-way, commits each record once", async () => {
+  test("commits each record once after a failed upload", async () => {
     class Failing extends MemoryObjectStore {
       creates = 0;
       override async create(key: string, bytes: Uint8Array) {
@@ -342,9 +342,9 @@ describe("a recovery that is tried again", () => {
   });
 });
 
-describe("a log that closes more streams than one commit may", () => {
+describe("a WAL that closes more streams than one commit allows", () => {
   for (const [how, backlogBytesMax] of [
-    ["at once", 256 * MIB],
+    ["through the cache", 256 * MIB],
     ["in batches", KIB],
   ] as const) {
     test(`is uploaded ${how} by several commits`, async () => {
@@ -352,16 +352,16 @@ describe("a log that closes more streams than one commit may", () => {
       // Dies before it has uploaded anything.
       node.uploader.upload = () => new Promise(() => {});
       const count = 2 * CLOSES_PER_COMMIT_MAX;
-      // Segments of some hundred entries, as a commit ends with a segment.
+      // Keep segments to a few hundred entries, since a commit can end only at a segment boundary.
       for (let at = 0; at < count; at += 500) {
         await Promise.all(Array.from({ length: 500 }, (_, i) => node.create(`/${at + i}`, { isClosed: true, records: [record("x")] })));
       }
       const closes = watchCloses(node.metadata);
-      const heir = await node.restart({ settings: { backlogBytesMax } });
+      const successor = await node.restart({ settings: { backlogBytesMax } });
       expect(closes.reduce((sum, one) => sum + one, 0)).toBe(count);
       expect(Math.max(...closes)).toBeLessThan(CLOSES_PER_COMMIT_MAX + 500);
-      expect(await heir.bodies(`/${count - 1}`)).toEqual(["x"]);
-      heir.kill();
+      expect(await successor.bodies(`/${count - 1}`)).toEqual(["x"]);
+      successor.kill();
     });
   }
 });
@@ -371,7 +371,7 @@ describe("the warning about a torn WAL tail", () => {
 
   test.each([
     ["is absent after an intact WAL", 2, 0, []],
-    ["names a segment that was cut short", 2, 5, [{ lastKeptNumber: 1, firstDiscardedNumber: 2, segments: 1 }]],
+    ["names a truncated segment", 2, 5, [{ lastKeptNumber: 1, firstDiscardedNumber: 2, segments: 1 }]],
     ["names an intact segment after a gap", 3, 0, [{ lastKeptNumber: 1, firstDiscardedNumber: 3, segments: 1 }]],
   ])("%s", async (_, number, cutBytes, expected) => {
     using warn = spyOn(silentLog, "warn");

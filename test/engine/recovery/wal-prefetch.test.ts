@@ -12,38 +12,42 @@ function setUp() {
   const store = new MemoryWal();
   for (let number = 1; number <= SEGMENTS; number++) store.of(OWNER).set(number, segmentBytes(number, "b", { durableNumber: number - 1 }));
   const fatal: unknown[] = [];
-  return { store, fatal, ahead: new WalReadAhead({ store, clock: hastyClock, random: seededRandom(1) }, (error) => fatal.push(error)) };
+  return {
+    store,
+    fatal,
+    prefetcher: new WalReadAhead({ store, clock: hastyClock, random: seededRandom(1) }, (error) => fatal.push(error)),
+  };
 }
 
-test("what was read is handed over once, and for its own registration alone", async () => {
-  const { ahead } = setUp();
-  ahead.turnTo(SUSPECT);
+test("a prefetch is handed over once, and only for its own registration", async () => {
+  const { prefetcher } = setUp();
+  prefetcher.turnTo(SUSPECT);
   await turn();
-  ahead.turnTo(SUSPECT);
-  expect(ahead.take(TAKER)).toBeNull();
-  expect(ahead.take(OWNER)?.takeDurable(1)?.bytes).toBeInstanceOf(Uint8Array);
-  expect(ahead.take(OWNER)).toBeNull();
+  prefetcher.turnTo(SUSPECT);
+  expect(prefetcher.take(TAKER)).toBeNull();
+  expect(prefetcher.take(OWNER)?.takeDurable(1)?.bytes).toBeInstanceOf(Uint8Array);
+  expect(prefetcher.take(OWNER)).toBeNull();
 });
 
-test("of a node that is heard of again no more is read, and nothing is kept", async () => {
-  const { store, ahead } = setUp();
+test("prefetching stops and is discarded if the node's heartbeats resume", async () => {
+  const { store, prefetcher } = setUp();
   const reads: number[] = [];
   store.beforeRead = (number) => {
-    if (reads.push(number) === 3) ahead.turnTo(null);
+    if (reads.push(number) === 3) prefetcher.turnTo(null);
   };
-  ahead.turnTo(SUSPECT);
+  prefetcher.turnTo(SUSPECT);
   await turn();
-  expect([reads, ahead.take(OWNER)]).toEqual([[1, 2, 3], null]);
+  expect([reads, prefetcher.take(OWNER)]).toEqual([[1, 2, 3], null]);
 });
 
-test("of its errors only a broken invariant ends the node", async () => {
+test("only a broken invariant during a prefetch is fatal", async () => {
   const broken = new InvariantError("broken");
-  const { store, ahead, fatal } = setUp();
+  const { store, prefetcher, fatal } = setUp();
   for (const error of [new PicoError("incompatible", "newer"), broken]) {
     store.beforeList = () => Promise.reject(error);
-    ahead.turnTo(SUSPECT);
+    prefetcher.turnTo(SUSPECT);
     await turn();
-    ahead.turnTo(null);
+    prefetcher.turnTo(null);
   }
   expect(fatal).toEqual([broken]);
 });

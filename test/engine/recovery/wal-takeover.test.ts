@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { inspectWal, surveyEarly, type TakenWal, type TakeoverOptions, takeOverWal } from "../../../src/engine/recovery/wal-takeover.ts";
+import { inspectWal, startPrefetch, type TakenWal, type TakeoverOptions, takeOverWal } from "../../../src/engine/recovery/wal-takeover.ts";
 import { decodeSegment, isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { WalWriter } from "../../../src/engine/wal/writer.ts";
@@ -27,7 +27,7 @@ async function bodies(taken: TakenWal): Promise<string[]> {
   return texts;
 }
 
-/** A WAL with these numbers; each knows all below `number - 1` to be durable unless `marks` says otherwise. */
+/** Builds a WAL with these numbers. `marks` gives each segment's durable number and trim point, which default to 0. */
 function filled(
   numbers: readonly number[],
   marks: { durable?: (number: number) => number; trim?: (number: number) => number } = {},
@@ -41,7 +41,7 @@ function filled(
   return store;
 }
 
-function damage(store: MemoryWal, number: number): void {
+function flipBit(store: MemoryWal, number: number): void {
   const bytes = store.of(OWNER).get(number);
   if (bytes !== undefined) bytes[57] = (bytes[57] ?? 0) ^ 1;
 }
@@ -50,7 +50,7 @@ function tombstones(store: MemoryWal): number[] {
   return [...store.of(OWNER)].filter(([, bytes]) => isTombstone(bytes)).map(([number]) => number);
 }
 
-test("an empty WAL ends at its position, with a tombstone directly behind", async () => {
+test("an empty WAL ends at its position, with a tombstone at the next number", async () => {
   const store = new MemoryWal();
   const taken = await takeOverWal(takeover(store));
   expect([taken.lastNumber, taken.isFenced, await bodies(taken)]).toEqual([0, true, []]);
@@ -60,7 +60,7 @@ test("an empty WAL ends at its position, with a tombstone directly behind", asyn
   expect(tombstones(later)).toEqual([4]);
 });
 
-test("everything above the position is replayed in order, and the tombstone lies behind the last", async () => {
+test("segments above the position are replayed in order, and the tombstone follows the last", async () => {
   const store = filled([3, 4, 5, 6], { durable: (number) => number - 1, trim: () => 2 });
   const taken = await takeOverWal(takeover(store, 3));
   expect(taken.lastNumber).toBe(6);
@@ -70,7 +70,7 @@ test("everything above the position is replayed in order, and the tombstone lies
   expect(tombstone).toMatchObject({ tombstoneBy: TAKER, trimPoint: 3, durableNumber: 6 });
 });
 
-test("a second run finds the first one's end, whatever was written above it since", async () => {
+test("a second takeover finds the same end, whatever was written above it since", async () => {
   const store = filled([1, 2]);
   const first = await takeOverWal(takeover(store));
   store.of(OWNER).set(4, segmentBytes(4, "void"));
@@ -80,7 +80,7 @@ test("a second run finds the first one's end, whatever was written above it sinc
   expect(tombstones(store)).toEqual([3]);
 });
 
-test("a hole cuts the log: nothing above it is replayed", async () => {
+test("a gap ends the log, and nothing above it is replayed", async () => {
   const store = filled([1, 2, 4, 5], { durable: () => 0 });
   const taken = await takeOverWal(takeover(store));
   expect(await bodies(taken)).toEqual(["1:b1", "2:b2"]);
@@ -96,7 +96,7 @@ test("any subset of trimmed segments may be gone below the position", async () =
   }
 });
 
-test("a missing or bad number that a segment knew to be durable or trimmed is damage, named before anything is written", async () => {
+test("a missing or corrupt segment that was durable or trimmed fails the takeover before anything is written", async () => {
   const cases: { store: MemoryWal; number: number }[] = [
     { store: filled([1, 3], { durable: (number) => (number === 3 ? 2 : 0) }), number: 2 },
     { store: filled([1, 2, 5], { durable: (number) => (number === 5 ? 3 : 0) }), number: 3 },
@@ -104,7 +104,7 @@ test("a missing or bad number that a segment knew to be durable or trimmed is da
     { store: filled([1, 2, 3], { durable: (number) => number - 1 }), number: 2 },
   ];
   const bad = cases[3]?.store;
-  if (bad !== undefined) damage(bad, 2);
+  if (bad !== undefined) flipBit(bad, 2);
   for (const { store, number } of cases) {
     const before = store.of(OWNER).size;
     const failure = await takeOverWal(takeover(store)).catch((error: unknown) => error);
@@ -114,73 +114,73 @@ test("a missing or bad number that a segment knew to be durable or trimmed is da
   }
 });
 
-test("a segment that came between two pages of a list is no damage, though a later one in it vouches for it", async () => {
+test("a durable segment missed between two pages of a listing is found by a second scan", async () => {
   const store = filled([1, 2, 3], { durable: (number) => number - 1 });
   const list = store.list.bind(store);
   let lists = 0;
-  store.list = async (...words) => (await list(...words)).filter((number) => ++lists > 3 || number !== 2);
+  store.list = async (...args) => (await list(...args)).filter((number) => ++lists > 3 || number !== 2);
   const taken = await takeOverWal(takeover(store));
   expect(await bodies(taken)).toEqual(["1:b1", "2:b2", "3:b3"]);
 });
 
-test("a log that ends below what its writer's last heartbeat told is damage, though nothing in it says so", async () => {
+test("a log that ends below the number in its writer's last heartbeat is corrupt", async () => {
   const store = filled([3, 4]);
-  const told = (toldNumber: number) => takeOverWal({ ...takeover(store, 2), toldNumber });
+  const takeOverWith = (toldNumber: number) => takeOverWal({ ...takeover(store, 2), toldNumber });
   for (const toldNumber of [5, 9]) {
-    expect(await told(toldNumber).catch((error: unknown) => error)).toMatchObject({
+    expect(await takeOverWith(toldNumber).catch((error: unknown) => error)).toMatchObject({
       code: "corrupt",
       message: expect.stringContaining("older than the database"),
       facts: { number: 5 },
     });
   }
   expect(tombstones(store)).toEqual([]);
-  // What is uploaded may be trimmed, and the writer may have gone on behind its last heartbeat.
-  for (const toldNumber of [1, 2, 3, 4]) expect((await told(toldNumber)).lastNumber).toBe(4);
+  // Uploaded segments may be trimmed, and the writer may have continued after its last heartbeat.
+  for (const toldNumber of [1, 2, 3, 4]) expect((await takeOverWith(toldNumber)).lastNumber).toBe(4);
 });
 
-test("what was trimmed above the position can be given up: the replay begins behind the trim point, and other gaps stay damage", async () => {
-  const givenUp = (store: MemoryWal) => takeOverWal({ ...takeover(store, 1), toldNumber: null });
+test("with --accept-missing, the replay skips a trimmed gap, but other gaps are still corruption", async () => {
+  const acceptMissing = (store: MemoryWal) => takeOverWal({ ...takeover(store, 1), toldNumber: null });
   const trimmed = filled([4, 6, 7], { trim: (number) => (number === 4 ? 0 : 5), durable: (number) => number - 1 });
   expect(await codeOf(takeOverWal(takeover(trimmed, 1)))).toBe("corrupt");
   for (let times = 0; times < 2; times++) {
-    const taken = await givenUp(trimmed);
+    const taken = await acceptMissing(trimmed);
     expect([taken.lastNumber, await bodies(taken)]).toEqual([7, ["6:b6", "7:b7"]]);
   }
-  // A recovery that the database does not know left its tombstone alone.
+  // A recovery that the database does not know about left only its tombstone.
   const ended = new MemoryWal();
   ended.of(OWNER).set(9, tombstoneBytes(9, { trimPoint: 3, durableNumber: 8 }));
   expect(await codeOf(takeOverWal(takeover(ended, 1)))).toBe("corrupt");
-  const taken = await givenUp(ended);
+  const taken = await acceptMissing(ended);
   expect([taken.lastNumber, await bodies(taken), tombstones(ended)]).toEqual([8, [], [9]]);
-  expect(await codeOf(givenUp(filled([2, 4, 5], { durable: (number) => number - 1 })))).toBe("corrupt");
-  // Whole segments below the gap are not given up with it.
-  const holed = filled([2, 3]);
-  holed.of(OWNER).set(5, tombstoneBytes(5, { durableNumber: 4 }));
-  expect(await codeOf(givenUp(holed))).toBe("corrupt");
-  expect([...holed.of(OWNER).keys()]).toEqual([2, 3, 5]);
-  // Written while the ones before it were uploaded: it has the trim point of before.
-  expect(await bodies(await givenUp(filled([6], { trim: () => 0, durable: () => 5 })))).toEqual(["6:b6"]);
+  expect(await codeOf(acceptMissing(filled([2, 4, 5], { durable: (number) => number - 1 })))).toBe("corrupt");
+  // Intact segments below the gap must not be discarded with it.
+  const withGap = filled([2, 3]);
+  withGap.of(OWNER).set(5, tombstoneBytes(5, { durableNumber: 4 }));
+  expect(await codeOf(acceptMissing(withGap))).toBe("corrupt");
+  expect([...withGap.of(OWNER).keys()]).toEqual([2, 3, 5]);
+  // This segment was written while the earlier ones were being uploaded, so it has the old trim point.
+  expect(await bodies(await acceptMissing(filled([6], { trim: () => 0, durable: () => 5 })))).toEqual(["6:b6"]);
 });
 
-test("a tombstone that a live segment has passed is damage, not an end", async () => {
+test("a tombstone at a number that a later segment reports as durable is corruption", async () => {
   const store = filled([1, 3], { durable: (number) => (number === 3 ? 2 : 0) });
   store.of(OWNER).set(2, tombstoneBytes(2));
   expect(await codeOf(takeOverWal(takeover(store)))).toBe("corrupt");
 });
 
-test("a bad segment above all marks is a torn tail: the log ends below it, and its writer is fenced behind it", async () => {
+test("a corrupt segment not known to be durable is a torn tail: the log ends before it, and the tombstone takes the first free number", async () => {
   const store = filled([1, 2, 3, 4], { durable: (number) => Math.min(2, number - 1) });
-  damage(store, 3);
+  flipBit(store, 3);
   const taken = await takeOverWal(takeover(store));
   expect([taken.lastNumber, await bodies(taken)]).toEqual([2, ["1:b1", "2:b2"]]);
   expect(tombstones(store)).toEqual([5]);
-  // The same answer where the torn segment reads well the next time.
-  damage(store, 3);
+  // The result is the same if the torn segment later reads back intact.
+  flipBit(store, 3);
   const again = await takeOverWal(takeover(store));
   expect([again.lastNumber, await bodies(again)]).toEqual([2, ["1:b1", "2:b2"]]);
 });
 
-test("a bad tombstone ends the log as a torn segment does", async () => {
+test("a corrupt tombstone ends the log like a torn segment", async () => {
   const store = filled([1, 2]);
   store.of(OWNER).set(3, new Uint8Array(68));
   const taken = await takeOverWal(takeover(store));
@@ -188,7 +188,7 @@ test("a bad tombstone ends the log as a torn segment does", async () => {
   expect(tombstones(store)).toEqual([4]);
 });
 
-test("a read that returns other bytes once is not taken for damage", async () => {
+test("a single bad read is retried, not treated as corruption", async () => {
   const store = filled([1, 2, 3], { durable: (number) => number - 1 });
   const read = store.read.bind(store);
   let reads = 0;
@@ -200,7 +200,7 @@ test("a read that returns other bytes once is not taken for damage", async () =>
   expect((await takeOverWal(takeover(store))).lastNumber).toBe(3);
 });
 
-test("a newer program's segment stops the takeover before anything is written", async () => {
+test("a segment from a newer release stops the takeover before anything is written", async () => {
   const store = filled([1]);
   const newer = await Bun.file(`${import.meta.dir}/../wal/golden/wal-segment-newer-version.bin`).bytes();
   store.of(OWNER).set(2, newer);
@@ -208,7 +208,7 @@ test("a newer program's segment stops the takeover before anything is written", 
   expect(store.of(OWNER).size).toBe(2);
 });
 
-test("inspecting says what would be replayed and writes nothing", async () => {
+test("inspectWal returns what would be replayed and writes nothing", async () => {
   const store = filled([1, 2, 4]);
   store.beforeCreate = () => {
     throw new Error("nothing may be written");
@@ -219,7 +219,7 @@ test("inspecting says what would be replayed and writes nothing", async () => {
   expect((await inspectWal(takeover(store))).isFenced).toBe(true);
 });
 
-test("a segment that changes between survey and replay is an error, not a shorter log", async () => {
+test("a segment that changes between scan and replay is an error, not a shorter log", async () => {
   const store = filled([1, 2, 3]);
   const taken = await takeOverWal(takeover(store));
   expect(await bodies(taken)).toEqual(["1:b1", "2:b2", "3:b3"]);
@@ -229,7 +229,7 @@ test("a segment that changes between survey and replay is an error, not a shorte
   expect(await codeOf(bodies(taken))).toBe("corrupt");
 });
 
-test("a store that refuses three calls of ten and loses answers is taken over all the same", async () => {
+test("a takeover succeeds although 30% of store calls fail and responses are lost", async () => {
   for (let seed = 1; seed <= 30; seed++) {
     const random = seededRandom(seed);
     const store = filled(
@@ -250,7 +250,7 @@ test("a store that refuses three calls of ten and loses answers is taken over al
   }
 });
 
-test("a store that never answers well ends the takeover with its error", async () => {
+test("a takeover fails with the store's error if the store keeps failing", async () => {
   const store = filled([1]);
   store.beforeList = () => {
     throw new PicoError("storage_failed", "503");
@@ -258,27 +258,27 @@ test("a store that never answers well ends the takeover with its error", async (
   expect(await codeOf(takeOverWal(takeover(store)))).toBe("storage_failed");
 });
 
-/** Reads that were under way at once at most, behind the first of them: before it nobody knows how large segments are. */
-async function readsAtOnce(store: MemoryWal): Promise<number> {
-  let underWay = 0;
-  let most = 0;
+/** Returns the peak number of concurrent reads, ignoring the first group, which starts before segment sizes are known. */
+async function peakReads(store: MemoryWal): Promise<number> {
+  let inFlight = 0;
+  let peak = 0;
   let begun = 0;
   store.beforeRead = async () => {
-    underWay += 1;
-    if (++begun > 8) most = Math.max(most, underWay);
+    inFlight += 1;
+    if (++begun > 8) peak = Math.max(peak, inFlight);
     await turn(1);
-    underWay -= 1;
+    inFlight -= 1;
   };
   await takeOverWal(takeover(store));
-  return most;
+  return peak;
 }
 
-test("a takeover reads many small segments at once, and few large ones", async () => {
-  expect(await readsAtOnce(filled(Array.from({ length: 100 }, (_, at) => at + 1)))).toBe(32);
+test("a takeover reads many small segments concurrently, but few large ones", async () => {
+  expect(await peakReads(filled(Array.from({ length: 100 }, (_, at) => at + 1)))).toBe(32);
   const large = new MemoryWal();
   const body = new Uint8Array(13 << 20);
   for (let number = 1; number <= 14; number++) large.of(OWNER).set(number, segmentBytes(number, body));
-  expect(await readsAtOnce(large)).toBe(4);
+  expect(await peakReads(large)).toBe(4);
 });
 
 interface Race {
@@ -287,8 +287,8 @@ interface Race {
   readonly end: string | null;
 }
 
-/** An owner that writes as fast as the store lets it, and takers that come at random moments, all over one slow store. */
-async function race(seed: number, takers: number): Promise<Race> {
+/** Races an owner that writes at full speed against takeovers that start at random moments, over one slow store. */
+async function race(seed: number, successors: number): Promise<Race> {
   const random = seededRandom(seed);
   const store = new MemoryWal(1 + Math.floor(random.fraction() * 4));
   const stall = async () => {
@@ -323,7 +323,7 @@ async function race(seed: number, takers: number): Promise<Race> {
     const taken = await takeOverWal(takeover(store, 0, { nodeId: 10 + at, nodeEpoch: 1 }, seed * 10 + at));
     results.push({ lastNumber: taken.lastNumber, bodies: await bodies(taken) });
   };
-  const taking = Promise.all(Array.from({ length: takers }, (_, at) => take(at)));
+  const taking = Promise.all(Array.from({ length: successors }, (_, at) => take(at)));
   for (let at = 0; at < 60 && writer.failure === null; at++) {
     writer.append((out) => out.bytes(utf8Encoder.encode(`entry ${at}`)));
     if (random.fraction() < 0.7) await turn(1);
@@ -336,7 +336,7 @@ async function race(seed: number, takers: number): Promise<Race> {
   return { acknowledged, results, end };
 }
 
-test("takers that race a fast owner agree, lose nothing acknowledged, and the owner is fenced", async () => {
+test("takeovers that race a fast owner agree, lose no acknowledged segment and fence the owner", async () => {
   for (let seed = 1; seed <= 120; seed++) {
     const { acknowledged, results, end } = await race(seed, 1 + (seed % 3));
     expect([seed, end]).toEqual([seed, "fenced_node"]);
@@ -348,7 +348,7 @@ test("takers that race a fast owner agree, lose nothing acknowledged, and the ow
   }
 });
 
-test("an owner that paused before a create, over takeover, trim and all, is refused by the tombstone that stays", async () => {
+test("an owner that was paused through a takeover and trim is fenced by the tombstone", async () => {
   const store = new MemoryWal();
   let resume = () => {};
   const ends: string[] = [];
@@ -378,7 +378,7 @@ test("an owner that paused before a create, over takeover, trim and all, is refu
   expect([durable, ends]).toEqual([[1], ["fenced_node"]]);
 });
 
-test("after a power cut the local WAL replays every acknowledged segment, gives the same answer again, and loses nothing to the next cut", async () => {
+test("a local WAL replays the same segments, including all acknowledged ones, after repeated power cuts", async () => {
   for (let seed = 1; seed <= 40; seed++) {
     const random = seededRandom(seed);
     const directory = new MemoryDirectory();
@@ -403,20 +403,20 @@ test("after a power cut the local WAL replays every acknowledged segment, gives 
       await turn(1 + Math.floor(random.fraction() * 2));
     }
     let survivors: string[] | null = null;
-    for (let life = 1; life <= 3; life++) {
-      // After the first cut the next lives die with or without their power.
-      if (life === 1 || random.fraction() < 0.5) directory.powerCut(random);
+    for (let incarnation = 1; incarnation <= 3; incarnation++) {
+      // After the first power cut, each incarnation dies from either a power cut or a crash.
+      if (incarnation === 1 || random.fraction() < 0.5) directory.powerCut(random);
       else directory.kill();
-      const again = await open(life);
+      const again = await open(incarnation);
       const found = await bodies(await takeOverWal(takeover(again)));
       expect([seed, found.slice(0, acknowledged.length)]).toEqual([seed, acknowledged]);
       survivors ??= found;
-      expect([seed, life, found]).toEqual([seed, life, survivors]);
+      expect([seed, incarnation, found]).toEqual([seed, incarnation, survivors]);
     }
   }
 });
 
-test("what a killed process wrote and never synced is made durable before it is replayed", async () => {
+test("unsynced writes of a killed process are made durable before they are replayed", async () => {
   const directory = new MemoryDirectory();
   const wal = await LocalDiskWal.open({ directory, random: seededRandom(1), firstFileBytes: 16 * 4096, fileBytes: 16 * 4096 });
   await wal.begin(OWNER);
@@ -431,12 +431,12 @@ test("what a killed process wrote and never synced is made durable before it is 
   expect(await bodies(await inspectWal(takeover(third)))).toEqual(["1:b1"]);
 });
 
-/** As a store in the page cache of one host. */
+/** Simulates a local WAL, whose reads may come from the page cache. */
 class LocalMemoryWal extends MemoryWal {
   override readonly kind = "local";
 }
 
-test("on a local disk a power cut may take what a takeover had read and nobody acknowledged; the log then ends below it", async () => {
+test("a local WAL ends earlier if a power cut loses an unacknowledged segment that a takeover had read", async () => {
   const taken = filled([1, 2, 3], { durable: (number) => number - 1 });
   const store = new LocalMemoryWal();
   for (const [number, bytes] of taken.of(OWNER)) store.of(OWNER).set(number, bytes);
@@ -444,46 +444,46 @@ test("on a local disk a power cut may take what a takeover had read and nobody a
   store.of(OWNER).delete(3);
   const again = await takeOverWal(takeover(store));
   expect([again.lastNumber, await bodies(again)]).toEqual([2, ["1:b1", "2:b2"]]);
-  // What an intact segment knew to be durable is damage there too.
+  // Losing a segment that an intact one reports as durable is still corruption.
   store.of(OWNER).delete(1);
   expect(await codeOf(takeOverWal(takeover(store)))).toBe("corrupt");
 });
 
-/** Four segments, each vouching for the one before, read before the fence; `reads`: the numbers that are read from then on. */
-async function surveyedEarly(prepare: (store: MemoryWal) => void = () => {}) {
+/** Prefetches four segments, each reporting the previous one as durable. `reads` records the numbers read afterwards. */
+async function setUpPrefetch(prepare: (store: MemoryWal) => void = () => {}) {
   const store = filled([1, 2, 3, 4], { durable: (number) => number - 1 });
   prepare(store);
-  const early = surveyEarly(takeover(store), (error) => expect.unreachable(String(error)));
+  const scan = startPrefetch(takeover(store), (error) => expect.unreachable(String(error)));
   await turn();
   const reads: number[] = [];
   store.beforeRead = (number) => void reads.push(number);
-  return { store, early, reads };
+  return { store, scan, reads };
 }
 
-test("what was read before the fence is not read again, and what was written or committed since counts", async () => {
-  const { store, early, reads } = await surveyedEarly();
+test("prefetched segments are not read again, and later writes and commits are respected", async () => {
+  const { store, scan, reads } = await setUpPrefetch();
   expect(tombstones(store)).toEqual([]);
   store.of(OWNER).set(5, segmentBytes(5, "b5"));
-  expect(await bodies(await takeOverWal({ ...takeover(store, 1), early }))).toEqual(["2:b2", "3:b3", "4:b4", "5:b5"]);
+  expect(await bodies(await takeOverWal({ ...takeover(store, 1), early: scan }))).toEqual(["2:b2", "3:b3", "4:b4", "5:b5"]);
   expect(reads).toEqual([4, 5, 6]);
 });
 
-test("a tail that was seen before the fence and has given way to a tombstone is not replayed", async () => {
-  const { store, early } = await surveyedEarly();
+test("a prefetched tail segment that a tombstone has since replaced is not replayed", async () => {
+  const { store, scan } = await setUpPrefetch();
   store.of(OWNER).delete(4);
   await takeOverWal(takeover(store));
-  expect((await takeOverWal({ ...takeover(store), early })).lastNumber).toBe(3);
+  expect((await takeOverWal({ ...takeover(store), early: scan })).lastNumber).toBe(3);
   expect(tombstones(store)).toEqual([4]);
 });
 
-test("what read badly before the fence is read again", async () => {
-  const { store, early } = await surveyedEarly((store) => damage(store, 2));
+test("a segment that was corrupt when prefetched is read again", async () => {
+  const { store, scan } = await setUpPrefetch((store) => flipBit(store, 2));
   store.of(OWNER).set(2, segmentBytes(2, "b2"));
-  expect(await bodies(await takeOverWal({ ...takeover(store), early }))).toEqual(["1:b1", "2:b2", "3:b3", "4:b4"]);
+  expect(await bodies(await takeOverWal({ ...takeover(store), early: scan }))).toEqual(["1:b1", "2:b2", "3:b3", "4:b4"]);
 });
 
-test("what was read before the fence and is gone since is damage, as for every other recoverer", async () => {
-  const { store, early } = await surveyedEarly();
+test("a prefetched segment that has since disappeared is corruption, as it is without a prefetch", async () => {
+  const { store, scan } = await setUpPrefetch();
   store.of(OWNER).delete(2);
-  expect(await codeOf(takeOverWal({ ...takeover(store), early }))).toBe("corrupt");
+  expect(await codeOf(takeOverWal({ ...takeover(store), early: scan }))).toBe("corrupt");
 });

@@ -13,7 +13,7 @@ import { record, TestNode } from "../../support/test-node.ts";
 
 const SELF = { nodeId: 1, nodeEpoch: 1 };
 
-test("the WAL is trimmed up to what is committed, not before and not further", async () => {
+test("the WAL is trimmed exactly up to the committed position, and only after the commit", async () => {
   const node = await new TestNode({ settings: { segmentBytes: 1 } }).start(1);
   await node.create("/a");
   for (const body of ["0", "1", "2"]) await node.append("/a", body);
@@ -30,10 +30,10 @@ test("the WAL is trimmed up to what is committed, not before and not further", a
   node.kill();
 });
 
-test("segments without entries count for an upload, which lets them go", async () => {
+test("empty segments count toward the upload trigger and are then trimmed", async () => {
   const clock = new ManualClock();
   const node = await settled(new TestNode({ clock, settings: { uploadSegments: 10 } }).start(1));
-  for (let proofs = 0; proofs < 25; proofs++) await settled(node.engine.prove());
+  for (let checks = 0; checks < 25; checks++) await settled(node.engine.prove());
   await clock.advance(1000);
   expect(node.engine.committedNumber).toBe(20);
   await settled(node.engine.trimmer.trimNow());
@@ -41,13 +41,13 @@ test("segments without entries count for an upload, which lets them go", async (
   node.kill();
 });
 
-test("no commit closes more streams than a turn of the event loop has time for, also behind an outage of the store", async () => {
+test("no commit closes more than CLOSES_PER_COMMIT_MAX streams, even after a store outage", async () => {
   const node = await new TestNode().start(1);
   const closes = watchCloses(node.metadata);
   const upload = holdUpload(node.store);
   const create = (name: string) => node.create(name, { isClosed: true, records: [record("x")] });
   await Promise.all(Array.from({ length: 2 * CLOSES_PER_COMMIT_MAX + 1 }, (_, i) => create(`/${i}`)));
-  // Nobody asks for it: so many are due.
+  // The number of closes alone triggers the upload.
   await upload.begun;
   upload.letGo();
   await node.engine.uploadNow();
@@ -62,7 +62,7 @@ class GatedLocalWal extends GatedWal {
   }
 }
 
-test("what a full WAL on local disk does not take is uploaded, and acknowledged only once the WAL has it", async () => {
+test("a segment that a full local WAL cannot store is uploaded, but acknowledged only once the WAL has it", async () => {
   const clock = new ManualClock();
   let wal: GatedLocalWal | undefined;
   const gate = (inner: WalStore) => {
@@ -85,9 +85,9 @@ test("what a full WAL on local disk does not take is uploaded, and acknowledged 
     isAcknowledged: false,
     own: 0,
   });
-  // Others may have shown it by now: here it is not "above the tail", which would send a reader back.
+  // Another node may have served this record already, so the error must not be "above the tail", which would rewind a reader.
   expect(await codeOf(async () => node.streams.read({ name: "/a", from: 2, recordsMax: 0, bytesMax: 1000 }))).toBe("unavailable");
-  // Which makes room.
+  // The upload lets the WAL be trimmed, which frees space.
   expect(await node.wal.list(SELF, 0)).toEqual([]);
   wal.failure = null;
   await clock.advance(WAL_RETRY_MS_MAX);
