@@ -1,4 +1,4 @@
-/** Costly requests go through the work queue, so cheap ones are answered while they wait. */
+/** Costly requests go through the work queue, so cheap ones are served while they wait. */
 import { afterEach, describe, expect, spyOn, test } from "bun:test";
 import { LANE_JOBS_MAX, WorkQueue } from "../../src/protocol/codec/work-queue.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
@@ -41,7 +41,7 @@ function sendJson(url: string, body: string, method = "POST"): Promise<Response>
 }
 
 describe("costly requests", () => {
-  test("appends and short lists are answered while a long list waits", async () => {
+  test("appends and short lists are served while a long list waits", async () => {
     const { pico, queued, served } = await setUp();
     const long = fetch(`${pico}/?limit=10000`);
     await queued();
@@ -90,7 +90,7 @@ describe("costly requests", () => {
   test.each([
     ["POST", "/s/001", 204],
     ["PUT", "/new", 201],
-  ])("a small append is answered while a large JSON array waits to be parsed (%s)", async (method, name, status) => {
+  ])("a small append is served while a large JSON array waits to be parsed (%s)", async (method, name, status) => {
     const { node, durableStreams, queued, served } = await setUp();
     const values = Array.from({ length: 9000 }, (_, index) => `"value ${index}"`);
     const large = sendJson(durableStreams + name, `[${values.join(",")}]`, method);
@@ -101,7 +101,7 @@ describe("costly requests", () => {
     expect(await node.bodies(name)).toEqual(values);
   });
 
-  test("a small append is answered while a large Pico JSON batch waits to be parsed", async () => {
+  test("a small append is served while a large Pico JSON batch waits to be parsed", async () => {
     const { node, pico, queued, served } = await setUp();
     const bodies = Array.from({ length: 9000 }, (_, index) => String(index));
     const body = JSON.stringify({ records: bodies.map((body) => ({ body })) });

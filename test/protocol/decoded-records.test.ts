@@ -1,4 +1,4 @@
-/** A body of small records takes a hundred times its size once it is decoded, and only the body is counted. */
+/** Decoded, a body of small records takes a hundred times its size, and only the body counts against the memory budget. */
 import { describe, expect, test } from "bun:test";
 import { CountedStreams, StreamFigures } from "../../src/streams/service/metered-streams.ts";
 import type { AppendRequest, CreateRequest } from "../../src/streams/stream-service.ts";
@@ -7,7 +7,7 @@ import { gate } from "../support/gated-wal.ts";
 import { listenTo } from "../support/test-listener.ts";
 import { TestNode } from "../support/test-node.ts";
 
-/** Remembers of each request the records, as nobody but those who serve it hold them. */
+/** Holds a weak reference to the records of each request. */
 class WatchedStreams extends CountedStreams {
   readonly records: WeakRef<object>[] = [];
 
@@ -27,7 +27,7 @@ const LISTENERS = [
   ["durableStreams", "application/json", "[1,2]"],
 ] as const;
 
-describe.each(LISTENERS)("%s: decoded records leave memory while the write-ahead log has them", (protocol, type, body) => {
+describe.each(LISTENERS)("%s: decoded records are garbage collected while the WAL write is pending", (protocol, type, body) => {
   test.each(["POST", "PUT"])("%s", async (method) => {
     const { wal, gated } = gate();
     const node = await new TestNode({ wal }).start(1);
@@ -36,14 +36,14 @@ describe.each(LISTENERS)("%s: decoded records leave memory while the write-ahead
     const streams = new WatchedStreams(node.streams, node.clock, new StreamFigures());
     const listeners = listenTo(streams);
     gated().hold();
-    const answers = names.map((name) => fetch(listeners[protocol] + name, { method, headers: { "content-type": type }, body }));
-    const areLetGo = async () => {
+    const responses = names.map((name) => fetch(listeners[protocol] + name, { method, headers: { "content-type": type }, body }));
+    const areCollected = async () => {
       Bun.gc(true);
       return streams.records.length === names.length && streams.records.filter((records) => records.deref() !== undefined).length <= 1;
     };
-    await eventually("all records but those of the last call are let go", areLetGo, 4000);
+    await eventually("all records except those of the last call are garbage collected", areCollected, 4000);
     gated().release();
-    for (const answer of answers) expect((await answer).ok).toBeTrue();
+    for (const response of responses) expect((await response).ok).toBeTrue();
     for (const name of names) expect(await node.bodies(name)).toEqual(["1", "2"]);
     await listeners.stop();
   });

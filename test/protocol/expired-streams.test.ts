@@ -26,11 +26,11 @@ interface Verb {
   readonly query?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
-  /** Status of a stream that lives. */
+  /** The expected status before the stream expires. */
   readonly alive: number;
-  /** Status of one that is over. */
-  readonly over?: number;
-  /** The request goes to a name of its own, which tells of the stream in a header. */
+  /** The expected status after it expires. @default 404 */
+  readonly expired?: number;
+  /** The request creates a fork, and names the stream in a header. */
   readonly forks?: boolean;
 }
 
@@ -46,7 +46,7 @@ const VERBS: readonly Verb[] = [
   { what: "close", kind: "pico", method: "POST", headers: { "pico-closed": "true" }, alive: 200 },
   { what: "trim", kind: "pico", method: "POST", headers: { "pico-trim-seq": "1" }, alive: 200 },
   { what: "delete", kind: "pico", method: "DELETE", alive: 204 },
-  { what: "create again", kind: "pico", method: "PUT", headers: { ...TEXT, "pico-ttl": "10" }, alive: 200, over: 201 },
+  { what: "create again", kind: "pico", method: "PUT", headers: { ...TEXT, "pico-ttl": "10" }, alive: 200, expired: 201 },
   { what: "read", kind: "durableStreams", alive: 200 },
   { what: "read now", kind: "durableStreams", query: "?offset=now", alive: 200 },
   { what: "long poll with data", kind: "durableStreams", query: "?offset=-1&live=long-poll", alive: 200 },
@@ -55,13 +55,13 @@ const VERBS: readonly Verb[] = [
   { what: "append", kind: "durableStreams", method: "POST", body: "x", headers: TEXT, alive: 204 },
   { what: "close", kind: "durableStreams", method: "POST", headers: { "stream-closed": "true" }, alive: 204 },
   { what: "delete", kind: "durableStreams", method: "DELETE", alive: 204 },
-  { what: "create again", kind: "durableStreams", method: "PUT", headers: { ...TEXT, "stream-ttl": "10" }, alive: 200, over: 201 },
+  { what: "create again", kind: "durableStreams", method: "PUT", headers: { ...TEXT, "stream-ttl": "10" }, alive: 200, expired: 201 },
   { what: "fork", kind: "durableStreams", method: "PUT", forks: true, alive: 201 },
 ];
 
 const nameOf = (at: number) => `/verb-${at}`;
 
-/** The status of each verb, on a stream of its own whose deadline `move` brings near. */
+/** Sends each verb to its own stream after `move` has advanced the clock, and returns the statuses. */
 async function statuses(move: (clock: ManualClock) => unknown): Promise<Record<string, number>> {
   const { node, clock, pico, durableStreams } = await serve();
   for (const at of VERBS.keys()) {
@@ -73,26 +73,26 @@ async function statuses(move: (clock: ManualClock) => unknown): Promise<Record<s
   for (const [at, { what, kind, method = "GET", query = "", headers = {}, body, forks = false }] of VERBS.entries()) {
     const url = `${kind === "pico" ? pico : durableStreams}${forks ? "/fork" : nameOf(at)}${query}`;
     const all = forks ? { ...headers, "stream-forked-from": nameOf(at) } : headers;
-    const answer = await fetch(url, { method, headers: all, ...(body === undefined ? {} : { body }) });
-    found[`${kind} ${what}`] = answer.status;
-    await answer.body?.cancel();
+    const response = await fetch(url, { method, headers: all, ...(body === undefined ? {} : { body }) });
+    found[`${kind} ${what}`] = response.status;
+    await response.body?.cancel();
   }
   return found;
 }
 
-const expected = (isOver: boolean) =>
-  Object.fromEntries(VERBS.map(({ what, kind, alive, over = 404 }) => [`${kind} ${what}`, isOver ? over : alive]));
+const expected = (isExpired: boolean) =>
+  Object.fromEntries(VERBS.map(({ what, kind, alive, expired = 404 }) => [`${kind} ${what}`, isExpired ? expired : alive]));
 
 describe("every verb of both protocols", () => {
   test("serves a stream a millisecond before its deadline", async () => {
     expect(await statuses((clock) => clock.stall(TTL_MS - 1))).toEqual(expected(false));
   });
 
-  test("finds none at the deadline, though nothing has removed it yet", async () => {
+  test("treats a stream as missing at its deadline, before it is deleted", async () => {
     expect(await statuses((clock) => clock.stall(TTL_MS))).toEqual(expected(true));
   });
 
-  test("finds none once it is removed", async () => {
+  test("treats a stream as missing once it is deleted", async () => {
     expect(await statuses((clock) => clock.advance(TTL_MS + 1000))).toEqual(expected(true));
   });
 });
@@ -108,7 +108,7 @@ describe("a list", () => {
     }
   }
 
-  test("leaves out what is due and not yet removed, on every page, in use here or not", async () => {
+  test("omits expired streams that are not deleted yet, on every page, whether or not they are open", async () => {
     const { node, clock, pico } = await serve();
     const lifetimes = [
       ["due", 10n],
@@ -123,7 +123,7 @@ describe("a list", () => {
     expect(node.metadata.view.streamByName("/due-6")).not.toBeNull();
   });
 
-  test("leaves nothing out while the database's clock is in doubt", async () => {
+  test("omits nothing while the database clock is unsteady", async () => {
     const { node, clock, pico } = await serve();
     await settled(node.create("/due", { ttlSeconds: 10n }));
     clock.stall(TTL_MS);
@@ -132,13 +132,13 @@ describe("a list", () => {
   });
 });
 
-test("readers that wait when a stream reaches its fixed end are told that it is gone", async () => {
+test("live reads end without a close when the stream reaches its expiry time", async () => {
   const { node, clock, pico, durableStreams } = await serve();
   await settled(node.create("/a", { expiresAtMs: clock.nowMs() + TTL_MS }));
   const urls = [`${pico}/a?seq=now`, `${durableStreams}/a?offset=now`];
   const polls = urls.map((url) => fetch(`${url}&live=long-poll`));
   const events = await Promise.all(urls.map((url) => fetch(`${url}&live=sse`)));
-  const ends = events.map((answer) => answer.text());
+  const ends = events.map((response) => response.text());
   while (node.streams.waiterCount < 4) await quiet();
   await clock.advance(TTL_MS + 1000);
   for (const poll of polls) expect((await poll).status).toBe(404);

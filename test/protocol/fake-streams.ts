@@ -1,6 +1,6 @@
 /**
- * One stream in memory, as far as the listeners' tests need it: what it does not model it refuses. The
- * real service is tested where it is, and behind the listeners by the suites that run the server.
+ * A single in-memory stream for listener tests. It rejects the operations that it does not model. The real service has its own
+ * tests, and the suites that run the server cover it together with the listeners.
  */
 import { encodeRecordBatch } from "../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
@@ -13,14 +13,14 @@ export class FakeStream implements StreamService {
   readonly batches: RecordBatchView[] = [];
   isClosed = false;
   isDeleted = false;
-  /** Waits find that another node owns the stream. */
+  /** Makes waits report that another node owns the stream. */
   isMoved = false;
   streamId = 1;
   nextOffset = 0;
   reads = 0;
-  /** Runs before each read: where a test changes the stream between a look and a wait. */
+  /** Runs before each read, so that a test can change the stream at that moment. */
   beforeRead: (() => void) | null = null;
-  /** Waiters that were parked, woken ones included. */
+  /** The total number of waiters parked so far, including woken ones. */
   parks = 0;
   readonly #waiters = new Set<() => void>();
   readonly #parked = new Map<Waiter, () => void>();
@@ -75,20 +75,20 @@ export class FakeStream implements StreamService {
 
   wait(streamId: number, offset: number, _timeoutMs: number, signal: AbortSignal | null): Promise<WaitOutcome> {
     return new Promise((resolve) => {
-      const look = () => {
+      const check = () => {
         const outcome = this.#outcome(streamId, offset, signal);
         if (outcome === null) return;
-        this.#waiters.delete(look);
+        this.#waiters.delete(check);
         resolve(outcome);
       };
-      this.#waiters.add(look);
-      signal?.addEventListener("abort", look, { once: true });
-      look();
+      this.#waiters.add(check);
+      signal?.addEventListener("abort", check, { once: true });
+      check();
     });
   }
 
   park(streamId: number, waiter: Waiter): boolean {
-    const look = () => {
+    const check = () => {
       const outcome = this.#outcome(streamId, waiter.offset, null);
       if (outcome === null) return;
       this.unpark(streamId, waiter);
@@ -96,18 +96,18 @@ export class FakeStream implements StreamService {
     };
     if (this.#outcome(streamId, waiter.offset, null) !== null) return false;
     this.parks += 1;
-    this.#waiters.add(look);
-    this.#parked.set(waiter, look);
+    this.#waiters.add(check);
+    this.#parked.set(waiter, check);
     return true;
   }
 
   unpark(_streamId: number, waiter: Waiter): void {
-    const look = this.#parked.get(waiter);
+    const check = this.#parked.get(waiter);
     this.#parked.delete(waiter);
-    if (look !== undefined) this.#waiters.delete(look);
+    if (check !== undefined) this.#waiters.delete(check);
   }
 
-  /** Waits and parked waiters that are not over. */
+  /** The number of pending waits and parked waiters. */
   get waitCount(): number {
     return this.#waiters.size;
   }
@@ -124,13 +124,13 @@ export class FakeStream implements StreamService {
     return signal?.aborted === true ? "timeout" : null;
   }
 
-  create: StreamService["create"] = () => refuse();
-  append: StreamService["append"] = () => refuse();
-  trim: StreamService["trim"] = () => refuse();
-  delete: StreamService["delete"] = () => refuse();
+  create: StreamService["create"] = () => notModelled();
+  append: StreamService["append"] = () => notModelled();
+  trim: StreamService["trim"] = () => notModelled();
+  delete: StreamService["delete"] = () => notModelled();
   list = () => ({ items: [], hasMore: false });
 }
 
-function refuse(): Promise<never> {
+function notModelled(): Promise<never> {
   return Promise.reject(new PicoError("unavailable", "not modelled"));
 }

@@ -93,7 +93,7 @@ describe("a request in another spelling", () => {
     expect(await response.text()).toContain(`the position is called ${right}`);
   });
 
-  test("an unknown parameter is still ignored, and so is a wrong position beside the right one", async () => {
+  test("an unknown parameter is still ignored, and so is a wrong position next to the right one", async () => {
     const { pico } = await serve();
     for (const query of ["_=123", "seq=0&offset=5"]) expect((await fetch(`${pico}?${query}`)).status).toBe(200);
   });

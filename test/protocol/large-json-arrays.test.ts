@@ -59,7 +59,7 @@ describe("a JSON array with more values than one record batch holds", () => {
     expect([response.ok, Number(response.headers.get("stream-next-offset"))]).toEqual([true, MIB]);
     expect((await readAll(url)) === values).toBeTrue();
     const recovered = await node.restart();
-    // With no log cache, the third life reads from data objects.
+    // With no log cache, the third incarnation reads from data objects.
     const uploaded = await recovered.restart({ settings: { logCacheBytes: 0 } });
     expect((await readAll(urlOf(uploaded))) === values).toBeTrue();
     expect(uploaded.engine.cache.entryCount).toBe(0);

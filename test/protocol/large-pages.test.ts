@@ -2,8 +2,8 @@ import { expect, test } from "bun:test";
 import { connect } from "node:http2";
 import { systemClock } from "../../src/lib/clock.ts";
 import { MIB, PAGE_BYTES_MAX, WORK_SLICE_BYTES } from "../../src/lib/limits.ts";
-import { LARGE_ANSWERS_BYTES_MAX, PAGES_BYTES_MAX } from "../../src/protocol/http/response-budget.ts";
-import { ANSWER_ROOM_RETRY_MS } from "../../src/protocol/live/live-reads.ts";
+import { LARGE_RESPONSES_BYTES_MAX, PAGES_BYTES_MAX } from "../../src/protocol/http/response-budget.ts";
+import { BUDGET_RETRY_MS } from "../../src/protocol/live/live-reads.ts";
 import type { ReadRequest, StreamService } from "../../src/streams/stream-service.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
 import { openSocket } from "../e2e/cluster/open-sockets.ts";
@@ -17,7 +17,7 @@ const WAITING = 99;
 const SLOW = 4;
 const FOLLOWERS = 100;
 
-test("the more requests are under way the less one page takes, and a read without bound is whole all the same", async () => {
+test("pages shrink as more requests are in flight, and an unbounded read is still complete", async () => {
   const stream = new FakeStream("/a");
   stream.push(...Array.from({ length: RECORDS }, () => BODY));
   const listeners = listenTo(stream);
@@ -36,7 +36,7 @@ test("the more requests are under way the less one page takes, and a read withou
   await listeners.stop();
 });
 
-/** Clients that ask for `path` and take nothing of the answer. */
+/** Clients that request `path` and never read the response. */
 const SLOW_CLIENTS = {
   "HTTP/1.1": (url: URL, path: string) => openSocket(Number(url.port), `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n`),
   "HTTP/2": async (url: URL, path: string) => {
@@ -47,28 +47,28 @@ const SLOW_CLIENTS = {
 };
 
 test.each(["HTTP/1.1", "HTTP/2"] as const)(
-  "large records that slow clients do not take have a bound, and come again when those have left (%s)",
+  "large responses are rejected while slow clients exhaust the budget, and succeed after they disconnect (%s)",
   async (version) => {
     const stream = new FakeStream("/a");
-    stream.push("x".repeat(LARGE_ANSWERS_BYTES_MAX / SLOW), "small");
+    stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW), "small");
     const listeners = listenTo(stream);
     const url = `${listeners.pico}/a`;
-    const ask = () => SLOW_CLIENTS[version](new URL(url), "/a?format=raw&count=1");
-    const sockets = await Promise.all(Array.from({ length: SLOW }, ask));
+    const openSlowClient = () => SLOW_CLIENTS[version](new URL(url), "/a?format=raw&count=1");
+    const sockets = await Promise.all(Array.from({ length: SLOW }, openSlowClient));
     while (stream.reads < SLOW) await fetch(url, { method: "HEAD" });
-    const refused = await fetch(url);
-    expect([refused.status, refused.headers.get("retry-after")]).toEqual([503, "1"]);
+    const rejected = await fetch(url);
+    expect([rejected.status, rejected.headers.get("retry-after")]).toEqual([503, "1"]);
     expect(await (await fetch(`${url}?seq=1&format=raw`)).text()).toBe("small");
     const followed = fetch(`${url}?live=sse`);
     expect(
       await fetch(`${url}?bytes=0`)
-        .then(async (answer) => (await answer.bytes()).length)
-        .catch(() => "broken off"),
-    ).toBe("broken off");
+        .then(async (response) => (await response.bytes()).length)
+        .catch(() => "aborted"),
+    ).toBe("aborted");
     for (const socket of sockets) socket.destroy();
     let again = await fetch(`${url}?format=raw`);
     while (again.status === 503) again = await fetch(`${url}?format=raw`);
-    expect((await again.bytes()).length).toBe(LARGE_ANSWERS_BYTES_MAX / SLOW);
+    expect((await again.bytes()).length).toBe(LARGE_RESPONSES_BYTES_MAX / SLOW);
     const events = (await followed).body?.getReader();
     expect(Buffer.from((await events?.read())?.value ?? []).toString("latin1", 0, 11)).toBe("event: data");
     await events?.cancel();
@@ -77,7 +77,7 @@ test.each(["HTTP/1.1", "HTTP/2"] as const)(
   60_000,
 );
 
-test("who would follow a stream is refused where the record has room as it is stored, and none as it is sent", async () => {
+test("an event stream is rejected if its record fits the budget as stored but not as encoded", async () => {
   const stream = new FakeStream("/a", "application/octet-stream");
   stream.push("x".repeat(55 * MIB));
   stream.push("x".repeat(30 * MIB));
@@ -88,19 +88,19 @@ test("who would follow a stream is refused where the record has room as it is st
   while (stream.reads < SLOW) await fetch(url, { method: "HEAD" });
   const second = `${url}?offset=00000000000000000001`;
   expect((await (await fetch(second)).bytes()).length).toBe(30 * MIB);
-  const refused = await fetch(`${second}&live=sse`);
-  await refused.body?.cancel();
-  expect([refused.status, refused.headers.get("retry-after")]).toEqual([503, "1"]);
+  const rejected = await fetch(`${second}&live=sse`);
+  await rejected.body?.cancel();
+  expect([rejected.status, rejected.headers.get("retry-after")]).toEqual([503, "1"]);
   for (const socket of sockets) socket.destroy();
-  await eventually("there is room", async () => {
-    const answer = await fetch(`${second}&live=sse`);
-    await answer.body?.cancel();
-    return answer.status === 200;
+  await eventually("the budget is released", async () => {
+    const response = await fetch(`${second}&live=sse`);
+    await response.body?.cancel();
+    return response.status === 200;
   });
   await listeners.stop();
 }, 60_000);
 
-test("a large record of line ends is followed whole, with the control event behind it, and gives way to other work", async () => {
+test("a large record of line breaks is sent whole over SSE, followed by its control event, and yields to other work", async () => {
   const stream = new FakeStream("/a");
   const lines = PAGE_BYTES_MAX + 1;
   stream.push("\r".repeat(lines));
@@ -121,7 +121,7 @@ test("a large record of line ends is followed whole, with the control event behi
   await listeners.stop();
 });
 
-test("a large record is followed whole over the Pico protocol, and gives way to other work", async () => {
+test("a large record is sent whole over Pico SSE, and yields to other work", async () => {
   const stream = new FakeStream("/a");
   const body = "\0é€😀".repeat(PAGE_BYTES_MAX / 8);
   stream.push(body);
@@ -142,7 +142,7 @@ test("a large record is followed whole over the Pico protocol, and gives way to 
   await listeners.stop();
 });
 
-test("many who follow a stream of JSON hold no copies of a large record for which there is no room", async () => {
+test("many SSE readers of a JSON stream do not each copy a large record that exceeds the budget", async () => {
   const stream = new FakeStream("/a", "application/json");
   const listeners = listenTo(stream);
   const request = "GET /a?offset=now&live=sse HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n";
@@ -150,12 +150,12 @@ test("many who follow a stream of JSON hold no copies of a large record for whic
   const sockets = await Promise.all(Array.from({ length: FOLLOWERS }, () => openSocket(port, request)));
   await eventually("all wait", async () => stream.parkedCount === FOLLOWERS);
   const before = process.memoryUsage.rss();
-  const hasCopies = () => process.memoryUsage.rss() - before > 4 * LARGE_ANSWERS_BYTES_MAX;
+  const hasCopies = () => process.memoryUsage.rss() - before > 4 * LARGE_RESPONSES_BYTES_MAX;
   stream.push(JSON.stringify("x".repeat(30 * MIB)));
-  await eventually("there is no room", async () => {
-    const answer = await fetch(`${listeners.durableStreams}/a?offset=-1`);
-    await answer.body?.cancel();
-    return answer.status === 503 || hasCopies();
+  await eventually("the budget is exhausted", async () => {
+    const response = await fetch(`${listeners.durableStreams}/a?offset=-1`);
+    await response.body?.cancel();
+    return response.status === 503 || hasCopies();
   });
   expect(hasCopies()).toBe(false);
   for (const socket of sockets) socket.destroy();
@@ -164,19 +164,19 @@ test("many who follow a stream of JSON hold no copies of a large record for whic
 
 test.each([
   ["an event stream that waited for it", "seq=now&live=sse"],
-  ["a read without bound", "bytes=0"],
+  ["an unbounded read", "bytes=0"],
 ])(
-  "a large record takes room until its client has it, whatever comes behind it (%s)",
+  "a large record holds its reservation until it is sent, whatever follows it (%s)",
   async (_, query) => {
     const stream = new FakeStream("/a");
     stream.push("small");
     const isLive = query.includes("live");
     const pushRest = () => {
-      stream.push("x".repeat(LARGE_ANSWERS_BYTES_MAX / SLOW));
+      stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW));
       stream.push("small");
     };
     if (!isLive) pushRest();
-    // As from the store: the runtime waits for the page.
+    // Reads asynchronously, as from the object store, so that the runtime waits for the page.
     const read = (request: ReadRequest) => Bun.sleep(1).then(() => stream.read(request));
     const clock = new ManualClock();
     const listeners = isLive ? listenTo(stream, { clock, idleSeconds: 5 }) : listenTo(Object.assign(Object.create(stream), { read }));
@@ -187,21 +187,21 @@ test.each([
       await eventually("all wait", async () => stream.parkedCount === SLOW);
       pushRest();
     }
-    await eventually("the large record is read for all", async () => stream.reads >= 2 * SLOW);
+    await eventually("every client's large record has been read", async () => stream.reads >= 2 * SLOW);
     const statusOfNext = async () => {
-      const answer = await fetch(`${listeners.pico}/a?seq=1&format=raw`);
-      await answer.body?.cancel();
-      return answer.status;
+      const response = await fetch(`${listeners.pico}/a?seq=1&format=raw`);
+      await response.body?.cancel();
+      return response.status;
     };
-    await eventually("there is no room", async () => {
-      // Who looks has room for a moment: an event stream that found none then looks again.
-      if (isLive) await clock.advance(ANSWER_ROOM_RETRY_MS);
+    await eventually("the budget is exhausted", async () => {
+      // The probe briefly reserves budget itself, so let any event stream that it displaced retry.
+      if (isLive) await clock.advance(BUDGET_RETRY_MS);
       return (await statusOfNext()) === 503;
     });
-    // The time of an event stream ends, and what was sent of it waits still: for the idle timer from then on.
+    // The event streams reach their time limit with data still unsent, so the idle timeout applies from here on.
     if (isLive) await clock.advance(60_000);
     else for (const socket of sockets) socket.destroy();
-    await eventually("there is room", async () => (await statusOfNext()) === 200);
+    await eventually("the budget is released", async () => (await statusOfNext()) === 200);
     for (const socket of sockets) socket.destroy();
     await listeners.stop();
   },
@@ -209,10 +209,10 @@ test.each([
 );
 
 test.each(["bytes=0", "bytes=1", "live=sse"])(
-  "clients who leave before a large answer begins keep no room (%s)",
+  "clients that disconnect before a large response starts hold no budget (%s)",
   async (query) => {
     const stream = new FakeStream("/a");
-    stream.push("x".repeat(LARGE_ANSWERS_BYTES_MAX / SLOW), "small");
+    stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW), "small");
     const { promise: isGone, resolve: release } = Promise.withResolvers<void>();
     let held = 0;
     const read = async (request: ReadRequest) => {
@@ -225,13 +225,13 @@ test.each(["bytes=0", "bytes=1", "live=sse"])(
     const request = `GET /a?format=raw&${query} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n`;
     const port = Number(new URL(listeners.pico).port);
     const sockets = await Promise.all(Array.from({ length: SLOW }, () => openSocket(port, request)));
-    await eventually("all are read for", async () => held === SLOW);
+    await eventually("every read has started", async () => held === SLOW);
     for (const socket of sockets) socket.destroy();
     release();
-    await eventually("there is room", async () => {
-      const answer = await fetch(`${listeners.pico}/a?format=raw`);
-      await answer.body?.cancel();
-      return answer.status === 200;
+    await eventually("the budget is released", async () => {
+      const response = await fetch(`${listeners.pico}/a?format=raw`);
+      await response.body?.cancel();
+      return response.status === 200;
     });
     await listeners.stop();
   },

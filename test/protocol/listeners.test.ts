@@ -29,7 +29,7 @@ interface Setup {
 const NOTHING_COMMITTED: ProtocolContext["committed"] = { head: unread, read: unread };
 
 function unread(): Promise<never> {
-  throw new Error("nobody asked for what is committed");
+  throw new Error("unexpected committed read");
 }
 
 function start(create: (context: ProtocolContext) => HttpListener, setup: Setup = {}) {
@@ -65,61 +65,61 @@ const LISTENERS = [
 ] as const;
 
 describe.each(LISTENERS)("the %s listener", (kind, create) => {
-  test("a stream owned elsewhere is a 307 to path and query as sent, before body and method are looked at", async () => {
+  test("a request for another node's stream gets 307 with the original path and query, before its body and method are checked", async () => {
     const { fetch } = start(create, {
       route: () => ({ kind: "elsewhere", address: "http://n2.example:4437", node: { nodeId: 2, nodeEpoch: 1 } }),
     });
     const target = "/a%20b//c?offset=1&x=%2B";
     for (const method of ["GET", "POST", "PUT", "DELETE", "HEAD", "PATCH"]) {
       const body = method === "POST" || method === "PUT" ? "x".repeat(5000) : null;
-      const answer = await fetch(target, { method, body });
-      expect(answer.status).toBe(307);
-      expect(answer.headers.get("location")).toBe(`http://n2.example:4437${target}`);
-      expect(answer.headers.get("cache-control")).toBe("no-store");
-      expect(answer.headers.get("x-content-type-options")).toBeNull();
-      expect(await answer.text()).toBe("");
+      const response = await fetch(target, { method, body });
+      expect(response.status).toBe(307);
+      expect(response.headers.get("location")).toBe(`http://n2.example:4437${target}`);
+      expect(response.headers.get("cache-control")).toBe("no-store");
+      expect(response.headers.get("x-content-type-options")).toBeNull();
+      expect(await response.text()).toBe("");
     }
     expect((await fetch(target, { method: "OPTIONS" })).status).toBe(204);
   });
 
-  test("the name that is routed is the decoded one, and the listener's kind goes with it", async () => {
-    const asked: unknown[] = [];
+  test("the router receives the decoded name and the listener kind", async () => {
+    const calls: unknown[] = [];
     const router: ProtocolContext["router"] = {
-      route(...words) {
-        asked.push(words);
+      route(...args) {
+        calls.push(args);
         return { kind: "unavailable", retryAfterSeconds: 3, reason: "no" };
       },
       isLost: () => false,
     };
     const { fetch } = start((context) => create({ ...context, router }));
     await fetch("/a%20b/%2561");
-    expect(asked).toEqual([["/a b/%61", kind]]);
+    expect(calls).toEqual([["/a b/%61", kind]]);
   });
 
-  test("what nobody can serve now is a 503 with code unavailable and Retry-After", async () => {
+  test("a stream that no node can serve now gets 503 with code unavailable and Retry-After", async () => {
     const { fetch } = start(create, { route: () => ({ kind: "unavailable", retryAfterSeconds: 3, reason: "in recovery" }) });
-    const answer = await fetch("/s");
-    expect(answer.status).toBe(503);
-    expect(answer.headers.get("retry-after")).toBe("3");
-    expect(answer.headers.get("cache-control")).toBe("no-store");
-    expect(await answer.json()).toEqual({ error: "unavailable", message: "in recovery" });
+    const response = await fetch("/s");
+    expect(response.status).toBe(503);
+    expect(response.headers.get("retry-after")).toBe("3");
+    expect(response.headers.get("cache-control")).toBe("no-store");
+    expect(await response.json()).toEqual({ error: "unavailable", message: "in recovery" });
   });
 
-  test("a failure that is nobody's refusal is a 500 without its text, logged with its cause", async () => {
+  test("an unexpected error gets 500 without its message, and is logged with its cause", async () => {
     const stream = new FakeStream("/s");
-    const cause = new TypeError("secret of the house");
+    const cause = new TypeError("secret detail");
     stream.beforeRead = () => {
       throw cause;
     };
     const logged: unknown[] = [];
     const { fetch } = start(create, { stream, log: { error: (message, fields) => logged.push([message, fields?.error]) } });
-    const answer = await fetch("/s");
-    expect(answer.status).toBe(500);
-    expect(await answer.text()).not.toContain("secret");
+    const response = await fetch("/s");
+    expect(response.status).toBe(500);
+    expect(await response.text()).not.toContain("secret");
     expect(logged).toEqual([["request failed", cause]]);
   });
 
-  test("a broken invariant is told to the node, other failures are not", async () => {
+  test("a broken invariant is reported to the node, and other failures are not", async () => {
     const stream = new FakeStream("/s");
     const broken: unknown[] = [];
     const { fetch } = start(create, { stream, onInvariantBroken: (error) => broken.push(error) });
@@ -146,7 +146,7 @@ describe.each(LISTENERS)("the %s listener", (kind, create) => {
     expect(chunked.status).toBe(413);
   });
 
-  test("a stop ends live reads cleanly, answers waiting polls, and leaves no request behind", async () => {
+  test("a stop ends event streams cleanly, completes waiting polls, and leaves no request pending", async () => {
     const stopping = new AbortController();
     const { listener, fetch } = start(create, { stopping });
     const events = await fetch("/s?offset=now&seq=now&live=sse");
@@ -160,7 +160,7 @@ describe.each(LISTENERS)("the %s listener", (kind, create) => {
     expect(listener.pendingRequests).toBe(0);
   });
 
-  test("a long poll whose stream is created anew between its wait and its read is a 404, never a record of the new life", async () => {
+  test("a long poll gets 404, not the new stream's record, if its stream is recreated between its wait and its read", async () => {
     const stream = new FakeStream("/s");
     const { listener, fetch } = start(create, { stream });
     const poll = fetch("/s?offset=now&seq=now&live=long-poll");
@@ -168,45 +168,45 @@ describe.each(LISTENERS)("the %s listener", (kind, create) => {
     stream.beforeRead = () => {
       stream.streamId = 2;
     };
-    stream.push("of the new life");
-    const answer = await poll;
-    expect(answer.status).toBe(404);
-    expect(await answer.text()).not.toContain("of the new life");
+    stream.push("from the new stream");
+    const response = await poll;
+    expect(response.status).toBe(404);
+    expect(await response.text()).not.toContain("from the new stream");
   });
 
-  test("live reads go as they are, whatever encoding a client would take", async () => {
+  test("event streams are not compressed, whatever encodings the client accepts", async () => {
     const stream = new FakeStream("/s");
     stream.push("a");
     stream.isClosed = true;
     const { fetch } = start(create, { stream });
-    const answer = await fetch("/s?offset=-1&seq=0&live=sse", { headers: { "accept-encoding": "gzip, br" } });
-    expect(answer.headers.get("content-encoding")).toBeNull();
-    expect(answer.headers.get("x-accel-buffering")).toBe("no");
-    expect(await answer.text()).toContain("event: data");
+    const response = await fetch("/s?offset=-1&seq=0&live=sse", { headers: { "accept-encoding": "gzip, br" } });
+    expect(response.headers.get("content-encoding")).toBeNull();
+    expect(response.headers.get("x-accel-buffering")).toBe("no");
+    expect(await response.text()).toContain("event: data");
   });
 
-  test("a port that is taken is an error that names it", () => {
+  test("listening on a port in use throws an error that names the port", () => {
     const port = Number(new URL(start(create).address).port);
     expect(() => start((context) => retargeted(create(context), port))).toThrow(`127.0.0.1:${port}: the address is in use`);
     open.pop();
   });
 });
 
-/** The same listener, bound to a port that is chosen here. */
 test.each([
   ["pico", createPicoListener, 409, null],
   ["durableStreams", createDurableStreamsListener, 503, "1"],
-] as const)("a long poll of %s whose stream moves while it waits is told to ask again", async (_, create, status, retryAfter) => {
+] as const)("a long poll of %s whose stream moves while it waits gets a retryable error", async (_, create, status, retryAfter) => {
   const stream = new FakeStream("/s");
   const { fetch } = start(create, { stream });
   const poll = fetch("/s?offset=now&seq=now&live=long-poll");
   while (stream.waitCount < 1) await Bun.sleep(1);
   stream.isMoved = true;
   stream.wake();
-  const answer = await poll;
-  expect([answer.status, answer.headers.get("retry-after")]).toEqual([status, retryAfter]);
+  const response = await poll;
+  expect([response.status, response.headers.get("retry-after")]).toEqual([status, retryAfter]);
 });
 
+/** Wraps a listener so that it binds to `port`. */
 function retargeted(listener: HttpListener, port: number): HttpListener {
   return { ...listener, pendingRequests: 0, listen: ({ hostname }) => listener.listen({ hostname, port }) };
 }

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { listenTo, type TestListeners } from "../support/test-listener.ts";
 import { TestNode } from "../support/test-node.ts";
 
-/** Where integers wrap, round, or are read as something else. */
+/** Values at which integer parsers tend to wrap, round or misread. */
 const VALUES = {
   "2^53-1": String(2n ** 53n - 1n),
   "2^53": String(2n ** 53n),
@@ -31,7 +31,7 @@ beforeAll(async () => {
 
 afterAll(() => listeners.stop());
 
-/** A stream of three records, closed, so that no read of it waits. */
+/** Creates a stream with three records. Reads of a closed one never wait. */
 async function newStream(isClosed = false): Promise<string> {
   const name = `/s${streamCount++}`;
   await node.create(name);
@@ -55,10 +55,10 @@ function send(kind: Kind, name: string, { method = "GET", query = "", headers = 
 
 const TEXT = { "content-type": "text/plain" };
 
-/** Statuses by value; those not named are 400. */
+/** The expected status for each value. Values that are not listed get 400. */
 type Expected = Partial<Record<ValueName, number | string>>;
 
-/** Every whole number that 64 bits hold without a sign. */
+/** Expects `status` for every value that is a valid u64. */
 const u64 = (status: number): Expected => ({
   "2^53-1": status,
   "2^53": status,
@@ -73,7 +73,7 @@ interface Input {
   readonly kind: Kind;
   readonly send: (value: string) => Promise<Response>;
   readonly expected: Expected;
-  /** What the answer shows of the value; exact for every number that is taken. */
+  /** The response header that must echo an accepted value exactly. */
   readonly echo?: string;
 }
 
@@ -195,21 +195,21 @@ const INPUTS: readonly Input[] = [
   },
 ];
 
-describe.each(INPUTS.map((input) => [`${input.kind} ${input.what}`, input] as const))("%s", (_, { send: ask, expected, echo }) => {
-  test("is taken exactly or refused, at every edge", async () => {
+describe.each(INPUTS.map((input) => [`${input.kind} ${input.what}`, input] as const))("%s", (_, { send: sendValue, expected, echo }) => {
+  test("is accepted exactly or rejected at every boundary value", async () => {
     const found: Record<string, number | string> = {};
     for (const name of NAMES) {
-      const answer = await ask(VALUES[name]);
-      found[name] = answer.status;
-      const isTaken = answer.ok && VALUES[name] !== "";
-      if (echo !== undefined && isTaken) expect(answer.headers.get(echo)).toBe(VALUES[name]);
-      await answer.text();
+      const response = await sendValue(VALUES[name]);
+      found[name] = response.status;
+      const isAccepted = response.ok && VALUES[name] !== "";
+      if (echo !== undefined && isAccepted) expect(response.headers.get(echo)).toBe(VALUES[name]);
+      await response.text();
     }
     expect(found).toEqual(Object.fromEntries(NAMES.map((name) => [name, expected[name] ?? 400])));
   });
 });
 
-test("a refused position is named as it was sent", async () => {
+test("the error for a rejected position quotes it as sent", async () => {
   const name = await newStream();
   const value = VALUES["2^53+1"];
   for (const [kind, parameter] of [
@@ -226,12 +226,12 @@ test("an id above the tail gives an event stream that ends without a record, not
   for (const value of ["2^53-1", "2^53", "2^53+1", "2^63-1"] as const) expect(await follow(VALUES[value])).toBe(":\n\n");
 });
 
-test("counts and trim points beyond the tail mean all that there is", async () => {
+test("counts and trim points beyond the tail apply to the whole stream", async () => {
   const name = await newStream(true);
   for (const value of ["2^53-1", "2^53+1", "2^63", "2^64-1"] as const) {
     for (const parameter of ["count", "bytes"]) {
-      const answer = await send("pico", name, { query: `?format=raw&${parameter}=${VALUES[value]}` });
-      expect(await answer.text()).toBe("abc");
+      const response = await send("pico", name, { query: `?format=raw&${parameter}=${VALUES[value]}` });
+      expect(await response.text()).toBe("abc");
     }
     const trimmed = await send("pico", await newStream(), { method: "POST", headers: { "pico-trim-seq": VALUES[value] } });
     expect(trimmed.headers.get("pico-start-seq")).toBe("3");

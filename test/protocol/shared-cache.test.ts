@@ -9,8 +9,8 @@ afterEach(async () => {
   listeners = null;
 });
 
-/** What a cache needs of an answer that it keeps. */
-interface Kept {
+/** A cached response. */
+interface CachedResponse {
   readonly headers: Headers;
   readonly status: number;
   readonly body: string;
@@ -18,37 +18,36 @@ interface Kept {
 }
 
 /**
- * As much of a shared cache as RFC 9111 obliges it to, and no less greedy than it allows: whatever may be
- * kept is kept, what is fresh, or stale and still allowed (RFC 5861), is served unasked, everything else
- * is asked for again with the entity tag.
+ * The most aggressive shared cache that RFC 9111 allows. It stores everything cacheable, serves fresh and permitted stale (RFC
+ * 5861) responses without contacting the server, and revalidates the rest with their ETag.
  */
 class SharedCache {
-  readonly #kept = new Map<string, Kept>();
+  readonly #entries = new Map<string, CachedResponse>();
   nowMs = 0;
-  /** Answers served from what was kept, the server asked or not. */
+  /** The number of responses served from the cache, with or without revalidation. */
   reused = 0;
 
-  async get(url: string): Promise<Kept> {
-    const kept = this.#kept.get(url);
-    if (kept !== undefined && this.#mayServe(kept)) {
+  async get(url: string): Promise<CachedResponse> {
+    const cached = this.#entries.get(url);
+    if (cached !== undefined && this.#mayServe(cached)) {
       this.reused += 1;
-      return kept;
+      return cached;
     }
-    const etag = kept?.headers.get("etag") ?? null;
-    const answer = await fetch(url, etag === null ? {} : { headers: { "if-none-match": etag } });
-    if (answer.status === 304 && kept !== undefined) {
+    const etag = cached?.headers.get("etag") ?? null;
+    const response = await fetch(url, etag === null ? {} : { headers: { "if-none-match": etag } });
+    if (response.status === 304 && cached !== undefined) {
       this.reused += 1;
-      const again = { ...kept, atMs: this.nowMs };
-      this.#kept.set(url, again);
+      const again = { ...cached, atMs: this.nowMs };
+      this.#entries.set(url, again);
       return again;
     }
-    const received = { headers: answer.headers, status: answer.status, body: await answer.text(), atMs: this.nowMs };
-    const control = answer.headers.get("cache-control") ?? "";
-    if (answer.status === 200 && !/no-store|private/.test(control)) this.#kept.set(url, received);
+    const received = { headers: response.headers, status: response.status, body: await response.text(), atMs: this.nowMs };
+    const control = response.headers.get("cache-control") ?? "";
+    if (response.status === 200 && !/no-store|private/.test(control)) this.#entries.set(url, received);
     return received;
   }
 
-  #mayServe({ headers, atMs }: Kept): boolean {
+  #mayServe({ headers, atMs }: CachedResponse): boolean {
     const control = headers.get("cache-control") ?? "";
     if (/no-cache/.test(control)) return false;
     const seconds = (directive: string) => Number(new RegExp(`${directive}=(\\d+)`).exec(control)?.[1] ?? 0);
@@ -63,18 +62,18 @@ const PROTOCOLS = [
 ] as const;
 
 describe.each(PROTOCOLS)("a shared cache in front of %s", (kind, urlOf, nextHeader, upToDateHeader) => {
-  /** Reads from the start to the tail through the cache, as a client that follows the answers does. */
+  /** Reads from the start to the tail through the cache, following the next-position headers. */
   async function readThrough(cache: SharedCache): Promise<string[]> {
     const bodies: string[] = [];
     let at = "0";
     for (let requests = 0; requests < 20; requests++) {
-      const answer = await cache.get(urlOf(listeners?.[kind] ?? "", at));
-      if (answer.status !== 200) return [...bodies, String(answer.status)];
-      bodies.push(answer.body);
-      at = answer.headers.get(nextHeader) ?? "";
-      if (answer.headers.get(upToDateHeader) === "true") return bodies;
+      const response = await cache.get(urlOf(listeners?.[kind] ?? "", at));
+      if (response.status !== 200) return [...bodies, String(response.status)];
+      bodies.push(response.body);
+      at = response.headers.get(nextHeader) ?? "";
+      if (response.headers.get(upToDateHeader) === "true") return bodies;
     }
-    throw new Error("the reader was led in circles");
+    throw new Error("the reader did not reach the tail");
   }
 
   async function serve(): Promise<TestNode> {
@@ -88,7 +87,7 @@ describe.each(PROTOCOLS)("a shared cache in front of %s", (kind, urlOf, nextHead
     for (const body of bodies) await node.append("/a", body);
   }
 
-  test("pages below the tail are kept, and served again once the server said that they still hold", async () => {
+  test("pages below the tail are cached, and reused after revalidation", async () => {
     const node = await serve();
     const cache = new SharedCache();
     await fill(node, "one", "two", "three");
@@ -98,7 +97,7 @@ describe.each(PROTOCOLS)("a shared cache in front of %s", (kind, urlOf, nextHead
     expect(cache.reused).toBe(2);
   });
 
-  test("after a delete, and after a create of the same name, no byte of the former life is served", async () => {
+  test("cached pages are not served after the stream is deleted or recreated", async () => {
     const node = await serve();
     const cache = new SharedCache();
     await fill(node, "old one", "old two", "old three");
@@ -112,7 +111,7 @@ describe.each(PROTOCOLS)("a shared cache in front of %s", (kind, urlOf, nextHead
     expect(await readThrough(cache)).toEqual(["new one", "new two", "new three"]);
   });
 
-  test("a record that was trimmed away is not served from what was kept", async () => {
+  test("a trimmed record is not served from the cache", async () => {
     const node = await serve();
     const cache = new SharedCache();
     await fill(node, "one", "two", "three");

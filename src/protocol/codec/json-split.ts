@@ -33,18 +33,18 @@ const CLOSE_BRACE = 0x7d;
 
 /** Tab, line feed, carriage return, space. */
 const WHITE_SPACE: ReadonlySet<number> = new Set([0x09, 0x0a, 0x0d, SPACE]);
-/** What may stand behind a backslash, beside `u` and its four digits. */
+/** The characters allowed after a backslash, other than `u` with its four digits. */
 const ESCAPED: ReadonlySet<number> = new Set([...'"\\/bfnrt'].map((letter) => letter.charCodeAt(0)));
-/** By their first byte. */
-const WORDS: ReadonlyMap<number, Uint8Array> = new Map(
-  ["true", "false", "null"].map((word) => [word.charCodeAt(0), utf8Encoder.encode(word)]),
+/** The JSON literals, keyed by their first byte. */
+const LITERALS: ReadonlyMap<number, Uint8Array> = new Map(
+  ["true", "false", "null"].map((literal) => [literal.charCodeAt(0), utf8Encoder.encode(literal)]),
 );
 
-/** `first…`: or the end of the array or object that has just begun. */
+/** The next token. `firstValue` and `firstKey` also allow the end of the array or object that was just opened. */
 type Expected = "value" | "firstValue" | "key" | "firstKey" | "colon" | "commaOrEnd";
 
 /**
- * The records of a Durable Streams JSON body (9.1): one per element of a top-level array, so none for `[]`, and one for any
+ * The records of a Durable Streams JSON body (section 9.1): one per element of a top-level array, so none for `[]`, and one for any
  * other value. Only white space between tokens is removed, so member order, repeated members and the text of numbers stay
  * as sent. Throws `bad_request` unless the body is one JSON value in UTF-8, or with `allowsSequence` several objects or strings in a row.
  */
@@ -86,7 +86,7 @@ export function* splitJsonBody(body: Uint8Array, allowsSequence = false): Steps<
 }
 
 /**
- * Finds the arrays that are direct members of the top-level value, so that they can be parsed in pieces. For each it returns
+ * Finds the arrays that are direct members of the top-level value, so that they can be parsed in chunks. For each it returns
  * the positions of its opening bracket, of a comma between elements every few KiB, and of its closing bracket. Throws
  * `bad_request` unless the body is one JSON value in UTF-8 that holds at most `valuesMax` values, counting itself.
  */
@@ -124,8 +124,8 @@ export function* isJsonValue(bytes: Uint8Array): Steps<boolean> {
 /** Where the JSON text starts: after the byte order mark, if there is one. Throws `bad_request` unless the body is UTF-8. */
 function startOfJson(body: Uint8Array): number {
   const encoding = wideEncodingOf(body);
-  if (encoding !== null) throw refusal(`body is ${encoding}, but JSON must be UTF-8; convert it with iconv -f ${encoding} -t UTF-8`);
-  if (!isUtf8(body)) throw refusal("body is not UTF-8, as JSON must be; convert it from its encoding, such as Latin-1, to UTF-8");
+  if (encoding !== null) throw badRequest(`body is ${encoding}, but JSON must be UTF-8; convert it with iconv -f ${encoding} -t UTF-8`);
+  if (!isUtf8(body)) throw badRequest("body is not UTF-8, as JSON must be; convert it from its encoding, such as Latin-1, to UTF-8");
   return BYTE_ORDER_MARK.every((byte, at) => body[at] === byte) ? BYTE_ORDER_MARK.length : 0;
 }
 
@@ -209,7 +209,7 @@ class JsonScanner {
         this.#expected = "colon";
         at = this.#scanString(at + 1, stop);
       } else if (++this.#valueCount > valuesMax) {
-        throw refusal(`body holds more than ${valuesMax} JSON values, all that a batch can need; leave out what belongs to no record`);
+        throw badRequest(`body has more than ${valuesMax} JSON values, the most that a batch can need; remove unknown members`);
       } else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) {
         this.#enter(byte === OPEN_BRACE);
         if (depth + 1 === arrayDepth && byte === OPEN_BRACKET) onArrayMark(at);
@@ -217,7 +217,7 @@ class JsonScanner {
       } else {
         this.#expected = "commaOrEnd";
         if (byte === QUOTE) at = this.#scanString(at + 1, stop);
-        else at = byte === MINUS || isDigit(byte) ? endOfNumber(body, at) : endOfWord(body, at);
+        else at = byte === MINUS || isDigit(byte) ? endOfNumber(body, at) : endOfLiteral(body, at);
       }
     }
     this.at = at;
@@ -276,7 +276,7 @@ function endOfNumber(body: Uint8Array, start: number): number {
   return endOfDigits(body, sign === PLUS || sign === MINUS ? at + 2 : at + 1);
 }
 
-/** Behind one digit at least. */
+/** Returns the position after a run of digits. Throws if there is no digit at `start`. */
 function endOfDigits(body: Uint8Array, start: number): number {
   let at = start;
   while (isDigit(body[at])) at += 1;
@@ -284,11 +284,11 @@ function endOfDigits(body: Uint8Array, start: number): number {
   return at;
 }
 
-function endOfWord(body: Uint8Array, start: number): number {
-  const word = WORDS.get(body[start] ?? 0);
-  if (word === undefined) throw unexpected(body, start);
-  for (let i = 1; i < word.length; i++) if (body[start + i] !== word[i]) throw unexpected(body, start);
-  return start + word.length;
+function endOfLiteral(body: Uint8Array, start: number): number {
+  const literal = LITERALS.get(body[start] ?? 0);
+  if (literal === undefined) throw unexpected(body, start);
+  for (let i = 1; i < literal.length; i++) if (body[start + i] !== literal[i]) throw unexpected(body, start);
+  return start + literal.length;
 }
 
 function isDigit(byte = 0): boolean {
@@ -301,12 +301,12 @@ function isHexDigit(byte = 0): boolean {
 }
 
 function unexpected(body: Uint8Array, at: number): PicoError {
-  if (at >= body.length) return refusal("body is not JSON: it ends too early");
+  if (at >= body.length) return badRequest("body is not JSON: it ends too early");
   const byte = body[at] ?? 0;
   const shown = byte > SPACE && byte < 0x7f ? JSON.stringify(String.fromCharCode(byte)) : `0x${byte.toString(16).padStart(2, "0")}`;
-  return refusal(`body is not JSON: unexpected ${shown} at byte ${at}`);
+  return badRequest(`body is not JSON: unexpected ${shown} at byte ${at}`);
 }
 
-function refusal(message: string): PicoError {
+function badRequest(message: string): PicoError {
   return new PicoError("bad_request", message, { what: "body" });
 }

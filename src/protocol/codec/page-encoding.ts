@@ -1,6 +1,6 @@
 /**
- * Pages of records as bytes, in each form that the two protocols answer with. What tailing readers get
- * is encoded once for each page and shared by all of them.
+ * Encodes pages of records in each response format of the two protocols. A page at the tail is encoded once and shared by all
+ * of its readers.
  */
 
 import type { PageSlice } from "../../engine/read/page-builder.ts";
@@ -9,9 +9,9 @@ import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
 import { ByteWriter, concatBytes, utf8Encoder } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/limits.ts";
 import type { MaybePromise, ReadPage } from "../../streams/stream-service.ts";
-import type { Pieces } from "./chunks.ts";
-import { encodePicoBinaryHead, encodePicoBinaryRecord } from "./pico-binary-batch.ts";
-import { encodePicoJsonRecord, picoJsonRecordPieces } from "./pico-json-batch.ts";
+import type { Chunks } from "./chunks.ts";
+import { encodePicoBinaryHeader, encodePicoBinaryRecord } from "./pico-binary-batch.ts";
+import { encodePicoJsonRecord, picoJsonRecordChunks } from "./pico-json-batch.ts";
 import { runAtOnce, type Steps, type WorkQueue } from "./work-queue.ts";
 
 const ARRAY_START = utf8Encoder.encode("[");
@@ -25,7 +25,7 @@ const INLINE_BYTES_MAX = 128 * KIB;
 const STEP_RECORDS = 128;
 const STEP_BYTES = 16 * KIB;
 
-/** Runs the encoder of a page: at once for a small page, in the work queue for a large one. */
+/** Runs the encoder of a page: immediately for a small page, in the work queue for a large one. */
 export function runEncoder<T>(work: WorkQueue, page: ReadPage, steps: Steps<T>): MaybePromise<T> {
   const isSmall = page.next - page.from <= INLINE_RECORDS_MAX && page.sizeBytes <= INLINE_BYTES_MAX;
   return isSmall ? runAtOnce(steps) : work.run("page", steps);
@@ -50,18 +50,18 @@ export function* visitRecords(page: ReadPage, visit: (cursor: RecordCursor) => S
   }
 }
 
-/** `[record,record]`. */
+/** Encodes a page as a JSON array of records. */
 export function* encodePicoJsonPage(page: ReadPage): Steps<string> {
   return `[${yield* encodePicoJsonItems(page)}]`;
 }
 
-/** The same in pieces, for a page with a large record. */
-export function* picoJsonPieces(page: ReadPage): Pieces {
+/** Like `encodePicoJsonPage`, but in chunks, for a page with a large record. */
+export function* picoJsonChunks(page: ReadPage): Chunks {
   const records: StoredRecord[] = [];
   runAtOnce(visitRecords(page, (cursor) => void records.push(cursor.record())));
   for (const [index, record] of records.entries()) {
     yield index === 0 ? ARRAY_START : COMMA;
-    yield* picoJsonRecordPieces(record);
+    yield* picoJsonRecordChunks(record);
   }
   yield ARRAY_END;
 }
@@ -76,23 +76,23 @@ export function* encodePicoJsonItems(page: ReadPage): Steps<string> {
 /** The records as part of a binary batch. `count` is given for the first part, which starts with the batch's header. */
 export function* encodePicoBinaryItems(page: ReadPage, count: number | null): Steps<Uint8Array> {
   const out = new ByteWriter(1024);
-  if (count !== null) encodePicoBinaryHead(out, count);
+  if (count !== null) encodePicoBinaryHeader(out, count);
   yield* visitRecords(page, (cursor) => void encodePicoBinaryRecord(out, cursor.record()));
   return out.copy();
 }
 
-/** Parts as one; of a single one no copy is made. */
+/** Concatenates the parts. A single part is returned without copying. */
 export function joinParts(parts: readonly Uint8Array[]): Uint8Array {
   const [only] = parts;
   return parts.length === 1 && only !== undefined ? only : concatBytes(parts);
 }
 
-/** The bodies, to be put one behind the other; null ones are empty. Shares memory with the page. */
+/** Returns the record bodies in order, treating null bodies as empty. Shares memory with the page. */
 export function partsOf(page: ReadPage): readonly Uint8Array[] {
   return page.slices.map(bodiesOf);
 }
 
-/** Keeps the encoding of a page for as long as the page lives. */
+/** Caches the encoding of a page until the page is garbage collected. */
 export class PageCache<T> {
   readonly #encoded = new WeakMap<ReadPage, T>();
 

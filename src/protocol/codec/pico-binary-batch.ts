@@ -1,5 +1,5 @@
 /**
- * Records as bytes (Pico 12), big-endian, no padding:
+ * The binary batch format of the Pico protocol. Big-endian, without padding:
  *
  *     u8   version = 1
  *     u32  record count
@@ -15,14 +15,13 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 
 const VERSION = 1;
-const HEAD_BYTES = 5;
+const HEADER_BYTES = 5;
 /** Records and headers decoded per step. */
 const STEP_ITEMS = 256;
 
 /**
- * The records of an append; none for a batch of none. Throws `bad_request` that names the byte for a
- * wrong version, lengths that do not fit, a header name that is not UTF-8, or trailing bytes. The
- * results share memory with `body`.
+ * Decodes the records of an append; the batch may be empty. The records share memory with `body`. Throws `bad_request` with the
+ * byte position for a wrong version, an invalid length, a header name that is not UTF-8, or trailing bytes.
  */
 export function decodePicoBinaryBatch(body: Uint8Array): NewRecord[] {
   const steps = picoBinaryBatchSteps(body);
@@ -38,13 +37,13 @@ export function* picoBinaryBatchSteps(body: Uint8Array): Generator<undefined, Ne
   try {
     return yield* decodeRecords(reader);
   } catch (error) {
-    if (isPicoError(error, "corrupt")) throw refusal(error.message);
+    if (isPicoError(error, "corrupt")) throw badRequest(error.message);
     throw error;
   }
 }
 
-/** Version and record count of a read batch; `encodePicoBinaryRecord` follows so many times. */
-export function encodePicoBinaryHead(out: ByteWriter, count: number): void {
+/** Writes the version and record count of a read batch. Call `encodePicoBinaryRecord` `count` times afterwards. */
+export function encodePicoBinaryHeader(out: ByteWriter, count: number): void {
   out.u8(VERSION);
   out.u32(count);
 }
@@ -58,25 +57,25 @@ export function encodePicoBinaryRecord(out: ByteWriter, record: StoredRecord): v
 /** An append batch, as clients send it. */
 export function encodePicoBinaryAppend(records: readonly NewRecord[]): Uint8Array {
   const out = new ByteWriter();
-  encodePicoBinaryHead(out, records.length);
+  encodePicoBinaryHeader(out, records.length);
   for (const record of records) writeRecord(out, record);
   return out.copy();
 }
 
-/** One record of an append batch, without the batch's head. */
+/** Encodes one record of an append batch, without the batch header. */
 export function encodePicoNewRecord(record: NewRecord): Uint8Array {
   const out = new ByteWriter();
   writeRecord(out, record);
   return out.copy();
 }
 
-/** An append batch of records that `encodePicoNewRecord` made. */
+/** Builds an append batch from records encoded by `encodePicoNewRecord`. */
 export function joinPicoBinaryAppend(encoded: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
-  const size = encoded.reduce((sum, bytes) => sum + bytes.length, HEAD_BYTES);
+  const size = encoded.reduce((sum, bytes) => sum + bytes.length, HEADER_BYTES);
   const batch = new Uint8Array(size);
   batch[0] = VERSION;
   new DataView(batch.buffer).setUint32(1, encoded.length);
-  let at = HEAD_BYTES;
+  let at = HEADER_BYTES;
   for (const bytes of encoded) {
     batch.set(bytes, at);
     at += bytes.length;
@@ -85,13 +84,13 @@ export function joinPicoBinaryAppend(encoded: readonly Uint8Array[]): Uint8Array
 }
 
 /**
- * The records of a read batch, as clients get it. Throws `corrupt`, or `bad_request` as of an append, for bytes that
- * are none. The results are copies: keeping one of them does not keep the page.
+ * Decodes a read batch on the client. Throws `corrupt` or `bad_request` for malformed bytes. The records are copies, so
+ * retaining one does not retain the page.
  */
 export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
   const reader = new ByteReader(body, 0, body.length, "binary page");
   const version = reader.u8();
-  if (version !== VERSION) throw refusal(`binary page: version ${version} at byte 0, only ${VERSION} is known`);
+  if (version !== VERSION) throw badRequest(`binary page: version ${version} at byte 0, only ${VERSION} is supported`);
   const count = reader.u32();
   const records: StoredRecord[] = [];
   for (let i = 0; i < count; i++) {
@@ -107,9 +106,9 @@ export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
 
 function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], void> {
   const version = reader.u8();
-  if (version !== VERSION) throw refusal(`binary batch: version ${version} at byte 0, only ${VERSION} is known`);
+  if (version !== VERSION) throw badRequest(`binary batch: version ${version} at byte 0, only ${VERSION} is supported`);
   const count = reader.u32();
-  if (count > BATCH_RECORDS_MAX) throw refusal(`binary batch: ${count} records, the limit is ${BATCH_RECORDS_MAX} a request`);
+  if (count > BATCH_RECORDS_MAX) throw badRequest(`binary batch: ${count} records, the limit is ${BATCH_RECORDS_MAX} per request`);
   const records: NewRecord[] = [];
   let headerCount = 0;
   let stepEnd = STEP_ITEMS;
@@ -117,7 +116,7 @@ function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], v
     const record = { key: readNullable(reader), headers: readHeaders(reader), body: readNullable(reader) };
     headerCount += record.headers.length;
     if (headerCount > BATCH_HEADERS_MAX) {
-      throw refusal(`binary batch: more than ${BATCH_HEADERS_MAX} headers, which is the limit of a request; send fewer records at a time`);
+      throw badRequest(`binary batch: more than ${BATCH_HEADERS_MAX} headers, the limit per request; send fewer records at a time`);
     }
     records.push(record);
     if (records.length + headerCount < stepEnd) continue;
@@ -132,13 +131,13 @@ function readHeaders(reader: ByteReader): RecordHeader[] {
   const at = reader.at;
   const count = reader.u32();
   if (count > RECORD_HEADERS_MAX) {
-    throw refusal(`binary batch: ${count} headers at byte ${at}, the limit is ${RECORD_HEADERS_MAX} a record`);
+    throw badRequest(`binary batch: ${count} headers at byte ${at}, the limit is ${RECORD_HEADERS_MAX} per record`);
   }
   const headers: RecordHeader[] = [];
   for (let i = 0; i < count; i++) {
     const nameAt = reader.at;
     const name = decodeUtf8(reader.bytes(reader.u32()));
-    if (name === null) throw refusal(`binary batch: the header name at byte ${nameAt} is not UTF-8`);
+    if (name === null) throw badRequest(`binary batch: the header name at byte ${nameAt} is not UTF-8`);
     headers.push({ name, value: readNullable(reader) });
   }
   return headers;
@@ -147,7 +146,7 @@ function readHeaders(reader: ByteReader): RecordHeader[] {
 function readNullable(reader: ByteReader): Uint8Array | null {
   const at = reader.at;
   const length = reader.i32();
-  if (length < -1) throw refusal(`binary batch: length ${length} at byte ${at}`);
+  if (length < -1) throw badRequest(`binary batch: invalid length ${length} at byte ${at}`);
   return length === -1 ? null : reader.bytes(length);
 }
 
@@ -168,6 +167,6 @@ function writeNullable(out: ByteWriter, bytes: Uint8Array | null): void {
   if (bytes !== null) out.bytes(bytes);
 }
 
-function refusal(message: string): PicoError {
+function badRequest(message: string): PicoError {
   return new PicoError("bad_request", message, { what: "body" });
 }

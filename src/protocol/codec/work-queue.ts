@@ -130,7 +130,7 @@ export function* waitFor<T>(value: MaybePromise<T>): Job<T> {
   return outcome();
 }
 
-/** Resolves in the caller's turn. For a short piece of work that many requests repeat, such as reading the next page. */
+/** Resolves in the caller's turn. For a short task that many requests repeat, such as reading the next page. */
 export function takeTurn(queue: WorkQueue, lane: Lane = "page"): Promise<void> {
   return queue.run(lane, noSteps());
 }
@@ -150,7 +150,7 @@ const INLINE_PARSE_BYTES_MAX = 32 * 1024;
 /** Clients batch up to 1 MiB of values by default. */
 const ORDINARY_PARSE_BYTES_MAX = 1.5 * 1024 * 1024;
 
-/** Parses a request body: a small one at once, a large one in the queue. */
+/** Parses a request body: a small one immediately, a large one in the queue. */
 export function parseBody<T>(queue: WorkQueue, body: Uint8Array, parse: (body: Uint8Array) => Steps<T>): MaybePromise<T> {
   if (body.length <= INLINE_PARSE_BYTES_MAX) return runAtOnce(parse(body));
   return queue.run(body.length <= ORDINARY_PARSE_BYTES_MAX ? "parse" : "largeParse", parse(body));

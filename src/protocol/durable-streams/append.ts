@@ -1,4 +1,4 @@
-/** `POST {stream}`: append and close (Durable Streams 5.2, 5.3). */
+/** `POST {stream}`: append and close (Durable Streams protocol, sections 5.2 and 5.3). */
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
@@ -15,13 +15,13 @@ import { appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.
 import { padOffset } from "../wire/etag.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
-import { checkPart } from "../wire/schema-check.ts";
+import { checkFields } from "../wire/schema-check.ts";
 import type { DurableStreamsContext } from "./context.ts";
-import { durableStreamsAnswer } from "./responses.ts";
+import { durableStreamsResponse } from "./responses.ts";
 import { durableStreamsAppendHeaders } from "./schemas.ts";
 
 const NO_HEADERS: NewRecord["headers"] = [];
-/** Numbers of producers are kept exact for JavaScript clients (5.2.1). */
+/** Producer epochs and sequences must be exact in JavaScript clients (section 5.2.1). */
 const PRODUCER_NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 /** If its stream was deleted and created again, an official producer retries the gap forever and without a pause. */
 const UNKNOWN_PRODUCER_DELAY_MS = 100;
@@ -41,14 +41,14 @@ export function recordsOf({ work }: DurableStreamsContext, body: Uint8Array, mim
 }
 
 function append(context: DurableStreamsContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
-  checkPart(durableStreamsAppendHeaders, exchange.headers);
+  checkFields(durableStreamsAppendHeaders, exchange.headers);
   const request = readAppendRequest(exchange.headers, name, body);
   const attempt = (next: UndecodedAppend) => {
     const records = request.mimeType === null ? [] : recordsOf(context, body, request.mimeType);
     return records instanceof Promise ? records.then((ready) => submit(context, next, ready)) : submit(context, next, records);
   };
   // The callback does not refer to the records, so they can be collected while the append waits for the WAL.
-  return appendInOrder(context, exchange, request, attempt).then((done) => appendAnswer(exchange, request.producer, done));
+  return appendInOrder(context, exchange, request, attempt).then((done) => appendResponse(exchange, request.producer, done));
 }
 
 function submit({ service, clock }: DurableStreamsContext, request: UndecodedAppend, records: NewRecords): Promise<AppendResult> {
@@ -83,18 +83,18 @@ function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array
     precondition: preconditionOf(headers),
     matchTail: null,
     streamSeq: headers[DURABLE_STREAMS_HEADERS.seq] ?? null,
-    // A close without data says nothing of a type, whatever a client's library adds (5.2).
+    // A close without data ignores the content type, which some HTTP libraries add by default (section 5.2).
     mimeType: hasBody ? mimeOf(contentType ?? "") : null,
   };
 }
 
-function appendAnswer(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
+function appendResponse(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
   const head: Head = { "cache-control": NO_STORE, "Stream-Next-Offset": padOffset(result.nextOffset) };
   if (result.isClosed) head["Stream-Closed"] = "true";
-  if (producer === null) return durableStreamsAnswer(exchange, 204, null, head);
+  if (producer === null) return durableStreamsResponse(exchange, 204, null, head);
   head["Producer-Epoch"] = String(producer.producerEpoch);
   head["Producer-Seq"] = String(result.producerSeq ?? producer.seq);
-  // A producer's data that was taken anew is told from a repeat by its status (5.2.1).
+  // The status distinguishes newly appended data (200) from a duplicate (204); see section 5.2.1.
   const isData = result.kind === "appended" && result.startOffset !== null;
-  return durableStreamsAnswer(exchange, isData ? 200 : 204, null, head);
+  return durableStreamsResponse(exchange, isData ? 200 : 204, null, head);
 }

@@ -26,7 +26,7 @@ import {
   pageResponse,
   resumedPageHeaders,
 } from "./page.ts";
-import { durableStreamsAnswer } from "./responses.ts";
+import { durableStreamsResponse } from "./responses.ts";
 import { resumeBytes } from "./text-carry.ts";
 
 export interface CatchUpDeps extends PageSources {
@@ -54,37 +54,37 @@ async function respondWithPages(
   first: ReadPage,
   bytesMax: number,
 ): Promise<Response> {
-  const room = roomOf(exchange);
-  const { last, sizeBytes } = await findEnd(deps, room, first, bytesMax);
+  const budget = roomOf(exchange);
+  const { last, sizeBytes } = await findEnd(deps, budget, first, bytesMax);
   const isUpToDate = last === first.info.nextOffset;
   const end: PageEnd = { next: last, isUpToDate, isEnd: isUpToDate && first.info.isClosed };
   const head = pageHeaders(end);
   const unchanged = notModified(exchange, read, first, end, head);
   if (unchanged !== null) return unchanged;
   const { contentType } = first.info.settings;
-  const body = streamPages(deps, { page: first, last }, partEncoder(first, carryOf(read, first)), room);
+  const body = streamPages(deps, { page: first, last }, partEncoder(first, carryOf(read, first)), budget);
   if (!needsContentLength(exchange)) return dataResponse(exchange, contentType, body, head);
-  const giveBack = room.take(sizeBytes);
-  return dataResponse(exchange, contentType, await gather(body).finally(() => giveBack?.()), head);
+  const release = budget.take(sizeBytes);
+  return dataResponse(exchange, contentType, await bufferBody(body).finally(() => release?.()), head);
 }
 
 /** Walks the pages up to `bytesMax` or the tail that `first` saw. Throws `unavailable` for a record that could not be sent now. */
 async function findEnd(
   deps: CatchUpDeps,
-  room: AnswerRoom,
+  budget: AnswerRoom,
   first: ReadPage,
   bytesMax: number,
 ): Promise<{ readonly last: number; readonly sizeBytes: number }> {
   const { name, streamId, nextOffset: tail } = first.info;
-  room.check(first.sizeBytes);
+  budget.check(first.sizeBytes);
   let last = first.next;
   let sizeBytes = weightOf(first);
   while (last < tail && sizeBytes < bytesMax) {
     // Cached pages are read without waiting, so let other requests run in between.
     await takeTurn(deps.work);
-    const request = { name, from: last, recordsMax: tail - last, bytesMax: Math.min(streamedPageBytes(room), bytesMax - sizeBytes) };
+    const request = { name, from: last, recordsMax: tail - last, bytesMax: Math.min(streamedPageBytes(budget), bytesMax - sizeBytes) };
     const page = await readNextPage(deps, streamId, request);
-    room.check(page.sizeBytes);
+    budget.check(page.sizeBytes);
     last = page.next;
     sizeBytes += weightOf(page);
   }
@@ -112,7 +112,7 @@ function partEncoder(first: ReadPage, firstCarry: Uint8Array): EncodePart {
   };
 }
 
-async function gather(body: ReadableStream<Uint8Array>): Promise<Blob> {
+async function bufferBody(body: ReadableStream<Uint8Array>): Promise<Blob> {
   const parts: Uint8Array<ArrayBuffer>[] = [];
   try {
     for await (const part of body) parts.push(bodyOf(part));
@@ -132,5 +132,5 @@ function notModified(exchange: Exchange, read: DurableStreamsRead, first: ReadPa
     head["cache-control"] = CACHEABLE;
     head.vary = "Origin";
   }
-  return isNotModified(exchange.headers, etag) ? durableStreamsAnswer(exchange, 304, null, head) : null;
+  return isNotModified(exchange.headers, etag) ? durableStreamsResponse(exchange, 304, null, head) : null;
 }

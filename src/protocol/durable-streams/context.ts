@@ -2,7 +2,6 @@
 import type { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 
-/** What the handlers of the protocol share. */
 export interface DurableStreamsContext extends ProtocolContext {
   readonly liveReads: LiveReads;
 }

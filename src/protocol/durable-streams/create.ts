@@ -1,4 +1,4 @@
-/** `PUT {stream}`: create and fork (Durable Streams 5.1, 4.2). */
+/** `PUT {stream}`: create and fork (Durable Streams protocol, sections 5.1 and 4.2). */
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { CreateRequest } from "../../streams/stream-service.ts";
@@ -9,21 +9,21 @@ import { isFlagSet } from "../wire/field-schemas.ts";
 import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS as NAMES } from "../wire/header-names.ts";
 import { toCount } from "../wire/integers.ts";
 import { parseInstant } from "../wire/rfc3339.ts";
-import { badPart, checkPart } from "../wire/schema-check.ts";
+import { checkFields, invalidField } from "../wire/schema-check.ts";
 import { encodeStreamPath, parseStreamReference } from "../wire/stream-name.ts";
 import { recordsOf } from "./append.ts";
 import type { DurableStreamsContext } from "./context.ts";
 import { parseIssuedOffset } from "./offset.ts";
-import { durableStreamsAnswer, streamHeaders } from "./responses.ts";
+import { durableStreamsResponse, streamHeaders } from "./responses.ts";
 import { durableStreamsCreateHeaders } from "./schemas.ts";
 
 export async function createDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
   const body = await context.bodies.read(exchange);
   const { headers } = exchange;
-  checkPart(durableStreamsCreateHeaders, headers);
+  checkFields(durableStreamsCreateHeaders, headers);
   const fork = readFork(headers);
   let contentType = readContentType(headers, fork !== null);
-  // Named to the create as well, so that the body is in no stream of another type, whatever changes meanwhile.
+  // Pass the type to the create too, so that a concurrent change cannot put the body into a stream of another type.
   if (contentType === null && fork !== null && body.length > 0) contentType = await forkType(context, name, fork.sourceName);
   const request = { name, contentType, ...readLifetime(headers), isClosed: isFlagSet(headers[NAMES.closed]), fork };
   // The records get no variable here, which would keep them in memory while the create waits for the WAL.
@@ -32,17 +32,17 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   );
   const head = streamHeaders(info);
   if (isNew) head.location = absoluteLocation(context, exchange, name);
-  return durableStreamsAnswer(exchange, isNew ? 201 : 200, null, head);
+  return durableStreamsResponse(exchange, isNew ? 201 : 200, null, head);
 }
 
-/** Null: the fork takes its source's. */
+/** Returns null if a fork inherits the content type of its source. */
 function readContentType(headers: HeaderRecord, isFork: boolean): string | null {
   const contentType = headers["content-type"];
   if (contentType !== undefined && contentType !== "") return contentType;
   return isFork ? null : DEFAULT_CONTENT_TYPE;
 }
 
-/** Type of a fork that shares its source's. One that exists tells it itself: its source may be deleted, or another node's. */
+/** Returns the type that a fork inherits. An existing fork is checked first, because its source may be deleted or on another node. */
 async function forkType({ service }: DurableStreamsContext, name: string, sourceName: string): Promise<string> {
   try {
     return (await service.head(name)).settings.contentType;
@@ -57,9 +57,11 @@ function readLifetime(headers: HeaderRecord): Pick<CreateRequest, "ttlSeconds" |
   const expiresAt = headers[NAMES.expiresAt];
   if (expiresAt === undefined || expiresAt === "") return { ttlSeconds, expiresAtMs: null };
   const expiresAtMs = parseInstant(expiresAt);
-  if (expiresAtMs === null) throw badPart("header", NAMES.expiresAt, "an instant such as 2100-01-01T00:00:00Z (RFC 3339)", expiresAt);
+  if (expiresAtMs === null) throw invalidField("header", NAMES.expiresAt, "a timestamp such as 2100-01-01T00:00:00Z (RFC 3339)", expiresAt);
   if (ttlSeconds !== null) {
-    throw new PicoError("bad_request", "headers Stream-TTL and Stream-Expires-At exclude each other", { what: NAMES.expiresAt });
+    throw new PicoError("bad_request", "headers Stream-TTL and Stream-Expires-At are mutually exclusive; send only one", {
+      what: NAMES.expiresAt,
+    });
   }
   return { ttlSeconds: null, expiresAtMs };
 }
@@ -71,11 +73,11 @@ function readFork(headers: HeaderRecord): CreateRequest["fork"] {
   if (source === undefined) {
     const orphan = offset !== undefined ? NAMES.forkOffset : subOffset !== undefined ? NAMES.forkSubOffset : null;
     if (orphan === null) return null;
-    throw new PicoError("bad_request", `header ${orphan} needs Stream-Forked-From`, { what: orphan });
+    throw new PicoError("bad_request", `header ${orphan} requires Stream-Forked-From`, { what: orphan });
   }
   const past = toCount(readU64("header", NAMES.forkSubOffset, subOffset) ?? 0n);
   if (past > 0 && offset === undefined) {
-    throw new PicoError("bad_request", "header Stream-Fork-Sub-Offset needs Stream-Fork-Offset: behind the tail there is nothing", {
+    throw new PicoError("bad_request", "header Stream-Fork-Sub-Offset requires Stream-Fork-Offset", {
       what: NAMES.forkSubOffset,
     });
   }
@@ -86,7 +88,7 @@ function readFork(headers: HeaderRecord): CreateRequest["fork"] {
   };
 }
 
-/** Absolute, as clients resolve it without a base: under the address that they reached us, or the node that forwarded this, by. */
+/** Uses the address at which the client reached this node or the forwarding node. Absolute, as clients resolve it without a base. */
 function absoluteLocation(context: DurableStreamsContext, exchange: Exchange, name: string): string {
   const reached = exchange.forwarded?.reachedAt ?? reachedAt(exchange);
   return (reached ?? context.settings.advertisedUrls.durableStreams ?? "http://localhost") + encodeStreamPath(name);

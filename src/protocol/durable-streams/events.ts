@@ -2,9 +2,9 @@
 import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { ReadPage } from "../../streams/stream-service.ts";
-import { base64Pieces, type Pieces } from "../codec/chunks.ts";
+import { base64Chunks, type Chunks } from "../codec/chunks.ts";
 import { PageCache } from "../codec/page-encoding.ts";
-import { sseEventPiecesIdLast } from "../codec/sse-encoder.ts";
+import { sseEventChunksIdLast } from "../codec/sse-encoder.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { PageEvents } from "../live/live-pages.ts";
 import { formatOffset } from "./offset.ts";
@@ -82,7 +82,7 @@ export class DurableStreamsEvents implements PageEvents {
     return prepareDataParts(this.#work, page);
   }
 
-  *pieces(page: ReadPage): Pieces {
+  *chunks(page: ReadPage): Chunks {
     const payload = this.#payload(page);
     yield* this.#dataEvent(page, payload);
     yield* controlEvent(page, payload.carry, this.#cursor());
@@ -112,23 +112,23 @@ export class DurableStreamsEvents implements PageEvents {
     return this.#isText ? resumeText(this.#carry, parts, page.isEnd) : { parts, carry: EMPTY_BYTES };
   }
 
-  #dataEvent(page: ReadPage, { parts, carry }: CarriedText): Pieces {
+  #dataEvent(page: ReadPage, { parts, carry }: CarriedText): Chunks {
     if (parts.every((part) => part.length === 0)) return [];
-    return sseEventPiecesIdLast("data", formatOffset(page.next, carry), this.isBase64 ? base64Pieces(parts) : parts);
+    return sseEventChunksIdLast("data", formatOffset(page.next, carry), this.isBase64 ? base64Chunks(parts) : parts);
   }
 }
 
-function controlEvent(page: ReadPage, carry: Uint8Array, cursor: bigint): Pieces {
+function controlEvent(page: ReadPage, carry: Uint8Array, cursor: bigint): Chunks {
   const offset = formatOffset(page.next, carry);
   const state = page.isEnd
     ? `"upToDate":true,"streamClosed":true`
     : `"streamCursor":"${cursor}"${page.isUpToDate ? ',"upToDate":true' : ""}`;
-  return sseEventPiecesIdLast("control", offset, [utf8Encoder.encode(`{"streamNextOffset":"${offset}",${state}}`)]);
+  return sseEventChunksIdLast("control", offset, [utf8Encoder.encode(`{"streamNextOffset":"${offset}",${state}}`)]);
 }
 
-/** Copies each piece before the next is made, because a piece may reuse the buffer of the previous one. */
-function collect(pieces: Pieces): Uint8Array {
+/** Copies each chunk before requesting the next, because a chunk may reuse the buffer of the previous one. */
+function collect(chunks: Chunks): Uint8Array {
   const out = new ByteWriter();
-  for (const piece of pieces) out.bytes(piece);
+  for (const chunk of chunks) out.bytes(chunk);
   return out.copy();
 }

@@ -1,11 +1,8 @@
-/**
- * The Durable Streams listener: dispatch by method. What a verb does is in `create.ts`,
- * `append.ts`, `read.ts` and `live.ts`.
- */
+/** The Durable Streams listener, which dispatches by method to `create.ts`, `append.ts`, `read.ts` and `live.ts`. */
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { WAITERS_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
-import { asksForCommitted, markCommitted } from "../http/committed-read.ts";
+import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
 import { type Exchange, methodNotAllowed } from "../http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../http/listener.ts";
 import { isNotModified, preconditionOf } from "../http/preconditions.ts";
@@ -14,7 +11,7 @@ import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
-import { RoutedStreams } from "../pipeline/owner-routing.ts";
+import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { durableStreamsTailEtag } from "../wire/etag.ts";
@@ -24,24 +21,24 @@ import { appendToDurableStream } from "./append.ts";
 import type { DurableStreamsContext } from "./context.ts";
 import { createDurableStream } from "./create.ts";
 import { readCommittedDurableStream, readDurableStream } from "./read.ts";
-import { durableStreamsAnswer, durableStreamsError, durableStreamsOptions, durableStreamsRedirect, streamHeaders } from "./responses.ts";
+import { durableStreamsError, durableStreamsOptions, durableStreamsRedirect, durableStreamsResponse, streamHeaders } from "./responses.ts";
 
-/** Where subscriptions would be (Durable Streams 6); not offered. */
+/** The path reserved for subscriptions (Durable Streams protocol, section 6), which are not supported. */
 const SUBSCRIPTIONS = /^\/__ds(\/|$)/;
 
 export function createDurableStreamsListener(base: ProtocolContext): HttpListener {
   const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams);
   const context: DurableStreamsContext = { ...base, liveReads };
   const { router, forwarder = null } = base;
-  const routed = new RoutedStreams({ router, forwarder, listener: "durableStreams", redirect: durableStreamsRedirect });
+  const routed = new OwnerRouting({ router, forwarder, listener: "durableStreams", redirect: durableStreamsRedirect });
 
   function handle(exchange: Exchange): MaybePromise<Response> {
-    if (exchange.rawPath === "/") return refuseRoot(exchange);
+    if (exchange.rawPath === "/") return rejectRoot(exchange);
     const name = parseStreamName(exchange.rawPath);
     const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
     exchange.gate = base.gate ?? null;
     const serve = () => (isFork ? dispatchFork(context, routed, exchange, name) : dispatch(context, exchange, name));
-    return routed.follow(exchange, name, serve, asksForCommitted(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
+    return routed.follow(exchange, name, serve, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
   }
 
   const protocol: PipelineProtocol = {
@@ -82,7 +79,7 @@ function dispatch(context: DurableStreamsContext, exchange: Exchange, name: stri
     case "DELETE":
       return context.service
         .delete(name, preconditionOf(exchange.headers))
-        .then(() => durableStreamsAnswer(exchange, 204, null, { "cache-control": NO_STORE }));
+        .then(() => durableStreamsResponse(exchange, 204, null, { "cache-control": NO_STORE }));
     default:
       throw methodNotAllowed(exchange);
   }
@@ -94,8 +91,8 @@ async function dispatchCommitted(context: DurableStreamsContext, exchange: Excha
   return markCommitted(headResponse(exchange, await context.committed.head(name)));
 }
 
-/** A fork is created where its source is owned, unless its own name is taken: then the owner of that answers. */
-async function dispatchFork(context: DurableStreamsContext, routed: RoutedStreams, exchange: Exchange, name: string): Promise<Response> {
+/** The owner of the source creates a fork. If the fork's name already exists, the owner of that name responds instead. */
+async function dispatchFork(context: DurableStreamsContext, routed: OwnerRouting, exchange: Exchange, name: string): Promise<Response> {
   const serve = () => dispatch(context, exchange, name);
   const sourceName = parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? "");
   const route = await context.router.route(sourceName, "durableStreams");
@@ -120,23 +117,23 @@ async function headOfDurableStream(context: DurableStreamsContext, exchange: Exc
 
 function headResponse(exchange: Exchange, info: StreamInfo): Response {
   const head = { ...streamHeaders(info), etag: durableStreamsTailEtag(info) };
-  if (isNotModified(exchange.headers, head.etag)) return durableStreamsAnswer(exchange, 304, null, head);
-  return durableStreamsAnswer(exchange, 200, bodyOfUnknownLength(), head);
+  if (isNotModified(exchange.headers, head.etag)) return durableStreamsResponse(exchange, 304, null, head);
+  return durableStreamsResponse(exchange, 200, bodyOfUnknownLength(), head);
 }
 
-/** Reads below `/_sys` are allowed; the other reserved paths stand for what is not there. */
+/** Allows reads under `/_sys`. The other reserved paths belong to unsupported features. */
 function checkReserved(exchange: Exchange, name: string): void {
   if (SUBSCRIPTIONS.test(name)) {
-    throw new PicoError("not_found", "/__ds is reserved for subscriptions, which this server does not have", { what: "path" });
+    throw new PicoError("not_found", "/__ds is reserved for subscriptions, which this server does not support", { what: "path" });
   }
   const reserved = reservedSegmentOf(name);
   if (reserved === null) return;
   const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
-  if (isWrite) throw new PicoError("bad_request", `names below /${reserved} belong to the server`, { what: "path" });
+  if (isWrite) throw new PicoError("bad_request", `names under /${reserved} are reserved for the server`, { what: "path" });
   if (reserved !== "_sys") throw new PicoError("not_found", "no such stream");
 }
 
-function refuseRoot(exchange: Exchange): Response {
+function rejectRoot(exchange: Exchange): Response {
   switch (exchange.method) {
     case "GET":
     case "HEAD":
@@ -144,7 +141,7 @@ function refuseRoot(exchange: Exchange): Response {
       throw new PicoError("not_found", "/ is not a stream; this protocol has no list of streams");
     case "PUT":
     case "POST":
-      throw new PicoError("bad_request", "/ is not a stream; name one in the path", { what: "path" });
+      throw new PicoError("bad_request", "/ is not a stream; put a stream name in the path", { what: "path" });
     default:
       throw methodNotAllowed(exchange);
   }

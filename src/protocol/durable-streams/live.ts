@@ -11,7 +11,7 @@ import { durableStreamsEtag } from "../wire/etag.ts";
 import type { DurableStreamsContext } from "./context.ts";
 import { DurableStreamsEvents } from "./events.ts";
 import { carryOf, type DurableStreamsRead, pageHeaders, pageResponse, resumedPageHeaders } from "./page.ts";
-import { durableStreamsAnswer } from "./responses.ts";
+import { durableStreamsResponse } from "./responses.ts";
 import { hasUnsentBytes } from "./text-carry.ts";
 
 export async function longPollDurableStream(
@@ -23,11 +23,11 @@ export async function longPollDurableStream(
   exchange.operation = "long_poll";
   const first = await context.service.read(request);
   const carry = carryOf(read, first);
-  const isAnswer = first.next > first.from || first.isEnd || hasUnsentBytes(carry);
-  const page = isAnswer ? first : await waitForPage(context, exchange, request, first);
+  const canRespond = first.next > first.from || first.isEnd || hasUnsentBytes(carry);
+  const page = canRespond ? first : await waitForPage(context, exchange, request, first);
   const head = resumedPageHeaders(page, carry);
   head["Stream-Cursor"] = String(cursorFor(DURABLE_STREAMS_CURSOR, context.clock.nowMs(), cursor, context.random));
-  if (page.next === page.from && !hasUnsentBytes(carry)) return durableStreamsAnswer(exchange, 204, null, head);
+  if (page.next === page.from && !hasUnsentBytes(carry)) return durableStreamsResponse(exchange, 204, null, head);
   if (request.from !== "tail") head.etag = durableStreamsEtag(page.info.streamId, page.from, page.next, page.isEnd);
   return pageResponse(context.work, exchange, page, carry, head);
 }
@@ -40,7 +40,7 @@ async function waitForPage(context: DurableStreamsContext, exchange: Exchange, r
     const outcome = await liveReads.wait(exchange.request.signal, (signal) =>
       service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
     );
-    // Not a conflict: clients ask again behind 429 and 5xx only, and are then sent to the new owner.
+    // Not a conflict: clients retry only after 429 and 5xx, and the retry is routed to the new owner.
     if (outcome === "moved") throw unavailable("the stream moved to another node while the read waited");
     const page = outcome === "deleted" ? null : await service.read({ ...request, from: empty.next });
     if (page?.info.streamId === streamId) return page;
@@ -58,29 +58,30 @@ export async function followDurableStream(context: DurableStreamsContext, exchan
   const carry = carryOf(read, first);
   // 204 stops `EventSource`, which reconnects after every 200.
   if (read.isReconnect && first.isEnd && first.next === first.from && !hasUnsentBytes(carry)) {
-    return durableStreamsAnswer(exchange, 204, null, pageHeaders(first));
+    return durableStreamsResponse(exchange, 204, null, pageHeaders(first));
   }
   let lastCursor = cursorFor(DURABLE_STREAMS_CURSOR, clock.nowMs(), cursor, context.random);
-  const presentCursor = () => {
-    const present = cursorFor(DURABLE_STREAMS_CURSOR, clock.nowMs(), undefined, context.random);
-    if (present > lastCursor) lastCursor = present;
+  const currentCursor = () => {
+    const current = cursorFor(DURABLE_STREAMS_CURSOR, clock.nowMs(), undefined, context.random);
+    if (current > lastCursor) lastCursor = current;
     return lastCursor;
   };
   const mayHoldPartialCharacter = typeof request.from === "number" && request.from > 0 && canSwitchEncoding(exchange);
-  const events = new DurableStreamsEvents({ first, carry, cursor: presentCursor, work: context.work, mayHoldPartialCharacter });
-  // Behind the head of an event stream nothing can be refused, and its readers may take one that is over at once for their end.
-  const room = roomOf(exchange);
-  const giveBack = room.take(first.sizeBytes);
-  const firstBytes = await measureEvents(events, first, clock).finally(() => giveBack?.());
-  room.check(firstBytes);
+  const events = new DurableStreamsEvents({ first, carry, cursor: currentCursor, work: context.work, mayHoldPartialCharacter });
+  // Check the budget now: a request cannot be rejected after its headers are sent, and clients may take an event stream that ends
+  // immediately for the end of the data.
+  const budget = roomOf(exchange);
+  const release = budget.take(first.sizeBytes);
+  const firstBytes = await measureEvents(events, first, clock).finally(() => release?.());
+  budget.check(firstBytes);
   liveReads.checkOpen();
   const source = makePageSource(context, first, request, events, firstBytes);
   const head: Head = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
   if (events.isBase64) head["Stream-SSE-Data-Encoding"] = "base64";
-  liveReads.checkRoom();
+  liveReads.checkCapacity();
   const resume = suspendIdleTimer(context, exchange);
-  const body = liveReads.stream(source, { clock, durationMs: settings.sseSeconds * 1000, room, onEnd: resume });
-  return durableStreamsAnswer(exchange, 200, body, head);
+  const body = liveReads.stream(source, { clock, durationMs: settings.sseSeconds * 1000, budget, onEnd: resume });
+  return durableStreamsResponse(exchange, 200, body, head);
 }
 
 /** `EventSource` says that it accepts an event stream, and cannot see response headers. */

@@ -10,7 +10,7 @@ import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { ReadRequest } from "../../streams/stream-service.ts";
 import { padOffset } from "../wire/etag.ts";
-import { badPart } from "../wire/schema-check.ts";
+import { invalidField } from "../wire/schema-check.ts";
 import { isValidCarry } from "./text-carry.ts";
 
 const ZERO_TOKEN = "0000000000000000_0000000000000000";
@@ -37,7 +37,7 @@ export function parseReadOffset(text: string): Position {
 
 /** Parses the id of the last event that a browser received. Throws `bad_request` if it is not an offset. */
 export function parseLastEventId(text: string): Position {
-  if (!ISSUED_OFFSET.test(text)) throw badPart("header", "last-event-id", "the id of an event that this server sent", text);
+  if (!ISSUED_OFFSET.test(text)) throw invalidField("header", "last-event-id", "the id of an event that this server sent", text);
   return parseIssuedOffset("header", "last-event-id", text);
 }
 
@@ -47,7 +47,7 @@ export function parseIssuedOffset(part: "header" | "parameter", name: string, te
   const [digits, hex] = text.split("_");
   const carry = hex === undefined ? EMPTY_BYTES : Uint8Array.fromHex(hex);
   const from = Number(digits) + (hex === undefined ? 0 : 1);
-  if (from > OFFSET_MAX) throw badPart(part, name, `at most ${OFFSET_MAX}, as no stream is longer`, text);
-  if (!isValidCarry(carry)) throw badPart(part, name, "an offset that this server returned", text);
+  if (from > OFFSET_MAX) throw invalidField(part, name, `at most ${OFFSET_MAX}, the largest possible offset`, text);
+  if (!isValidCarry(carry)) throw invalidField(part, name, "an offset that this server returned", text);
   return { from, carry };
 }

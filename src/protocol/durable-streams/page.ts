@@ -9,7 +9,7 @@ import type { Exchange, Head } from "../http/exchange.ts";
 import { type Body, NO_STORE, sharedBody } from "../http/response.ts";
 import { respondWhenEncoded } from "../http/response-budget.ts";
 import { formatOffset } from "./offset.ts";
-import { durableStreamsAnswer } from "./responses.ts";
+import { durableStreamsResponse } from "./responses.ts";
 import { resumeBytes } from "./text-carry.ts";
 
 export interface DurableStreamsRead {
@@ -85,5 +85,5 @@ export function pageResponse(work: WorkQueue, exchange: Exchange, page: ReadPage
 export function dataResponse(exchange: Exchange, contentType: string, body: Body, head: Head): Response {
   head["content-type"] = contentType;
   head["content-security-policy"] = "sandbox";
-  return durableStreamsAnswer(exchange, 200, body, head);
+  return durableStreamsResponse(exchange, 200, body, head);
 }

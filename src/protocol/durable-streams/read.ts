@@ -3,12 +3,12 @@ import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
-import { refuseLive } from "../http/committed-read.ts";
+import { rejectLiveRead } from "../http/committed-read.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
 import { roomOf } from "../http/response-budget.ts";
 import { streamedPageBytes } from "../http/streamed-pages.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
-import { checkPart } from "../wire/schema-check.ts";
+import { checkFields } from "../wire/schema-check.ts";
 import { catchUp } from "./catch-up.ts";
 import type { DurableStreamsContext } from "./context.ts";
 import { followDurableStream, longPollDurableStream } from "./live.ts";
@@ -29,7 +29,7 @@ export function readDurableStream(context: DurableStreamsContext, exchange: Exch
 /** Reads what is in data objects, whichever node owns the stream. */
 export async function readCommittedDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
   const read = parseRead(context, exchange, name);
-  refuseLive(read.live);
+  rejectLiveRead(read.live);
   const { committed, work, settings } = context;
   return catchUp({ service: committed, committed, work, bytesMax: settings.catchUpBytes }, exchange, read);
 }
@@ -41,7 +41,7 @@ function parseRead(
 ): DurableStreamsRead & { readonly live: string | undefined } {
   const query = queryOf(exchange);
   if (query.raw !== "") {
-    checkPart(durableStreamsReadQuery, query.pick(DURABLE_STREAMS_READ_PARAMETERS));
+    checkFields(durableStreamsReadQuery, query.pick(DURABLE_STREAMS_READ_PARAMETERS));
     rejectMisspelledPosition(query, "offset");
   }
   if (query.isRepeated("offset")) throw new PicoError("bad_request", "parameter offset is given twice", { what: "offset" });
@@ -50,7 +50,7 @@ function parseRead(
   // `EventSource` reconnects with its first URL, so the header is newer than the parameter.
   const lastEventId = (live === "sse" && exchange.headers["last-event-id"]) || null;
   if (live !== undefined && offset === undefined && lastEventId === null) {
-    throw new PicoError("bad_request", "parameter offset is missing: a live read needs one", { what: "offset" });
+    throw new PicoError("bad_request", "parameter offset is missing: a live read requires it", { what: "offset" });
   }
   const { from, carry } = lastEventId !== null ? parseLastEventId(lastEventId) : offset === undefined ? START : parseReadOffset(offset);
   const isSinglePage = live !== undefined || settings.catchUpBytes === null;

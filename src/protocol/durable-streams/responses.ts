@@ -1,4 +1,4 @@
-/** Answers of the Durable Streams protocol: statuses, plain-text errors, state headers. */
+/** Responses of the Durable Streams protocol: status codes, plain-text errors and stream state headers. */
 import { closedAt } from "../../lib/errors.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, Head } from "../http/exchange.ts";
@@ -14,7 +14,7 @@ const ALLOWED_HEADERS =
 const EXPOSED_HEADERS =
   "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
 
-export function durableStreamsAnswer(exchange: Exchange, status: number, body: Body, head: Head): Response {
+export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: Head): Response {
   return answer(exchange, status, body, head, EXPOSED_HEADERS);
 }
 
@@ -25,32 +25,32 @@ export function durableStreamsRedirect(exchange: Exchange, location: string): Re
 }
 
 export function durableStreamsOptions(exchange: Exchange): Response {
-  return durableStreamsAnswer(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
+  return durableStreamsResponse(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
 }
 
-/** Any error as an answer. What is not the client's doing is logged, with its cause. */
+/** Converts any error to a response. Errors that become a 500 are logged with their cause. */
 export function durableStreamsError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
-  const refusal = closeFirst(toRefusal(error));
-  // A deleted source of living forks is in the way of who would create it, or another fork of it (4.2).
-  const status = refusal.errorCode === "gone" && exchange.method === "PUT" ? 409 : refusal.status;
+  const rejection = closeFirst(toRefusal(error));
+  // A deleted stream that still has forks conflicts with recreating or forking it (Durable Streams protocol, section 4.2).
+  const status = rejection.errorCode === "gone" && exchange.method === "PUT" ? 409 : rejection.status;
   if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: Head = { "cache-control": NO_STORE, ...factHeaders(exchange, refusal) };
-  if (exchange.method === "HEAD") return durableStreamsAnswer(exchange, status, null, head);
+  const head: Head = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection) };
+  if (exchange.method === "HEAD") return durableStreamsResponse(exchange, status, null, head);
   if (status === 503) {
     head["content-type"] = "application/json";
-    return durableStreamsAnswer(exchange, status, JSON.stringify({ error: refusal.code, message: refusal.message }), head);
+    return durableStreamsResponse(exchange, status, JSON.stringify({ error: rejection.code, message: rejection.message }), head);
   }
   head["content-type"] = "text/plain; charset=utf-8";
-  return durableStreamsAnswer(exchange, status, refusal.message, head);
+  return durableStreamsResponse(exchange, status, rejection.message, head);
 }
 
-/** On a closed stream a producer is told of the close, whatever its sequence is (5.2.1). */
-function closeFirst(refusal: Refusal): Refusal {
-  const { closedAt: tail } = refusal.facts;
-  return typeof tail === "number" ? toRefusal(closedAt(tail)) : refusal;
+/** On a closed stream a producer gets the `closed` error, whatever its sequence (section 5.2.1). */
+function closeFirst(rejection: Refusal): Refusal {
+  const { closedAt: tail } = rejection.facts;
+  return typeof tail === "number" ? toRefusal(closedAt(tail)) : rejection;
 }
 
-/** Headers that tell a stream's state; on creates and HEAD. */
+/** The headers that describe a stream's state, sent in response to PUT and HEAD. */
 export function streamHeaders(info: StreamInfo): Head {
   const head: Head = {
     "content-type": info.settings.contentType,
@@ -63,13 +63,13 @@ export function streamHeaders(info: StreamInfo): Head {
   return head;
 }
 
-function factHeaders({ headers }: Exchange, { errorCode, facts, status }: Refusal): Head {
+function errorHeaders({ headers }: Exchange, { errorCode, facts, status }: Refusal): Head {
   const head: Head = {};
   switch (errorCode) {
     case "closed":
       head["Stream-Closed"] = "true";
       if (typeof facts.tail === "number") head["Stream-Next-Offset"] = padOffset(facts.tail);
-      // The official producer takes any 409 for a gap, and without these for one from 0 on: it would send the same again without end.
+      // The official producer treats every 409 as a gap. Without these headers it assumes that the gap starts at 0 and retries forever.
       if (headers["producer-seq"] !== undefined) {
         head["Producer-Expected-Seq"] = headers["producer-seq"];
         head["Producer-Received-Seq"] = headers["producer-seq"];

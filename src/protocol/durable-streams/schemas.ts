@@ -1,4 +1,4 @@
-/** Headers and query of the Durable Streams protocol, as schemas. */
+/** Schemas for the headers and query parameters of the Durable Streams protocol. */
 import { Type } from "@sinclair/typebox";
 import {
   ContentTypeField,
@@ -10,29 +10,29 @@ import {
   U64Field,
 } from "../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../wire/header-names.ts";
-import { compilePart } from "../wire/schema-check.ts";
+import { compileFields } from "../wire/schema-check.ts";
 import { ISSUED_OFFSET_PATTERN, READ_OFFSET_PATTERN } from "./offset.ts";
 
-export const durableStreamsCreateHeaders = compilePart(
+export const durableStreamsCreateHeaders = compileFields(
   "header",
   Type.Object({
     "content-type": ContentTypeField,
     [NAMES.ttl]: U64Field("Sliding lifetime of the stream in seconds."),
-    [NAMES.expiresAt]: TextField("End of the stream: an instant, RFC 3339."),
+    [NAMES.expiresAt]: TextField("When the stream expires, as an RFC 3339 timestamp."),
     [NAMES.closed]: FlagField("Creates the stream closed."),
-    [NAMES.forkedFrom]: TextField("Path of the stream whose records the new one shares."),
+    [NAMES.forkedFrom]: TextField("Path of the stream to fork."),
     [NAMES.forkOffset]: Type.Optional(
       Type.String({
         pattern: ISSUED_OFFSET_PATTERN,
         description: "an offset that this server returned",
-        title: "Where the fork parts from its source.",
+        title: "Offset at which the fork diverges from its source.",
       }),
     ),
-    [NAMES.forkSubOffset]: RequiredU64Field("Records (JSON) or bytes that are taken past the fork offset."),
+    [NAMES.forkSubOffset]: RequiredU64Field("Number of records (JSON) or bytes to inherit beyond the fork offset."),
   }),
 );
 
-export const durableStreamsAppendHeaders = compilePart(
+export const durableStreamsAppendHeaders = compileFields(
   "header",
   Type.Object({
     "content-type": ContentTypeField,
@@ -40,13 +40,13 @@ export const durableStreamsAppendHeaders = compilePart(
     [NAMES.producerEpoch]: RequiredU64Field("Epoch of the producer."),
     [NAMES.producerSeq]: RequiredU64Field("Sequence of this request within the epoch."),
     [NAMES.seq]: StreamSeqField,
-    [NAMES.closed]: FlagField("Closes the stream behind the records."),
+    [NAMES.closed]: FlagField("Closes the stream after appending the records."),
   }),
 );
 
 export const DURABLE_STREAMS_READ_PARAMETERS = ["offset", "live", "cursor"] as const;
 
-export const durableStreamsReadQuery = compilePart(
+export const durableStreamsReadQuery = compileFields(
   "parameter",
   Type.Object({
     offset: Type.Optional(
@@ -62,6 +62,6 @@ export const durableStreamsReadQuery = compilePart(
         title: "Waits for records, or follows the stream; needs an offset.",
       }),
     ),
-    cursor: TextField("As in the answer before; lets caches tell live reads apart."),
+    cursor: TextField("The cursor from the previous response, so that caches can distinguish live reads."),
   }),
 );

@@ -1,6 +1,6 @@
 /**
- * One request on its way to an answer: its target and headers, parsed once, and the headers that every
- * answer to it carries. Made for each request of the hot path, so it makes nothing it does not need.
+ * The state of one request: its target and headers, parsed once, and the values that its response needs. It is created for
+ * every request on the hot path, so it allocates as little as possible.
  */
 import type { Server } from "bun";
 import { PicoError } from "../../lib/errors.ts";
@@ -9,11 +9,11 @@ import type { MaybePromise } from "../../streams/stream-service.ts";
 import { NO_QUERY, QueryParameters } from "../wire/query.ts";
 import { type Operation, operationOf } from "./request-stats.ts";
 
-/** Of a request that was passed on. */
-export interface ForwardMark {
-  /** `http://host:port` as the client reached the cluster; null where it did not say. */
+/** What the forwarding node reports about a forwarded request. */
+export interface ForwardInfo {
+  /** The `http://host:port` at which the client reached the cluster, or null if unknown. */
   readonly reachedAt: string | null;
-  /** As of an exchange. */
+  /** The `Exchange.basePath` on the forwarding node. */
   readonly basePath: string;
   readonly allowOrigin: string | null;
 }
@@ -21,7 +21,7 @@ export interface ForwardMark {
 /** Header names are lower case; repeated ones are joined by ", ". */
 export type HeaderRecord = Readonly<Record<string, string | undefined>>;
 
-/** Headers of an answer, by lower-case name. */
+/** Response headers by name. */
 export type Head = Record<string, string>;
 
 export interface Exchange {
@@ -29,27 +29,27 @@ export interface Exchange {
   readonly server: Server<unknown> | null;
   readonly method: string;
   readonly headers: HeaderRecord;
-  /** Path as sent, escapes and all, without `basePath`. */
+  /** The path as sent, still percent-encoded, without `basePath`. */
   readonly rawPath: string;
-  /** What the path began with where the protocol is served below one, such as `/pico`; else "". */
+  /** The prefix under which the protocol is mounted, such as `/pico`, or "" if there is none. */
   readonly basePath: string;
   /** Query as sent, without its question mark. */
   readonly rawQuery: string;
-  /** Authority of the request's URL; null where it has none (HTTP/1.0 without `Host`). */
+  /** The authority of the request URL, or null if it has none (HTTP/1.0 without `Host`). */
   readonly authority: string | null;
-  /** Of a request that another node of the cluster passes on; null: a client's own. */
-  forwarded: ForwardMark | null;
-  /** The body, once it is read whole: what becomes of the request then may need it again. */
+  /** Set if another node of the cluster forwarded the request; null if it came directly from a client. */
+  forwarded: ForwardInfo | null;
+  /** The body, once fully read. Retained because the request may have to be routed again. */
   body: Uint8Array | null;
-  /** Gives back what the body takes of the bound of all bodies; null: it takes nothing. */
+  /** Returns the body's memory to the budget for request bodies. Null if nothing is reserved. */
   releaseBody: (() => void) | null;
-  /** `Access-Control-Allow-Origin` of the answer; null: no CORS headers. */
+  /** The `Access-Control-Allow-Origin` of the response, or null to send no CORS headers. */
   allowOrigin: string | null;
-  /** What is asked for, as far as it is known yet; for figures only. */
+  /** The operation, refined as the request is parsed. Used only for stats. */
   operation: Operation;
-  /** What the request was refused with, if it was; for figures only. */
+  /** The error that the request failed with, if any. Used only for stats. */
   error: unknown;
-  /** What its answer passes before it leaves, where this node answers as the stream's owner; else null. */
+  /** The ownership check that the response must pass before it is sent. Null unless this node responds as the stream's owner. */
   gate: AnswerGate | null;
 }
 
@@ -84,20 +84,20 @@ export function openExchange(request: Request, server: Server<unknown> | null): 
   };
 }
 
-/** Lets go of the body: the request has its answer. */
+/** Releases the request body once the response is ready. */
 export function dropBody(exchange: Exchange): void {
   exchange.body = null;
   exchange.releaseBody?.();
   exchange.releaseBody = null;
 }
 
-/** The exchange as seen from below `basePath`, with which its path begins: the rest of the path, `/` where there is none. */
+/** Returns a copy of the exchange with the prefix `basePath` removed from its path. An empty remainder becomes `/`. */
 export function mountedAt(exchange: Exchange, basePath: string): Exchange {
   const rest = exchange.rawPath.slice(basePath.length);
   return { ...exchange, rawPath: rest === "" ? "/" : rest, basePath };
 }
 
-/** The address that the client reached us by, `http://host:port`, or a proxy that ended its TLS; null where it did not say. */
+/** Returns the `http://host:port` at which the client reached this node or its TLS-terminating proxy, or null if unknown. */
 export function reachedAt({ request, headers, authority }: Exchange): string | null {
   if (authority === null) return null;
   const [scheme] = /^https?(?=[\s,]|$)/i.exec(headers["x-forwarded-proto"] ?? "") ?? request.url.split(":", 1);
@@ -120,8 +120,8 @@ export function queryOf(exchange: Exchange): QueryParameters {
 }
 
 /**
- * Path and query as sent, in characters that a request line takes: the runtime leaves others as they came where `Host` is none, and of those
- * only the low byte would go out, a line feed among them.
+ * Returns the path and query, with characters that are invalid in a request line percent-encoded. The runtime leaves them
+ * unescaped if `Host` is invalid, and only their low byte would be sent, which could be a line feed.
  */
 export function targetOf({ rawPath, rawQuery }: Pick<Exchange, "rawPath" | "rawQuery">): string {
   const target = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;

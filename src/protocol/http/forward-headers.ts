@@ -1,37 +1,36 @@
 /**
- * What a node writes into a request that it passes on to the owner of a stream, and what that one believes: the
- * cluster's secret proves that a node of the cluster wrote it. Without the secret the marks are a client's words, and
- * mean nothing.
+ * The headers that a node adds when it forwards a request to a stream's owner. The cluster secret shows that a node of the
+ * cluster wrote them. Without the secret they are untrusted client input and are ignored.
  */
 import { timingSafeEqual } from "node:crypto";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { type Exchange, type ForwardMark, type HeaderRecord, reachedAt } from "./exchange.ts";
+import { type Exchange, type ForwardInfo, type HeaderRecord, reachedAt } from "./exchange.ts";
 
-/** Lower case. None of them is passed on as a client sent it. */
+/** Lower-case names. A client's own values for these headers are never forwarded. */
 export const FORWARD_HEADERS = {
   /** The cluster's secret. */
   secret: "pico-forwarded",
-  /** Where the client reached the node that passes on: `http://host:port`, with the path that the protocol is served below. */
+  /** The `http://host:port` at which the client reached the forwarding node, plus the protocol's mount path. */
   base: "pico-forwarded-base",
-  /** Origin whose pages may read the answer, as the node that passes on judged. */
+  /** The origin that may read the response, as determined by the forwarding node. */
   origin: "pico-forwarded-origin",
 } as const;
 
 const BASE_FORM = /^([a-z]+:\/\/[^/]+)?(\/.*)?$/;
 
 export class ForwardMarks {
-  /** `secret`: null while it is not known. */
+  /** `secret` returns null until the cluster secret is loaded. */
   constructor(private readonly secret: () => string | null) {}
 
-  /** Null: a client's own request. */
-  read(headers: HeaderRecord): ForwardMark | null {
+  /** Returns null if the request came directly from a client. */
+  read(headers: HeaderRecord): ForwardInfo | null {
     const given = headers[FORWARD_HEADERS.secret];
     if (given === undefined || !this.#isSecret(given)) return null;
     const [, reached, basePath = ""] = BASE_FORM.exec(headers[FORWARD_HEADERS.base] ?? "") ?? [];
     return { reachedAt: reached ?? null, basePath, allowOrigin: headers[FORWARD_HEADERS.origin] ?? null };
   }
 
-  /** Null while the secret is not known. */
+  /** Returns the headers to add, or null until the cluster secret is loaded. */
   write(exchange: Exchange): Readonly<Record<string, string>> | null {
     const secret = this.secret();
     if (secret === null) return null;
@@ -43,7 +42,7 @@ export class ForwardMarks {
     };
   }
 
-  /** Takes as long for every wrong one of the length, so that nobody finds it letter by letter. */
+  /** Compares in constant time, so that the secret cannot be guessed one character at a time. */
   #isSecret(given: string): boolean {
     const secret = this.secret();
     if (secret === null) return false;

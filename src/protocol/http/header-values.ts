@@ -1,17 +1,17 @@
-/** From checked header texts to the values that the streams take. */
+/** Converts validated header text to the values that the stream service takes. */
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { parseStrictU64 } from "../wire/integers.ts";
-import { badPart } from "../wire/schema-check.ts";
+import { invalidField } from "../wire/schema-check.ts";
 import type { HeaderRecord } from "./exchange.ts";
 
-const U64_WORDS = "a whole number from 0 to 2^64-1 in plain digits";
+const U64_DESCRIPTION = "a whole number from 0 to 2^64-1 in plain digits";
 
-/** A u64 header or parameter; null where it is absent or empty. Throws `bad_request` for anything else. */
+/** Parses a u64 header or parameter. Returns null if it is absent or empty. Throws `bad_request` if it is invalid. */
 export function readU64(part: "header" | "parameter", name: string, text: string | undefined): bigint | null {
   if (text === undefined || text === "") return null;
   const value = parseStrictU64(text);
-  if (value === null) throw badPart(part, name, U64_WORDS, text);
+  if (value === null) throw invalidField(part, name, U64_DESCRIPTION, text);
   return value;
 }
 
@@ -22,8 +22,8 @@ export interface ProducerHeaderNames {
 }
 
 /**
- * The producer headers: all three or none. Throws `bad_request` for an empty one, a missing one, or a
- * number beyond `numberMax`.
+ * Parses the three producer headers, or returns null if all are absent. Throws `bad_request` if one is empty or missing, or if
+ * a number exceeds `numberMax`.
  */
 export function readProducer(headers: HeaderRecord, names: ProducerHeaderNames, numberMax: bigint): ProducerStamp | null {
   const producerId = headers[names.producerId];
@@ -32,9 +32,9 @@ export function readProducer(headers: HeaderRecord, names: ProducerHeaderNames, 
   if (producerId === undefined && epoch === undefined && seq === undefined) return null;
   if (producerId === undefined || epoch === undefined || seq === undefined) {
     const missing = producerId === undefined ? names.producerId : epoch === undefined ? names.producerEpoch : names.producerSeq;
-    throw new PicoError("bad_request", `header ${missing} is missing: producer headers come all three or not at all`, { what: missing });
+    throw new PicoError("bad_request", `header ${missing} is missing: send all three producer headers or none`, { what: missing });
   }
-  if (producerId === "") throw badPart("header", names.producerId, "a text that is not empty", producerId);
+  if (producerId === "") throw invalidField("header", names.producerId, "a non-empty string", producerId);
   return {
     producerId,
     producerEpoch: readNumber(names.producerEpoch, epoch, numberMax),
@@ -44,11 +44,11 @@ export function readProducer(headers: HeaderRecord, names: ProducerHeaderNames, 
 
 function readNumber(name: string, text: string, max: bigint): bigint {
   const value = parseStrictU64(text);
-  if (value === null || value > max) throw badPart("header", name, `a whole number from 0 to ${max} in plain digits`, text);
+  if (value === null || value > max) throw invalidField("header", name, `a whole number from 0 to ${max} in plain digits`, text);
   return value;
 }
 
-/** The bytes of a header value: HTTP's are octets, which arrive as characters up to U+00FF. */
+/** Returns the bytes of a header value. The runtime delivers each byte as a character up to U+00FF. */
 export function headerBytes(value: string): Uint8Array {
   return Uint8Array.from(Buffer.from(value, "latin1"));
 }

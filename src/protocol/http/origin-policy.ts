@@ -1,53 +1,54 @@
 /**
- * Which web pages may talk to a listener without auth (DESIGN 7). A request is judged only if a browser
- * sent it; curl, servers and our own clients are not judged. One that is marked with `Origin` or
- * `Sec-Fetch-Site` must come from an allowed origin *and* name an allowed host: the first keeps foreign
- * pages out, the second keeps them out when their name is made to resolve to this machine (DNS rebinding).
- * Such a page's reads of its "own" origin carry neither mark over plain HTTP, so they are known by what
- * else browsers send, and judged by their host alone. The origin is never compared with `Host`, which such
- * a page controls.
+ * Decides which web pages may use a listener, which has no authentication. Only requests from browsers are checked; curl,
+ * servers and our own clients are not.
+ *
+ * A request with `Origin` or `Sec-Fetch-Site` must come from an allowed origin *and* name an allowed host. The first rule
+ * blocks cross-origin pages. The second blocks a page whose host name was made to resolve to this machine (DNS rebinding).
+ *
+ * Over plain HTTP, the same-origin reads of such a page have neither header. They are recognized by other headers that browsers
+ * send, and only their host is checked. The origin is never compared with `Host`, which the page controls.
  */
 
 export interface OriginPolicy {
-  /** `*` in the list: pages of every origin. */
+  /** True if the allowed origins include `*`. */
   readonly isEveryOriginAllowed: boolean;
-  /** As in an `Origin` header, lower case. */
+  /** Allowed origins, in lower case and in the form of an `Origin` header. */
   readonly origins: ReadonlySet<string>;
-  /** Flag that adds to them, for refusals. */
+  /** The flag that adds origins, for error messages. */
   readonly originFlag: string;
-  /** `*` in the list: every host. */
+  /** True if the allowed hosts include `*`. */
   readonly isEveryHostAllowed: boolean;
   /** Host names without port, lower case. */
   readonly hosts: ReadonlySet<string>;
 }
 
 export interface OriginSettings {
-  /** Flag that `corsOrigins` comes from: each listener has one. */
+  /** The flag that `corsOrigins` comes from, which depends on the listener. */
   readonly originFlag: "--cors-origin" | "--admin-cors-origin";
   readonly corsOrigins: readonly string[];
-  /** `--allowed-host`; a port in one is ignored. */
+  /** From `--allowed-host`. Ports are ignored. */
   readonly allowedHosts: readonly string[];
-  /** Our own listeners as clients reach them: their origins and hosts are allowed. */
+  /** The advertised URLs of this node's listeners. Their origins and hosts are allowed. */
   readonly advertisedUrls: readonly string[];
 }
 
-/** What a browser said of a request; undefined where the header is absent. */
-export interface OriginClaim {
+/** The parts of a request that the policy checks. A field is undefined if its header is absent. */
+export interface OriginInfo {
   readonly origin: string | undefined;
   readonly fetchSite: string | undefined;
-  /** A browser sent it, though without these marks. */
+  /** True if a browser sent the request, even if it has neither `Origin` nor `Sec-Fetch-Site`. */
   readonly isUnmarkedBrowser: boolean;
-  /** Authority that the request names, with its port; null where it names none. */
+  /** The request's host and port, or null if it has none. */
   readonly authority: string | null;
 }
 
-export type OriginVerdict =
-  /** `allowOrigin`: value of `Access-Control-Allow-Origin`; null where the request named no origin. */
+export type OriginCheckResult =
+  /** `allowOrigin` is the value for `Access-Control-Allow-Origin`, or null if the request has no origin. */
   { readonly isAllowed: true; readonly allowOrigin: string | null } | { readonly isAllowed: false; readonly reason: string };
 
-export const NOT_JUDGED: OriginVerdict = { isAllowed: true, allowOrigin: null };
+export const ALLOWED_WITHOUT_CORS: OriginCheckResult = { isAllowed: true, allowOrigin: null };
 
-const FOREIGN_HOST: OriginVerdict = { isAllowed: false, reason: "host is not allowed; name it with --allowed-host" };
+const HOST_NOT_ALLOWED: OriginCheckResult = { isAllowed: false, reason: "host is not allowed; add it with --allowed-host" };
 
 export function makeOriginPolicy(settings: OriginSettings): OriginPolicy {
   const advertised = settings.advertisedUrls.map(parseUrl).filter((url) => url !== null);
@@ -60,20 +61,20 @@ export function makeOriginPolicy(settings: OriginSettings): OriginPolicy {
   };
 }
 
-export function judgeOrigin(policy: OriginPolicy, claim: OriginClaim): OriginVerdict {
+export function checkOrigin(policy: OriginPolicy, claim: OriginInfo): OriginCheckResult {
   const { origin, fetchSite, isUnmarkedBrowser, authority } = claim;
   const isMarked = origin !== undefined || fetchSite !== undefined;
-  if (!isMarked && (!isUnmarkedBrowser || isAddress(authority))) return NOT_JUDGED;
-  if (!isHostAllowed(policy, authority)) return FOREIGN_HOST;
-  if (!isMarked) return NOT_JUDGED;
+  if (!isMarked && (!isUnmarkedBrowser || isAddress(authority))) return ALLOWED_WITHOUT_CORS;
+  if (!isHostAllowed(policy, authority)) return HOST_NOT_ALLOWED;
+  if (!isMarked) return ALLOWED_WITHOUT_CORS;
   if (origin !== undefined) {
     if (policy.isEveryOriginAllowed) return { isAllowed: true, allowOrigin: "*" };
     if (isOriginAllowed(policy, origin)) return { isAllowed: true, allowOrigin: origin };
-    return { isAllowed: false, reason: `origin is not allowed; name it with ${policy.originFlag}` };
+    return { isAllowed: false, reason: `origin is not allowed; add it with ${policy.originFlag}` };
   }
-  // Without an origin: typed by a person, or a page of this very origin. All else is another site's.
+  // Without `Origin`, allow only a navigation by the user or a same-origin page. Anything else comes from another site.
   const isOwn = fetchSite === "same-origin" || fetchSite === "none" || policy.isEveryOriginAllowed;
-  return isOwn ? NOT_JUDGED : { isAllowed: false, reason: "request comes from a page of another origin that does not name itself" };
+  return isOwn ? ALLOWED_WITHOUT_CORS : { isAllowed: false, reason: "cross-origin request without an Origin header is not allowed" };
 }
 
 function isOriginAllowed(policy: OriginPolicy, origin: string): boolean {
@@ -90,18 +91,18 @@ function isHostAllowed(policy: OriginPolicy, authority: string | null): boolean 
   return isLoopbackHost(host) || policy.hosts.has(host);
 }
 
-/** An IP address, which unlike a name leads nowhere else. */
+/** True for an IP address, which, unlike a host name, cannot be rebound. */
 function isAddress(authority: string | null): boolean {
   return authority !== null && (authority.startsWith("[") || /^\d{1,3}(\.\d{1,3}){3}(:|$)/.test(authority));
 }
 
-/** `localhost`, names below it, 127.0.0.0/8 and ::1: no other machine's, whoever resolves them. */
+/** True for `localhost`, its subdomains, 127.0.0.0/8 and ::1, which always refer to the local machine. */
 export function isLoopbackHost(host: string): boolean {
   if (host === "localhost" || host.endsWith(".localhost") || host === "[::1]") return true;
   return /^127\.\d{1,3}\.\d{1,3}\.\d{1,3}$/.test(host);
 }
 
-/** The host of an authority: lower case, without port and final dot; brackets of IPv6 stay. */
+/** Returns the host of an authority in lower case, without port or trailing dot. Keeps the brackets of an IPv6 address. */
 function hostOf(authority: string): string {
   const lower = authority.toLowerCase();
   const end = lower.startsWith("[") ? lower.indexOf("]") + 1 : lower.indexOf(":");

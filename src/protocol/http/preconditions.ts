@@ -64,7 +64,7 @@ async function findStream(service: StreamService, name: string): Promise<StreamI
   }
 }
 
-/** Our tags contain no comma, so splitting a foreign tag at one cannot produce a match. */
+/** Our tags contain no comma, so splitting another server's tag at one cannot produce a match. */
 function tagsOf(list: string): readonly string[] {
   return list.split(",").map((tag) => tag.trim());
 }

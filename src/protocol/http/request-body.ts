@@ -1,15 +1,14 @@
 /**
- * Reading of request bodies. A body is taken whole or not at all: too large, it is refused before a byte
- * is read where `Content-Length` says so and while counting where nothing does; cut short, its promise
- * rejects, and nothing of what had arrived is used.
+ * Reads request bodies. A body is accepted whole or not at all. An oversized body is rejected before reading if it has a
+ * `Content-Length`, and otherwise while reading. If an upload is cut short, the read rejects and nothing that arrived is used.
  *
- * Bodies share a bound over all connections of the node, from their first byte until their requests are answered: these
- * may wait long, for a store that hangs. The room for what has come counts, so that whoever announces much and sends nothing
- * takes none from others. A small body is cheaper to take at once and counts with its length from the start, but such lengths
- * have a part of the bound and no more: where that is taken, small bodies are read like the large ones.
+ * All bodies on a node share one memory budget, from their first byte until their response, which can take long if the store
+ * hangs. A body is charged for the buffer that it has needed so far, so a client that declares a large body and sends nothing
+ * takes no budget from others. A small body is cheaper to read in one call and is charged its declared length up front.
+ * Declared lengths may use only a share of the budget; beyond that, small bodies are read like large ones.
  *
- * The runtime cuts an upload that brings less than 16 KiB a second while the idle limit passes. Here the limit begins anew for a sixteenth of
- * that: clients on poor lines get through, and whoever keeps room has to go on sending.
+ * The runtime aborts an upload that averages less than 16 KiB/s over the idle timeout. This file restarts the timeout at 1
+ * KiB/s, so that clients on slow links succeed, while a client that holds budget must keep sending.
  */
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
@@ -19,33 +18,33 @@ import { parseStrictU64 } from "../wire/integers.ts";
 import type { Exchange } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";
 
-/** Such a body comes in a few packets. */
+/** A body of this size arrives in a few packets. */
 const SMALL_BYTES_MAX = 64 * KIB;
 
-/** A second, of a body that is still coming. */
-const UPLOAD_BYTES_MIN = KIB;
+/** The minimum upload rate, in bytes per second. */
+const UPLOAD_BYTES_PER_SECOND_MIN = KIB;
 
-/** Part of the bound that lengths may take of which nothing has come. */
-const ANNOUNCED_SHARE = 1 / 4;
+/** The share of the budget that may be reserved for declared bodies that have not arrived yet. */
+const DECLARED_SHARE = 1 / 4;
 
-/** A body that is passed on. */
+/** A request body to forward. */
 export interface BodyPieces {
-  /** Null: its end tells. */
+  /** Null if the length is not known in advance. */
   readonly length: number | null;
   readonly pieces: AsyncGenerator<Uint8Array>;
 }
 
-/** All of one node whose requests are not answered yet. */
+/** Reads and accounts for the bodies of all requests in flight on one node. */
 export class RequestBodies {
-  /** Of one body. */
+  /** The size limit for one body. */
   readonly #bytesMax: number;
   readonly #bytesInFlightMax: number;
   readonly #idleSeconds: number;
   #bytesInFlight = 0;
-  /** Of them, those that count with the lengths of small bodies. */
-  #bytesAnnounced = 0;
+  /** The part of `#bytesInFlight` that is reserved for small bodies that have not arrived yet. */
+  #bytesDeclared = 0;
 
-  /** `idleSeconds`: as of the listener. */
+  /** `idleSeconds` is the listener's idle timeout. */
   constructor(bytesMax: number, bytesInFlightMax = REQUEST_BODIES_BYTES_MAX, idleSeconds = IDLE_SECONDS) {
     this.#bytesMax = bytesMax;
     this.#bytesInFlightMax = bytesInFlightMax;
@@ -57,35 +56,35 @@ export class RequestBodies {
   }
 
   /**
-   * The whole body, which is the exchange's from then on, and counts until `dropBody`. Throws `payload_too_large`,
-   * `unavailable` while the node has too much at once, and `bad_request` for an encoding that would have to be undone.
+   * Reads the whole body and stores it in the exchange. It counts against the budget until `dropBody`. Throws
+   * `payload_too_large`, `unavailable` if the budget is exhausted, and `bad_request` for a compressed body.
    */
   read(exchange: Exchange): MaybePromise<Uint8Array> {
     if (exchange.body !== null) return exchange.body;
     const length = this.#checkedLength(exchange);
     if (length === 0) return EMPTY_BYTES;
-    if (length !== null && this.#mayAnnounce(length)) return this.#readAtOnce(exchange, length);
-    // Asking for `body` makes a stream of it, which costs more than most bodies: not on the way above.
+    if (length !== null && this.#canReserveUpFront(length)) return this.#readWhole(exchange, length);
+    // Accessing `body` creates a stream, which costs more than reading most bodies, so the paths above avoid it.
     const { body } = exchange.request;
     return body === null ? EMPTY_BYTES : this.#readCounted(exchange, body, length);
   }
 
   /**
-   * The body as it comes, for whoever passes it on: a small one at once, of a large one a piece at a time, each of which
-   * counts until the next is asked for. Throws as `read`, at once and later.
+   * Returns the body for forwarding: a small one whole, a large one chunk by chunk. Each chunk counts against the budget until
+   * the next is requested. Throws the same errors as `read`, either immediately or during iteration.
    */
   pieces(exchange: Exchange): BodyPieces | null {
     const { body, request, method } = exchange;
-    // The runtime takes no body of the first two, whatever they announce, and the owner acts on the head of the third alone.
+    // The runtime ignores the body of GET and HEAD, and the owner handles DELETE from its headers alone.
     if (method === "GET" || method === "HEAD" || method === "DELETE") return null;
     if (body !== null) return body.length === 0 ? null : { length: body.length, pieces: once(body) };
     const length = this.#checkedLength(exchange);
     if (length === 0) return null;
-    if (length !== null && this.#mayAnnounce(length)) return { length, pieces: this.#onePiece(exchange, length) };
-    return request.body === null ? null : { length, pieces: this.#countedPieces(exchange, request.body) };
+    if (length !== null && this.#canReserveUpFront(length)) return { length, pieces: this.#singleChunk(exchange, length) };
+    return request.body === null ? null : { length, pieces: this.#countedChunks(exchange, request.body) };
   }
 
-  /** Null where the request does not say. Throws where the body is not to be read. */
+  /** Returns the declared length, or null if there is none. Throws if the headers rule out reading the body. */
   #checkedLength({ headers }: Exchange): number | null {
     const encoding = headers["content-encoding"];
     if (encoding !== undefined && encoding !== "" && encoding.toLowerCase() !== "identity") {
@@ -93,20 +92,20 @@ export class RequestBodies {
         what: "content-encoding",
       });
     }
-    // The HTTP layer hands over the body, then answers 400 to the trailers by itself: the append would be told as refused.
+    // The runtime delivers the body and then responds 400 to the trailers itself, so a stored append would appear rejected.
     if (headers.trailer !== undefined && headers.trailer !== "") {
-      throw new PicoError("bad_request", "header Trailer: fields behind the body are not taken; send the body without them", {
+      throw new PicoError("bad_request", "header Trailer: HTTP trailers are not supported; send the request without them", {
         what: "trailer",
       });
     }
     return this.#lengthOf(headers["content-length"]);
   }
 
-  #mayAnnounce(length: number): boolean {
-    return length <= SMALL_BYTES_MAX && this.#bytesAnnounced + length <= this.#bytesInFlightMax * ANNOUNCED_SHARE;
+  #canReserveUpFront(length: number): boolean {
+    return length <= SMALL_BYTES_MAX && this.#bytesDeclared + length <= this.#bytesInFlightMax * DECLARED_SHARE;
   }
 
-  /** Null where the request does not say. */
+  /** Parses `Content-Length`. Returns null if it is absent. */
   #lengthOf(text: string | undefined): number | null {
     if (text === undefined) return null;
     const length = parseStrictU64(text);
@@ -115,84 +114,84 @@ export class RequestBodies {
     return Number(length);
   }
 
-  #readAtOnce(exchange: Exchange, length: number): Promise<Uint8Array> {
-    this.#take(length);
-    this.#bytesAnnounced += length;
+  #readWhole(exchange: Exchange, length: number): Promise<Uint8Array> {
+    this.#reserve(length);
+    this.#bytesDeclared += length;
     exchange.releaseBody = () => {
       this.#bytesInFlight -= length;
     };
-    // Not by `finally`, which makes three more promises.
+    // Avoids `finally`, which creates three more promises.
     return exchange.request.bytes().then(
       (bytes) => {
-        this.#bytesAnnounced -= length;
+        this.#bytesDeclared -= length;
         exchange.body = bytes;
         return bytes;
       },
       (error: unknown) => {
-        this.#bytesAnnounced -= length;
+        this.#bytesDeclared -= length;
         throw error;
       },
     );
   }
 
-  async *#onePiece(exchange: Exchange, length: number): AsyncGenerator<Uint8Array> {
-    yield await this.#readAtOnce(exchange, length);
+  async *#singleChunk(exchange: Exchange, length: number): AsyncGenerator<Uint8Array> {
+    yield await this.#readWhole(exchange, length);
   }
 
-  async *#countedPieces(exchange: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *#countedChunks(exchange: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
     let size = 0;
-    for await (const piece of this.#coming(exchange, body)) {
-      size += piece.length;
+    for await (const chunk of this.#receive(exchange, body)) {
+      size += chunk.length;
       if (size > this.#bytesMax) throw tooLarge(this.#bytesMax, size);
-      this.#take(piece.length);
+      this.#reserve(chunk.length);
       try {
-        yield piece;
+        yield chunk;
       } finally {
-        this.#bytesInFlight -= piece.length;
+        this.#bytesInFlight -= chunk.length;
       }
     }
   }
 
-  /** The body as it comes, in the time that it needs. */
-  async *#coming({ request, server }: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+  /** Yields chunks as they arrive, and restarts the idle timeout while the upload makes progress. */
+  async *#receive({ request, server }: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
     let size = 0;
-    for await (const piece of body) {
-      size += piece.length;
-      if (size >= this.#idleSeconds * UPLOAD_BYTES_MIN) {
+    for await (const chunk of body) {
+      size += chunk.length;
+      if (size >= this.#idleSeconds * UPLOAD_BYTES_PER_SECOND_MIN) {
         server?.timeout(request, this.#idleSeconds);
         size = 0;
       }
-      yield piece;
+      yield chunk;
     }
   }
 
-  /** Pieces are copied at once: kept as they are, one of a single byte would take a hundred times what it counts. */
+  /** Copies each chunk into one buffer: a retained one-byte chunk would use a hundred times the memory that it is charged for. */
   async #readCounted(exchange: Exchange, body: ReadableStream<Uint8Array>, length: number | null): Promise<Uint8Array> {
-    let room = EMPTY_BYTES;
+    let buffer = EMPTY_BYTES;
     let size = 0;
     exchange.releaseBody = () => {
-      this.#bytesInFlight -= room.length;
+      this.#bytesInFlight -= buffer.length;
     };
-    for await (const piece of this.#coming(exchange, body)) {
-      const end = size + piece.length;
+    for await (const chunk of this.#receive(exchange, body)) {
+      const end = size + chunk.length;
       if (end > this.#bytesMax) throw tooLarge(this.#bytesMax, end);
-      if (end > room.length) {
-        const roomBytes = Math.max(end, Math.min(room.length * 2, length ?? this.#bytesMax));
-        this.#take(roomBytes - room.length);
-        const larger = new Uint8Array(roomBytes);
-        larger.set(room);
-        room = larger;
+      if (end > buffer.length) {
+        const capacity = Math.max(end, Math.min(buffer.length * 2, length ?? this.#bytesMax));
+        this.#reserve(capacity - buffer.length);
+        const larger = new Uint8Array(capacity);
+        larger.set(buffer);
+        buffer = larger;
       }
-      room.set(piece, size);
+      buffer.set(chunk, size);
       size = end;
     }
-    exchange.body = room.subarray(0, size);
+    exchange.body = buffer.subarray(0, size);
     return exchange.body;
   }
 
-  #take(count: number): void {
+  #reserve(count: number): void {
     if (this.#bytesInFlight + count > this.#bytesInFlightMax) {
-      throw unavailable(`${this.#bytesInFlight} bytes of request bodies wait for their answers, the limit is ${this.#bytesInFlightMax}`);
+      throw unavailable(`${this.#bytesInFlight} bytes of request bodies are in flight, the limit is ${this.#bytesInFlightMax}`);
     }
     this.#bytesInFlight += count;
   }

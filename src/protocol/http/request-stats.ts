@@ -1,13 +1,13 @@
 /**
- * What a protocol's listener was asked and how it answered, as plain counts that are read when somebody
- * asks. Nothing in them grows with the number of streams or clients.
+ * Request and response counters for one protocol listener, read on demand. Their size does not grow with the number of streams
+ * or clients.
  */
 
 import type { ErrorCode } from "../../lib/errors.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import { WIRE_ERRORS } from "../wire/error-table.ts";
 
-/** Told which live reads are open. Must not throw. */
+/** Notified when live reads start and end. Must not throw. */
 export interface LiveReadObserver {
   longPollBegan(): void;
   longPollEnded(): void;
@@ -15,25 +15,25 @@ export interface LiveReadObserver {
   eventStreamEnded(): void;
 }
 
-/** `other`: a method without meaning. `read` is a page at once; live reads have names of their own. */
+/** `other` is an unsupported method. `read` is a non-live read; live reads are `long_poll` and `sse`. */
 export const OPERATIONS = ["append", "create", "delete", "head", "list", "long_poll", "options", "other", "read", "sse", "trim"] as const;
 export type Operation = (typeof OPERATIONS)[number];
 
-/** Classes of statuses; this server answers no 1xx. */
+/** HTTP status classes. This server sends no 1xx. */
 export const STATUS_CLASSES = ["2xx", "3xx", "4xx", "5xx"] as const;
 export type StatusClass = (typeof STATUS_CLASSES)[number];
 
-/** Told behind each answer. What it throws is dropped. */
+/** Notified after each response. Errors that it throws are ignored. */
 export interface RequestObserver {
-  /** Until the answer's head; bodies of live reads go on. */
+  /** `durationMs` ends when the response headers are ready; the body of a live read continues after that. */
   answered(operation: Operation, status: number, durationMs: number): void;
-  /** The request was answered with an error. */
+  /** Called if the response was an error. */
   refused(code: ErrorCode): void;
 }
 
-export type TrafficObserver = RequestObserver & LiveReadObserver;
+export type ListenerObserver = RequestObserver & LiveReadObserver;
 
-/** By method, before the request is looked at. */
+/** The initial classification of a request, from its method alone. */
 export function operationOf(method: string): Operation {
   switch (method) {
     case "POST":
@@ -53,35 +53,35 @@ export function operationOf(method: string): Operation {
   }
 }
 
-export class OperationTraffic {
+export class OperationStats {
   readonly durations = new DurationHistogram();
   readonly answers: Record<StatusClass, number> = { "2xx": 0, "3xx": 0, "4xx": 0, "5xx": 0 };
 }
 
-export class Traffic implements TrafficObserver {
-  readonly operations: ReadonlyMap<Operation, OperationTraffic> = new Map(OPERATIONS.map((name) => [name, new OperationTraffic()]));
+export class Traffic implements ListenerObserver {
+  readonly operations: ReadonlyMap<Operation, OperationStats> = new Map(OPERATIONS.map((name) => [name, new OperationStats()]));
   readonly #errors = new Map<ErrorCode, number>();
   #longPollCount = 0;
   #eventStreamCount = 0;
   #overloadCount = 0;
   #failureCount = 0;
 
-  /** Long polls that wait. */
+  /** The number of waiting long polls. */
   get longPollCount(): number {
     return this.#longPollCount;
   }
 
-  /** Event streams that are open. */
+  /** The number of open event streams. */
   get eventStreamCount(): number {
     return this.#eventStreamCount;
   }
 
-  /** Requests that were not served because the node cannot now: 429 and 503. */
+  /** The number of 429 and 503 responses. */
   get overloadCount(): number {
     return this.#overloadCount;
   }
 
-  /** Requests that failed: the other 5xx. */
+  /** The number of 5xx responses other than 503. */
   get failureCount(): number {
     return this.#failureCount;
   }
@@ -91,10 +91,10 @@ export class Traffic implements TrafficObserver {
   }
 
   answered(operation: Operation, status: number, durationMs: number): void {
-    const traffic = this.operations.get(operation);
-    if (traffic !== undefined) {
-      traffic.durations.record(durationMs);
-      traffic.answers[classOf(status)] += 1;
+    const stats = this.operations.get(operation);
+    if (stats !== undefined) {
+      stats.durations.record(durationMs);
+      stats.answers[classOf(status)] += 1;
     }
     if (status === 429 || status === 503) this.#overloadCount += 1;
     else if (status >= 500) this.#failureCount += 1;
@@ -121,7 +121,7 @@ export class Traffic implements TrafficObserver {
   }
 }
 
-/** Every code that an error can have, in the order of the table. */
+/** All error codes, in the order of `WIRE_ERRORS`. */
 export const ERROR_CODES = Object.keys(WIRE_ERRORS).filter((code): code is ErrorCode => code in WIRE_ERRORS);
 
 function classOf(status: number): StatusClass {

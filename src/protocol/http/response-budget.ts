@@ -1,8 +1,10 @@
 /**
- * What the answers of a listener may hold in memory while their clients are slow to take them. Each request under way has
- * a share, by which pages are cut. One record always fits a page, however large it is, and a list is as long as was
- * asked for: what is larger than a share takes from a room that all such have in common, until it has left. Where
- * that is used up it is refused, and a stalled client's connection is cut by the idle timer, which gives its part back.
+ * Limits the memory that a listener's responses hold while slow clients download them.
+ *
+ * Each request in flight has a share, which limits its page size. A response can exceed its share, because a page has at least
+ * one record of any size and a list is as long as requested. Such a response reserves from a common budget until it has been
+ * sent, and is rejected if that budget is exhausted. The idle timeout closes the connection of a stalled client, which releases
+ * its reservation.
  */
 import type { Server, UnderlyingSource } from "bun";
 import { PicoError } from "../../lib/errors.ts";
@@ -10,121 +12,121 @@ import { MIB, PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { Exchange } from "./exchange.ts";
 
-/** Pages that clients may be slow to take, about: with many requests under way each may ask for less, never for less than the default. */
+/** The approximate total of all shares. A share shrinks as requests are added, but never below the default page size. */
 export const PAGES_BYTES_MAX = 256 * MIB;
-/** Answers of a listener that are larger than such a share, all together: single records, long lists. One always fits. */
-export const LARGE_ANSWERS_BYTES_MAX = 256 * MIB;
+/** The total for a listener's responses that exceed their share, such as large records and long lists. One always fits. */
+export const LARGE_RESPONSES_BYTES_MAX = 256 * MIB;
 
-/** Gives back what was taken; again, it does nothing. Null: nothing was taken, since it fits a share. */
+/** Releases a reservation; idempotent. Null if nothing was reserved because the response fits its share. */
 export type GiveBack = (() => void) | null;
 
 export class AnswerRoom {
   readonly #server: Pick<Server<unknown>, "pendingRequests">;
   readonly #bytesMax: number;
-  #takenBytes = 0;
-  /** What was taken until something that nobody tells of. */
-  readonly #lent = new Set<{ readonly giveBack: () => void; readonly hasLeft: () => boolean }>();
+  #reservedBytes = 0;
+  /** Reservations that have no completion event and must be polled. */
+  readonly #polled = new Set<{ readonly release: () => void; readonly isSent: () => boolean }>();
 
-  constructor(server: Pick<Server<unknown>, "pendingRequests">, bytesMax = LARGE_ANSWERS_BYTES_MAX) {
+  constructor(server: Pick<Server<unknown>, "pendingRequests">, bytesMax = LARGE_RESPONSES_BYTES_MAX) {
     this.#server = server;
     this.#bytesMax = bytesMax;
   }
 
-  /** What one request may hold without taking anything: the fewer, the more are under way. */
+  /** The bytes that one request may hold without a reservation. Shrinks as more requests are in flight. */
   get shareBytes(): number {
     const share = Math.floor(PAGES_BYTES_MAX / Math.max(this.#server.pendingRequests, 1));
     return Math.min(Math.max(share, PAGE_BYTES_DEFAULT), PAGE_BYTES_MAX);
   }
 
-  /** Throws `unavailable` where `take` would: asked before the work of encoding. */
+  /** Throws `unavailable` if `reserve` would. Call it before spending time on encoding. */
   check(bytes: number): void {
-    if (this.#isShare(bytes)) return;
-    this.#collect();
-    if (this.#takenBytes === 0 || this.#takenBytes + bytes <= this.#bytesMax) return;
+    if (this.#fitsShare(bytes)) return;
+    this.#releaseSent();
+    if (this.#reservedBytes === 0 || this.#reservedBytes + bytes <= this.#bytesMax) return;
     throw new PicoError(
       "unavailable",
-      `${this.#takenBytes} bytes of large answers wait for their clients, and with ${bytes} more the limit of ${this.#bytesMax} is passed; try again`,
+      `${this.#reservedBytes} bytes of large responses are waiting for slow clients, and ${bytes} more would exceed the limit of ${this.#bytesMax}; try again`,
       { retryAfterSeconds: 1 },
     );
   }
 
-  /** For something of `bytes`, which fits whatever its size where nothing else is there. Throws `unavailable`. */
+  /** Reserves `bytes`, or throws `unavailable`. Any size fits if nothing else is reserved. */
   take(bytes: number): GiveBack {
     this.check(bytes);
-    return this.takeRegardless(bytes);
+    return this.reserveRegardless(bytes);
   }
 
-  /** As `take`, but never rejects. For a page that fit its share when it was read, in a response that has already begun. */
-  takeRegardless(bytes: number): GiveBack {
-    if (this.#isShare(bytes)) return null;
-    this.#takenBytes += bytes;
-    let isTaken = true;
+  /** Like `reserve`, but never rejects. For a page that fit its share when it was read, in a response that has already begun. */
+  reserveRegardless(bytes: number): GiveBack {
+    if (this.#fitsShare(bytes)) return null;
+    this.#reservedBytes += bytes;
+    let isReserved = true;
     return () => {
-      if (isTaken) this.#takenBytes -= bytes;
-      isTaken = false;
+      if (isReserved) this.#reservedBytes -= bytes;
+      isReserved = false;
     };
   }
 
-  /** As `take`, for what gives nothing back by itself: `hasLeft` is asked when room is wanted. */
-  takeUntil(bytes: number, hasLeft: () => boolean): void {
-    const giveBack = this.take(bytes);
-    if (giveBack !== null) this.#lent.add({ giveBack, hasLeft });
+  /** Like `reserve`, for a response without a completion event. `isSent` is polled when budget is needed. */
+  reserveUntil(bytes: number, isSent: () => boolean): void {
+    const release = this.take(bytes);
+    if (release !== null) this.#polled.add({ release, isSent });
   }
 
-  #collect(): void {
-    for (const loan of this.#lent) {
-      if (!loan.hasLeft()) continue;
-      loan.giveBack();
-      this.#lent.delete(loan);
+  #releaseSent(): void {
+    for (const reservation of this.#polled) {
+      if (!reservation.isSent()) continue;
+      reservation.release();
+      this.#polled.delete(reservation);
     }
   }
 
-  #isShare(bytes: number): boolean {
+  #fitsShare(bytes: number): boolean {
     return bytes <= PAGE_BYTES_DEFAULT || bytes <= this.shareBytes;
   }
 }
 
 /**
- * A body of which the next chunk is pulled only when the socket has taken the one before, so that a pull gives back what that
- * took. With the platform's default it is pulled ahead, while the runtime keeps in memory what a slow client has not taken.
+ * Creates a body whose next chunk is pulled only after the socket has accepted the previous one, so that `pull` can release
+ * that chunk's reservation. By default the runtime pulls ahead and buffers what a slow client has not read.
  */
 export function pacedBody(source: UnderlyingSource<Uint8Array>): ReadableStream<Uint8Array> {
   return new ReadableStream(source, { highWaterMark: 0 });
 }
 
-const rooms = new WeakMap<Server<unknown>, AnswerRoom>();
+const budgets = new WeakMap<Server<unknown>, AnswerRoom>();
 
-/** The room of the listener that a request came to. */
+/** Returns the budget of the listener that received the request. */
 export function roomOf({ server }: Pick<Exchange, "server">): AnswerRoom {
   if (server === null) return new AnswerRoom({ pendingRequests: 1 });
-  const known = rooms.get(server);
+  const known = budgets.get(server);
   if (known !== undefined) return known;
-  const room = new AnswerRoom(server);
-  rooms.set(server, room);
-  return room;
+  const budget = new AnswerRoom(server);
+  budgets.set(server, budget);
+  return budget;
 }
 
-/** Calls `respond` with a body that may still be encoding. Meanwhile its page of `bytes` takes room. */
+/** Calls `respond` once the body is encoded. Reserves `bytes` for the page until then. */
 export function respondWhenEncoded<T>(
   exchange: Exchange,
   bytes: number,
   encode: () => MaybePromise<T>,
   respond: (body: T) => Response,
 ): MaybePromise<Response> {
-  const giveBack = roomOf(exchange).take(bytes);
+  const release = roomOf(exchange).take(bytes);
   let body: MaybePromise<T> | undefined;
   try {
     body = encode();
   } finally {
-    if (!(body instanceof Promise)) giveBack?.();
+    if (!(body instanceof Promise)) release?.();
   }
-  return body instanceof Promise ? body.finally(giveBack).then(respond) : respond(body);
+  return body instanceof Promise ? body.finally(release).then(respond) : respond(body);
 }
 
-/** For a body that is answered whole: takes room until it has left. Throws `unavailable`. */
+/** Reserves budget for a non-streamed body until it has been sent. Throws `unavailable`. */
 export function takeRoom(exchange: Exchange, bytes: number): void {
   if (bytes <= PAGE_BYTES_DEFAULT) return;
   const { request, server } = exchange;
-  // The runtime knows where a request came from for as long as any of its answer is left.
-  roomOf(exchange).takeUntil(bytes, () => !server?.requestIP(request));
+  // The runtime returns the client's address only while part of the response is still unsent.
+  roomOf(exchange).reserveUntil(bytes, () => !server?.requestIP(request));
 }

@@ -36,16 +36,16 @@ export type EncodePart = (page: ReadPage, isLast: boolean) => Steps<Uint8Array>;
 /** Larger pages are not faster, and many readers at once would exhaust the budget. */
 const STREAMED_PAGE_BYTES_MAX = 512 * KIB;
 
-export function streamedPageBytes(room: AnswerRoom): number {
-  return Math.min(room.shareBytes, STREAMED_PAGE_BYTES_MAX);
+export function streamedPageBytes(budget: AnswerRoom): number {
+  return Math.min(budget.shareBytes, STREAMED_PAGE_BYTES_MAX);
 }
 
-/** Aborts the body if a large record does not fit into `room`. */
+/** Aborts the body if a large record does not fit into `budget`. */
 export function streamPages(
   sources: PageSources,
   { page, last }: PagedRead,
   encode: EncodePart,
-  room: AnswerRoom,
+  budget: AnswerRoom,
 ): ReadableStream<Uint8Array> {
   assert(page.next > page.from && page.next <= last, "the first page has records and does not pass the end");
   // The callbacks must not capture `page`: it would stay in memory until the last byte is sent.
@@ -53,30 +53,35 @@ export function streamPages(
   let current: ReadPage | null = page;
   let next = page.from;
   /** Releases the memory of the previous part, which has been sent when the next one is pulled. */
-  let giveBack: GiveBack = null;
+  let release: GiveBack = null;
   return pacedBody({
     async pull(controller) {
-      giveBack?.();
+      release?.();
       if (next >= last) return controller.close();
       try {
-        current ??= await readNextPage(sources, streamId, { name, from: next, recordsMax: last - next, bytesMax: streamedPageBytes(room) });
+        current ??= await readNextPage(sources, streamId, {
+          name,
+          from: next,
+          recordsMax: last - next,
+          bytesMax: streamedPageBytes(budget),
+        });
         // A page of several records was cut to the share, which may have shrunk since. Only a single record can be of any size.
-        const take = current.next - current.from > 1 ? room.takeRegardless.bind(room) : room.take.bind(room);
-        giveBack = take(current.sizeBytes);
+        const reserve = current.next - current.from > 1 ? budget.reserveRegardless.bind(budget) : budget.take.bind(budget);
+        release = reserve(current.sizeBytes);
         next = current.next;
         const part = await runEncoder(sources.work, current, encode(current, next >= last));
         current = null;
-        giveBack?.();
-        giveBack = take(part.length);
+        release?.();
+        release = reserve(part.length);
         controller.enqueue(part);
       } catch (error) {
-        giveBack?.();
+        release?.();
         // The runtime prints the error it is given, and an expected rejection concerns only the client.
         controller.error(toRefusal(error).status === 500 ? error : undefined);
       }
     },
     cancel() {
-      giveBack?.();
+      release?.();
     },
   });
 }

@@ -1,23 +1,24 @@
 /**
- * The pages of an event stream, one at a time: what is there, then waits for more. Ends when the stream is
- * closed and drained, deleted, or moved away; the data that came with a close is sent before the close is told.
+ * Supplies the pages of an event stream one at a time: first the existing records, then new ones as they arrive. Ends when the
+ * stream is closed and drained, deleted, or moved to another node. Records appended with a close are sent before the close is
+ * reported.
  */
 import { ByteWriter } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, ReadPage, ReadRequest, StreamService, Waiter, WaitOutcome } from "../../streams/stream-service.ts";
-import { forEachPiece, type Pieces } from "../codec/chunks.ts";
+import { type Chunks, forEachChunk } from "../codec/chunks.ts";
 import { takeTurn, type WorkQueue } from "../codec/work-queue.ts";
-import type { EventSource, NextChunk, TakeRoom } from "./live-reads.ts";
+import type { EventSource, NextChunk, ReserveBytes } from "./live-reads.ts";
 
 /** How a protocol writes a page as events. */
 export interface PageEvents {
-  /** What those who tail a stream share: it stays in memory as long as the page. */
+  /** Encodes a page for all readers at the tail. The result stays in memory as long as the page. */
   encode(page: ReadPage): Uint8Array;
-  /** The same for a page above `PAGE_BYTES_MAX`, which is one record: made anew for each walk. */
-  pieces(page: ReadPage): Pieces;
-  /** Called before `pieces`, for work that takes too long to do at once. */
+  /** Encodes a page above `PAGE_BYTES_MAX`, which has a single record, in chunks. The result is not cached. */
+  chunks(page: ReadPage): Chunks;
+  /** Called before `chunks`, for work that takes too long to do synchronously. */
   prepare?(page: ReadPage): Promise<void>;
   /** True ends the response before `page`, and the client reconnects. */
   needsNewResponse?(page: ReadPage): boolean;
@@ -25,7 +26,7 @@ export interface PageEvents {
   onSent?(page: ReadPage): void;
 }
 
-export interface PageSourceParts {
+export interface PageSourceDeps {
   readonly service: StreamService;
   readonly clock: Clock;
   /** Paces readers that are catching up, so that they do not hold up appends. @default no pacing */
@@ -33,26 +34,26 @@ export interface PageSourceParts {
 }
 
 /**
- * `first` is the page that `request` was answered with, and `firstBytes` what its events take, where that was measured. An empty page is
- * sent too: it says where the reader stands.
+ * `first` is the result of `request`, and `firstBytes` is the size of its events, if already measured. It is sent even if it is
+ * empty, because it reports the reader's position.
  */
 export function makePageSource(
-  parts: PageSourceParts,
+  deps: PageSourceDeps,
   first: ReadPage,
   request: ReadRequest,
   events: PageEvents,
   firstBytes = 0,
 ): EventSource {
-  return new PageSource(parts, first, request, events, firstBytes);
+  return new PageSource(deps, first, request, events, firstBytes);
 }
 
-/** Bytes of a page's events. Those of a large page are not in memory meanwhile. */
+/** Returns the encoded size of a page's events. A large page is measured without holding its encoding in memory. */
 export async function measureEvents(events: PageEvents, page: ReadPage, clock: Clock): Promise<number> {
   if (!isLarge(page)) return events.encode(page).length;
   await events.prepare?.(page);
   let sizeBytes = 0;
-  await forEachPiece(events.pieces(page), clock, (piece) => {
-    sizeBytes += piece.length;
+  await forEachChunk(events.chunks(page), clock, (part) => {
+    sizeBytes += part.length;
   });
   return sizeBytes;
 }
@@ -62,25 +63,25 @@ function isLarge(page: ReadPage): boolean {
 }
 
 class PageSource implements EventSource, Waiter {
-  /** Until it is asked for. */
+  /** The first page, until it is consumed. */
   #first: ReadPage | null;
-  /** Of the last page that was sent, which is not kept itself: it may hold a large record. */
+  /** The position after the last page sent. The page itself is not retained, because it may hold a large record. */
   #next: number;
   #isUpToDate = false;
   #isEnd = false;
   readonly #streamId: number;
-  /** What the events of the page at `#next` take, once they were measured; else 0. */
+  /** The encoded size of the page at `#next`, or 0 if it has not been measured. */
   #eventsBytes: number;
-  /** Room that was asked for in vain, for that page; else 0. */
-  #refusedBytes = 0;
-  /** Woken: there is something to read. */
+  /** The size of the failed reservation for that page, or 0 if none failed. */
+  #rejectedBytes = 0;
+  /** True after a wake-up, until the next read. */
   #isWoken = false;
-  /** The stream that was followed is not here any more. */
+  /** True once the stream has been deleted or has moved to another node. */
   #isGone = false;
   #wakeReader: () => void = () => {};
 
   constructor(
-    private readonly parts: PageSourceParts,
+    private readonly deps: PageSourceDeps,
     first: ReadPage,
     private readonly request: ReadRequest,
     private readonly events: PageEvents,
@@ -102,30 +103,30 @@ class PageSource implements EventSource, Waiter {
     this.#wakeReader();
   }
 
-  next(wake: () => void, takeRoom: TakeRoom): MaybePromise<NextChunk> {
+  next(wake: () => void, reserve: ReserveBytes): MaybePromise<NextChunk> {
     this.#wakeReader = wake;
-    const { work } = this.parts;
+    const { work } = this.deps;
     const isCatchingUp = work !== undefined && this.#first === null && !this.#isUpToDate;
-    return isCatchingUp ? takeTurn(work).then(() => this.#nextChunk(takeRoom)) : this.#nextChunk(takeRoom);
+    return isCatchingUp ? takeTurn(work).then(() => this.#nextChunk(reserve)) : this.#nextChunk(reserve);
   }
 
-  #nextChunk(takeRoom: TakeRoom): MaybePromise<NextChunk> {
-    const page = this.#refusedBytes > 0 ? this.#findAgain(takeRoom) : this.#find();
-    return page instanceof Promise ? page.then((found) => this.#encode(found, takeRoom)) : this.#encode(page, takeRoom);
+  #nextChunk(reserve: ReserveBytes): MaybePromise<NextChunk> {
+    const page = this.#rejectedBytes > 0 ? this.#findAgain(reserve) : this.#find();
+    return page instanceof Promise ? page.then((found) => this.#encode(found, reserve)) : this.#encode(page, reserve);
   }
 
   stopWaiting(): void {
-    this.parts.service.unpark(this.#streamId, this);
+    this.deps.service.unpark(this.#streamId, this);
   }
 
   /**
-   * The page for which there was no room. As long as there is none it is not read: a look at the tail keeps the stream alive for its
-   * reader, and tells where it has gone.
+   * Retries the page that did not fit the budget, but reads it only after the reservation succeeds. Until then, reading the
+   * tail renews the stream's TTL and detects a delete or a move.
    */
-  #findAgain(takeRoom: TakeRoom): MaybePromise<ReadPage | "wait" | null> {
+  #findAgain(reserve: ReserveBytes): MaybePromise<ReadPage | "wait" | null> {
     const find = (tail: ReadPage | null) => {
       if (tail === null) return null;
-      this.#take(this.#refusedBytes, takeRoom);
+      this.#reserve(this.#rejectedBytes, reserve);
       return this.#find();
     };
     const tail = this.#read("tail");
@@ -138,7 +139,7 @@ class PageSource implements EventSource, Waiter {
     if (first !== null) return first;
     if (this.#isEnd || this.#isGone) return null;
     if (this.#isUpToDate && !this.#isWoken) {
-      const isParked = orEnd(() => this.parts.service.park(this.#streamId, this));
+      const isParked = orEnd(() => this.deps.service.park(this.#streamId, this));
       if (isParked !== false) return isParked === null ? null : "wait";
     }
     this.#isWoken = false;
@@ -148,52 +149,52 @@ class PageSource implements EventSource, Waiter {
 
   #read(from: ReadRequest["from"]): MaybePromise<ReadPage | null> {
     const ours = (page: ReadPage | null) => (page?.info.streamId === this.#streamId ? page : null);
-    const page = orEnd(() => this.parts.service.read({ ...this.request, from }));
+    const page = orEnd(() => this.deps.service.read({ ...this.request, from }));
     return page instanceof Promise ? page.then(ours) : ours(page);
   }
 
-  /** A page that is worth nothing is followed by a wait, or by another look. */
+  /** Skips an empty page of an open stream, and then waits or reads again. */
   #check(page: ReadPage | null): MaybePromise<ReadPage | "wait" | null> {
     if (page === null || page.next > page.from || page.isEnd) return page;
-    this.#note(page);
+    this.#advance(page);
     return this.#find();
   }
 
-  /** Where there is no room for a page, the position stays before it. */
-  #encode(page: ReadPage | "wait" | null, takeRoom: TakeRoom): MaybePromise<NextChunk> {
+  /** If the page does not fit the budget, the position does not advance. */
+  #encode(page: ReadPage | "wait" | null, reserve: ReserveBytes): MaybePromise<NextChunk> {
     if (page === null || page === "wait") return page;
     if (this.events.needsNewResponse?.(page)) return null;
-    if (isLarge(page)) return this.#encodeLarge(page, takeRoom);
+    if (isLarge(page)) return this.#encodeLarge(page, reserve);
     const chunk = this.events.encode(page);
-    this.#take(chunk.length, takeRoom);
+    this.#reserve(chunk.length, reserve);
     this.events.onSent?.(page);
-    this.#note(page);
+    this.#advance(page);
     return chunk;
   }
 
-  async #encodeLarge(page: ReadPage, takeRoom: TakeRoom): Promise<Uint8Array> {
-    const { events, parts } = this;
+  async #encodeLarge(page: ReadPage, reserve: ReserveBytes): Promise<Uint8Array> {
+    const { events, deps } = this;
     if (this.#eventsBytes === 0) {
-      // As it is stored, to begin with: so only few are measured at a time, and hold their records meanwhile.
-      this.#take(page.sizeBytes, takeRoom);
-      this.#eventsBytes = await measureEvents(events, page, parts.clock);
+      // Reserve the stored size first. That limits how many large records are held in memory while they are measured.
+      this.#reserve(page.sizeBytes, reserve);
+      this.#eventsBytes = await measureEvents(events, page, deps.clock);
     }
-    this.#take(this.#eventsBytes, takeRoom);
+    this.#reserve(this.#eventsBytes, reserve);
     await events.prepare?.(page);
     const chunk = new ByteWriter(this.#eventsBytes);
-    await forEachPiece(events.pieces(page), parts.clock, (piece) => chunk.bytes(piece));
+    await forEachChunk(events.chunks(page), deps.clock, (part) => chunk.bytes(part));
     events.onSent?.(page);
-    this.#note(page);
+    this.#advance(page);
     return chunk.written();
   }
 
-  #take(bytes: number, takeRoom: TakeRoom): void {
-    this.#refusedBytes = bytes;
-    takeRoom(bytes);
-    this.#refusedBytes = 0;
+  #reserve(bytes: number, reserve: ReserveBytes): void {
+    this.#rejectedBytes = bytes;
+    reserve(bytes);
+    this.#rejectedBytes = 0;
   }
 
-  #note({ next, isUpToDate, isEnd }: ReadPage): void {
+  #advance({ next, isUpToDate, isEnd }: ReadPage): void {
     this.#next = next;
     this.#isUpToDate = isUpToDate;
     this.#isEnd = isEnd;
@@ -201,11 +202,11 @@ class PageSource implements EventSource, Waiter {
   }
 }
 
-/** null: the stream went away, or this node may not serve it now. The client asks again and is told. */
-function orEnd<Answer>(ask: () => MaybePromise<Answer>): MaybePromise<Answer | null> {
+/** Returns null if the stream is gone or this node cannot serve it now. The client gets the error when it reconnects. */
+function orEnd<T>(run: () => MaybePromise<T>): MaybePromise<T | null> {
   try {
-    const answer = ask();
-    return answer instanceof Promise ? answer.catch(endOrThrow) : answer;
+    const result = run();
+    return result instanceof Promise ? result.catch(endOrThrow) : result;
   } catch (error) {
     return endOrThrow(error);
   }

@@ -1,12 +1,13 @@
 /**
- * The live reads of a listener: long polls and event streams. Each ends by itself (data, time-out, the
- * client leaves); at a graceful stop all are ended cleanly. Nothing is queued for a reader: an event
- * stream makes its next chunk only when the one before has left for the client, so a stalled reader costs
- * its position and nothing else. Where there is no room for a large chunk the stream waits: readers may take streams that end
- * soon, time and again, for the end.
+ * The live reads of a listener: long polls and event streams. Each ends on data, a timeout or a disconnect, and a graceful stop
+ * ends all of them cleanly.
  *
- * Those that were woken are served in turn, some in each turn of the event loop. A record for very many
- * readers so delays no append, and those who are served last get what was appended meanwhile along with it.
+ * Nothing is queued for a reader. An event stream produces its next chunk only after the previous one was sent, so a stalled
+ * reader costs only its position. If a large chunk does not fit the budget, the stream waits instead of ending, because clients
+ * may take repeated short responses for the end of the data.
+ *
+ * Woken readers are served in FIFO order, a few per turn of the event loop. A record with very many readers therefore does not
+ * delay appends, and the readers served last also get the records appended in the meantime.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
@@ -16,44 +17,44 @@ import { SSE_COMMENT } from "../codec/sse-encoder.ts";
 import type { LiveReadObserver } from "../http/request-stats.ts";
 import { type AnswerRoom, type GiveBack, pacedBody } from "../http/response-budget.ts";
 
-/** An event stream that finds no room for its next page looks again after this. */
-export const ANSWER_ROOM_RETRY_MS = 1000;
-/** Live reads of a listener that are served in one turn of the event loop; what came in meanwhile goes before the others. */
+/** How long an event stream waits before it retries a page that did not fit the budget. */
+export const BUDGET_RETRY_MS = 1000;
+/** The live reads that a listener serves per turn of the event loop. New requests are handled between turns. */
 export const LIVE_READS_PER_TURN = 32;
 
 /**
- * Whole events, data together with the control event behind it: between two chunks a node that forwards the stream may end it.
- * null: the stream ends. `wait`: there is none yet.
+ * Complete events, each data event together with its control event, because a forwarding node may end the stream between any
+ * two chunks. Null ends the stream. `wait` means that no chunk is available yet.
  */
 export type NextChunk = Uint8Array | null | "wait";
 
 /**
- * Sees to it that so much room is taken for a chunk, until that has left. Throws `unavailable` where there is none: the source lets that
- * pass and stays where it is, and is asked again in a while.
+ * Ensures that `bytes` are reserved for a chunk until it has been sent. Throws `unavailable` if the budget is exhausted; the
+ * source must propagate that error and keep its position, and is called again later.
  */
-export type TakeRoom = (bytes: number) => void;
+export type ReserveBytes = (bytes: number) => void;
 
-/** Makes the chunks of one event stream. */
+/** Produces the chunks of one event stream. */
 export interface EventSource {
   /**
-   * The next chunk, for which it takes room once it knows the size. Behind a `wait`, `wake` is called once as soon as it is worth asking
-   * again. Throws or rejects to break the answer off.
+   * Returns the next chunk, and reserves budget for it once its size is known. After returning `wait`, calls `wake` once when
+   * there may be more. Throws or rejects to abort the response.
    */
-  next(wake: () => void, takeRoom: TakeRoom): MaybePromise<NextChunk>;
-  /** Takes a `wait` back: `wake` is not called any more. */
+  next(wake: () => void, reserve: ReserveBytes): MaybePromise<NextChunk>;
+  /** Cancels a `wait`, so that `wake` is not called. */
   stopWaiting(): void;
 }
 
 export interface EventStreamOptions {
   readonly clock: Clock;
   readonly durationMs: number;
-  /** @default there is room for all */
-  readonly room?: AnswerRoom;
+  /** @default unlimited */
+  readonly budget?: AnswerRoom;
   /** Called once, however the stream ends. */
   readonly onEnd: () => void;
 }
 
-const NOBODY: LiveReadObserver = { longPollBegan() {}, longPollEnded() {}, eventStreamBegan() {}, eventStreamEnded() {} };
+const NO_OBSERVER: LiveReadObserver = { longPollBegan() {}, longPollEnded() {}, eventStreamBegan() {}, eventStreamEnded() {} };
 
 interface LiveRead {
   end(): void;
@@ -61,22 +62,22 @@ interface LiveRead {
 
 /** A live read that was woken. */
 interface Woken {
-  /** Its turn has come. */
+  /** Called when it is this reader's turn. */
   serve(): void;
 }
 
 export class LiveReads {
   readonly #reads = new Set<LiveRead>();
-  /** Those that wait for their turn, in the order in which they were woken. */
+  /** The readers that are waiting for their turn, in the order in which they were woken. */
   readonly #woken: Woken[] = [];
   #isStopping = false;
 
   constructor(
-    /** Beyond it live reads are refused with `unavailable`. */
+    /** Further live reads are rejected with `unavailable`. */
     readonly countMax: number,
     stopping: AbortSignal,
     private readonly clock: Clock,
-    private readonly observer: LiveReadObserver = NOBODY,
+    private readonly observer: LiveReadObserver = NO_OBSERVER,
   ) {
     if (stopping.aborted) this.#isStopping = true;
     else stopping.addEventListener("abort", () => this.endAll(), { once: true });
@@ -86,24 +87,24 @@ export class LiveReads {
     return this.#reads.size;
   }
 
-  /** Ends every live read. Event streams that come later end at once, and waits are refused. */
+  /** Ends every live read. Later event streams end immediately, and later waits are rejected. */
   endAll(): void {
     this.#isStopping = true;
     for (const read of this.#reads) read.end();
   }
 
-  /** Throws `unavailable` while the node stops: whoever asked again at once, as of an answer without data, would do so without end. */
+  /** Throws `unavailable` while the node is stopping. After an empty response, clients would retry in a tight loop. */
   checkOpen(): void {
     if (this.#isStopping) throw unavailable("the node is stopping");
   }
 
   /**
-   * Runs a wait whose signal aborts when the client leaves or the listener stops, and resolves when it is the client's turn
-   * to be answered. Throws as `checkOpen`.
+   * Runs a wait whose signal aborts when the client disconnects or the listener stops. Resolves when it is this client's turn
+   * to be served. Throws the same errors as `checkOpen` and `checkCapacity`.
    */
   async wait<T>(clientSignal: AbortSignal, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
     this.checkOpen();
-    this.checkRoom();
+    this.checkCapacity();
     const abort = new AbortController();
     const end = () => abort.abort();
     const read: LiveRead = { end };
@@ -113,7 +114,7 @@ export class LiveReads {
     try {
       if (clientSignal.aborted) end();
       const outcome = await run(abort.signal);
-      // So few as fit a turn need none.
+      // No need to queue if all readers fit into one turn.
       if (this.#reads.size > LIVE_READS_PER_TURN) await new Promise<void>((serve) => this.#takeTurn({ serve }));
       return outcome;
     } finally {
@@ -125,7 +126,7 @@ export class LiveReads {
 
   /** The body of an event stream. */
   stream(source: EventSource, options: EventStreamOptions): ReadableStream<Uint8Array> {
-    this.checkRoom();
+    this.checkCapacity();
     const stream = new EventStream(source, options, {
       ended: (ended) => {
         if (this.#reads.delete(ended)) this.observer.eventStreamEnded();
@@ -143,15 +144,15 @@ export class LiveReads {
     if (this.#woken.length === 1) this.clock.soon(() => this.#serveTurn());
   }
 
-  /** Those who are woken meanwhile are the last in the row. */
+  /** Readers that are woken during the turn join the end of the queue. */
   #serveTurn(): void {
     const turn = this.#woken.splice(0, LIVE_READS_PER_TURN);
     if (this.#woken.length > 0) this.clock.soon(() => this.#serveTurn());
     for (const woken of turn) woken.serve();
   }
 
-  /** Throws `unavailable` where no more live reads are taken. */
-  checkRoom(): void {
+  /** Throws `unavailable` if the limit on live reads is reached. */
+  checkCapacity(): void {
     if (this.#reads.size < this.countMax) return;
     throw new PicoError("unavailable", `${this.countMax} live reads are open, which is the limit; try again later`, {
       retryAfterSeconds: 5,
@@ -161,7 +162,7 @@ export class LiveReads {
 
 interface EventStreamEvents {
   ended(stream: EventStream): void;
-  /** It wants its turn: `serve` is to be called. */
+  /** Queues the stream for a call to `serve`. */
   woken(stream: EventStream): void;
 }
 
@@ -171,47 +172,47 @@ class EventStream implements LiveRead {
   readonly #clock: Clock;
   readonly #onEnd: () => void;
   readonly #wake: () => void;
-  /** What a chunk has taken, until it has left: then the next is pulled. */
-  #giveBack: GiveBack = null;
-  #takenBytes = 0;
-  readonly #takeRoom: TakeRoom;
-  #roomTimer: Timer | null = null;
+  /** Releases the reservation of the current chunk. Called on the next pull, when that chunk has been sent. */
+  #release: GiveBack = null;
+  #reservedBytes = 0;
+  readonly #reserve: ReserveBytes;
+  #retryTimer: Timer | null = null;
   #controller: ReadableStreamDefaultController<Uint8Array> | null = null;
   /**
-   * `sent`: the chunk before is on its way, nothing is made. `making`: the source was asked, or will be in
-   * this stream's turn. `waiting`: the source has nothing and will wake it, or there is no room.
+   * `sent`: the previous chunk is in flight. `producing`: the source has been called, or will be in this stream's turn.
+   * `waiting`: the source has no data and will wake the stream, or the budget is exhausted.
    */
-  #state: "sent" | "making" | "waiting" | "ended" = "sent";
-  /** Ends behind the chunk that is being made. */
+  #state: "sent" | "producing" | "waiting" | "ended" = "sent";
+  /** True if the stream ends after the chunk that is being produced. */
   #isEnding = false;
-  /** When the last chunk had left. */
-  #leftMs: number;
-  #quietTimer: Timer;
+  /** When the last chunk finished sending. */
+  #sentMs: number;
+  #heartbeatTimer: Timer;
 
-  constructor(source: EventSource, { clock, durationMs, room, onEnd }: EventStreamOptions, events: EventStreamEvents) {
+  constructor(source: EventSource, { clock, durationMs, budget, onEnd }: EventStreamOptions, events: EventStreamEvents) {
     this.#source = source;
     this.#clock = clock;
-    this.#takeRoom = (bytes) => {
-      if (this.#state === "ended") throw unavailable("the client has gone");
-      if (bytes <= this.#takenBytes) return;
-      this.#leave();
-      this.#giveBack = room?.take(bytes) ?? null;
-      this.#takenBytes = bytes;
+    this.#reserve = (bytes) => {
+      if (this.#state === "ended") throw unavailable("the client disconnected");
+      if (bytes <= this.#reservedBytes) return;
+      this.#releaseChunk();
+      this.#release = budget?.take(bytes) ?? null;
+      this.#reservedBytes = bytes;
     };
-    this.#leftMs = clock.monotonicMs();
-    // A stalled reader pulls nothing, so its end cannot come from a pull.
+    this.#sentMs = clock.monotonicMs();
+    // A stalled reader never pulls, so a timer has to end its stream.
     const endTimer = clock.schedule(durationMs, () => this.end());
-    this.#quietTimer = clock.schedule(SSE_HEARTBEAT_MS, () => this.#fillQuiet());
+    this.#heartbeatTimer = clock.schedule(SSE_HEARTBEAT_MS, () => this.#heartbeat());
     this.#onEnd = () => {
       endTimer.cancel();
-      this.#quietTimer.cancel();
-      this.#roomTimer?.cancel();
+      this.#heartbeatTimer.cancel();
+      this.#retryTimer?.cancel();
       events.ended(this);
       onEnd();
     };
     this.#wake = () => {
       if (this.#state === "ended") return;
-      this.#state = "making";
+      this.#state = "producing";
       events.woken(this);
     };
     this.body = pacedBody({
@@ -219,39 +220,39 @@ class EventStream implements LiveRead {
         this.#controller = controller;
       },
       pull: () => {
-        // While a chunk is being made or waited for it is asked for already.
-        if (this.#state === "making" || this.#state === "waiting") return;
-        this.#leave();
-        this.#leftMs = clock.monotonicMs();
+        // The next chunk has already been requested.
+        if (this.#state === "producing" || this.#state === "waiting") return;
+        this.#releaseChunk();
+        this.#sentMs = clock.monotonicMs();
         if (this.#state === "ended") this.#controller?.close();
         else if (!this.#isEnding) this.serve();
       },
       cancel: () => {
-        const isMaking = this.#state === "making";
+        const isProducing = this.#state === "producing";
         this.#finish();
-        // What is being made is in memory until that is over.
-        if (!isMaking) this.#leave();
+        // A chunk that is being produced uses memory until it is complete, so `#send` releases it.
+        if (!isProducing) this.#releaseChunk();
       },
     });
   }
 
-  /** Ends the stream: now if nothing is being made for it, else behind that. */
+  /** Ends the stream immediately, or after the chunk that is being produced. */
   end(): void {
     this.#isEnding = true;
-    if (this.#state === "making" || this.#state === "ended") return;
+    if (this.#state === "producing" || this.#state === "ended") return;
     this.#finish();
-    // Of a closed body nobody tells when its last chunk has left: where that takes room, the next pull closes it.
-    if (this.#giveBack === null) this.#controller?.close();
+    // A closed body does not report when its last chunk is sent. If that chunk holds a reservation, the next pull closes the body.
+    if (this.#release === null) this.#controller?.close();
   }
 
-  /** Asks the source for the next chunk; there is room for one. */
+  /** Requests the next chunk from the source. Called only when the body can accept one. */
   serve(): void {
     if (this.#state === "ended") return;
-    this.#state = "making";
+    this.#state = "producing";
     try {
-      const chunk = this.#source.next(this.#wake, this.#takeRoom);
+      const chunk = this.#source.next(this.#wake, this.#reserve);
       if (chunk instanceof Promise) {
-        chunk.then((made) => this.#send(made)).catch((error: unknown) => this.#fail(error));
+        chunk.then((produced) => this.#send(produced)).catch((error: unknown) => this.#fail(error));
       } else {
         this.#send(chunk);
       }
@@ -262,48 +263,48 @@ class EventStream implements LiveRead {
 
   #send(chunk: NextChunk): void {
     if (this.#state === "ended") {
-      // The client left while the source was asked.
+      // The client disconnected while the source was producing the chunk.
       if (chunk === "wait") this.#source.stopWaiting();
-      this.#leave();
+      this.#releaseChunk();
       return;
     }
-    // What was taken beforehand for a record that is not there any more.
-    if (chunk === "wait" || chunk === null) this.#leave();
+    // Release any reservation made for a record that no longer exists.
+    if (chunk === "wait" || chunk === null) this.#releaseChunk();
     if (chunk === "wait") {
       this.#state = "waiting";
       if (this.#isEnding) this.end();
       return;
     }
     this.#state = "sent";
-    // Asks for the next one at once where its reader is not behind.
+    // If the reader is keeping up, this immediately pulls the next chunk.
     if (chunk !== null) this.#controller?.enqueue(chunk);
     if (chunk === null || this.#isEnding) this.end();
   }
 
-  #leave(): void {
-    this.#giveBack?.();
-    this.#giveBack = null;
-    this.#takenBytes = 0;
+  #releaseChunk(): void {
+    this.#release?.();
+    this.#release = null;
+    this.#reservedBytes = 0;
   }
 
-  /** A comment for each while of silence: it keeps proxies and idle timers from cutting a quiet stream. */
-  #fillQuiet(): void {
+  /** Sends a comment after each interval of silence, so that proxies and idle timers do not close a quiet stream. */
+  #heartbeat(): void {
     if (this.#state === "ended") return;
-    const quietMs = this.#state === "sent" ? 0 : this.#clock.monotonicMs() - this.#leftMs;
+    const quietMs = this.#state === "sent" ? 0 : this.#clock.monotonicMs() - this.#sentMs;
     const isDue = quietMs >= SSE_HEARTBEAT_MS;
-    this.#quietTimer = this.#clock.schedule(isDue ? SSE_HEARTBEAT_MS : SSE_HEARTBEAT_MS - quietMs, () => this.#fillQuiet());
-    // The next chunk is asked for already, and goes behind it.
+    this.#heartbeatTimer = this.#clock.schedule(isDue ? SSE_HEARTBEAT_MS : SSE_HEARTBEAT_MS - quietMs, () => this.#heartbeat());
+    // The next chunk has already been requested and will follow the comment.
     if (isDue) this.#controller?.enqueue(SSE_COMMENT);
   }
 
-  /** Waits where there was no room, else breaks the stream off. */
+  /** Retries later if the budget was exhausted. Any other error aborts the stream. */
   #fail(error: unknown): void {
     if (this.#state !== "ended" && isPicoError(error, "unavailable")) {
-      this.#roomTimer = this.#clock.schedule(ANSWER_ROOM_RETRY_MS, this.#wake);
+      this.#retryTimer = this.#clock.schedule(BUDGET_RETRY_MS, this.#wake);
       this.#send("wait");
       return;
     }
-    this.#leave();
+    this.#releaseChunk();
     if (this.#state === "ended") return;
     this.#finish();
     this.#controller?.error(error);

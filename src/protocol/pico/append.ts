@@ -1,4 +1,4 @@
-/** `POST /{name}`: append, close, trim (Pico 4 to 6). */
+/** `POST /{name}`: append, close and trim. */
 import type { NewRecord } from "../../engine/records/record.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { mimeOf } from "../../lib/mime.ts";
@@ -14,11 +14,11 @@ import { appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../wire/header-names.ts";
 import { U64_MAX } from "../wire/integers.ts";
-import { checkPart } from "../wire/schema-check.ts";
+import { checkFields } from "../wire/schema-check.ts";
 import type { PicoContext } from "./context.ts";
-import { picoAnswer } from "./responses.ts";
+import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
-import { refuseUnbuiltHeaders } from "./unsupported.ts";
+import { rejectUnsupportedHeaders } from "./unsupported.ts";
 
 const NO_HEADERS: NewRecord["headers"] = [];
 
@@ -28,11 +28,11 @@ export function appendToPico(context: PicoContext, exchange: Exchange, name: str
   return append(context, exchange, name, body);
 }
 
-/** The records of a body, by its content type (Pico 4.1); none for an empty body. */
+/** Decodes a body into records according to its content type. An empty body has no records. */
 export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly NewRecord[]> {
   if (body.length === 0) return [];
   const contentType = headers["content-type"];
-  // Batches are told from the rest by their prefix, so that the usual append takes no type apart.
+  // Check the prefix first, so that an ordinary append does not have to parse its content type.
   if (contentType?.slice(0, 28).toLowerCase().trimStart().startsWith("application/vnd.picomq.") === true) {
     const mime = mimeOf(contentType);
     if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, picoJsonBatchSteps);
@@ -46,15 +46,15 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   const { headers } = exchange;
   const trimSeq = readU64("header", PICO_HEADERS.trimSeq, headers[PICO_HEADERS.trimSeq]);
   if (trimSeq !== null) return trim(context, exchange, name, trimSeq, body);
-  checkPart(picoAppendHeaders, headers);
-  refuseUnbuiltHeaders(headers);
+  checkFields(picoAppendHeaders, headers);
+  rejectUnsupportedHeaders(headers);
   const request = readAppendRequest(headers, name);
   const attempt = (next: UndecodedAppend) => {
     const records = decodePicoBody(context.work, headers, body);
     return records instanceof Promise ? records.then((ready) => submit(context, next, ready)) : submit(context, next, records);
   };
   // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
-  return appendInOrder(context, exchange, request, attempt).then((result) => appendAnswer(exchange, request.producer, result));
+  return appendInOrder(context, exchange, request, attempt).then((result) => appendResponse(exchange, request.producer, result));
 }
 
 function submit({ service }: PicoContext, request: UndecodedAppend, records: readonly NewRecord[]): Promise<AppendResult> {
@@ -76,7 +76,7 @@ function readAppendRequest(headers: HeaderRecord, name: string): UndecodedAppend
   };
 }
 
-function appendAnswer(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
+function appendResponse(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
   const head: Head = { "cache-control": NO_STORE, "Pico-Next-Seq": String(result.nextOffset) };
   if (result.startOffset !== null) head["Pico-Start-Seq"] = String(result.startOffset);
   if (result.timestampMs !== null && result.startOffset !== null) head["Pico-Timestamp"] = String(result.timestampMs);
@@ -85,7 +85,7 @@ function appendAnswer(exchange: Exchange, producer: AppendRequest["producer"], r
     head["Pico-Producer-Seq"] = String(result.producerSeq ?? producer.seq);
   }
   if (result.isClosed) head["Pico-Closed"] = "true";
-  return picoAnswer(exchange, 200, null, head);
+  return picoResponse(exchange, 200, null, head);
 }
 
 function trim(context: PicoContext, exchange: Exchange, name: string, offset: bigint, body: Uint8Array): Promise<Response> {
@@ -93,5 +93,5 @@ function trim(context: PicoContext, exchange: Exchange, name: string, offset: bi
   if (body.length > 0) throw new PicoError("bad_request", "body must be empty with Pico-Trim-Seq", { what: "body" });
   return context.service
     .trim(name, offset, preconditionOf(exchange.headers))
-    .then(({ startOffset }) => picoAnswer(exchange, 200, null, { "cache-control": NO_STORE, "Pico-Start-Seq": String(startOffset) }));
+    .then(({ startOffset }) => picoResponse(exchange, 200, null, { "cache-control": NO_STORE, "Pico-Start-Seq": String(startOffset) }));
 }

@@ -2,20 +2,20 @@
 import { WAITERS_MAX } from "../../lib/limits.ts";
 import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
-import { RoutedStreams } from "../pipeline/owner-routing.ts";
+import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { picoRedirect } from "./responses.ts";
 
 export interface PicoContext extends ProtocolContext {
   readonly liveReads: LiveReads;
-  readonly routed: RoutedStreams;
+  readonly routed: OwnerRouting;
 }
 
-/** A context with live reads of its own, which end when the node begins to stop. */
+/** Creates a context with its own live reads, which end when the node begins to stop. */
 export function openPicoContext(base: ProtocolContext): PicoContext {
   const { router, forwarder = null } = base;
   return {
     ...base,
     liveReads: new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.pico),
-    routed: new RoutedStreams({ router, forwarder, listener: "pico", redirect: picoRedirect }),
+    routed: new OwnerRouting({ router, forwarder, listener: "pico", redirect: picoRedirect }),
   };
 }

@@ -1,4 +1,4 @@
-/** `PUT /{name}`: create, or find as it was created (Pico 3). */
+/** `PUT /{name}`: creates a stream, or confirms that it exists with the same settings. */
 import { PicoError } from "../../lib/errors.ts";
 import type { CreateRequest } from "../../streams/stream-service.ts";
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";
@@ -6,14 +6,14 @@ import { readU64 } from "../http/header-values.ts";
 import { createConditionally } from "../http/preconditions.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../wire/header-names.ts";
-import { parsePicoInstant } from "../wire/rfc3339.ts";
-import { badPart, checkPart } from "../wire/schema-check.ts";
+import { parsePicoTimestamp } from "../wire/rfc3339.ts";
+import { checkFields, invalidField } from "../wire/schema-check.ts";
 import { encodeStreamPath } from "../wire/stream-name.ts";
 import { decodePicoBody } from "./append.ts";
 import type { PicoContext } from "./context.ts";
-import { picoAnswer, stateHeaders } from "./responses.ts";
+import { picoResponse, stateHeaders } from "./responses.ts";
 import { picoCreateHeaders } from "./schemas.ts";
-import { refuseUnbuiltHeaders } from "./unsupported.ts";
+import { rejectUnsupportedHeaders } from "./unsupported.ts";
 
 export async function createInPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   const body = await context.bodies.read(exchange);
@@ -24,16 +24,18 @@ export async function createInPico(context: PicoContext, exchange: Exchange, nam
   );
   const head = stateHeaders(info);
   if (isNew) head.location = (exchange.forwarded ?? exchange).basePath + encodeStreamPath(name);
-  return picoAnswer(exchange, isNew ? 201 : 200, null, head);
+  return picoResponse(exchange, isNew ? 201 : 200, null, head);
 }
 
 function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
-  checkPart(picoCreateHeaders, headers);
-  refuseUnbuiltHeaders(headers);
+  checkFields(picoCreateHeaders, headers);
+  rejectUnsupportedHeaders(headers);
   const ttlSeconds = readU64("header", PICO_HEADERS.ttl, headers[PICO_HEADERS.ttl]);
   const expiresAtMs = readExpiry(headers[PICO_HEADERS.expiresAt]);
   if (ttlSeconds !== null && expiresAtMs !== null) {
-    throw new PicoError("bad_request", "headers Pico-TTL and Pico-Expires-At exclude each other", { what: PICO_HEADERS.expiresAt });
+    throw new PicoError("bad_request", "headers Pico-TTL and Pico-Expires-At are mutually exclusive; send only one", {
+      what: PICO_HEADERS.expiresAt,
+    });
   }
   const contentType = headers["content-type"];
   return {
@@ -49,9 +51,9 @@ function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequ
 
 function readExpiry(text: string | undefined): number | null {
   if (text === undefined || text === "") return null;
-  const instant = parsePicoInstant(text);
-  if (instant === null) {
-    throw badPart("header", PICO_HEADERS.expiresAt, "an instant in UTC such as 2100-01-01T00:00:00Z, or unix milliseconds", text);
+  const expiresAtMs = parsePicoTimestamp(text);
+  if (expiresAtMs === null) {
+    throw invalidField("header", PICO_HEADERS.expiresAt, "a UTC timestamp such as 2100-01-01T00:00:00Z, or unix milliseconds", text);
   }
-  return instant;
+  return expiresAtMs;
 }

@@ -1,11 +1,10 @@
 /**
- * The Pico protocol over one request: order of decisions (Pico 1.1) and dispatch by method. What a verb does
- * is in `create.ts`, `append.ts`, `read.ts`, `live.ts` and `head-delete.ts`. Served by
- * the protocol's own listener, and below a path of the admin listener.
+ * Routes a Pico request and dispatches it by method to `create.ts`, `append.ts`, `read.ts`, `live.ts` or `head-delete.ts`. Used
+ * by the Pico listener, and by the admin listener under a path prefix.
  */
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
-import { asksForCommitted, markCommitted } from "../http/committed-read.ts";
+import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
 import { type Exchange, methodNotAllowed } from "../http/exchange.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
@@ -20,7 +19,7 @@ import { committedHeadOfPico, deleteFromPico, headOfPico } from "./head-delete.t
 import { listPico } from "./list.ts";
 import { readCommittedFromPico, readFromPico } from "./read.ts";
 import { bodylessNotFound, picoError, picoOptions } from "./responses.ts";
-import { refuseUnbuilt } from "./unsupported.ts";
+import { rejectUnsupportedPath } from "./unsupported.ts";
 
 /** `context` returns null while the node is not serving. */
 export function picoProtocol(context: () => PicoContext | null, log: ProtocolContext["log"]): PipelineProtocol {
@@ -38,13 +37,13 @@ function handle(context: PicoContext | null, exchange: Exchange): MaybePromise<R
   if (exchange.rawPath === "/") return handleRoot(context, exchange);
   const name = parseStreamName(exchange.rawPath);
   exchange.gate = context.gate ?? null;
-  const committed = asksForCommitted(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
+  const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
   return context.routed.follow(exchange, name, () => dispatch(context, exchange, name), committed);
 }
 
 function dispatch(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   const reserved = reservedSegmentOf(name);
-  if (reserved !== null) refuseReserved(exchange, reserved);
+  if (reserved !== null) checkReserved(exchange, reserved);
   if (exchange.method === "POST" || exchange.method === "PUT") {
     normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
     rejectMisspelledHeaders(exchange.headers, IGNORED_BY_PICO);
@@ -67,12 +66,12 @@ function dispatch(context: PicoContext, exchange: Exchange, name: string): Maybe
 
 async function dispatchCommitted(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   const reserved = reservedSegmentOf(name);
-  if (reserved !== null) refuseReserved(exchange, reserved);
+  if (reserved !== null) checkReserved(exchange, reserved);
   const read = exchange.method === "HEAD" ? committedHeadOfPico : readCommittedFromPico;
   return markCommitted(await read(context, exchange, name));
 }
 
-/** `/` is no stream: it lists them (Pico 1.1). */
+/** `/` is not a stream; reading it lists the streams. */
 function handleRoot(context: PicoContext, exchange: Exchange): MaybePromise<Response> {
   switch (exchange.method) {
     case "GET":
@@ -80,7 +79,7 @@ function handleRoot(context: PicoContext, exchange: Exchange): MaybePromise<Resp
       return listPico(context, exchange);
     case "PUT":
     case "POST":
-      throw new PicoError("bad_request", "/ is not a stream; name one in the path", { what: "path" });
+      throw new PicoError("bad_request", "/ is not a stream; put a stream name in the path", { what: "path" });
     case "DELETE":
       throw bodylessNotFound();
     default:
@@ -88,15 +87,15 @@ function handleRoot(context: PicoContext, exchange: Exchange): MaybePromise<Resp
   }
 }
 
-/** Reads below `/_sys` are allowed; what the other reserved paths stand for is not there. */
-function refuseReserved(exchange: Exchange, reserved: string): void {
+/** Allows reads under `/_sys`. The other reserved paths belong to unsupported features. */
+function checkReserved(exchange: Exchange, reserved: string): void {
   const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
   if (reserved === "_sys") {
-    if (isWrite) throw new PicoError("bad_request", "names below /_sys belong to the server", { what: "path" });
+    if (isWrite) throw new PicoError("bad_request", "names under /_sys are reserved for the server", { what: "path" });
     return;
   }
   if (reserved === "_streams" && exchange.method === "PUT") {
-    throw new PicoError("bad_request", "names below /_streams belong to the server", { what: "path" });
+    throw new PicoError("bad_request", "names under /_streams are reserved for the server", { what: "path" });
   }
-  refuseUnbuilt(`/${reserved}`);
+  rejectUnsupportedPath(`/${reserved}`);
 }

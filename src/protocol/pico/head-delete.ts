@@ -5,7 +5,7 @@ import { isNotModified, preconditionOf } from "../http/preconditions.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../http/response.ts";
 import { picoTailEtag } from "../wire/etag.ts";
 import type { PicoContext } from "./context.ts";
-import { picoAnswer, stateHeaders } from "./responses.ts";
+import { picoResponse, stateHeaders } from "./responses.ts";
 
 export function headOfPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   const info = context.service.head(name);
@@ -18,12 +18,12 @@ export async function committedHeadOfPico(context: PicoContext, exchange: Exchan
 
 export async function deleteFromPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   await context.service.delete(name, preconditionOf(exchange.headers));
-  return picoAnswer(exchange, 204, null, { "cache-control": NO_STORE });
+  return picoResponse(exchange, 204, null, { "cache-control": NO_STORE });
 }
 
 function headResponse(exchange: Exchange, info: StreamInfo): Response {
   const head = { ...stateHeaders(info), etag: picoTailEtag(info) };
   return isNotModified(exchange.headers, head.etag)
-    ? picoAnswer(exchange, 304, null, head)
-    : picoAnswer(exchange, 200, bodyOfUnknownLength(), head);
+    ? picoResponse(exchange, 304, null, head)
+    : picoResponse(exchange, 200, bodyOfUnknownLength(), head);
 }

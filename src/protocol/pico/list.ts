@@ -9,20 +9,20 @@ import { readU64 } from "../http/header-values.ts";
 import { bodyOf, NO_STORE } from "../http/response.ts";
 import { toCount } from "../wire/integers.ts";
 import { formatInstant } from "../wire/rfc3339.ts";
-import { badPart, checkPart } from "../wire/schema-check.ts";
+import { checkFields, invalidField } from "../wire/schema-check.ts";
 import { reservedSegmentOf } from "../wire/stream-name.ts";
 import type { PicoContext } from "./context.ts";
-import { picoAnswer } from "./responses.ts";
+import { picoResponse } from "./responses.ts";
 import { PICO_LIST_PARAMETERS, picoListQuery } from "./schemas.ts";
 
 /** Streams listed per step. A list that ends within its first step bypasses the work queue. */
 const STEP_ITEMS = 32;
 
-/** Names in byte order, a page at a time. Any node answers. */
+/** Lists one page of streams, in byte order of their names. Any node can serve it. */
 export function listPico(context: PicoContext, exchange: Exchange): MaybePromise<Response> {
   exchange.operation = "list";
   const query = queryOf(exchange);
-  checkPart(picoListQuery, query.pick(PICO_LIST_PARAMETERS));
+  checkFields(picoListQuery, query.pick(PICO_LIST_PARAMETERS));
   const limit = toCount(readU64("parameter", "limit", query.get("limit")) ?? 0n);
   const cursor = query.get("cursor");
   const request: ListRequest = {
@@ -31,7 +31,7 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
     limit: Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX),
   };
   const respond = (body: Uint8Array) =>
-    picoAnswer(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
+    picoResponse(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
   const finish = (first: ListResult): MaybePromise<Response> => {
     const body = new ListBody();
     if (!first.hasMore || request.limit <= STEP_ITEMS) return respond(body.add(first).finish());
@@ -84,7 +84,7 @@ class ListBody {
   }
 }
 
-/** A lifetime may be any u64, which JSON texts hold and JavaScript numbers do not. */
+/** Builds the JSON by hand, because a TTL can be any u64, which a JavaScript number cannot represent. */
 function encodeItem(item: ListItem): string {
   const { contentType, ttlSeconds, expiresAtMs } = item.settings;
   let text = `{"name":${JSON.stringify(item.name)},"content_type":${JSON.stringify(contentType)},"partitions":1,"closed":${item.isClosed}`;
@@ -102,7 +102,7 @@ function encodeListCursor(name: string): string {
 function decodeListCursor(cursor: string): string {
   const name = /^[A-Za-z0-9_-]+$/.test(cursor) ? decodeBase64Url(cursor) : null;
   if (name?.startsWith("/")) return name;
-  throw badPart("parameter", "cursor", "the next of the answer before", cursor);
+  throw invalidField("parameter", "cursor", "the next field of the previous response", cursor);
 }
 
 function decodeBase64Url(text: string): string | null {

@@ -1,4 +1,4 @@
-/** The Pico protocol on a listener of its own. */
+/** The listener for the Pico protocol. */
 import { createHttpListener, type HttpListener } from "../http/listener.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";

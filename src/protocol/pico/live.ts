@@ -1,11 +1,11 @@
-/** Live reads of the Pico protocol: long poll (Pico 8) and server-sent events (Pico 9). */
+/** Live reads of the Pico protocol: long polls and server-sent events. */
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, ReadPage, StreamService } from "../../streams/stream-service.ts";
-import type { Pieces } from "../codec/chunks.ts";
-import { encodePicoJsonPage, PageCache, picoJsonPieces } from "../codec/page-encoding.ts";
-import { encodeSseEvent, SSE_COMMENT, sseEventPieces, writeSseEvent } from "../codec/sse-encoder.ts";
+import type { Chunks } from "../codec/chunks.ts";
+import { encodePicoJsonPage, PageCache, picoJsonChunks } from "../codec/page-encoding.ts";
+import { encodeSseEvent, SSE_COMMENT, sseEventChunks, writeSseEvent } from "../codec/sse-encoder.ts";
 import { runAtOnce } from "../codec/work-queue.ts";
 import type { Exchange, Head } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
@@ -16,17 +16,17 @@ import type { EventSource } from "../live/live-reads.ts";
 import { cursorFor, PICO_CURSOR } from "../wire/cursor.ts";
 import type { PicoContext } from "./context.ts";
 import { type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
-import { bodylessNotFound, picoAnswer } from "./responses.ts";
+import { bodylessNotFound, picoResponse } from "./responses.ts";
 
 export async function longPollPico(context: PicoContext, exchange: Exchange, name: string, read: PicoRead): Promise<Response> {
   exchange.operation = "long_poll";
   const first = await context.service.read(pageRequest(name, read));
-  if (first.next > first.from || first.isEnd) return livePageAnswer(context, exchange, read, first);
+  if (first.next > first.from || first.isEnd) return livePageResponse(context, exchange, read, first);
   const page = await waitForPage(context, exchange, first, read);
-  return livePageAnswer(context, exchange, read, page);
+  return livePageResponse(context, exchange, read, page);
 }
 
-/** The page behind an empty one, after the wait. Throws what became of the stream meanwhile. */
+/** Waits for the page that follows an empty one. Throws if the stream is deleted or moved in the meantime. */
 async function waitForPage(context: PicoContext, exchange: Exchange, empty: ReadPage, read: PicoRead): Promise<ReadPage> {
   const { service, settings, liveReads } = context;
   const { name, streamId } = empty.info;
@@ -36,7 +36,7 @@ async function waitForPage(context: PicoContext, exchange: Exchange, empty: Read
       service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
     );
     if (outcome === "deleted") throw new PicoError("not_found", "the stream was deleted while the read waited");
-    if (outcome === "moved") throw new PicoError("conflict", "the stream moved to another node while the read waited; ask again");
+    if (outcome === "moved") throw new PicoError("conflict", "the stream moved to another node while the read waited; retry the request");
     const page = await readAgain(service, empty, read, outcome === "timeout");
     if (page.info.streamId === streamId) return page;
     throw new PicoError("not_found", `the stream ${name} was deleted while the read waited`);
@@ -45,7 +45,7 @@ async function waitForPage(context: PicoContext, exchange: Exchange, empty: Read
   }
 }
 
-/** A stream found missing only after the whole wait is a 404 without body (Pico 2). */
+/** If the stream turns out to be missing only after the timeout, the 404 has no body. */
 async function readAgain(service: StreamService, empty: ReadPage, read: PicoRead, isTimeout: boolean): Promise<ReadPage> {
   try {
     return await service.read({ ...pageRequest(empty.info.name, read), from: empty.next });
@@ -54,17 +54,17 @@ async function readAgain(service: StreamService, empty: ReadPage, read: PicoRead
   }
 }
 
-function livePageAnswer(context: PicoContext, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
+function livePageResponse(context: PicoContext, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
   const head = pageHeaders(page.next, page.isUpToDate, page.isEnd);
   head["cache-control"] = NO_STORE;
   head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), read.cursor, context.random));
-  if (page.next === page.from) return picoAnswer(exchange, 204, null, head);
+  if (page.next === page.from) return picoResponse(exchange, 204, null, head);
   return pageResponse(context.work, exchange, page, read.format, head);
 }
 
-/** A page as its two events: the same bytes for all who tail the stream. */
+/** The data and control events of a page, encoded once for all readers at the tail. */
 const sharedEvents = new PageCache(encodeEvents);
-const EVENTS: PageEvents = { encode: (page) => sharedEvents.get(page), pieces: eventPieces };
+const EVENTS: PageEvents = { encode: (page) => sharedEvents.get(page), chunks: eventChunks };
 
 export async function followPico(context: PicoContext, exchange: Exchange, name: string, read: PicoRead): Promise<Response> {
   exchange.operation = "sse";
@@ -73,18 +73,18 @@ export async function followPico(context: PicoContext, exchange: Exchange, name:
   const first = await readFirstPage(context, request);
   // 204 stops `EventSource`, which reconnects after every 200.
   if (read.isHeaderPosition && first?.isEnd && first.next === first.from) {
-    return picoAnswer(exchange, 204, null, { ...pageHeaders(first.next, true, true), "cache-control": NO_STORE });
+    return picoResponse(exchange, 204, null, { ...pageHeaders(first.next, true, true), "cache-control": NO_STORE });
   }
   const source = first === null ? endAfterComment() : makePageSource(context, first, request, EVENTS);
-  context.liveReads.checkRoom();
+  context.liveReads.checkCapacity();
   const resume = suspendIdleTimer(context, exchange);
   const body = context.liveReads.stream(source, {
     clock: context.clock,
     durationMs: context.settings.sseSeconds * 1000,
-    room: roomOf(exchange),
+    budget: roomOf(exchange),
     onEnd: resume,
   });
-  return picoAnswer(exchange, 200, body, head);
+  return picoResponse(exchange, 200, body, head);
 }
 
 /** Returns null for a position above the tail. */
@@ -117,8 +117,8 @@ function encodeEvents(page: ReadPage): Uint8Array {
   return out.copy();
 }
 
-function* eventPieces(page: ReadPage): Pieces {
-  yield* sseEventPieces("data", String(page.next), picoJsonPieces(page));
+function* eventChunks(page: ReadPage): Chunks {
+  yield* sseEventChunks("data", String(page.next), picoJsonChunks(page));
   yield encodeControl(page);
 }
 

@@ -7,10 +7,10 @@ import type { Exchange, Head } from "../http/exchange.ts";
 import { type Body, sharedBody } from "../http/response.ts";
 import { respondWhenEncoded } from "../http/response-budget.ts";
 import { shorten } from "../wire/quote-input.ts";
-import { picoAnswer } from "./responses.ts";
+import { picoResponse } from "./responses.ts";
 import type { PicoFormat } from "./unbounded-read.ts";
 
-/** Pages as bodies, made once for all who are answered with the same page. */
+/** Response bodies, encoded once for all readers of a page. */
 const jsonBodies = new SteppedPageCache(encodePicoJsonPage);
 const binaryBodies = new SteppedPageCache(function* (page) {
   return sharedBody([yield* encodePicoBinaryItems(page, page.next - page.from)]);
@@ -19,24 +19,24 @@ const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
 
 const FORMATS: readonly string[] = ["json", "binary", "raw"] satisfies PicoFormat[];
 
-/** A read as its query asks for it. */
+/** The parsed parameters of a read. */
 export interface PicoRead {
   readonly from: ReadRequest["from"];
-  /** 0: no bound. */
+  /** 0 means no limit. */
   readonly recordsMax: number;
-  /** 0: no bound at all. */
+  /** 0 means no limit, so the response may span many pages. */
   readonly bytesMax: number;
-  /** Of one page, where there is no bound. */
+  /** The size of each page if `bytesMax` is 0. */
   readonly pageBytesMax: number;
-  /** Checked only where a page is encoded: a 304 comes first (Pico 7). */
+  /** Validated only when a page is encoded, because a 304 takes precedence over an invalid format. */
   readonly format: string;
   readonly live: string | undefined;
   readonly cursor: string | undefined;
-  /** The position came in a header, which no cache looks at. */
+  /** True if the position came from `Last-Event-ID`, which is not part of a cache key. */
   readonly isHeaderPosition: boolean;
 }
 
-/** The first page of a read. */
+/** Builds the request for the first page of a read. */
 export function pageRequest(name: string, read: PicoRead): ReadRequest {
   return { name, from: read.from, recordsMax: read.recordsMax, bytesMax: read.bytesMax === 0 ? read.pageBytesMax : read.bytesMax };
 }
@@ -66,7 +66,7 @@ export function pageResponse(work: WorkQueue, exchange: Exchange, page: ReadPage
   addContentHeaders(head, page, format);
   const encode = (): MaybePromise<Body> =>
     format === "raw" ? rawBodies.get(page) : (format === "json" ? jsonBodies : binaryBodies).get(work, page);
-  return respondWhenEncoded(exchange, page.sizeBytes, encode, (body) => picoAnswer(exchange, 200, body, head));
+  return respondWhenEncoded(exchange, page.sizeBytes, encode, (body) => picoResponse(exchange, 200, body, head));
 }
 
 export function addContentHeaders(head: Head, page: ReadPage, format: PicoFormat): void {

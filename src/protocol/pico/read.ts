@@ -1,7 +1,7 @@
-/** `GET /{name}` without `live`: pages of records (Pico 7). */
+/** `GET /{name}`: parses a read, serves catch-up reads, and passes live reads to `live.ts`. */
 import { OFFSET_MAX, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
-import { refuseLive } from "../http/committed-read.ts";
+import { rejectLiveRead } from "../http/committed-read.ts";
 import { type Exchange, type Head, queryOf } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
 import { isNotModified } from "../http/preconditions.ts";
@@ -11,30 +11,30 @@ import { type PagedRead, type PageSources, streamPages } from "../http/streamed-
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { picoEtag } from "../wire/etag.ts";
 import { parsePosition, toCount } from "../wire/integers.ts";
-import { badPart, checkPart } from "../wire/schema-check.ts";
+import { checkFields, invalidField } from "../wire/schema-check.ts";
 import type { PicoContext } from "./context.ts";
 import { followPico, longPollPico } from "./live.ts";
 import { addContentHeaders, checkFormat, type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
-import { picoAnswer } from "./responses.ts";
+import { picoResponse } from "./responses.ts";
 import { PICO_READ_PARAMETERS, picoReadQuery } from "./schemas.ts";
 import { lastOffsetOf, picoPartEncoder } from "./unbounded-read.ts";
-import { refuseUnbuiltParameters } from "./unsupported.ts";
+import { rejectUnsupportedParameters } from "./unsupported.ts";
 
 export function readFromPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   const read = parseRead(context, exchange);
   if (read.live === "sse") return followPico(context, exchange, name, read);
   if (read.live === "long-poll") return longPollPico(context, exchange, name, read);
   const page = context.service.read(pageRequest(name, read));
-  if (page instanceof Promise) return page.then((ready) => pageAnswer(context, exchange, read, ready));
-  return pageAnswer(context, exchange, read, page);
+  if (page instanceof Promise) return page.then((ready) => catchUpResponse(context, exchange, read, ready));
+  return catchUpResponse(context, exchange, read, page);
 }
 
-/** What is in data objects, whoever owns the stream. */
+/** Reads what is in data objects, whichever node owns the stream. */
 export async function readCommittedFromPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   const read = parseRead(context, exchange);
-  refuseLive(read.live);
+  rejectLiveRead(read.live);
   const { committed, work } = context;
-  return pageAnswer({ service: committed, committed, work }, exchange, read, await committed.read(pageRequest(name, read)));
+  return catchUpResponse({ service: committed, committed, work }, exchange, read, await committed.read(pageRequest(name, read)));
 }
 
 function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
@@ -42,8 +42,8 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
   const lastEventId = exchange.headers["last-event-id"] ?? "";
   const query = queryOf(exchange);
   if (query.raw !== "") {
-    checkPart(picoReadQuery, query.pick(PICO_READ_PARAMETERS));
-    refuseUnbuiltParameters(query);
+    checkFields(picoReadQuery, query.pick(PICO_READ_PARAMETERS));
+    rejectUnsupportedParameters(query);
     if (lastEventId === "") rejectMisspelledPosition(query, "seq");
   }
   const seq = query.get("seq");
@@ -67,39 +67,39 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
 function readSeq(text: string): ReadRequest["from"] {
   if (text.toLowerCase() === "now") return "tail";
   const position = parsePosition(text);
-  if (position === null) throw badPart("parameter", "seq", "a position in signed 64-bit decimal digits, or now", text);
-  if (position > OFFSET_MAX) throw badPart("parameter", "seq", `at most ${OFFSET_MAX}, as no stream is longer`, text);
+  if (position === null) throw invalidField("parameter", "seq", "a position in signed 64-bit decimal digits, or now", text);
+  if (position > OFFSET_MAX) throw invalidField("parameter", "seq", `at most ${OFFSET_MAX}, the largest possible position`, text);
   return position;
 }
 
 function readLastEventId(text: string): number {
   const position = parsePosition(text);
-  if (position === null) throw badPart("header", "last-event-id", "a position in signed 64-bit decimal digits", text);
+  if (position === null) throw invalidField("header", "last-event-id", "a position in signed 64-bit decimal digits", text);
   return Math.min(position, OFFSET_MAX);
 }
 
-function pageAnswer(sources: PageSources, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
+function catchUpResponse(sources: PageSources, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
   if (read.bytesMax === 0 && !page.isUpToDate) {
     const last = lastOffsetOf(page, read.recordsMax, read.format);
-    if (last > page.next) return unboundedAnswer(sources, exchange, read, { page, last });
+    if (last > page.next) return unboundedResponse(sources, exchange, read, { page, last });
   }
   const head = pageHeaders(page.next, page.isUpToDate, page.isEnd);
-  if (isUnchanged(exchange, read, page, page.next, head)) return picoAnswer(exchange, 304, null, head);
+  if (isUnchanged(exchange, read, page, page.next, head)) return picoResponse(exchange, 304, null, head);
   return pageResponse(sources.work, exchange, page, read.format, head);
 }
 
-/** The whole rest of the stream, page by page, never gathered in memory. */
-function unboundedAnswer(sources: PageSources, exchange: Exchange, read: PicoRead, paged: PagedRead): Response {
+/** Streams the rest of the stream page by page, without buffering it. */
+function unboundedResponse(sources: PageSources, exchange: Exchange, read: PicoRead, paged: PagedRead): Response {
   const { page, last } = paged;
   const isUpToDate = last === page.info.nextOffset;
   const head = pageHeaders(last, isUpToDate, isUpToDate && page.info.isClosed);
-  if (isUnchanged(exchange, read, page, last, head)) return picoAnswer(exchange, 304, null, head);
+  if (isUnchanged(exchange, read, page, last, head)) return picoResponse(exchange, 304, null, head);
   const format = checkFormat(read.format);
   addContentHeaders(head, page, format);
-  return picoAnswer(exchange, 200, streamPages(sources, paged, picoPartEncoder(format, page.from, last), roomOf(exchange)), head);
+  return picoResponse(exchange, 200, streamPages(sources, paged, picoPartEncoder(format, page.from, last), roomOf(exchange)), head);
 }
 
-/** Adds what caches need to `head`; true if the client has this page. */
+/** Adds the cache headers to `head`. Returns true if the client already has this page. */
 function isUnchanged(exchange: Exchange, read: PicoRead, page: ReadPage, next: number, head: Head): boolean {
   const isCacheable = next < page.info.nextOffset && next > page.from && !read.isHeaderPosition && read.from !== "tail";
   head["cache-control"] = isCacheable ? CACHEABLE : NO_STORE;

@@ -1,4 +1,4 @@
-/** Answers of the Pico protocol: its error form (Pico 2), its CORS lists (Pico 1.6), its state headers. */
+/** Responses of the Pico protocol: JSON errors, CORS header lists and stream state headers. */
 import { PicoError } from "../../lib/errors.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, Head } from "../http/exchange.ts";
@@ -13,7 +13,7 @@ const ALLOWED_HEADERS =
 const EXPOSED_HEADERS =
   "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
 
-export function picoAnswer(exchange: Exchange, status: number, body: Body, head: Head): Response {
+export function picoResponse(exchange: Exchange, status: number, body: Body, head: Head): Response {
   return answer(exchange, status, body, head, EXPOSED_HEADERS);
 }
 
@@ -24,29 +24,29 @@ export function picoRedirect(exchange: Exchange, location: string): Response {
 }
 
 export function picoOptions(exchange: Exchange): Response {
-  return picoAnswer(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
+  return picoResponse(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
 }
 
-/** Any error as an answer. What is not the client's doing is logged, with its cause. */
+/** Converts any error to a response. Errors that become a 500 are logged with their cause. */
 export function picoError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
-  const refusal = picoRefusal(exchange, error);
-  if (refusal.status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: Head = { "cache-control": NO_STORE, ...factHeaders(refusal) };
-  if (isBodyless(exchange, refusal)) return picoAnswer(exchange, refusal.status, null, head);
+  const rejection = picoRejection(exchange, error);
+  if (rejection.status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
+  const head: Head = { "cache-control": NO_STORE, ...errorHeaders(rejection) };
+  if (isBodyless(exchange, rejection)) return picoResponse(exchange, rejection.status, null, head);
   head["content-type"] = "application/json";
-  const nextSeq = refusal.facts.tail;
-  const isSeqTold = typeof nextSeq === "number" && refusal.errorCode !== "offset_gone";
-  const body = { error: refusal.code, message: refusal.message, ...(isSeqTold ? { next_seq: nextSeq } : {}) };
-  return picoAnswer(exchange, refusal.status, JSON.stringify(body), head);
+  const nextSeq = rejection.facts.tail;
+  const hasNextSeq = typeof nextSeq === "number" && rejection.errorCode !== "offset_gone";
+  const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}) };
+  return picoResponse(exchange, rejection.status, JSON.stringify(body), head);
 }
 
-/** A deleted source of living forks is gone for everybody; for who would create it anew it is in the way. */
-function picoRefusal(exchange: Exchange, error: unknown): Refusal {
-  const refusal = toRefusal(error);
-  return refusal.errorCode === "gone" && exchange.method === "PUT" ? { ...refusal, status: 409 } : refusal;
+/** A deleted stream that still has forks is 410, except that recreating it is a conflict. */
+function picoRejection(exchange: Exchange, error: unknown): Refusal {
+  const rejection = toRefusal(error);
+  return rejection.errorCode === "gone" && exchange.method === "PUT" ? { ...rejection, status: 409 } : rejection;
 }
 
-/** Headers that tell a stream's state; on creates and HEAD. */
+/** The headers that describe a stream's state, sent in response to PUT and HEAD. */
 export function stateHeaders(info: StreamInfo): Head {
   const head: Head = {
     "content-type": info.settings.contentType,
@@ -60,11 +60,11 @@ export function stateHeaders(info: StreamInfo): Head {
   return head;
 }
 
-/** The 404 of a stream that a reader waits for, or asks about, has no body (Pico 2). */
-function isBodyless(exchange: Exchange, refusal: Refusal): boolean {
+/** A response to HEAD has no body. Nor does a 404 to DELETE, or one from `bodylessNotFound`. */
+function isBodyless(exchange: Exchange, rejection: Refusal): boolean {
   if (exchange.method === "HEAD") return true;
-  if (refusal.status !== 404) return false;
-  return exchange.method === "DELETE" || refusal.facts.bodyless === true;
+  if (rejection.status !== 404) return false;
+  return exchange.method === "DELETE" || rejection.facts.bodyless === true;
 }
 
 /** `not_found` without a body. */
@@ -72,7 +72,7 @@ export function bodylessNotFound(): PicoError {
   return new PicoError("not_found", "no such stream", { bodyless: true });
 }
 
-function factHeaders({ errorCode, facts, status }: Refusal): Head {
+function errorHeaders({ errorCode, facts, status }: Refusal): Head {
   const head: Head = {};
   if (facts.tail !== undefined && errorCode !== "offset_gone") head["Pico-Next-Seq"] = String(facts.tail);
   switch (errorCode) {

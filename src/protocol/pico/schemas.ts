@@ -1,35 +1,35 @@
-/** Headers and query of the Pico protocol, as schemas: what is checked at the edge, and what the API description shows. */
+/** Schemas for the headers and query parameters of the Pico protocol. They validate requests and appear in the OpenAPI document. */
 import { Type } from "@sinclair/typebox";
 import { ContentTypeField, FlagField, ProducerIdField, RequiredU64Field, TextField, U64Field } from "../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../wire/header-names.ts";
-import { compilePart } from "../wire/schema-check.ts";
+import { compileFields } from "../wire/schema-check.ts";
 
-export const picoCreateHeaders = compilePart(
+export const picoCreateHeaders = compileFields(
   "header",
   Type.Object({
     "content-type": ContentTypeField,
     [PICO_HEADERS.ttl]: U64Field("Sliding lifetime of the stream in seconds."),
-    [PICO_HEADERS.expiresAt]: TextField("End of the stream: an instant in UTC, or unix milliseconds."),
+    [PICO_HEADERS.expiresAt]: TextField("When the stream expires, as a UTC timestamp or in Unix milliseconds."),
     [PICO_HEADERS.closed]: FlagField("Creates the stream closed."),
   }),
 );
 
-export const picoAppendHeaders = compilePart(
+export const picoAppendHeaders = compileFields(
   "header",
   Type.Object({
     [PICO_HEADERS.producerId]: ProducerIdField,
     [PICO_HEADERS.producerEpoch]: RequiredU64Field("Epoch of the producer."),
     [PICO_HEADERS.producerSeq]: RequiredU64Field("Sequence of this request within the epoch."),
-    [PICO_HEADERS.matchSeq]: U64Field("Refused unless this is the tail."),
-    [PICO_HEADERS.trimSeq]: U64Field("Drops the records below; the body must be empty."),
-    [PICO_HEADERS.closed]: FlagField("Closes the stream behind the records."),
+    [PICO_HEADERS.matchSeq]: U64Field("Rejects the append unless this is the current tail."),
+    [PICO_HEADERS.trimSeq]: U64Field("Trims the records before this position; the body must be empty."),
+    [PICO_HEADERS.closed]: FlagField("Closes the stream after appending the records."),
     [PICO_HEADERS.key]: TextField("Key of the record."),
   }),
 );
 
 export const PICO_READ_PARAMETERS = ["seq", "count", "bytes", "format", "live", "cursor", "partition"] as const;
 
-export const picoReadQuery = compilePart(
+export const picoReadQuery = compileFields(
   "parameter",
   Type.Object({
     seq: Type.Optional(
@@ -48,18 +48,18 @@ export const picoReadQuery = compilePart(
         title: "Waits for records, or follows the stream.",
       }),
     ),
-    cursor: TextField("As in the answer before; lets caches tell long polls apart."),
+    cursor: TextField("The cursor from the previous response, so that caches can distinguish long polls."),
   }),
 );
 
 export const PICO_LIST_PARAMETERS = ["prefix", "limit", "cursor", "start_after"] as const;
 
-export const picoListQuery = compilePart(
+export const picoListQuery = compileFields(
   "parameter",
   Type.Object({
-    prefix: TextField("Names that begin with this."),
-    limit: U64Field("At most this many; 0: the default."),
-    cursor: TextField("`next` of the answer before."),
-    start_after: TextField("Names behind this one."),
+    prefix: TextField("Lists only names with this prefix."),
+    limit: U64Field("Maximum number of streams; 0 selects the default."),
+    cursor: TextField("The `next` field of the previous response."),
+    start_after: TextField("Lists only names that sort after this one."),
   }),
 );

@@ -1,4 +1,4 @@
-/** What a protocol listener is made of. */
+/** The settings and dependencies of a protocol listener. */
 import type { InvariantError } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -9,23 +9,23 @@ import type { CommittedService, StreamService } from "../../streams/stream-servi
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { ForwardMarks } from "../http/forward-headers.ts";
 import type { RequestBodies } from "../http/request-body.ts";
-import type { TrafficObserver } from "../http/request-stats.ts";
+import type { ListenerObserver } from "../http/request-stats.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
 
 export interface ProtocolSettings {
-  /** Long polls without data are answered after this. @default 25 */
+  /** A long poll without data times out after this long. @default 25 */
   readonly longPollSeconds: number;
-  /** SSE answers end after this, so that caches and proxies can share them. @default 55 */
+  /** An SSE response ends after this long, so that caches and proxies can share it. @default 55 */
   readonly sseSeconds: number;
-  /** Default page, and chunk of live reads: larger ones cost fewer requests, and more memory each. @default 64 KiB */
+  /** The default page size, also for live reads. Larger pages need fewer requests but more memory. @default 64 KiB */
   readonly pageBytes: number;
   /** A Durable Streams catch-up response ends with the record that reaches this size. Null: it is one page. */
   readonly catchUpBytes: number | null;
-  /** Origins of pages that may use the listener beside loopback ones; `*`: all. */
+  /** Origins that may use the listener in addition to loopback origins. `*` allows all. */
   readonly corsOrigins: readonly string[];
-  /** Hosts that such pages may name beside loopback ones and those advertised; `*`: all. */
+  /** Hosts that browsers may use in addition to loopback and advertised hosts. `*` allows all. */
   readonly allowedHosts: readonly string[];
-  /** Where clients reach the node's listeners; null where there is none. */
+  /** The URLs at which clients reach the node's listeners. Null if there is no such listener. */
   readonly advertisedUrls: {
     readonly pico: string | null;
     readonly durableStreams: string | null;
@@ -35,29 +35,29 @@ export interface ProtocolSettings {
 
 export interface ProtocolContext {
   readonly service: StreamService;
-  /** What is in data objects, of the streams of all nodes. */
+  /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;
   readonly router: Router;
-  /** What answers pass that tell what this node knows as an owner. @default OPEN_GATE */
+  /** The ownership check for responses that report a stream's state. @default OPEN_GATE */
   readonly gate?: AnswerGate;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Pick<Logger, "error">;
   readonly settings: ProtocolSettings;
-  /** Of all listeners of the node. */
+  /** Shared by all listeners of the node. */
   readonly bodies: RequestBodies;
   /** Runs costly work in slices. Shared by all listeners of the node. */
   readonly work: WorkQueue;
-  /** Tells what other nodes pass on from what clients send. @default all of it is a client's own */
+  /** Recognizes requests that another node forwarded. @default every request is treated as a client's */
   readonly forwardMarks?: ForwardMarks;
-  /** Passes requests on to the nodes that own their streams; null: clients are redirected there. @default null */
+  /** Forwards requests to the owners of their streams. If null, clients are redirected instead. @default null */
   readonly forwarder?: RequestForwarder | null;
-  /** Seconds that a connection may be idle, live reads apart. @default 60 */
+  /** The idle timeout of a connection. Live reads are exempt. @default IDLE_SECONDS */
   readonly idleSeconds?: number;
-  /** Is told of each answer. @default nobody is told */
-  readonly observers?: Readonly<Record<"pico" | "durableStreams", TrafficObserver>>;
-  /** A request found state that cannot be trusted: the node ends. */
+  /** Notified of each response. @default none */
+  readonly observers?: Readonly<Record<"pico" | "durableStreams", ListenerObserver>>;
+  /** Called when a request finds a broken invariant. Stops the node. */
   readonly onInvariantBroken: (error: InvariantError) => void;
-  /** Aborts when the node begins to stop: live reads end cleanly. */
+  /** Aborts when the node begins to stop, so that live reads end cleanly. */
   readonly stopping: AbortSignal;
 }

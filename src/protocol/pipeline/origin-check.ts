@@ -1,7 +1,7 @@
 /** Applies a listener's origin policy to a request. */
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";
 import type { ForwardMarks } from "../http/forward-headers.ts";
-import { judgeOrigin, makeOriginPolicy, type OriginPolicy, type OriginVerdict } from "../http/origin-policy.ts";
+import { checkOrigin, makeOriginPolicy, type OriginCheckResult, type OriginPolicy } from "../http/origin-policy.ts";
 import type { ProtocolSettings } from "./context.ts";
 
 /** The policy of the two stream listeners. */
@@ -19,7 +19,7 @@ export function originPolicyOf(settings: ProtocolSettings): OriginPolicy {
  * Checks the web page that sent the request, and records in the exchange which origin may read the response. A forwarded request
  * was already checked by the node that received it.
  */
-export function checkRequestOrigin(policy: OriginPolicy, exchange: Exchange, marks: ForwardMarks | undefined): OriginVerdict {
+export function checkRequestOrigin(policy: OriginPolicy, exchange: Exchange, marks: ForwardMarks | undefined): OriginCheckResult {
   exchange.forwarded = marks?.read(exchange.headers) ?? null;
   if (exchange.forwarded !== null) {
     exchange.allowOrigin = exchange.forwarded.allowOrigin;
@@ -28,7 +28,7 @@ export function checkRequestOrigin(policy: OriginPolicy, exchange: Exchange, mar
   const origin = exchange.headers.origin;
   const fetchSite = exchange.headers["sec-fetch-site"];
   const isUnmarkedBrowser = isFromUnmarkedBrowser(exchange.headers);
-  const result = judgeOrigin(policy, { origin, fetchSite, isUnmarkedBrowser, authority: exchange.authority });
+  const result = checkOrigin(policy, { origin, fetchSite, isUnmarkedBrowser, authority: exchange.authority });
   if (result.isAllowed) exchange.allowOrigin = result.allowOrigin;
   return result;
 }

@@ -1,9 +1,9 @@
 /**
- * Brings a request to the node that serves its stream: this one, or another by a redirect or by forwarding.
+ * Routes a request to the owner of its stream: serves it on this node, or redirects or forwards it to another.
  *
- * The router is asked first, from memory. Where the streams of this node find out later that another node owns the
- * stream (its name was new to the view, somebody else created it first, it moved meanwhile), nothing has been done
- * for the request yet, and the router is asked once more.
+ * The router decides first, from memory. The stream service may find out later that another node owns the stream, because the
+ * name was not in the view yet, another node created it first, or it has moved. The request has had no effect at that point, so
+ * it is routed once more.
  */
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { ListenerKind, Route, Router } from "../../ownership/router.ts";
@@ -11,26 +11,29 @@ import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Exchange, targetOf } from "../http/exchange.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
 
-export interface RoutedStreamsParts {
+export interface OwnerRoutingDeps {
   readonly router: Router;
-  /** Null: clients are redirected. */
+  /** If null, clients are redirected instead. */
   readonly forwarder: RequestForwarder | null;
   readonly listener: ListenerKind;
-  /** The answer that sends a client to `location`. */
+  /** Builds the response that redirects a client to `location`. */
   readonly redirect: (exchange: Exchange, location: string) => Response;
 }
 
-export class RoutedStreams {
-  constructor(private readonly parts: RoutedStreamsParts) {}
+export class OwnerRouting {
+  constructor(private readonly deps: OwnerRoutingDeps) {}
 
-  /** `serve` where the stream is this node's; where it is not, or cannot be opened now, `serveCommitted`, which asks no owner. */
+  /**
+   * Calls `serve` if this node owns the stream, and otherwise redirects or forwards. If `serveCommitted` is given, it is used
+   * instead when the stream is on another node or cannot be opened now.
+   */
   follow(
     exchange: Exchange,
     name: string,
     serve: () => MaybePromise<Response>,
     serveCommitted: (() => MaybePromise<Response>) | null = null,
   ): MaybePromise<Response> {
-    const route = this.parts.router.route(name, this.parts.listener);
+    const route = this.deps.router.route(name, this.deps.listener);
     if (serveCommitted !== null) {
       const isHere = !(route instanceof Promise) && route.kind === "here";
       return this.#orCommitted(exchange, isHere ? serve : null, serveCommitted);
@@ -39,7 +42,7 @@ export class RoutedStreams {
     return route.kind === "here" ? serve() : this.#follow(route, exchange, serve);
   }
 
-  /** Another answer to what was refused with `error`; throws that where there is none. */
+  /** Routes a request again after `error` reported another owner. Rethrows `error` if there is no other node to try. */
   async again(exchange: Exchange, error: unknown): Promise<Response> {
     const name = ownedElsewhere(error);
     if (name === null || exchange.forwarded !== null) throw error;
@@ -53,21 +56,21 @@ export class RoutedStreams {
     serve: (() => MaybePromise<Response>) | null,
     serveCommitted: () => MaybePromise<Response>,
   ): Promise<Response> {
-    let refusal: unknown = null;
+    let rejection: unknown = null;
     try {
       if (serve !== null) return await serve();
     } catch (error) {
-      // A stream that nobody owns is this node's only once the database says so.
+      // An unowned stream is routed here, but cannot be opened until the database confirms the claim.
       if (!isPicoError(error, "unavailable")) throw error;
-      refusal = error;
+      rejection = error;
     }
-    // It tells nothing that an owner knows.
+    // A committed read does not depend on ownership.
     exchange.gate = null;
     try {
       return await serveCommitted();
     } catch (error) {
-      // What only an owner can do, such as a live read, is to be asked for again.
-      throw refusal !== null && isPicoError(error, "bad_request") ? refusal : error;
+      // Only an owner can serve some requests, such as live reads. Return the retryable error for those.
+      throw rejection !== null && isPicoError(error, "bad_request") ? rejection : error;
     }
   }
 
@@ -78,19 +81,19 @@ export class RoutedStreams {
       case "unavailable":
         throw new PicoError("unavailable", route.reason, { retryAfterSeconds: route.retryAfterSeconds });
       case "elsewhere":
-        // Two nodes that each take the other for the owner would send it back and forth.
+        // Forward only once: two nodes that each consider the other the owner would loop.
         if (exchange.forwarded !== null) {
-          throw unavailable("the stream has moved, and this request was forwarded once");
+          throw unavailable("the stream has moved, and this request was already forwarded once");
         }
-        // What comes is another owner's word.
+        // The response comes from another node, which does its own ownership check.
         exchange.gate = null;
-        if (this.parts.forwarder !== null) return this.parts.forwarder.forward(exchange, route);
-        return this.parts.redirect(exchange, `${route.address}${targetOf(exchange)}`);
+        if (this.deps.forwarder !== null) return this.deps.forwarder.forward(exchange, route);
+        return this.deps.redirect(exchange, `${route.address}${targetOf(exchange)}`);
     }
   }
 }
 
-/** The stream that a refusal says another node owns; null: it says nothing of the kind. */
+/** Returns the stream's name if `error` says that another node owns it, and otherwise null. */
 export function ownedElsewhere(error: unknown): string | null {
   if (!isPicoError(error, "unavailable")) return null;
   const { ownedElsewhere: name } = error.facts;

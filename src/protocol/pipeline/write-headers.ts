@@ -7,7 +7,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { Exchange } from "../http/exchange.ts";
-import { badPart } from "../wire/schema-check.ts";
+import { invalidField } from "../wire/schema-check.ts";
 
 /** Splits at commas outside quoted strings. */
 const LIST_MEMBER = /(?:"(?:[^"\\]|\\.)*"?|[^,"])+/g;
@@ -31,6 +31,6 @@ function collapse(headers: Record<string, string | undefined>, name: string, mea
   // A comma inside an unquoted parameter, as in `video/webm;codecs=vp8,opus` from MediaRecorder, does not start a new type.
   const repeated = name === "content-type" ? values.filter((value) => mimeOf(value).includes("/")) : values;
   if (repeated.length < 2) return;
-  if (new Set(repeated.map(meaningOf)).size > 1) throw badPart("header", name, "sent once, or repeated with the same value", joined);
+  if (new Set(repeated.map(meaningOf)).size > 1) throw invalidField("header", name, "sent once, or repeated with the same value", joined);
   headers[name] = repeated.at(-1);
 }

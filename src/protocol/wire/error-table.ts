@@ -1,57 +1,57 @@
 /**
- * What each error becomes on the wire: one exhaustive table. Codes that clients see are those of the
- * Pico protocol (2) and are never renamed. `docs/errors.md` explains them.
+ * Maps every error code to its HTTP status and wire code. The wire codes belong to the Pico protocol and are never renamed.
+ * `docs/errors.md` explains them.
  */
 import { type ErrorCode, type Facts, isPicoError, PicoError } from "../../lib/errors.ts";
 
 export interface WireError {
   readonly status: number;
-  /** `error` of a Pico answer; Durable Streams clients derive theirs from the status. */
+  /** The `error` field of a Pico response. Durable Streams clients derive their code from the status. */
   readonly code: string;
-  /** Whether the message was written for the client. Otherwise it stays in the log. */
+  /** True if the message is sent to the client. Otherwise the client gets a generic message. */
   readonly isTold: boolean;
 }
 
-const refused = (status: number, code: string): WireError => ({ status, code, isTold: true });
-const failed = (status: number, code: string): WireError => ({ status, code, isTold: false });
+const exposed = (status: number, code: string): WireError => ({ status, code, isTold: true });
+const masked = (status: number, code: string): WireError => ({ status, code, isTold: false });
 
-/** Both protocols share the statuses. Each turns a `gone` of a PUT into 409: the name is in the way there. */
+/** Both protocols use these statuses, except that `gone` becomes 409 for a PUT, because the name is still in use. */
 export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
-  bad_request: refused(400, "bad_request"),
-  not_found: refused(404, "not_found"),
-  gone: refused(410, "gone"),
-  conflict: refused(409, "conflict"),
-  closed: refused(409, "closed"),
-  sequence_gap: refused(409, "sequence_gap"),
-  fenced: refused(403, "fenced"),
-  match_failed: refused(412, "match_failed"),
-  stream_seq_conflict: refused(409, "conflict"),
-  content_type_mismatch: refused(409, "conflict"),
-  offset_gone: refused(410, "offset_gone"),
-  capacity_exceeded: refused(429, "capacity_exceeded"),
-  // The contract's code for a body over the limit.
-  payload_too_large: refused(413, "internal"),
-  method_not_allowed: refused(405, "method_not_allowed"),
-  forbidden_origin: refused(403, "permission_denied"),
-  unavailable: refused(503, "unavailable"),
-  durability: refused(500, "durability"),
-  unknown_outcome: refused(500, "unknown_outcome"),
-  internal: failed(500, "internal"),
-  storage_failed: failed(503, "unavailable"),
-  storage_full: failed(503, "unavailable"),
-  database_failed: failed(503, "unavailable"),
-  // Names the damaged object, which is what its operator needs to hear.
-  corrupt: refused(500, "internal"),
-  incompatible: refused(500, "internal"),
-  fenced_node: failed(503, "unavailable"),
-  locked: failed(500, "internal"),
-  settings: failed(500, "internal"),
+  bad_request: exposed(400, "bad_request"),
+  not_found: exposed(404, "not_found"),
+  gone: exposed(410, "gone"),
+  conflict: exposed(409, "conflict"),
+  closed: exposed(409, "closed"),
+  sequence_gap: exposed(409, "sequence_gap"),
+  fenced: exposed(403, "fenced"),
+  match_failed: exposed(412, "match_failed"),
+  stream_seq_conflict: exposed(409, "conflict"),
+  content_type_mismatch: exposed(409, "conflict"),
+  offset_gone: exposed(410, "offset_gone"),
+  capacity_exceeded: exposed(429, "capacity_exceeded"),
+  // The Pico protocol specifies this code for an oversized body.
+  payload_too_large: exposed(413, "internal"),
+  method_not_allowed: exposed(405, "method_not_allowed"),
+  forbidden_origin: exposed(403, "permission_denied"),
+  unavailable: exposed(503, "unavailable"),
+  durability: exposed(500, "durability"),
+  unknown_outcome: exposed(500, "unknown_outcome"),
+  internal: masked(500, "internal"),
+  storage_failed: masked(503, "unavailable"),
+  storage_full: masked(503, "unavailable"),
+  database_failed: masked(503, "unavailable"),
+  // The message names the corrupt object, which the operator needs to know.
+  corrupt: exposed(500, "internal"),
+  incompatible: exposed(500, "internal"),
+  fenced_node: masked(503, "unavailable"),
+  locked: masked(500, "internal"),
+  settings: masked(500, "internal"),
 };
 
-/** What a client is told of a failure whose message was not written for it. */
-const UNTOLD: Readonly<Record<number, string>> = {
+/** The messages that replace those not meant for clients, by status. */
+const GENERIC_MESSAGES: Readonly<Record<number, string>> = {
   500: "the server failed; its log has the cause",
-  503: "the server cannot do this now; try again",
+  503: "the server is temporarily unavailable; try again",
 };
 
 export interface Refusal extends WireError {
@@ -60,16 +60,17 @@ export interface Refusal extends WireError {
   readonly facts: Facts;
 }
 
-/** Anything thrown, as an answer. What is no `PicoError` is `internal`. */
+/** Converts any thrown value to its wire form. Anything other than a `PicoError` becomes `internal`. */
 export function toRefusal(error: unknown): Refusal {
-  if (isCutUpload(error)) return toRefusal(new PicoError("bad_request", "the upload ended early; nothing was taken", { what: "body" }));
-  if (!isPicoError(error)) return { ...WIRE_ERRORS.internal, errorCode: "internal", message: UNTOLD[500] ?? "", facts: {} };
+  if (isAbortedUpload(error))
+    return toRefusal(new PicoError("bad_request", "the upload ended early; nothing was stored", { what: "body" }));
+  if (!isPicoError(error)) return { ...WIRE_ERRORS.internal, errorCode: "internal", message: GENERIC_MESSAGES[500] ?? "", facts: {} };
   const wire = WIRE_ERRORS[error.code];
-  const message = wire.isTold ? error.message : (UNTOLD[wire.status] ?? "");
+  const message = wire.isTold ? error.message : (GENERIC_MESSAGES[wire.status] ?? "");
   return { ...wire, errorCode: error.code, message, facts: error.facts };
 }
 
-/** Bun rejects the body of an upload that its client cut off with this. */
-function isCutUpload(error: unknown): boolean {
+/** Bun rejects the body with an `AbortError` if the client aborts the upload. */
+function isAbortedUpload(error: unknown): boolean {
   return error instanceof Error && error.name === "AbortError";
 }

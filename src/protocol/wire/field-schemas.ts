@@ -1,20 +1,20 @@
-/** TypeBox schemas of single header and parameter texts, used by both protocols and by the API description. */
+/** TypeBox schemas for individual headers and parameters, used by both protocols and by the OpenAPI document. */
 import { Type } from "@sinclair/typebox";
 import { CONTENT_TYPE_BYTES_MAX, PRODUCER_ID_BYTES_MAX, STREAM_SEQ_BYTES_MAX } from "../../lib/limits.ts";
 
 const U64_OR_EMPTY = "^(0|[1-9][0-9]{0,19})?$";
 
-/** Empty means absent. */
-export const U64Field = (about: string) =>
-  Type.Optional(Type.String({ pattern: U64_OR_EMPTY, description: `a whole number from 0 to 2^64-1 in plain digits`, title: about }));
+/** A u64. An empty value counts as absent. */
+export const U64Field = (title: string) =>
+  Type.Optional(Type.String({ pattern: U64_OR_EMPTY, description: `a whole number from 0 to 2^64-1 in plain digits`, title: title }));
 
-/** Empty is wrong. */
-export const RequiredU64Field = (about: string) =>
+/** A u64 that may be absent, but not empty. */
+export const RequiredU64Field = (title: string) =>
   Type.Optional(
-    Type.String({ pattern: "^(0|[1-9][0-9]{0,19})$", description: `a whole number from 0 to 2^64-1 in plain digits`, title: about }),
+    Type.String({ pattern: "^(0|[1-9][0-9]{0,19})$", description: `a whole number from 0 to 2^64-1 in plain digits`, title: title }),
   );
 
-/** RFC 9110 leaves control characters out of header values; so do we, as they are echoed. */
+/** Rejects control characters, as RFC 9110 does, because the value is echoed in responses. */
 export const ContentTypeField = Type.Optional(
   Type.String({
     maxLength: CONTENT_TYPE_BYTES_MAX,
@@ -28,23 +28,23 @@ export const ProducerIdField = Type.Optional(
   Type.String({
     minLength: 1,
     maxLength: PRODUCER_ID_BYTES_MAX,
-    description: `a text of 1 to ${PRODUCER_ID_BYTES_MAX} bytes`,
-    title: "Identity of the producer; goes with its epoch and sequence.",
+    description: `a string of 1 to ${PRODUCER_ID_BYTES_MAX} bytes`,
+    title: "ID of the producer; requires its epoch and sequence.",
   }),
 );
 
 export const StreamSeqField = Type.Optional(
   Type.String({
     maxLength: STREAM_SEQ_BYTES_MAX,
-    description: `a text of at most ${STREAM_SEQ_BYTES_MAX} bytes`,
-    title: "Must rise, byte by byte, with each append that has one.",
+    description: `a string of at most ${STREAM_SEQ_BYTES_MAX} bytes`,
+    title: "Must be greater, in byte order, than the last value sent to the stream.",
   }),
 );
 
-export const TextField = (about: string) => Type.Optional(Type.String({ description: "a text", title: about }));
+export const TextField = (title: string) => Type.Optional(Type.String({ description: "a string", title: title }));
 
-/** `true` in any letter case; every other value, and none, is false. */
-export const FlagField = (about: string) => TextField(`${about} Only \`true\`, in any letter case, counts.`);
+/** A flag is set by `true` in any letter case. Any other value leaves it unset. */
+export const FlagField = (title: string) => TextField(`${title} Only \`true\`, in any letter case, counts.`);
 
 export function isFlagSet(value: string | undefined): boolean {
   return value !== undefined && value.length === 4 && value.toLowerCase() === "true";

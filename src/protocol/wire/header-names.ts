@@ -1,7 +1,6 @@
 /**
- * Names that both ends of a wire must spell alike: headers (lower case, as they are looked up),
- * media types and reserved paths of the two stream protocols. Holds nothing of the server, so that
- * clients can import it.
+ * The header names and media types of the two stream protocols. Header names are in lower case, as they are looked up. This
+ * file has no server dependencies, so that clients can import it.
  */
 
 export const PICO_HEADERS = {
@@ -42,10 +41,10 @@ export const DURABLE_STREAMS_HEADERS = {
   receivedSeq: "producer-received-seq",
 } as const;
 
-/** Of both protocols: asks for what is in data objects, whoever owns the stream. */
+/** In both protocols, requests a read from data objects, whichever node owns the stream. */
 export const COMMITTED_READ_HEADER = "pico-read";
 
-/** Bodies that hold several records (Pico 4.1). */
+/** Content types of bodies that contain several records. */
 export const PICO_JSON_BATCH_TYPE = "application/vnd.picomq.batch+json";
 export const PICO_BINARY_BATCH_TYPE = "application/vnd.picomq.batch";
 

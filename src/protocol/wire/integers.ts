@@ -1,20 +1,18 @@
-/**
- * Numbers on the wire (Pico 1.4). Nothing is rounded and nothing wraps: what does not fit is refused.
- */
+/** Parses integers in requests. A value that is out of range is rejected, never rounded or wrapped. */
 import { OFFSET_MAX } from "../../lib/limits.ts";
 
 export const U64_MAX = 2n ** 64n - 1n;
 const I64_MAX = 2n ** 63n - 1n;
 
-/** Digits without sign, space or leading zero; the range is for `parseStrictU64` to check. */
+/** Digits without sign, space or leading zero. `parseStrictU64` checks the range. */
 export const STRICT_U64_PATTERN = "^(0|[1-9][0-9]{0,19})$";
 
 const STRICT_U64 = new RegExp(STRICT_U64_PATTERN);
 const POSITION = /^[+-]?[0-9]+$/;
-/** Longest text of a position: a reader that sends more sends no number that fits. */
+/** A longer position is rejected without being parsed. */
 const POSITION_LENGTH_MAX = 1024;
 
-/** A u64 in plain digits; null for anything else, the empty text too. */
+/** Parses a u64 in plain digits. Returns null for anything else, including the empty string. */
 export function parseStrictU64(text: string): bigint | null {
   if (!STRICT_U64.test(text)) return null;
   const value = BigInt(text);
@@ -22,8 +20,8 @@ export function parseStrictU64(text: string): bigint | null {
 }
 
 /**
- * A read position: a signed 64-bit decimal, leading zeros and a plus sign allowed. Negative ones mean 0.
- * Null for anything else. Positions beyond `OFFSET_MAX` are `Infinity`: no stream is so long.
+ * Parses a read position: a signed 64-bit decimal, which may have leading zeros and a plus sign. Returns 0 for a negative
+ * value, `Infinity` for a value above `OFFSET_MAX`, and null for invalid text.
  */
 export function parsePosition(text: string): number | null {
   if (text.length > POSITION_LENGTH_MAX || !POSITION.test(text)) return null;
@@ -35,7 +33,7 @@ export function parsePosition(text: string): number | null {
   return value > BigInt(OFFSET_MAX) ? Number.POSITIVE_INFINITY : Number(value);
 }
 
-/** A u64 as a count: what lies beyond 2^53 is cut to it, as no stream holds so much. */
+/** Converts a u64 to a count, capped at `OFFSET_MAX`, which no stream can exceed. */
 export function toCount(value: bigint): number {
   return value > BigInt(OFFSET_MAX) ? OFFSET_MAX : Number(value);
 }

@@ -1,5 +1,5 @@
 /**
- * Query strings as the Pico protocol reads them (1.3): split on `&`, then on the first `=`; the first
+ * Parses query strings by the Pico protocol's rules: split on `&`, then on the first `=`; the first
  * occurrence of a key wins; keys are compared undecoded and case-sensitively; in values `+` is a space,
  * a malformed escape stays as it is, and invalid UTF-8 becomes U+FFFD.
  */
@@ -27,7 +27,7 @@ export class QueryParameters {
     }
   }
 
-  /** The first value; "" for a key without one; undefined where the key is absent. */
+  /** Returns the first value of a key: "" if it has no value, and undefined if it is absent. */
   get(key: string): string | undefined {
     return this.#values.get(key);
   }
@@ -40,7 +40,7 @@ export class QueryParameters {
     return this.#repeated.has(key);
   }
 
-  /** The first values of these keys, absent ones left out: what a schema checks. */
+  /** Returns the first value of each of `keys` that is present, for schema validation. */
   pick(keys: readonly string[]): Record<string, string> {
     const picked: Record<string, string> = {};
     for (const key of keys) {
@@ -63,7 +63,7 @@ function decodeQueryValue(raw: string): string {
   }
 }
 
-/** Byte by byte: escapes that are whole become bytes, everything else is taken as it is. */
+/** Decodes valid percent escapes to bytes, and leaves everything else unchanged. */
 function decodeLossily(text: string): string {
   const source = Buffer.from(text, "utf8");
   const bytes = new Uint8Array(source.length);

@@ -1,6 +1,6 @@
 const SHOWN_MAX = 80;
 
-/** A client's text as it is quoted in messages: escaped, and cut so that no answer grows with its request. */
+/** Quotes client input for an error message. Truncates it, so that the response does not grow with the request. */
 export function shorten(text: string): string {
   return JSON.stringify(text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}...` : text);
 }

@@ -1,7 +1,6 @@
 /**
- * Checks of headers and query parameters by compiled TypeBox schemas. Values stay the texts they were
- * sent as: a schema says their form, in its `description` also to the client that got it wrong; what a
- * form cannot say (ranges, and what goes together) is checked where they become numbers.
+ * Validates headers and query parameters with compiled TypeBox schemas. Values remain strings. A schema checks only their
+ * syntax, and its `description` appears in the error message. Ranges and combinations are checked when the values are parsed.
  */
 import type { TObject, TProperties } from "@sinclair/typebox";
 import { type TypeCheck, TypeCompiler } from "@sinclair/typebox/compiler";
@@ -14,25 +13,25 @@ export interface CheckedPart<T extends TProperties> {
   readonly part: "header" | "parameter";
 }
 
-export function compilePart<T extends TProperties>(part: "header" | "parameter", schema: TObject<T>): CheckedPart<T> {
+export function compileFields<T extends TProperties>(part: "header" | "parameter", schema: TObject<T>): CheckedPart<T> {
   return { schema, compiled: TypeCompiler.Compile(schema), part };
 }
 
-/** Throws `bad_request` that names the first part that does not fit its schema. Members without a schema are ignored. */
-export function checkPart<T extends TProperties>(checked: CheckedPart<T>, values: Readonly<Record<string, unknown>>): void {
+/** Throws `bad_request` naming the first field that does not match its schema. Fields without a schema are ignored. */
+export function checkFields<T extends TProperties>(checked: CheckedPart<T>, values: Readonly<Record<string, unknown>>): void {
   if (checked.compiled.Check(values)) return;
   const failure = checked.compiled.Errors(values).First();
   const name = failure?.path.slice(1) ?? "";
-  throw badPart(checked.part, name, failure?.schema.description ?? "a valid value", String(values[name] ?? ""));
+  throw invalidField(checked.part, name, failure?.schema.description ?? "a valid value", String(values[name] ?? ""));
 }
 
-/** `header Pico-TTL must be a whole number ...; it is "x"`. */
-export function badPart(part: "header" | "parameter", name: string, expected: string, value: string): PicoError {
+/** Builds an error such as `header Pico-TTL must be a whole number ...; it is "x"`. */
+export function invalidField(part: "header" | "parameter", name: string, expected: string, value: string): PicoError {
   const shown = part === "header" ? titleCase(name) : name;
   return new PicoError("bad_request", `${part} ${shown} must be ${expected}; it is ${shorten(value)}`, { what: name });
 }
 
-/** `pico-ttl` as people write it: `Pico-TTL`. */
+/** Converts a header name to its usual spelling: `pico-ttl` becomes `Pico-TTL`. */
 export function titleCase(header: string): string {
   return header
     .split("-")

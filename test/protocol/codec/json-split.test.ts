@@ -26,24 +26,24 @@ describe("JSON bodies", () => {
     expect(split('["a,b","]","[","\\"",null,true]')).toEqual(['"a,b"', '"]"', '"["', '"\\""', "null", "true"]);
   });
 
-  test("any other value is one record, an empty array is none", () => {
+  test("a non-array value is one record, and an empty array has no records", () => {
     for (const text of ['{"event":"x"}', '"text"', "1", "null", "true"]) expect(split(text)).toEqual([text]);
     expect(split("[]")).toEqual([]);
     expect(split(" [ \n ] ")).toEqual([]);
   });
 
-  test("member order, repeated members and the text of numbers stay", () => {
+  test("member order, repeated members and the text of numbers are preserved", () => {
     const value = '{"b":1.0,"a":9007199254740993,"b":1e400,"z":-0,"e":1E+2,"u":"\\u0041\\/"}';
     expect(split(value)).toEqual([value]);
     expect(split(`[${value},${value}]`)).toEqual([value, value]);
   });
 
-  test("white space goes away between tokens and stays in strings", () => {
+  test("white space is removed between tokens and preserved in strings", () => {
     expect(split(' [ { "a b" : "c  \\n d" } ,\r\n\t2 ] ')).toEqual(['{"a b":"c  \\n d"}', "2"]);
     expect(split('{"q":"\\\\"} ')).toEqual(['{"q":"\\\\"}']);
   });
 
-  test("what is not one JSON value in UTF-8 is refused", () => {
+  test("a body that is not one JSON value in UTF-8 is rejected", () => {
     const wrong = [
       "",
       " ",
@@ -109,7 +109,7 @@ describe("JSON bodies", () => {
     }
   });
 
-  test("what is JSON and what is not is as JSON.parse says", () => {
+  test("accepts exactly the bodies that JSON.parse accepts", () => {
     const next = generator(11);
     const tokens = [
       "{",
@@ -136,23 +136,23 @@ describe("JSON bodies", () => {
       "\f",
       "é",
     ];
-    const found = { valid: 0, refused: 0 };
+    const found = { valid: 0, rejected: 0 };
     for (let round = 0; round < 50_000; round++) {
       const text = Array.from({ length: 1 + next(6) }, () => tokens[next(tokens.length)]).join("");
       const isValid = isJson(text);
       expect([text, codeOf(() => split(text))]).toEqual([text, isValid ? "none" : "bad_request"]);
-      found[isValid ? "valid" : "refused"] += 1;
+      found[isValid ? "valid" : "rejected"] += 1;
     }
     expect(found.valid).toBeGreaterThan(1000);
   });
 
-  test("values of every kind have a bound where one is given", () => {
+  test("the limit on values counts values of every type", () => {
     const body = encoder.encode('{"a":[{},[]],"b":"c","d":1,"e":null}');
     expect(codeOf(() => runAtOnce(findMemberArrays(body, 7)))).toBe("none");
     expect(codeOf(() => runAtOnce(findMemberArrays(body, 6)))).toBe("bad_request");
   });
 
-  test("nesting deeper than the stack is an error or a record, never an exit", () => {
+  test("nesting deeper than the call stack does not crash the process", () => {
     const deep = "[".repeat(200_000) + "]".repeat(200_000);
     expect(["none", "bad_request"]).toContain(codeOf(() => split(deep)));
   });
@@ -168,7 +168,7 @@ function randomValue(next: (bound: number) => number, depth: number): unknown {
   return Object.fromEntries(Array.from({ length: next(4) }, (_, i) => [`k${i}",:`, randomValue(next, depth - 1)]));
 }
 
-/** The same numbers for the same seed (mulberry32). */
+/** A seeded random number generator (mulberry32). */
 function generator(seed: number): (bound: number) => number {
   let state = seed;
   return (bound) => {

@@ -6,7 +6,7 @@ import { BATCH_HEADERS_MAX } from "../../../src/lib/limits.ts";
 import {
   decodePicoBinaryBatch,
   encodePicoBinaryAppend,
-  encodePicoBinaryHead,
+  encodePicoBinaryHeader,
   encodePicoBinaryRecord,
   picoBinaryBatchSteps,
 } from "../../../src/protocol/codec/pico-binary-batch.ts";
@@ -14,7 +14,7 @@ import {
 const text = (value: string) => new TextEncoder().encode(value);
 const hex = (value: string) => Uint8Array.fromHex(value.replaceAll(/\s/g, ""));
 
-// The worked bytes of the contract, Pico 12.4.
+// The example batches from the Pico protocol specification.
 const APPEND = hex(`
   01 00000002
   00000002 6b31  00000001 00000001 74 00000002 6162  00000002 6869
@@ -27,20 +27,20 @@ const RECORDS: NewRecord[] = [
 ];
 
 describe("binary batches", () => {
-  test("the worked append of the contract is read and written", () => {
+  test("decodes and encodes the example append batch", () => {
     expect(APPEND).toHaveLength(46);
     expect(decodePicoBinaryBatch(APPEND)).toEqual(RECORDS);
     expect(encodePicoBinaryAppend(RECORDS)).toEqual(APPEND);
   });
 
-  test("the worked read of the contract is written", () => {
+  test("encodes the example read batch", () => {
     const out = new ByteWriter();
-    encodePicoBinaryHead(out, 1);
+    encodePicoBinaryHeader(out, 1);
     encodePicoBinaryRecord(out, { offset: 7, timestampMs: 1760000000123, key: null, headers: [], body: text("hi") });
     expect(out.copy()).toEqual(READ);
   });
 
-  test("null and empty differ; header order and repeats stay", () => {
+  test("null and empty are distinct, and header order and duplicates are preserved", () => {
     const records: NewRecord[] = [
       {
         key: text(""),
@@ -56,11 +56,11 @@ describe("binary batches", () => {
     expect(decodePicoBinaryBatch(encodePicoBinaryAppend(records))).toEqual(records);
   });
 
-  test("a batch of none is read as none", () => {
+  test("an empty batch decodes to no records", () => {
     expect(decodePicoBinaryBatch(hex("01 00000000"))).toEqual([]);
   });
 
-  test("wrong version, trailing bytes, negative length, non-UTF-8 name and the August layout are refused", () => {
+  test("rejects a wrong version, trailing bytes, a negative length, a non-UTF-8 name and a missing key field", () => {
     const wrong = [
       "",
       "02 00000000",
@@ -69,7 +69,7 @@ describe("binary batches", () => {
       "01 00000001",
       "01 00000001 fffffffe 00000000 00000000",
       "01 00000001 ffffffff 00000001 00000001 ff ffffffff ffffffff",
-      // 12.3: without the key field.
+      // A record without the key field.
       "01 00000001 00000000 00000002 6869",
       "01 ffffffff",
       "01 00000001 ffffffff ffffffff",
@@ -77,7 +77,7 @@ describe("binary batches", () => {
     for (const bytes of wrong) expect(codeOf(hex(bytes))).toBe("bad_request");
   });
 
-  test("every cut of a valid batch is refused", () => {
+  test("every truncation of a valid batch is rejected", () => {
     for (let end = 0; end < APPEND.length; end++) expect(codeOf(APPEND.subarray(0, end))).toBe("bad_request");
   });
 

@@ -7,14 +7,14 @@ import {
   decodePicoJsonBatch,
   encodePicoJsonRecord,
   picoJsonBatchSteps,
-  picoJsonRecordPieces,
+  picoJsonRecordChunks,
 } from "../../../src/protocol/codec/pico-json-batch.ts";
 
 const bytes = (text: string) => new TextEncoder().encode(text);
 const decode = (value: unknown) => decodePicoJsonBatch(bytes(typeof value === "string" ? value : JSON.stringify(value)));
 
-describe("JSON batches in", () => {
-  test("text, base64, null and headers come as the bytes they stand for", () => {
+describe("decoding JSON batches", () => {
+  test("decodes text, base64, null and headers to bytes", () => {
     const batch = { records: [{ key: "k1", headers: [{ name: "t", value: "ab" }], body: "hi" }, { body_b64: "/wA=" }] };
     expect(decode(batch)).toEqual([
       { key: bytes("k1"), headers: [{ name: "t", value: bytes("ab") }], body: bytes("hi") },
@@ -22,7 +22,7 @@ describe("JSON batches in", () => {
     ]);
   });
 
-  test("absent and null are null, empty is empty, base64 wins", () => {
+  test("absent fields decode to null, empty stays empty, and base64 takes precedence over text", () => {
     expect(decode({ records: [{}] })).toEqual([{ key: null, headers: [], body: null }]);
     expect(decode({ records: [{ body: null, body_b64: null, key: "" }] })).toEqual([{ key: bytes(""), headers: [], body: null }]);
     expect(decode({ records: [{ body: "a", body_b64: "Yg==", x: 1 }] })[0]?.body).toEqual(bytes("b"));
@@ -38,7 +38,7 @@ describe("JSON batches in", () => {
     ]);
   });
 
-  test("anything else is refused, and the message names the field", () => {
+  test("an invalid batch is rejected with a message that names the field", () => {
     const wrong: [unknown, string][] = [
       ["{", "JSON"],
       ["[]", "records"],
@@ -100,7 +100,7 @@ describe("JSON batches in", () => {
     expect(errorOf(() => decodePicoJsonBatch(Buffer.from(text, "utf16le"))).message).toContain("UTF-16LE");
   });
 
-  test("a large batch is decoded in many steps, and the last list named records counts", () => {
+  test("a large batch is decoded in many steps, and the last member named records is used", () => {
     const bodies = Array.from({ length: 5000 }, (_, index) => `é],[${index}`);
     const list = JSON.stringify(
       bodies.map((body) => ({ body })),
@@ -112,7 +112,7 @@ describe("JSON batches in", () => {
     expect([...picoJsonBatchSteps(bytes(text))].length).toBeGreaterThan(20);
   });
 
-  test("10,000 records are a batch, one more is not", () => {
+  test("accepts 10,000 records and rejects 10,001", () => {
     expect(decode({ records: Array(10_000).fill({}) })).toHaveLength(10_000);
     expect(errorOf(() => decode({ records: Array(10_001).fill({}) })).message).toContain("10000");
   });
@@ -121,13 +121,13 @@ describe("JSON batches in", () => {
     ["empty lists", () => `[${"[],".repeat(700_000)}[]]`],
     ["numbers", () => `[${"0,".repeat(700_000)}0]`],
     ["members", () => `{${Array.from({ length: 700_000 }, (_, i) => `"${i}":0`).join(",")}}`],
-  ])("a large body of nothing but %s is refused before it is parsed", (_, make) => {
+  ])("a large body of nothing but %s is rejected before it is parsed", (_, make) => {
     using parse = spyOn(JSON, "parse");
     expect(errorOf(() => decode(`{"x":${make()},"records":[{"body":"a"}]}`)).message).toContain("JSON values");
     expect(parse).not.toHaveBeenCalled();
   });
 
-  test("as many records and headers as a batch may hold are taken with all members that they can have, and with nothing beside them", () => {
+  test("accepts the largest batch with every known member set, and rejects one more value", () => {
     const header = { name: "n", value: null, value_b64: "" };
     const headersOf = (index: number) => Array(Math.floor((BATCH_HEADERS_MAX + index) / BATCH_RECORDS_MAX)).fill(header);
     const record = { seq: 0, timestamp: 0, key: null, key_b64: "", body: null, body_b64: "" };
@@ -144,14 +144,14 @@ describe("JSON batches in", () => {
   });
 });
 
-describe("JSON records out", () => {
+describe("encoding JSON records", () => {
   const base: StoredRecord = { offset: 7, timestampMs: 1760000000123, key: null, headers: [], body: bytes("hi") };
 
   test("a plain record has sequence, timestamp and body only", () => {
     expect(encodePicoJsonRecord(base)).toBe('{"seq":7,"timestamp":1760000000123,"body":"hi"}');
   });
 
-  test("bytes that are no UTF-8 are base64, null stays null, a BOM stays", () => {
+  test("encodes non-UTF-8 bytes as base64, and preserves null and a byte order mark", () => {
     expect(JSON.parse(encodePicoJsonRecord({ ...base, body: Uint8Array.of(0xff, 0) }))).toMatchObject({ body_b64: "/wA=" });
     expect(encodePicoJsonRecord({ ...base, body: null })).toEndWith('"body":null}');
     expect(JSON.parse(encodePicoJsonRecord({ ...base, body: bytes("\uFEFFx\u0000\u2028") }))).toMatchObject({
@@ -159,14 +159,14 @@ describe("JSON records out", () => {
     });
   });
 
-  test("no exception is thrown for bytes that are no UTF-8, of which a page may hold very many", () => {
+  test("detects non-UTF-8 bytes without a costly decoder exception", () => {
     using decode = spyOn(utf8Decoder, "decode");
     encodePicoJsonRecord({ ...base, key: Uint8Array.of(0x80), body: Uint8Array.of(0xff) });
     encodePicoJsonRecord(base);
     expect(decode.mock.results.map(({ type }) => type)).toEqual(["return"]);
   });
 
-  test("a record in pieces is the same text, wherever its characters are cut", () => {
+  test("chunked encoding produces the same text, wherever characters are split", () => {
     const key = Uint8Array.of(0xff);
     const headers = [{ name: "n", value: null }];
     const text = '\uFEFF"\0é€😀\\\n'.repeat(10_000);
@@ -176,13 +176,13 @@ describe("JSON records out", () => {
         { ...base, body },
         { ...base, key, headers, body },
       ]) {
-        const pieces = Array.from(picoJsonRecordPieces(record), (piece) => Uint8Array.from(piece));
-        expect(Buffer.concat(pieces).equals(bytes(encodePicoJsonRecord(record)))).toBe(true);
+        const chunks = Array.from(picoJsonRecordChunks(record), (chunk) => Uint8Array.from(chunk));
+        expect(Buffer.concat(chunks).equals(bytes(encodePicoJsonRecord(record)))).toBe(true);
       }
     }
   });
 
-  test("what was decoded is encoded as it came", () => {
+  test("a record round-trips through decoding and encoding", () => {
     const record = {
       key: "k",
       headers: [

@@ -1,17 +1,17 @@
 import { expect, test } from "bun:test";
 import { MIB } from "../../../src/lib/limits.ts";
-import { encodeSseEvent, sseEventPieces } from "../../../src/protocol/codec/sse-encoder.ts";
+import { encodeSseEvent, sseEventChunks } from "../../../src/protocol/codec/sse-encoder.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 const encode = (payload: string, id: string | null = null) =>
   new TextDecoder().decode(encodeSseEvent("data", id, new TextEncoder().encode(payload)));
 
-test("an event has its name, its id and its payload without a space behind the colon", () => {
+test("an event has its name, its id and its payload, with no space after the data colon", () => {
   expect(encode('[{"seq":6}]', "7")).toBe('event: data\nid: 7\ndata:[{"seq":6}]\n\n');
   expect(encode("")).toBe("event: data\ndata:\n\n");
 });
 
-test("CR, LF and CRLF each begin a line of their own", () => {
+test("CR, LF and CRLF each start a new data line", () => {
   expect(encode("a\nb\rc\r\nd")).toBe("event: data\ndata:a\ndata:b\ndata:c\ndata:d\n\n");
   expect(encode("a\n\rb\r")).toBe("event: data\ndata:a\ndata:\ndata:b\ndata:\n\n");
 });
@@ -33,7 +33,7 @@ test("a parser gets every line back as it was, leading spaces included", () => {
   expect(lines.join("\n")).toBe(payload);
 });
 
-/** As the standard reads, a line at a time. */
+/** A reference encoder that follows the standard line by line. */
 function encodeByLines(payload: Uint8Array): string {
   const lines = Buffer.from(payload)
     .toString("latin1")
@@ -41,7 +41,7 @@ function encodeByLines(payload: Uint8Array): string {
   return `event: data\n${lines.map((line) => `data:${line.replace(/^ /, "  ")}\n`).join("")}\n`;
 }
 
-test("a payload is the same event whole and in parts, wherever its lines end", () => {
+test("whole and chunked encoding produce the same event, wherever lines end", () => {
   const random = new SeededRandom(7);
   const alphabet = [0x0a, 0x0d, 0x20, 0x3a, 0x61, 0xff, 0x00];
   const lengths = [...Array.from({ length: 300 }, () => random.below(12)), 64 * 1024, 200_001, 200_002];
@@ -50,12 +50,12 @@ test("a payload is the same event whole and in parts, wherever its lines end", (
     const expected = encodeByLines(payload);
     expect(Buffer.from(encodeSseEvent("data", null, payload)).toString("latin1") === expected).toBe(true);
     const cut = random.below(length + 1);
-    const pieces = sseEventPieces("data", null, [payload.subarray(0, cut), payload.subarray(cut)]);
-    expect(Array.from(pieces, (piece) => Buffer.from(piece).toString("latin1")).join("") === expected).toBe(true);
+    const chunks = sseEventChunks("data", null, [payload.subarray(0, cut), payload.subarray(cut)]);
+    expect(Array.from(chunks, (chunk) => Buffer.from(chunk).toString("latin1")).join("") === expected).toBe(true);
   }
 });
 
-test("nothing is made once a line", () => {
+test("does not allocate per line", () => {
   const payload = new Uint8Array(4 * MIB).fill(0x0a);
   let views = 0;
   const subarray = payload.subarray.bind(payload);

@@ -49,7 +49,7 @@ describe("the work queue", () => {
     expect([stepsAfter(0), stepsAfter(4), stepsAfter(1000)]).toEqual([1, 4, 8]);
   });
 
-  test("a slice ends even if the clock stands still", () => {
+  test("a slice ends even if the clock does not advance", () => {
     const { loop, trace, job, queue } = setUp();
     void queue.run("list", job("a", 1000, 0));
     loop.turn();

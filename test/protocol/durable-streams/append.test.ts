@@ -9,15 +9,15 @@ afterEach(async () => {
   listeners = null;
 });
 
-test("requests that a producer has under way when somebody else closes the stream are all told of the close", async () => {
+test("after another client closes the stream, a producer's new requests all get the closed error", async () => {
   const node = await new TestNode().start(1);
   listeners = listenTo(node.streams);
   const url = `${listeners.durableStreams}/s`;
   const type = { "content-type": "text/plain" };
   const append = async (id: string, seq: number) => {
     const headers = { ...type, "producer-id": id, "producer-epoch": "0", "producer-seq": String(seq) };
-    const { status, headers: told } = await fetch(url, { method: "POST", headers, body: "x" });
-    return [status, told.get("stream-closed"), told.get("stream-next-offset")];
+    const { status, headers: received } = await fetch(url, { method: "POST", headers, body: "x" });
+    return [status, received.get("stream-closed"), received.get("stream-next-offset")];
   };
   await fetch(url, { method: "PUT", headers: type });
   expect((await append("known", 0))[0]).toBe(200);

@@ -17,25 +17,25 @@ afterEach(async () => {
   node.kill();
 });
 
-/** With a body and without a type, as the client sends it. */
+/** Creates a fork with a body and no content type, as the client does. */
 async function fork(body: string): Promise<number> {
   const headers = { "stream-forked-from": "/source" };
   return (await fetch(`${listeners.durableStreams}/fork`, { method: "PUT", headers, body: new TextEncoder().encode(body) })).status;
 }
 
-test("a fork with a body of no named type is found again after its source is deleted", async () => {
+test("creating a fork with an untyped body is idempotent after its source is deleted", async () => {
   expect(await fork("[1,2]")).toBe(201);
   await node.streams.delete("/source");
   expect(await fork("[1,2]")).toBe(200);
   expect(await node.bodies("/fork")).toEqual(["0", "1", "2"]);
 });
 
-test("a fork with a body of no named type needs a source that lives", async () => {
+test("a fork with an untyped body gets 404 if its source does not exist", async () => {
   await node.streams.delete("/source");
   expect(await fork("[1]")).toBe(404);
 });
 
-test("a fork's body is not taken for another type than the source has by then", async () => {
+test("a fork's body is rejected if its source is concurrently recreated with another type", async () => {
   const { streams } = node;
   const head = streams.head.bind(streams);
   streams.head = async (name) => {

@@ -1,4 +1,4 @@
-/** The client that the makers of the Durable Streams protocol publish, against our listener: what it makes of answers that the protocol leaves open. */
+/** Tests how the official Durable Streams client handles responses that the protocol leaves unspecified. */
 import { afterEach, expect, test } from "bun:test";
 import { DurableStream, IdempotentProducer } from "@durable-streams/client";
 import { listenTo, type TestListeners } from "../../support/test-listener.ts";
@@ -11,7 +11,7 @@ afterEach(async () => {
   listeners = null;
 });
 
-test("a producer on a stream that somebody else has closed is told so once, and ends", async () => {
+test("a producer gets one error and stops if another client has closed the stream", async () => {
   const node = await new TestNode().start(1);
   listeners = listenTo(node.streams);
   const url = `${listeners.durableStreams}/s`;
@@ -19,9 +19,9 @@ test("a producer on a stream that somebody else has closed is told so once, and 
   let requests = 0;
   const errors: unknown[] = [];
   const counted = Object.assign(
-    (...words: Parameters<typeof fetch>) => {
+    (...args: Parameters<typeof fetch>) => {
       requests += 1;
-      return fetch(...words);
+      return fetch(...args);
     },
     { preconnect: fetch.preconnect },
   );

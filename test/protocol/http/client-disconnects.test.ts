@@ -9,9 +9,9 @@ const PROTOCOLS = [
   { protocol: "durableStreams", position: "offset", tail: "stream-next-offset" },
 ] as const;
 
-/** FAULTS A6: the tail that readers see moves with the WAL, whoever still waits for the answer. */
-describe.each(PROTOCOLS)("clients of $protocol that hang up while their append is written", ({ protocol, position, tail }) => {
-  test("their records wake who waits, and all see one tail, though nothing else comes", async () => {
+/** The visible tail advances with the WAL, whether or not the client still waits for its ack. */
+describe.each(PROTOCOLS)("a $protocol client that disconnects while its append is being written", ({ protocol, position, tail }) => {
+  test("its record wakes waiting readers and advances the tail, without a further append", async () => {
     const { wal, gated } = gate();
     const node = await new TestNode({ wal }).start(1);
     await node.create("/a");
@@ -27,12 +27,12 @@ describe.each(PROTOCOLS)("clients of $protocol that hang up while their append i
     const closed = new Promise((resolve) => socket.once("close", resolve));
     socket.destroy();
     await closed;
-    // The server meets the end of that connection before it answers those that come behind it.
+    // The server notices the disconnect before it responds to these later requests.
     for (let round = 0; round < 5; round++) await fetch(url, { method: "HEAD" });
     gated().release();
     expect(await (await poll).text()).toContain("record");
     const heads = await Promise.all([fetch(url, { method: "HEAD" }), fetch(url)]);
-    const [head, read] = heads.map((answer) => answer.headers.get(tail));
+    const [head, read] = heads.map((response) => response.headers.get(tail));
     expect(head).toBe(read ?? "");
     expect(await node.streams.head("/a")).toMatchObject({ nextOffset: 1 });
     await listeners.stop();

@@ -13,12 +13,12 @@ const IN_RECOVERY: Route = { kind: "unavailable", reason: "in recovery", retryAf
 
 let route: Route | Promise<Route>;
 let listeners: TestListeners;
-/** Of every read of this node's own streams. */
-let refusal: PicoError | null;
+/** If set, every read through the stream service throws it. */
+let rejection: PicoError | null;
 
 beforeEach(async () => {
   route = ELSEWHERE;
-  refusal = null;
+  rejection = null;
   const node = await new TestNode().start(1);
   await node.create("/a");
   for (const body of ["a", "b", "c"]) await node.append("/a", body);
@@ -28,7 +28,7 @@ beforeEach(async () => {
   const router = { route: () => route, isLost: () => false };
   const { streams } = node;
   const read: StreamService["read"] = (request) => {
-    if (refusal !== null) throw refusal;
+    if (rejection !== null) throw rejection;
     return streams.read(request);
   };
   const service: StreamService = Object.assign(Object.create(streams), { read });
@@ -38,25 +38,25 @@ beforeEach(async () => {
 afterEach(() => listeners.stop());
 
 async function get(url: string, init: RequestInit = {}) {
-  const answer = await fetch(url, { headers: COMMITTED, redirect: "manual", ...init });
-  return { answer, text: await answer.text() };
+  const response = await fetch(url, { headers: COMMITTED, redirect: "manual", ...init });
+  return { response, text: await response.text() };
 }
 
-describe("a read of what is committed", () => {
-  test("is answered here, whoever owns the stream and whether that one lives, with what is in data objects", async () => {
+describe("a committed read", () => {
+  test("is served locally from data objects, whichever node owns the stream and whether or not it is alive", async () => {
     for (const other of [ELSEWHERE, IN_RECOVERY, new Promise<Route>(() => {})]) {
       route = other;
-      const { answer, text } = await get(`${listeners.pico}/a?format=raw&bytes=0`);
-      expect([answer.status, text, answer.headers.get("pico-next-seq"), answer.headers.get("pico-read")]).toEqual([
+      const { response, text } = await get(`${listeners.pico}/a?format=raw&bytes=0`);
+      expect([response.status, text, response.headers.get("pico-next-seq"), response.headers.get("pico-read")]).toEqual([
         200,
         "abc",
         "3",
         "committed",
       ]);
       const page = await get(`${listeners.durableStreams}/a`);
-      expect([page.answer.status, page.text, page.answer.headers.get("stream-up-to-date")]).toEqual([200, "ab", null]);
-      const last = await get(`${listeners.durableStreams}/a?offset=${page.answer.headers.get("stream-next-offset")}`);
-      expect([last.text, last.answer.headers.get("stream-up-to-date"), last.answer.headers.get("cache-control")]).toEqual([
+      expect([page.response.status, page.text, page.response.headers.get("stream-up-to-date")]).toEqual([200, "ab", null]);
+      const last = await get(`${listeners.durableStreams}/a?offset=${page.response.headers.get("stream-next-offset")}`);
+      expect([last.text, last.response.headers.get("stream-up-to-date"), last.response.headers.get("cache-control")]).toEqual([
         "c",
         "true",
         "no-store",
@@ -64,67 +64,67 @@ describe("a read of what is committed", () => {
     }
   });
 
-  test("tells by HEAD how far it goes", async () => {
+  test("reports the committed tail in response to HEAD", async () => {
     const pico = await get(`${listeners.pico}/a`, { method: "HEAD" });
-    expect([pico.answer.status, pico.answer.headers.get("pico-next-seq"), pico.answer.headers.get("pico-read")]).toEqual([
+    expect([pico.response.status, pico.response.headers.get("pico-next-seq"), pico.response.headers.get("pico-read")]).toEqual([
       200,
       "3",
       "committed",
     ]);
-    const { answer } = await get(`${listeners.durableStreams}/a`, { method: "HEAD" });
-    expect([answer.status, Number(answer.headers.get("stream-next-offset")), answer.headers.get("pico-read")]).toEqual([
+    const { response } = await get(`${listeners.durableStreams}/a`, { method: "HEAD" });
+    expect([response.status, Number(response.headers.get("stream-next-offset")), response.headers.get("pico-read")]).toEqual([
       200,
       3,
       "committed",
     ]);
   });
 
-  test("above that is to be asked for again, and is no client's mistake", async () => {
-    const { answer, text } = await get(`${listeners.pico}/a?seq=4`);
-    expect([answer.status, JSON.parse(text).error, answer.headers.get("retry-after")]).toEqual([503, "unavailable", "1"]);
+  test("gets a retryable 503 above the committed tail", async () => {
+    const { response, text } = await get(`${listeners.pico}/a?seq=4`);
+    expect([response.status, JSON.parse(text).error, response.headers.get("retry-after")]).toEqual([503, "unavailable", "1"]);
   });
 
-  test("is answered here, too, where nobody owns the stream and this node cannot get it now", async () => {
+  test("is served locally if the stream is unowned and this node cannot claim it now", async () => {
     route = { kind: "here" };
-    refusal = unavailable("the database is away");
-    const { answer, text } = await get(`${listeners.pico}/a?format=raw&bytes=0`);
-    expect([answer.status, text, answer.headers.get("pico-read")]).toEqual([200, "abc", "committed"]);
-    expect((await get(`${listeners.durableStreams}/a`)).answer.status).toBe(200);
-    // Only an owner waits for records, and this node may be it soon.
-    expect((await get(`${listeners.pico}/a?live=long-poll`)).answer.status).toBe(503);
-    refusal = new PicoError("not_found", "there is no stream /a");
-    expect((await get(`${listeners.pico}/a`)).answer.status).toBe(404);
+    rejection = unavailable("the database is unreachable");
+    const { response, text } = await get(`${listeners.pico}/a?format=raw&bytes=0`);
+    expect([response.status, text, response.headers.get("pico-read")]).toEqual([200, "abc", "committed"]);
+    expect((await get(`${listeners.durableStreams}/a`)).response.status).toBe(200);
+    // Only an owner can serve a live read, and this node may become the owner soon.
+    expect((await get(`${listeners.pico}/a?live=long-poll`)).response.status).toBe(503);
+    rejection = new PicoError("not_found", "there is no stream /a");
+    expect((await get(`${listeners.pico}/a`)).response.status).toBe(404);
   });
 
-  test("where this node owns the stream is a read like any other", async () => {
+  test("is an ordinary read if this node owns the stream", async () => {
     route = { kind: "here" };
-    const { answer, text } = await get(`${listeners.pico}/a?format=raw&bytes=0`);
-    expect([text, answer.headers.get("pico-read")]).toEqual(["abcd", null]);
+    const { response, text } = await get(`${listeners.pico}/a?format=raw&bytes=0`);
+    expect([text, response.headers.get("pico-read")]).toEqual(["abcd", null]);
   });
 
-  test("of another word, with another method, or live, is refused", async () => {
+  test("is rejected with another header value, a write method or a live mode", async () => {
     for (const base of [listeners.pico, listeners.durableStreams]) {
-      for (const [path, init, word] of [
+      for (const [path, init, message] of [
         ["/a", { headers: { "pico-read": "latest" } }, "must be committed"],
-        ["/a", { method: "DELETE" }, "goes with GET and HEAD, not with DELETE"],
-        ["/a", { method: "POST", body: "x" }, "goes with GET and HEAD, not with POST"],
-        ["/a?offset=-1&seq=0&live=long-poll", {}, "a live read takes no header pico-read"],
-        ["/a?offset=-1&seq=0&live=sse", {}, "a live read takes no header pico-read"],
+        ["/a", { method: "DELETE" }, "is allowed only on GET and HEAD, not on DELETE"],
+        ["/a", { method: "POST", body: "x" }, "is allowed only on GET and HEAD, not on POST"],
+        ["/a?offset=-1&seq=0&live=long-poll", {}, "header pico-read is not allowed on a live read"],
+        ["/a?offset=-1&seq=0&live=sse", {}, "header pico-read is not allowed on a live read"],
       ] as const) {
-        const { answer, text } = await get(`${base}${path}`, init);
-        expect([answer.status, text]).toEqual([400, expect.stringContaining(word)]);
+        const { response, text } = await get(`${base}${path}`, init);
+        expect([response.status, text]).toEqual([400, expect.stringContaining(message)]);
       }
     }
   });
 
-  test("without the header goes to the owner", async () => {
-    expect((await get(`${listeners.pico}/a`, { headers: {} })).answer.status).toBe(307);
+  test("requires the header; other reads are routed to the owner", async () => {
+    expect((await get(`${listeners.pico}/a`, { headers: {} })).response.status).toBe(307);
     route = IN_RECOVERY;
-    expect((await get(`${listeners.durableStreams}/a`, { headers: {} })).answer.status).toBe(503);
+    expect((await get(`${listeners.durableStreams}/a`, { headers: {} })).response.status).toBe(503);
   });
 });
 
-test("a read without bound is whole though its node stops in the midst of it, once all is uploaded", async () => {
+test("an unbounded read completes if its node stops midway after uploading everything", async () => {
   const node = await new TestNode().start(1);
   const bodies = ["a", "b", "c"].map((letter) => letter.repeat(PAGE_BYTES_MAX));
   await node.create("/a");
@@ -138,7 +138,7 @@ test("a read without bound is whole though its node stops in the midst of it, on
     return page;
   };
   const stopping = listenTo(streams, { committed: new CommittedReads(node.metadata, node.engine) });
-  const answer = await fetch(`${stopping.pico}/a?format=raw&bytes=0`);
-  expect((await answer.text()) === bodies.join("")).toBe(true);
+  const response = await fetch(`${stopping.pico}/a?format=raw&bytes=0`);
+  expect((await response.text()) === bodies.join("")).toBe(true);
   await stopping.stop();
 });

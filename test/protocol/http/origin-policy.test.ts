@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { judgeOrigin, makeOriginPolicy } from "../../../src/protocol/http/origin-policy.ts";
+import { checkOrigin, makeOriginPolicy } from "../../../src/protocol/http/origin-policy.ts";
 
 const LOCAL = makeOriginPolicy({ originFlag: "--cors-origin", corsOrigins: [], allowedHosts: [], advertisedUrls: [] });
 const PUBLIC = makeOriginPolicy({
@@ -10,26 +10,26 @@ const PUBLIC = makeOriginPolicy({
 });
 
 function isAllowed(policy: typeof LOCAL, origin: string | undefined, authority: string | null, fetchSite?: string): boolean {
-  return judgeOrigin(policy, { origin, fetchSite, isUnmarkedBrowser: false, authority }).isAllowed;
+  return checkOrigin(policy, { origin, fetchSite, isUnmarkedBrowser: false, authority }).isAllowed;
 }
 
-describe("which pages may talk to a listener", () => {
-  test("requests that no browser marked are not judged", () => {
+describe("the origin policy", () => {
+  test("requests that do not come from a browser are not checked", () => {
     expect(isAllowed(LOCAL, undefined, "evil.example")).toBe(true);
     expect(isAllowed(LOCAL, undefined, null)).toBe(true);
   });
 
-  test("what a browser sends without a mark is judged by its host: a name that may lead anywhere must be an allowed one", () => {
-    const judge = (policy: typeof LOCAL, authority: string | null) =>
-      judgeOrigin(policy, { origin: undefined, fetchSite: undefined, isUnmarkedBrowser: true, authority }).isAllowed;
+  test("a browser request without origin headers must name an IP address or an allowed host", () => {
+    const check = (policy: typeof LOCAL, authority: string | null) =>
+      checkOrigin(policy, { origin: undefined, fetchSite: undefined, isUnmarkedBrowser: true, authority }).isAllowed;
     for (const authority of ["evil.example", "evil.example:4437", "127.0.0.1.evil.example", "1.2.3.4.example:80", "pico", null]) {
-      expect([authority, judge(LOCAL, authority)]).toEqual([authority, false]);
+      expect([authority, check(LOCAL, authority)]).toEqual([authority, false]);
     }
     for (const authority of ["localhost:4437", "127.0.0.1:4437", "[::1]:4437", "192.168.1.5:9090", "192.168.1.5", "[fd00::5]:9090"]) {
-      expect([authority, judge(LOCAL, authority)]).toEqual([authority, true]);
+      expect([authority, check(LOCAL, authority)]).toEqual([authority, true]);
     }
-    for (const authority of ["proxy.example", "streams.example:4437"]) expect(judge(PUBLIC, authority)).toBe(true);
-    expect(judge(PUBLIC, "app.example")).toBe(false);
+    for (const authority of ["proxy.example", "streams.example:4437"]) expect(check(PUBLIC, authority)).toBe(true);
+    expect(check(PUBLIC, "app.example")).toBe(false);
   });
 
   test("loopback pages are allowed on every port", () => {
@@ -40,13 +40,13 @@ describe("which pages may talk to a listener", () => {
       "http://127.0.0.1:8080",
       "http://[::1]:5",
     ]) {
-      const verdict = judgeOrigin(LOCAL, { origin, fetchSite: "cross-site", isUnmarkedBrowser: false, authority: "127.0.0.1:4437" });
-      expect(verdict).toEqual({ isAllowed: true, allowOrigin: origin });
+      const result = checkOrigin(LOCAL, { origin, fetchSite: "cross-site", isUnmarkedBrowser: false, authority: "127.0.0.1:4437" });
+      expect(result).toEqual({ isAllowed: true, allowOrigin: origin });
     }
   });
 
-  test("foreign, opaque and disguised pages are refused", () => {
-    const foreign = [
+  test("cross-origin, opaque and look-alike origins are rejected", () => {
+    const disallowed = [
       "https://evil.example",
       "null",
       "",
@@ -58,7 +58,7 @@ describe("which pages may talk to a listener", () => {
       "chrome-extension://localhost",
       "http://127.0.0.1:80/path",
     ];
-    for (const origin of foreign) expect(isAllowed(LOCAL, origin, "localhost:4437")).toBe(false);
+    for (const origin of disallowed) expect(isAllowed(LOCAL, origin, "localhost:4437")).toBe(false);
   });
 
   test("a page is never allowed because Host names its own origin", () => {
@@ -68,7 +68,7 @@ describe("which pages may talk to a listener", () => {
     expect(isAllowed(LOCAL, "http://localhost:4437", null)).toBe(false);
   });
 
-  test("without an origin only a person or the page's own origin counts", () => {
+  test("without Origin, only user navigations and same-origin requests are allowed", () => {
     expect(isAllowed(LOCAL, undefined, "localhost:4437", "none")).toBe(true);
     expect(isAllowed(LOCAL, undefined, "localhost:4437", "same-origin")).toBe(true);
     expect(isAllowed(LOCAL, undefined, "localhost:4437", "cross-site")).toBe(false);
@@ -83,10 +83,10 @@ describe("which pages may talk to a listener", () => {
     expect(isAllowed(PUBLIC, "https://app.example", "other.example")).toBe(false);
   });
 
-  test("a star allows every origin, but no other host", () => {
+  test("a wildcard origin allows every origin, but not every host", () => {
     const every = makeOriginPolicy({ originFlag: "--cors-origin", corsOrigins: ["*"], allowedHosts: [], advertisedUrls: [] });
     expect(
-      judgeOrigin(every, { origin: "https://any.example", fetchSite: undefined, isUnmarkedBrowser: false, authority: "localhost" }),
+      checkOrigin(every, { origin: "https://any.example", fetchSite: undefined, isUnmarkedBrowser: false, authority: "localhost" }),
     ).toEqual({
       isAllowed: true,
       allowOrigin: "*",

@@ -1,4 +1,4 @@
-/** The common bound of bodies that are received or wait for their answers, over real sockets. */
+/** Tests the memory budget shared by the bodies of requests in flight, over real sockets. */
 
 import { heapStats } from "bun:jsc";
 import { afterEach, beforeEach, expect, test } from "bun:test";
@@ -11,15 +11,15 @@ import { listenTo, type TestListeners } from "../../support/test-listener.ts";
 import { TestNode } from "../../support/test-node.ts";
 
 const BODY_BYTES = 100 * KIB;
-const BOUND_BYTES = 250 * KIB;
+const BUDGET_BYTES = 250 * KIB;
 
 /** A store whose reads can hang, and then fail. */
 class HangingStore extends MemoryObjectStore {
   held: Promise<void> | null = null;
 
-  override async read(...words: Parameters<MemoryObjectStore["read"]>): Promise<Uint8Array | null> {
+  override async read(...args: Parameters<MemoryObjectStore["read"]>): Promise<Uint8Array | null> {
     await this.held;
-    return super.read(...words);
+    return super.read(...args);
   }
 }
 
@@ -30,7 +30,7 @@ const sockets: Socket[] = [];
 beforeEach(async () => {
   const node = await new TestNode().start(1);
   await node.create("/s");
-  bodies = new RequestBodies(200 * KIB, BOUND_BYTES);
+  bodies = new RequestBodies(200 * KIB, BUDGET_BYTES);
   listeners = listenTo(node.streams, { bodies });
 });
 
@@ -39,7 +39,7 @@ afterEach(async () => {
   await listeners.stop();
 });
 
-/** A request whose body is still to come, with so many bytes of it sent. */
+/** Starts a request and sends only the first `sentBytes` of its body. */
 function begin(sentBytes: number, framing = `content-length: ${BODY_BYTES}`): Socket {
   const { hostname, port } = new URL(listeners.pico);
   const socket = connect(Number(port), hostname);
@@ -60,36 +60,36 @@ async function until(holds: () => boolean): Promise<void> {
 
 const append = (bytes: number) => fetch(`${listeners.pico}/s`, { method: "POST", body: "x".repeat(bytes) });
 
-test("bodies beyond what may be received at once are 503 with a time to come back, those before them are taken", async () => {
+test("a body that exceeds the budget gets 503 with Retry-After, and earlier bodies still succeed", async () => {
   const waiting = [begin(90 * KIB), begin(90 * KIB)];
   await until(() => bodies.bytesInFlight >= 180 * KIB);
-  const refused = await append(BODY_BYTES);
-  expect([refused.status, refused.headers.get("retry-after")]).toEqual([503, "1"]);
-  expect(((await refused.json()) as { error: string }).error).toBe("unavailable");
+  const rejected = await append(BODY_BYTES);
+  expect([rejected.status, rejected.headers.get("retry-after")]).toEqual([503, "1"]);
+  expect(((await rejected.json()) as { error: string }).error).toBe("unavailable");
   expect((await append(KIB)).status).toBe(200);
-  const answers = waiting.map(statusOf);
+  const statuses = waiting.map(statusOf);
   for (const socket of waiting) socket.write(Buffer.alloc(10 * KIB, "x"));
-  expect(await Promise.all(answers)).toEqual([200, 200]);
+  expect(await Promise.all(statuses)).toEqual([200, 200]);
   expect(bodies.bytesInFlight).toBe(0);
   expect((await append(BODY_BYTES)).status).toBe(200);
 });
 
-test("large bodies that are announced and not sent take no room", async () => {
+test("large bodies that are declared but not sent use no budget", async () => {
   for (let count = 0; count < 20; count++) begin(0);
   for (let count = 0; count < 5; count++) expect((await append(BODY_BYTES)).status).toBe(200);
 });
 
-test("small bodies that are announced and not sent take a part of the room and no more, and give it back", async () => {
+test("small bodies that are declared but not sent use only a share of the budget, and release it", async () => {
   for (let round = 0; round < 2; round++) {
-    const announced = Array.from({ length: 30 }, () => begin(0, `content-length: ${10 * KIB}`));
+    const declared = Array.from({ length: 30 }, () => begin(0, `content-length: ${10 * KIB}`));
     await until(() => bodies.bytesInFlight === 60 * KIB);
     for (const bytes of [1, 10 * KIB, BODY_BYTES]) expect((await append(bytes)).status).toBe(200);
-    for (const socket of announced) socket.destroy();
+    for (const socket of declared) socket.destroy();
     await until(() => bodies.bytesInFlight === 0);
   }
 });
 
-test("a body that is cut gives its room back", async () => {
+test("an aborted upload releases its budget", async () => {
   const cut = [begin(90 * KIB), begin(90 * KIB)];
   await until(() => bodies.bytesInFlight >= 180 * KIB);
   for (const socket of cut) socket.destroy();
@@ -97,18 +97,18 @@ test("a body that is cut gives its room back", async () => {
   expect((await append(BODY_BYTES)).status).toBe(200);
 });
 
-test("a chunked body counts as it comes", async () => {
+test("a chunked body is charged as it arrives", async () => {
   const size = 90 * KIB;
   const socket = begin(0, "transfer-encoding: chunked");
   socket.write(`${size.toString(16)}\r\n${"x".repeat(size)}\r\n`);
   await until(() => bodies.bytesInFlight >= size);
-  const answer = statusOf(socket);
+  const response = statusOf(socket);
   socket.write("0\r\n\r\n");
-  expect(await answer).toBe(200);
+  expect(await response).toBe(200);
   expect(bodies.bytesInFlight).toBe(0);
 });
 
-test("a body in pieces of one byte takes no more memory than it counts", async () => {
+test("a body in one-byte chunks does not retain an array per chunk", async () => {
   const arrayCount = () => {
     Bun.gc(true);
     return heapStats().objectTypeCounts.Uint8Array ?? 0;
@@ -119,18 +119,18 @@ test("a body in pieces of one byte takes no more memory than it counts", async (
   socket.write("1\r\nx\r\n".repeat(count));
   await until(() => bodies.bytesInFlight >= count);
   expect(arrayCount() - before).toBeLessThan(1000);
-  const answer = statusOf(socket);
+  const response = statusOf(socket);
   socket.write("0\r\n\r\n");
-  expect(await answer).toBe(200);
+  expect(await response).toBe(200);
   expect(bodies.bytesInFlight).toBe(0);
 });
 
 test.each([
-  ["small", 10 * KIB, "comes back"],
+  ["small", 10 * KIB, "recovers"],
   ["small", 10 * KIB, "fails"],
-  ["large", 80 * KIB, "comes back"],
+  ["large", 80 * KIB, "recovers"],
   ["large", 80 * KIB, "fails"],
-])("%s bodies of %d bytes that wait for a store count until their requests are answered; it %s", async (_, size, end) => {
+])("%s bodies of %d bytes hold their budget until a hanging store %s", async (_, size, end) => {
   const store = new HangingStore(systemClock);
   const first = await new TestNode({ store }).start(1);
   await first.create("/s");
@@ -140,7 +140,7 @@ test.each([
   listeners = listenTo(node.streams, { bodies });
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   store.held = promise;
-  const heldMax = Math.floor(BOUND_BYTES / size);
+  const heldMax = Math.floor(BUDGET_BYTES / size);
   const statuses: number[] = [];
   const leaving = new AbortController();
   const send = async (signal?: AbortSignal) => {
@@ -155,7 +155,7 @@ test.each([
     await until(() => bodies.bytesInFlight === (count + 1) * size);
   }
   await Bun.sleep(20);
-  // Its body is here still.
+  // The node still holds the body after its client disconnects.
   leaving.abort();
   await left;
   for (let count = 0; count < 5; count++) await send();

@@ -15,12 +15,12 @@ async function follow(kind: "pico" | "durableStreams") {
   const clock = new ManualClock();
   const stream = new FakeStream("/s");
   listeners = listenTo(stream, { clock });
-  const answer = await fetch(`${listeners[kind]}/s?${kind === "pico" ? "seq" : "offset"}=now&live=sse`);
+  const response = await fetch(`${listeners[kind]}/s?${kind === "pico" ? "seq" : "offset"}=now&live=sse`);
   const chunks: string[] = [];
   const ended = (async () => {
-    for await (const chunk of answer.body ?? []) chunks.push(Buffer.from(chunk).toString());
+    for await (const chunk of response.body ?? []) chunks.push(Buffer.from(chunk).toString());
   })();
-  return { clock, stream, answer, chunks, ended };
+  return { clock, stream, response, chunks, ended };
 }
 
 async function until(condition: () => boolean): Promise<void> {
@@ -28,23 +28,23 @@ async function until(condition: () => boolean): Promise<void> {
 }
 
 describe.each(["pico", "durableStreams"] as const)("an event stream of %s", (kind) => {
-  test("begins at once with its head and an event, on a silent stream and with time standing still", async () => {
-    const { answer, chunks } = await follow(kind);
-    expect(answer.status).toBe(200);
+  test("sends its headers and a first event immediately, even on an idle stream", async () => {
+    const { response, chunks } = await follow(kind);
+    expect(response.status).toBe(200);
     await until(() => chunks.length > 0);
     expect(chunks.join("")).toContain("event: control");
   });
 
-  test("tells proxies neither to hold it back, nor to change or keep it", async () => {
-    const { answer } = await follow(kind);
-    expect(answer.headers.get("x-accel-buffering")).toBe("no");
-    expect(answer.headers.get("content-encoding")).toBeNull();
-    expect(answer.headers.get("content-length")).toBeNull();
-    const control = (answer.headers.get("cache-control") ?? "").split(/, */).toSorted();
+  test("has headers that stop proxies from buffering, transforming or caching it", async () => {
+    const { response } = await follow(kind);
+    expect(response.headers.get("x-accel-buffering")).toBe("no");
+    expect(response.headers.get("content-encoding")).toBeNull();
+    expect(response.headers.get("content-length")).toBeNull();
+    const control = (response.headers.get("cache-control") ?? "").split(/, */).toSorted();
     expect(control).toEqual(["no-cache", "no-transform"]);
   });
 
-  test("has a comment for every 15 s of silence, not sooner, and its end at its time", async () => {
+  test("sends a comment after every 15 s of silence, and ends at its time limit", async () => {
     const { clock, stream, chunks, ended } = await follow(kind);
     await until(() => chunks.length === 1 && stream.parks === 1);
     for (let comments = 1; comments <= 3; comments++) {
@@ -60,21 +60,21 @@ describe.each(["pico", "durableStreams"] as const)("an event stream of %s", (kin
   });
 });
 
-test("while the node stops nobody gets a live answer that has nothing in it, but an EventSource, which would give up on a refusal", async () => {
+test("while the node stops, live reads get 503, except Pico SSE, because EventSource does not retry after an error", async () => {
   listeners = listenTo(new FakeStream("/s"));
   listeners.beginStop();
   const { pico, durableStreams } = listeners;
-  const ask = async (url: string) => {
-    const answer = await fetch(url);
-    await answer.text();
-    return [answer.status, answer.headers.get("retry-after")];
+  const get = async (url: string) => {
+    const response = await fetch(url);
+    await response.text();
+    return [response.status, response.headers.get("retry-after")];
   };
-  expect(await ask(`${durableStreams}/s?offset=now&live=long-poll`)).toEqual([503, "1"]);
-  expect(await ask(`${durableStreams}/s?offset=now&live=sse`)).toEqual([503, "1"]);
-  expect(await ask(`${pico}/s?seq=now&live=long-poll`)).toEqual([503, "1"]);
-  expect(await ask(`${pico}/s?seq=now&live=sse`)).toEqual([200, null]);
+  expect(await get(`${durableStreams}/s?offset=now&live=long-poll`)).toEqual([503, "1"]);
+  expect(await get(`${durableStreams}/s?offset=now&live=sse`)).toEqual([503, "1"]);
+  expect(await get(`${pico}/s?seq=now&live=long-poll`)).toEqual([503, "1"]);
+  expect(await get(`${pico}/s?seq=now&live=sse`)).toEqual([200, null]);
 });
 
-test("comments come well within the time after which proxies cut a silent answer", () => {
+test("the heartbeat interval is well below common proxy idle timeouts", () => {
   expect(SSE_HEARTBEAT_MS).toBe(15_000);
 });

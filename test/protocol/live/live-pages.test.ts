@@ -9,12 +9,12 @@ import { FakeStream } from "../fake-streams.ts";
 const REQUEST: ReadRequest = { name: "/s", from: 0, recordsMax: 0, bytesMax: 1 };
 const EVENTS: PageEvents = {
   encode: (page) => new TextEncoder().encode(`${page.from}-${page.next}${page.isEnd ? " end" : ""}`),
-  pieces: () => [],
+  chunks: () => [],
 };
 
 function follow(stream: FakeStream) {
   const source = makePageSource({ service: stream, clock: new ManualClock() }, stream.read(REQUEST), REQUEST, EVENTS);
-  /** The next chunk; waits for it as an event stream does. */
+  /** Returns the next chunk, waiting for it as an event stream does. */
   const next = async (): Promise<string | null> => {
     const woken = Promise.withResolvers<void>();
     const chunk = await source.next(woken.resolve, () => {});
@@ -25,7 +25,7 @@ function follow(stream: FakeStream) {
   return { next, source };
 }
 
-test("pages come one at a time, the last with the end, then nothing", async () => {
+test("pages are delivered one at a time, and the last one reports the end", async () => {
   const stream = new FakeStream("/s");
   stream.push("a", "b");
   stream.push("c");
@@ -34,7 +34,7 @@ test("pages come one at a time, the last with the end, then nothing", async () =
   expect([await next(), await next(), await next(), await next()]).toEqual(["0-1", "1-2", "2-3 end", null]);
 });
 
-test("a record that is appended between the look and the wait is delivered, with no later append", async () => {
+test("a record appended between a read and the wait is delivered without a further append", async () => {
   const stream = new FakeStream("/s");
   const { next } = follow(stream);
   expect(await next()).toBe("0-0");
@@ -45,7 +45,7 @@ test("a record that is appended between the look and the wait is delivered, with
   expect(await waiting).toBe("1-2");
 });
 
-test("a close without data tells the end; a close with data tells both", async () => {
+test("a close is reported with or without final data", async () => {
   const stream = new FakeStream("/s");
   const { next } = follow(stream);
   expect(await next()).toBe("0-0");
@@ -63,7 +63,7 @@ test("a close without data tells the end; a close with data tells both", async (
   expect(await waiting).toBe("0-0 end");
 });
 
-test("a delete ends the stream, also when the name is taken again before it is seen", async () => {
+test("a delete ends the event stream, even if the name is reused before the delete is noticed", async () => {
   const stream = new FakeStream("/s");
   stream.push("a");
   const { next } = follow(stream);
@@ -83,7 +83,7 @@ test("a delete ends the stream, also when the name is taken again before it is s
   expect(await rest()).toBeNull();
 });
 
-test("a wait that is taken back leaves nothing behind, and the record after it is found by the next look", async () => {
+test("a cancelled wait is unparked, and the next call finds a later record", async () => {
   const stream = new FakeStream("/s");
   const { next, source } = follow(stream);
   expect(await next()).toBe("0-0");
@@ -102,25 +102,25 @@ test("a wait that is taken back leaves nothing behind, and the record after it i
   expect(await next()).toBe("0-1");
 });
 
-test("a page for which there is no room comes again when it is asked for again, the first one too", async () => {
+test("a page that does not fit the budget is delivered on retry, including the first page", async () => {
   const stream = new FakeStream("/s");
   stream.push("a");
   stream.push("b");
   const { next, source } = follow(stream);
-  const refuse = () => {
-    throw unavailable("no room");
+  const reject = () => {
+    throw unavailable("budget exhausted");
   };
-  const ask = async () => source.next(() => {}, refuse);
+  const tryNext = async () => source.next(() => {}, reject);
   for (const page of ["0-1", "1-2"]) {
-    expect(await codeOf(ask)).toBe("unavailable");
+    expect(await codeOf(tryNext)).toBe("unavailable");
     expect(await next()).toBe(page);
   }
   const woken = Promise.withResolvers<void>();
-  expect(await source.next(woken.resolve, refuse)).toBe("wait");
+  expect(await source.next(woken.resolve, reject)).toBe("wait");
   stream.push("c");
   stream.isClosed = true;
   await woken.promise;
-  expect(await codeOf(ask)).toBe("unavailable");
+  expect(await codeOf(tryNext)).toBe("unavailable");
   expect(await next()).toBe("2-3 end");
   expect(await next()).toBeNull();
 });

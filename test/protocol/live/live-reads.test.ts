@@ -6,20 +6,20 @@ import { SSE_COMMENT } from "../../../src/protocol/codec/sse-encoder.ts";
 import { AnswerRoom } from "../../../src/protocol/http/response-budget.ts";
 import { makePageSource, type PageEvents } from "../../../src/protocol/live/live-pages.ts";
 import {
-  ANSWER_ROOM_RETRY_MS,
+  BUDGET_RETRY_MS,
   type EventSource,
   LIVE_READS_PER_TURN,
   LiveReads,
   type NextChunk,
-  type TakeRoom,
+  type ReserveBytes,
 } from "../../../src/protocol/live/live-reads.ts";
 import type { ReadRequest } from "../../../src/streams/stream-service.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";
 import { FakeStream } from "../fake-streams.ts";
 
-/** Fires nothing by itself; `fire` runs what is due. */
-class HandClock implements Clock {
+/** A clock that runs timers only on `fire`, and queued callbacks only on `turn`. */
+class TriggeredClock implements Clock {
   readonly timers = new Set<() => void>();
   nowMs = () => 0;
   monotonicMs = () => 0;
@@ -39,14 +39,14 @@ class HandClock implements Clock {
   }
 }
 
-/** Counts what it was asked for, and has `chunks` for its reader; behind them it waits until `wake` is called. */
+/** Counts calls to `next`. Returns `chunks` chunks, then waits until `wake` is called. */
 class CountingSource implements EventSource {
-  asked = 0;
+  calls = 0;
   wake: (() => void) | null = null;
   constructor(public chunks = Number.POSITIVE_INFINITY) {}
   next(wake: () => void): Uint8Array | "wait" {
-    this.asked += 1;
-    if (this.asked <= this.chunks) return new Uint8Array(64 * 1024);
+    this.calls += 1;
+    if (this.calls <= this.chunks) return new Uint8Array(64 * 1024);
     this.wake = wake;
     return "wait";
   }
@@ -59,26 +59,26 @@ function lost(): never {
   throw new Error("lost");
 }
 
-function open(source: EventSource, known?: LiveReads, room?: AnswerRoom) {
-  const clock = new HandClock();
+function open(source: EventSource, known?: LiveReads, budget?: AnswerRoom) {
+  const clock = new TriggeredClock();
   const liveReads = known ?? new LiveReads(10, new AbortController().signal, clock);
   let ends = 0;
-  const body = liveReads.stream(source, { clock, durationMs: 1000, onEnd: () => (ends += 1), ...(room && { room }) });
+  const body = liveReads.stream(source, { clock, durationMs: 1000, onEnd: () => (ends += 1), ...(budget && { budget }) });
   return { body, clock, liveReads, ends: () => ends };
 }
 
 describe("event streams", () => {
-  test("a reader that takes nothing makes the source make next to nothing", async () => {
+  test("a stalled reader stops the source from producing chunks", async () => {
     const source = new CountingSource();
     const { body } = open(source);
     const reader = body.getReader();
     await reader.read();
     for (let i = 0; i < 100; i++) await Promise.resolve();
-    expect(source.asked).toBeLessThanOrEqual(2);
+    expect(source.calls).toBeLessThanOrEqual(2);
     await reader.cancel();
   });
 
-  test("the time-out ends a stalled reader's stream, and it is forgotten once", async () => {
+  test("the time limit ends a stalled reader's stream, and cleans it up once", async () => {
     const { body, clock, liveReads, ends } = open(new CountingSource());
     const reader = body.getReader();
     await reader.read();
@@ -89,46 +89,46 @@ describe("event streams", () => {
     expect(clock.timers.size).toBe(0);
   });
 
-  test.each(["takes it", "leaves"])("a large chunk keeps its room behind the time-out until the client %s", async (what) => {
-    const room = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
+  test.each(["reads it", "leaves"])("a large chunk keeps its reservation after the time limit until the client %s", async (what) => {
+    const budget = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
     const source: EventSource = {
-      next(_, takeRoom) {
-        takeRoom(MIB);
+      next(_, reserveBytes) {
+        reserveBytes(MIB);
         return new Uint8Array(MIB);
       },
       stopWaiting() {},
     };
-    const { body, clock, ends } = open(source, undefined, room);
+    const { body, clock, ends } = open(source, undefined, budget);
     const reader = body.getReader();
     await reader.read();
     clock.fire();
     await quiet();
     expect(ends()).toBe(1);
-    expect(() => room.check(MIB)).toThrow();
+    expect(() => budget.check(MIB)).toThrow();
     if (what === "leaves") await reader.cancel();
     else expect((await reader.read()).done).toBe(true);
-    room.check(MIB);
+    budget.check(MIB);
     expect(ends()).toBe(1);
   });
 
-  test("a record for which there is no room is encoded once, with a comment every 15 s, and comes when there is", async () => {
+  test("a record that exceeds the budget is not re-encoded while it waits, heartbeats continue, and it is sent once it fits", async () => {
     const clock = new ManualClock();
-    const room = new AnswerRoom({ pendingRequests: 10_000 }, 3 * MIB);
-    const giveBack = room.take(MIB);
+    const budget = new AnswerRoom({ pendingRequests: 10_000 }, 3 * MIB);
+    const release = budget.take(MIB);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(MIB));
     const request = { name: "/s", from: 0, recordsMax: 0, bytesMax: 1 };
     const first = stream.read(request);
-    // There is room for it as it is stored, not as it is sent.
-    room.check(first.sizeBytes);
+    // The record fits the budget as stored, but not as encoded.
+    budget.check(first.sizeBytes);
     let encoded = 0;
     const encode = () => {
       encoded += 1;
       return new Uint8Array(2 * MIB + 1);
     };
-    const source = makePageSource({ service: stream, clock }, first, request, { encode, pieces: () => [] });
+    const source = makePageSource({ service: stream, clock }, first, request, { encode, chunks: () => [] });
     const liveReads = new LiveReads(10, new AbortController().signal, clock);
-    const reader = liveReads.stream(source, { clock, durationMs: 60_000, room, onEnd: () => {} }).getReader();
+    const reader = liveReads.stream(source, { clock, durationMs: 60_000, budget, onEnd: () => {} }).getReader();
     const comment = reader.read();
     await clock.advance(SSE_HEARTBEAT_MS - 1);
     expect([Bun.peek.status(comment), encoded]).toEqual(["pending", 1]);
@@ -137,99 +137,99 @@ describe("event streams", () => {
     const chunk = reader.read();
     await clock.advance(10_000);
     expect([Bun.peek.status(chunk), encoded]).toEqual(["pending", 1]);
-    giveBack?.();
-    await clock.advance(ANSWER_ROOM_RETRY_MS);
+    release?.();
+    await clock.advance(BUDGET_RETRY_MS);
     expect((await chunk).value?.length).toBe(2 * MIB + 1);
-    expect(() => room.check(MIB)).toThrow();
+    expect(() => budget.check(MIB)).toThrow();
     await reader.cancel();
-    room.check(3 * MIB);
+    budget.check(3 * MIB);
     expect([clock.timerCount, liveReads.count]).toEqual([0, 0]);
   });
 
-  test("who waits for room keeps the stream alive by looks at its tail, and is told when that is deleted", async () => {
+  test("a reader that waits for budget polls the tail, and ends when the stream is deleted", async () => {
     const clock = new ManualClock();
-    const room = new AnswerRoom({ pendingRequests: 10_000 }, 3 * MIB);
-    const giveBack = room.take(3 * MIB);
+    const budget = new AnswerRoom({ pendingRequests: 10_000 }, 3 * MIB);
+    const release = budget.take(3 * MIB);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(MIB));
     const request: ReadRequest = { name: "/s", from: 0, recordsMax: 0, bytesMax: 1 };
     const first = stream.read(request);
-    const asked: ReadRequest["from"][] = [];
+    const calls: ReadRequest["from"][] = [];
     const read = (again: ReadRequest) => {
-      asked.push(again.from);
+      calls.push(again.from);
       return stream.read(again);
     };
     const service = Object.assign(Object.create(stream), { read });
-    const source = makePageSource({ service, clock }, first, request, { encode: () => new Uint8Array(MIB), pieces: () => [] });
+    const source = makePageSource({ service, clock }, first, request, { encode: () => new Uint8Array(MIB), chunks: () => [] });
     const liveReads = new LiveReads(10, new AbortController().signal, clock);
-    const reader = liveReads.stream(source, { clock, durationMs: 60_000, room, onEnd: () => {} }).getReader();
+    const reader = liveReads.stream(source, { clock, durationMs: 60_000, budget, onEnd: () => {} }).getReader();
     const chunk = reader.read();
-    await clock.advance(3 * ANSWER_ROOM_RETRY_MS);
-    expect([Bun.peek.status(chunk), ...asked]).toEqual(["pending", "tail", "tail", "tail"]);
+    await clock.advance(3 * BUDGET_RETRY_MS);
+    expect([Bun.peek.status(chunk), ...calls]).toEqual(["pending", "tail", "tail", "tail"]);
     stream.isDeleted = true;
-    await clock.advance(ANSWER_ROOM_RETRY_MS);
+    await clock.advance(BUDGET_RETRY_MS);
     expect((await chunk).done).toBe(true);
-    giveBack?.();
+    release?.();
   });
 
-  test("room for a large record is held while that is measured", async () => {
+  test("a large record is measured once, and holds a reservation while it is encoded", async () => {
     const clock = new ManualClock();
-    const room = new AnswerRoom({ pendingRequests: 10_000 }, 3 * PAGE_BYTES_MAX);
-    const giveBack = room.take(PAGE_BYTES_MAX);
+    const budget = new AnswerRoom({ pendingRequests: 10_000 }, 3 * PAGE_BYTES_MAX);
+    const release = budget.take(PAGE_BYTES_MAX);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(PAGE_BYTES_MAX + 1));
     const request: ReadRequest = { name: "/s", from: 0, recordsMax: 0, bytesMax: 1 };
-    let walks = 0;
+    let passes = 0;
     const events: PageEvents = {
       encode: () => new Uint8Array(0),
-      *pieces() {
-        walks += 1;
-        // What comes while the room of the first try is free again.
-        if (walks > 1) expect(() => room.check(PAGE_BYTES_MAX)).toThrow();
+      *chunks() {
+        passes += 1;
+        // The second pass must hold a new reservation, because the first attempt released its own.
+        if (passes > 1) expect(() => budget.check(PAGE_BYTES_MAX)).toThrow();
         yield new Uint8Array(2.5 * PAGE_BYTES_MAX);
       },
     };
     const source = makePageSource({ service: stream, clock }, stream.read(request), request, events);
     const liveReads = new LiveReads(10, new AbortController().signal, clock);
-    const reader = liveReads.stream(source, { clock, durationMs: 60_000, room, onEnd: () => {} }).getReader();
+    const reader = liveReads.stream(source, { clock, durationMs: 60_000, budget, onEnd: () => {} }).getReader();
     const chunk = reader.read();
-    await clock.advance(2 * ANSWER_ROOM_RETRY_MS);
-    expect([Bun.peek.status(chunk), walks]).toEqual(["pending", 1]);
-    giveBack?.();
-    await clock.advance(ANSWER_ROOM_RETRY_MS);
-    expect([(await chunk).value?.length, walks]).toEqual([2.5 * PAGE_BYTES_MAX, 2]);
+    await clock.advance(2 * BUDGET_RETRY_MS);
+    expect([Bun.peek.status(chunk), passes]).toEqual(["pending", 1]);
+    release?.();
+    await clock.advance(BUDGET_RETRY_MS);
+    expect([(await chunk).value?.length, passes]).toEqual([2.5 * PAGE_BYTES_MAX, 2]);
     await reader.cancel();
   });
 
-  test("room that was waited for is given back where the record is gone meanwhile", async () => {
+  test("a retry leaves no reservation if the record no longer exists", async () => {
     const clock = new ManualClock();
-    const room = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
-    const giveBack = room.take(MIB);
+    const budget = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
+    const release = budget.take(MIB);
     const chunks: NextChunk[] = ["wait", new Uint8Array(1), null];
-    let asked = 0;
+    let calls = 0;
     const source: EventSource = {
-      next(wake, takeRoom) {
-        asked += 1;
-        if (asked === 1) takeRoom(MIB);
-        if (asked === 2) clock.schedule(1, wake);
-        return chunks[asked - 2] ?? null;
+      next(wake, reserveBytes) {
+        calls += 1;
+        if (calls === 1) reserveBytes(MIB);
+        if (calls === 2) clock.schedule(1, wake);
+        return chunks[calls - 2] ?? null;
       },
       stopWaiting() {},
     };
     const liveReads = new LiveReads(10, new AbortController().signal, clock);
-    const reader = liveReads.stream(source, { clock, durationMs: 60_000, room, onEnd: () => {} }).getReader();
+    const reader = liveReads.stream(source, { clock, durationMs: 60_000, budget, onEnd: () => {} }).getReader();
     const chunk = reader.read();
     await quiet();
-    giveBack?.();
-    await clock.advance(ANSWER_ROOM_RETRY_MS);
-    expect(asked).toBe(2);
-    room.check(MIB);
+    release?.();
+    await clock.advance(BUDGET_RETRY_MS);
+    expect(calls).toBe(2);
+    budget.check(MIB);
     await clock.advance(1);
     expect((await chunk).value?.length).toBe(1);
     expect((await reader.read()).done).toBe(true);
   });
 
-  test("a source that wakes its stream time and again and has nothing is silent all the same", async () => {
+  test("heartbeats continue if the source keeps waking the stream without data", async () => {
     const clock = new ManualClock();
     const source: EventSource = {
       next(wake) {
@@ -250,9 +250,9 @@ describe("event streams", () => {
     await reader.cancel();
   });
 
-  test("a stop ends a waiting stream cleanly, behind the chunks that were made", async () => {
+  test("a stop ends a waiting stream cleanly, after the chunks already produced", async () => {
     const stopping = new AbortController();
-    const { body, liveReads, ends } = open(new CountingSource(1), new LiveReads(10, stopping.signal, new HandClock()));
+    const { body, liveReads, ends } = open(new CountingSource(1), new LiveReads(10, stopping.signal, new TriggeredClock()));
     const reader = body.getReader();
     expect((await reader.read()).done).toBe(false);
     const last = reader.read();
@@ -262,7 +262,7 @@ describe("event streams", () => {
     expect(ends()).toBe(1);
   });
 
-  test("a client that leaves takes the source's wait back and is forgotten", async () => {
+  test("a disconnect cancels the source's wait and cleans up the stream", async () => {
     const source = new CountingSource(1);
     const { body, liveReads, ends, clock } = open(source);
     const reader = body.getReader();
@@ -274,13 +274,13 @@ describe("event streams", () => {
     expect(clock.timers.size).toBe(0);
   });
 
-  test("a wait that comes only when the client has left is taken back, and wakes nobody", async () => {
-    const made = Promise.withResolvers<NextChunk>();
+  test("a wait that starts after the client disconnected is cancelled and schedules no turn", async () => {
+    const produced = Promise.withResolvers<NextChunk>();
     let wake = () => {};
     let isWaiting = true;
     const next = (onWake: () => void) => {
       wake = onWake;
-      return made.promise;
+      return produced.promise;
     };
     const { body, clock, ends } = open({ next, stopWaiting: () => (isWaiting = false) });
     const reader = body.getReader();
@@ -288,7 +288,7 @@ describe("event streams", () => {
     await quiet();
     await reader.cancel();
     expect((await chunk).done).toBe(true);
-    made.resolve("wait");
+    produced.resolve("wait");
     wake();
     await quiet();
     expect(isWaiting).toBe(false);
@@ -299,7 +299,7 @@ describe("event streams", () => {
   test.each([
     ["throws", () => lost()],
     ["rejects", async () => lost()],
-  ])("a source that %s breaks the stream off instead of ending it", async (_, next) => {
+  ])("a source that %s aborts the stream instead of ending it", async (_, next) => {
     const { body, liveReads } = open({ next, stopWaiting() {} });
     const failure = await body
       .getReader()
@@ -309,63 +309,66 @@ describe("event streams", () => {
     expect(liveReads.count).toBe(0);
   });
 
-  test("who leaves while a chunk is made keeps its room until that is over, takes none any more, and waits for nothing", async () => {
-    const room = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
-    const made = Promise.withResolvers<NextChunk>();
-    let takeRoom: TakeRoom = () => {};
+  test("after a disconnect, a chunk being produced keeps its reservation until it completes and cannot reserve more", async () => {
+    const budget = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
+    const produced = Promise.withResolvers<NextChunk>();
+    let reserveBytes: ReserveBytes = () => {};
     let isWaiting = true;
     const source: EventSource = {
-      next(_, take) {
-        takeRoom = take;
-        take(MIB);
-        return made.promise;
+      next(_, reserve) {
+        reserveBytes = reserve;
+        reserve(MIB);
+        return produced.promise;
       },
       stopWaiting() {
         isWaiting = false;
       },
     };
-    const { body, ends } = open(source, undefined, room);
+    const { body, ends } = open(source, undefined, budget);
     const reader = body.getReader();
     const read = reader.read();
     await quiet();
-    expect(() => room.check(MIB)).toThrow();
+    expect(() => budget.check(MIB)).toThrow();
     await reader.cancel();
     await read;
-    expect(() => takeRoom(MIB)).toThrow();
-    expect(() => room.check(MIB)).toThrow();
-    made.resolve("wait");
+    expect(() => reserveBytes(MIB)).toThrow();
+    expect(() => budget.check(MIB)).toThrow();
+    produced.resolve("wait");
     await quiet();
-    room.check(MIB);
+    budget.check(MIB);
     expect([isWaiting, ends()]).toEqual([false, 1]);
   });
 
-  test("a chunk that is being made when the stream is ended is sent before the end", async () => {
+  test("a chunk that is being produced when the stream ends is still sent", async () => {
     const stopping = new AbortController();
-    const made = Promise.withResolvers<NextChunk>();
-    const { body, ends } = open({ next: () => made.promise, stopWaiting() {} }, new LiveReads(10, stopping.signal, new HandClock()));
+    const produced = Promise.withResolvers<NextChunk>();
+    const { body, ends } = open(
+      { next: () => produced.promise, stopWaiting() {} },
+      new LiveReads(10, stopping.signal, new TriggeredClock()),
+    );
     const reader = body.getReader();
     const chunk = reader.read();
     await quiet();
     stopping.abort();
     expect(ends()).toBe(0);
-    made.resolve(new Uint8Array(1));
+    produced.resolve(new Uint8Array(1));
     expect((await chunk).value?.length).toBe(1);
     expect((await reader.read()).done).toBe(true);
     expect(ends()).toBe(1);
   });
 
-  test("of many that are woken at once a bounded number is served in a turn, all of them in the end", async () => {
-    const clock = new HandClock();
+  test("streams woken together are all served, a limited number per turn", async () => {
+    const clock = new TriggeredClock();
     const liveReads = new LiveReads(1000, new AbortController().signal, clock);
     const sources = Array.from({ length: LIVE_READS_PER_TURN * 2 + 1 }, () => new CountingSource(0));
     const bodies = sources.map((source) => liveReads.stream(source, { clock, durationMs: 1000, onEnd: () => {} }).getReader());
     const reads = bodies.map((body) => body.read());
     while (sources.some(({ wake }) => wake === null)) await quiet();
     for (const source of sources) {
-      source.chunks = source.asked + 1;
+      source.chunks = source.calls + 1;
       source.wake?.();
     }
-    const served = () => sources.filter(({ asked }) => asked > 1).length;
+    const served = () => sources.filter(({ calls }) => calls > 1).length;
     const counts = [served()];
     while (clock.turns.length > 0) {
       clock.turn();
@@ -377,13 +380,13 @@ describe("event streams", () => {
     expect(liveReads.count).toBe(0);
   });
 
-  test("one that is ended between its wake and its turn gets its chunk first", async () => {
+  test("a stream that ends between its wake-up and its turn gets its chunk first", async () => {
     const source = new CountingSource(0);
     const { body, clock, ends } = open(source);
     const reader = body.getReader();
     const read = reader.read();
     while (source.wake === null) await quiet();
-    source.chunks = source.asked + 1;
+    source.chunks = source.calls + 1;
     source.wake();
     clock.fire();
     expect(ends()).toBe(0);
@@ -393,8 +396,8 @@ describe("event streams", () => {
     expect(ends()).toBe(1);
   });
 
-  test("one live read more than the limit is refused as unavailable", () => {
-    const liveReads = new LiveReads(1, new AbortController().signal, new HandClock());
+  test("a live read beyond the limit is rejected as unavailable", () => {
+    const liveReads = new LiveReads(1, new AbortController().signal, new TriggeredClock());
     open(new CountingSource(0), liveReads);
     let code = "none";
     try {
@@ -416,7 +419,7 @@ describe("waits", () => {
   test("a client that leaves, or a stop, aborts the wait", async () => {
     const stopping = new AbortController();
     const client = new AbortController();
-    const liveReads = new LiveReads(10, stopping.signal, new HandClock());
+    const liveReads = new LiveReads(10, stopping.signal, new TriggeredClock());
     const left = liveReads.wait(client.signal, untilAborted);
     const stopped = liveReads.wait(new AbortController().signal, untilAborted);
     expect(liveReads.count).toBe(2);
@@ -428,15 +431,15 @@ describe("waits", () => {
     expect(liveReads.count).toBe(0);
   });
 
-  test.each([1, LIVE_READS_PER_TURN, 1000])("of %d that are woken at once only so many go on in a turn as fit it", async (count) => {
-    const clock = new HandClock();
+  test.each([1, LIVE_READS_PER_TURN, 1000])("%d waits woken together resume a limited number per turn", async (count) => {
+    const clock = new TriggeredClock();
     const liveReads = new LiveReads(count, new AbortController().signal, clock);
     const woken = Promise.withResolvers<void>();
     let served = 0;
     for (let i = 0; i < count; i++) void liveReads.wait(new AbortController().signal, () => woken.promise).then(() => (served += 1));
     woken.resolve();
     await quiet();
-    // Few need no turn of their own.
+    // Waits that fit into one turn are not queued.
     expect(served).toBe(count > LIVE_READS_PER_TURN ? 0 : count);
     while (clock.turns.length > 0) {
       const before = served;

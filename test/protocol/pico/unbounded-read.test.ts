@@ -7,8 +7,8 @@ import { lastOffsetOf, picoPartEncoder } from "../../../src/protocol/pico/unboun
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { FakeStream } from "../fake-streams.ts";
 
-/** An answer of two pages, and the first of them as nobody but the answer holds it. */
-function openAnswer() {
+/** Opens a two-page response. Only the response holds a strong reference to the first page. */
+function openResponse() {
   const service = new FakeStream("/a");
   service.push("first");
   service.push("second");
@@ -22,10 +22,10 @@ function openAnswer() {
   return { reader: body.getReader(), firstPage: new WeakRef(page) };
 }
 
-test("an answer lets go of its first page once that is encoded, and is whole", async () => {
-  const { reader, firstPage } = openAnswer();
+test("a response releases its first page once it is encoded, and is still complete", async () => {
+  const { reader, firstPage } = openResponse();
   const texts = [new TextDecoder().decode((await reader.read()).value)];
-  await eventually("the first page is let go", async () => {
+  await eventually("the first page is garbage collected", async () => {
     Bun.gc(true);
     return firstPage.deref() === undefined;
   });
@@ -33,7 +33,7 @@ test("an answer lets go of its first page once that is encoded, and is whole", a
   expect(JSON.parse(texts.join("")).map(({ body }: { body: string }) => body)).toEqual(["first", "second"]);
 });
 
-test("a binary answer ends where its head can count no further, and its reader goes on from there", () => {
+test("a binary response ends at the largest record count that its header can hold", () => {
   const service = new FakeStream("/a");
   service.push("first");
   service.nextOffset = 2 ** 33;

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { toRefusal, WIRE_ERRORS } from "../../../src/protocol/wire/error-table.ts";
 
-test("the wire codes and statuses are those of the contract", () => {
+test("wire codes and statuses match the protocol", () => {
   const wire = Object.fromEntries(Object.entries(WIRE_ERRORS).map(([code, { status, code: wireCode }]) => [code, `${status} ${wireCode}`]));
   expect(wire).toEqual({
     bad_request: "400 bad_request",
@@ -35,17 +35,17 @@ test("the wire codes and statuses are those of the contract", () => {
   });
 });
 
-test("what was not written for a client is not told to it", () => {
+test("internal error messages are not sent to clients", () => {
   for (const error of [new TypeError("secret"), new PicoError("internal", "secret"), new PicoError("storage_failed", "secret"), "secret"]) {
     expect(toRefusal(error).message).not.toContain("secret");
   }
 });
 
-test("the name of a damaged object is told", () => {
+test("the name of a corrupt object is sent to the client", () => {
   expect(toRefusal(new PicoError("corrupt", "data object x/7: bad checksum")).message).toContain("x/7");
 });
 
-test("an upload that was cut is the client's doing", () => {
+test("an aborted upload is a client error", () => {
   const cut = Object.assign(new Error("aborted"), { name: "AbortError" });
   expect(toRefusal(cut)).toMatchObject({ status: 400, code: "bad_request" });
 });

@@ -9,7 +9,7 @@ test("a tag names stream, format and range, and the end of a closed stream", () 
   expect(picoEtag("/logs/app", "json", { ...page, from: 1, isClosedEmpty: true })).toEndWith(':00000000000000000001:c"');
 });
 
-test("another life of the name, another format and another range have other tags", () => {
+test("a recreated stream, another format and another range have different tags", () => {
   const tags = [
     picoEtag("/a", "json", page),
     picoEtag("/a", "raw", page),

@@ -10,7 +10,7 @@ test("a strict u64 is plain digits up to 2^64-1, exact at every edge", () => {
   }
 });
 
-test("a position is a signed 64-bit decimal; negative ones are 0, those beyond 2^53 above every offset", () => {
+test("a position is a signed 64-bit decimal; negative values become 0 and values from 2^53 become Infinity", () => {
   expect(parsePosition("7")).toBe(7);
   expect(parsePosition("+7")).toBe(7);
   expect(parsePosition("00000000000000000007")).toBe(7);
@@ -37,7 +37,7 @@ test("a position is a signed 64-bit decimal; negative ones are 0, those beyond 2
   }
 });
 
-test("a count beyond 2^53 is cut, not rounded or wrapped", () => {
+test("a count beyond 2^53 is capped, not rounded or wrapped", () => {
   expect(toCount(5n)).toBe(5);
   expect(toCount(2n ** 64n - 1n)).toBe(Number.MAX_SAFE_INTEGER);
 });

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { QueryParameters } from "../../../src/protocol/wire/query.ts";
 
-test("the first occurrence of a key wins, and the repeat is known", () => {
+test("the first occurrence of a key wins, and repetition is reported", () => {
   const query = new QueryParameters("seq=1&count=5&seq=2");
   expect(query.get("seq")).toBe("1");
   expect(query.isRepeated("seq")).toBe(true);
@@ -18,7 +18,7 @@ test("pairs split at the first equals sign, keys are compared as sent", () => {
   expect(query.get("")).toBeUndefined();
 });
 
-test("values: escapes once, plus is a space, malformed escapes stay, invalid UTF-8 is replaced", () => {
+test("values are decoded once, plus is a space, malformed escapes are kept, and invalid UTF-8 is replaced", () => {
   const query = new QueryParameters("a=%2B7&b=x+y&c=%zz%41&d=%FF&e=%2541&f=%C3%A9&g=%E9x&h=%");
   expect(query.get("a")).toBe("+7");
   expect(query.get("b")).toBe("x y");
@@ -30,7 +30,7 @@ test("values: escapes once, plus is a space, malformed escapes stay, invalid UTF
   expect(query.get("h")).toBe("%");
 });
 
-test("names of built-in members are keys like others", () => {
+test("names of Object.prototype members are ordinary keys", () => {
   const query = new QueryParameters("__proto__=1&constructor=2");
   expect(query.get("__proto__")).toBe("1");
   expect(query.get("constructor")).toBe("2");

@@ -1,16 +1,16 @@
 import { expect, test } from "bun:test";
-import { formatInstant, parseInstant, parsePicoInstant } from "../../../src/protocol/wire/rfc3339.ts";
+import { formatInstant, parseInstant, parsePicoTimestamp } from "../../../src/protocol/wire/rfc3339.ts";
 
-test("instants in UTC are read to the millisecond", () => {
-  expect(parsePicoInstant("1970-01-01T00:00:00Z")).toBe(0);
-  expect(parsePicoInstant("2100-01-01T00:00:00Z")).toBe(Date.UTC(2100, 0, 1));
-  expect(parsePicoInstant("2024-02-29T23:59:59.9Z")).toBe(Date.UTC(2024, 1, 29, 23, 59, 59, 900));
-  expect(parsePicoInstant("2024-02-29T23:59:59.123456789Z")).toBe(Date.UTC(2024, 1, 29, 23, 59, 59, 123));
-  expect(parsePicoInstant("1760000000123")).toBe(1760000000123);
-  expect(parsePicoInstant("0")).toBe(0);
+test("UTC timestamps are parsed to the millisecond", () => {
+  expect(parsePicoTimestamp("1970-01-01T00:00:00Z")).toBe(0);
+  expect(parsePicoTimestamp("2100-01-01T00:00:00Z")).toBe(Date.UTC(2100, 0, 1));
+  expect(parsePicoTimestamp("2024-02-29T23:59:59.9Z")).toBe(Date.UTC(2024, 1, 29, 23, 59, 59, 900));
+  expect(parsePicoTimestamp("2024-02-29T23:59:59.123456789Z")).toBe(Date.UTC(2024, 1, 29, 23, 59, 59, 123));
+  expect(parsePicoTimestamp("1760000000123")).toBe(1760000000123);
+  expect(parsePicoTimestamp("0")).toBe(0);
 });
 
-test("no instants: other offsets, before 1970, days that do not exist, other forms", () => {
+test("rejects numeric offsets, times before 1970, invalid dates and other formats", () => {
   const wrong = [
     "2100-01-01T00:00:00+00:00",
     "1969-12-31T23:59:59Z",
@@ -28,16 +28,16 @@ test("no instants: other offsets, before 1970, days that do not exist, other for
     "01",
     "253402300800000",
   ];
-  for (const text of wrong) expect(parsePicoInstant(text)).toBeNull();
+  for (const text of wrong) expect(parsePicoTimestamp(text)).toBeNull();
 });
 
-test("with offsets allowed the same moment is read", () => {
+test("a timestamp with a numeric offset is converted to UTC", () => {
   expect(parseInstant("2100-01-01T02:30:00+02:30")).toBe(Date.UTC(2100, 0, 1));
   expect(parseInstant("2099-12-31T23:00:00-01:00")).toBe(Date.UTC(2100, 0, 1));
   expect(parseInstant("2100-01-01T00:00:00+24:00")).toBeNull();
 });
 
-test("written with three digits of fraction, or none for a whole second", () => {
+test("formats with three fractional digits, or none for a whole second", () => {
   expect(formatInstant(Date.UTC(2100, 0, 1))).toBe("2100-01-01T00:00:00Z");
   expect(formatInstant(Date.UTC(2100, 0, 1) + 50)).toBe("2100-01-01T00:00:00.050Z");
 });

@@ -12,11 +12,11 @@ describe("stream names", () => {
     expect(parseStreamName("/a%5Cb")).toBe("/a\\b");
   });
 
-  test("nothing is folded", () => {
+  test("paths are not normalized", () => {
     for (const name of ["/a", "/a/", "/a//b", "//a", "/A", "/a.b", "/.a", "/..a", "/a..", "/..."]) expect(parseStreamName(name)).toBe(name);
   });
 
-  test("what cannot be a name is refused as bad_request", () => {
+  test("an invalid name is rejected as bad_request", () => {
     const wrong = [
       "/%",
       "/%z1",
@@ -39,18 +39,18 @@ describe("stream names", () => {
     for (const path of wrong) expect(codeOf(() => parseStreamName(path))).toBe("bad_request");
   });
 
-  test("a decoded dot segment behind an encoded slash is refused too", () => {
+  test("a dot segment after an encoded slash is rejected too", () => {
     expect(codeOf(() => parseStreamName("/a%2F..%2Fb"))).toBe("bad_request");
   });
 
-  test("1,024 decoded bytes are a name, one more is not", () => {
+  test("accepts 1,024 decoded bytes and rejects more", () => {
     expect(parseStreamName(`/${"a".repeat(1023)}`)).toHaveLength(1024);
     expect(codeOf(() => parseStreamName(`/${"a".repeat(1024)}`))).toBe("bad_request");
     expect(parseStreamName(`/${"%C3%A9".repeat(511)}`)).toHaveLength(512);
     expect(codeOf(() => parseStreamName(`/${"%C3%A9".repeat(512)}`))).toBe("bad_request");
   });
 
-  test("an encoded name comes back as it was", () => {
+  test("a name round-trips through encoding and parsing", () => {
     for (const name of ["/a b", "/é/ü", "/100%", "/a?b#c", "/a//b/", "/+&=", "//", "//a/b", "///"])
       expect(parseStreamName(encodeStreamPath(name))).toBe(name);
   });
@@ -61,7 +61,7 @@ describe("stream names", () => {
     }
   });
 
-  test("reserved are whole first segments only", () => {
+  test("only a whole first segment is reserved", () => {
     expect(reservedSegmentOf("/_sys")).toBe("_sys");
     expect(reservedSegmentOf("/_sys/catalog")).toBe("_sys");
     expect(reservedSegmentOf("/_schemas/x")).toBe("_schemas");
