@@ -1,4 +1,4 @@
 /** Limits and defaults of `metadata/`. */
 
-/** How often the log is read without a wake. */
+/** Interval at which the log is polled if no notification arrives. */
 export const LOG_POLL_MS = 250;

@@ -1,15 +1,14 @@
 /**
- * The metadata log of one node: state, tailer and membership, joined.
+ * One node's metadata log. Combines the state, the tailer and the membership.
  *
- * Life: `open` loads the snapshot and the log behind it; `register` begins this node's registration;
- * `start` begins the background work; `end` ends the registration; `stop` ends everything. Before
- * `register` the view is complete and followed, and nothing can be proposed.
+ * Lifecycle: `open` loads the snapshot and the log after it, `register` creates this node's registration, `start` starts the
+ * background work, `end` ends the registration, and `stop` shuts everything down. Before `register` the view is complete and
+ * kept current, but nothing can be proposed.
  *
  * Invariants:
- * - The view is changed by applied rows only; no answer of SQL changes it otherwise.
- * - `onFatal` is called once. After it nothing is applied and nothing is proposed.
- * - Completion comes before observers: outcomes are settled before listeners run, and a listener that
- *   throws stops neither the others nor the log (FAULTS A5).
+ * - Only applied rows change the view; no other database result does.
+ * - `onFatal` is called at most once. Nothing is applied or proposed afterwards.
+ * - Outcomes are settled before listeners run. A listener that throws does not affect other listeners or the log.
  */
 import { assert } from "../lib/assert.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
@@ -31,7 +30,7 @@ import { LOG_POLL_MS } from "./limits.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
 import type { FenceMark, Proposer } from "./log/proposer.ts";
 import { loadState } from "./log/snapshot-loader.ts";
-import { type SnapshotFigures, Snapshotter } from "./log/snapshotter.ts";
+import { type SnapshotStats, Snapshotter } from "./log/snapshotter.ts";
 import { LogTailer } from "./log/tailer.ts";
 import { DatabaseClock } from "./membership/database-clock.ts";
 import type { HeartbeatWatch } from "./membership/heartbeat-monitor.ts";
@@ -46,33 +45,33 @@ export interface MetadataLogOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** The log cannot go on: this node is fenced, or log or state cannot be trusted. The node must stop. */
+  /** Called if this node is fenced, or the log or state cannot be trusted. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 }
 
 type AppliedListener = (commands: readonly Command[], outcomes: readonly Outcome[], proposer: RegistrationName) => void;
 
-/** The command log as this node sees it; for operators. */
+/** Statistics about the command log as this node sees it, for operators. */
 export interface MetadataFigures {
   readonly appliedIndex: number;
-  /** Rows of the log, as last read, that are not applied yet. */
+  /** Rows in the log, as of the last read, that are not applied yet. */
   readonly unappliedCount: number;
-  /** Monotonic time at which the last row was applied since the start; null: none was. */
+  /** Monotonic time at which the last row was applied, or null if none has been since startup. */
   readonly lastAppliedMs: number | null;
-  /** Commands that wait for a batch. */
+  /** Commands waiting for a batch. */
   readonly waitingCount: number;
-  /** From a proposal to its applied outcome. */
+  /** Latency from proposing a command to applying it. */
   readonly proposals: DurationHistogram;
-  readonly snapshot: SnapshotFigures;
+  readonly snapshot: SnapshotStats;
   readonly isLeaseHeld: boolean;
-  /** Nodes whose state differs from this one's at the same index. */
+  /** Number of nodes whose state differs from this node's at the same index. */
   readonly differingCount: number;
 }
 
-/** Of a node that is not registered. */
+/** The empty histogram reported before the node is registered. */
 const NO_PROPOSALS = new DurationHistogram();
 
-/** Loads of a snapshot that the log was truncated past meanwhile, before `open` gives up. */
+/** Attempts that `open` makes if the log keeps being truncated past the snapshot it just loaded. */
 const OPEN_TRIES_MAX = 5;
 
 export class MetadataLog implements Metadata {
@@ -82,18 +81,18 @@ export class MetadataLog implements Metadata {
   readonly #tailLoop: BackgroundLoop;
   readonly #snapshotter: Snapshotter;
   readonly #databaseClock: DatabaseClock;
-  readonly #endWakes: () => void;
+  readonly #unsubscribe: () => void;
   readonly #listeners = new Set<AppliedListener>();
   #membership: Membership | null = null;
   #lastAppliedMs: number | null = null;
   #failure: PicoError | null = null;
-  /** False while `open` is at work: until then a failure is its rejection. */
+  /** False while `open` is running. Until then a failure rejects `open` instead of calling `onFatal`. */
   #isOpen = false;
   #isEnding = false;
 
   /**
-   * Prepares the database, loads the snapshot and applies the log up to its present head. Rejects with
-   * `corrupt` or `incompatible` where either cannot be trusted, and as the database does.
+   * Prepares the database, loads the snapshot and applies the log up to its current head. Rejects with `corrupt` or
+   * `incompatible` if either cannot be trusted, and propagates database errors.
    */
   static async open(options: MetadataLogOptions): Promise<MetadataLog> {
     const { store, random } = options;
@@ -114,7 +113,7 @@ export class MetadataLog implements Metadata {
   private constructor(
     options: MetadataLogOptions,
     state: MetadataState,
-    /** 32 hex digits that name the cluster, chosen when the database was made. */
+    /** 32 hex digits that identify the cluster, chosen when the database was created. */
     readonly clusterIdentity: string,
   ) {
     const { store, clock, logger } = options;
@@ -123,14 +122,14 @@ export class MetadataLog implements Metadata {
     this.#state = state;
     this.#databaseClock = new DatabaseClock(clock);
     this.#snapshotter = new Snapshotter({ store, state, clock }, state.appliedIndex);
-    const onApplied = (row: CommandRow, outcomes: readonly Outcome[]) => this.#takeRow(row, outcomes);
+    const onApplied = (row: CommandRow, outcomes: readonly Outcome[]) => this.#handleRow(row, outcomes);
     const onRead = (atMs: number) => this.#membership?.proposer.noteRead(atMs);
     this.#tailer = new LogTailer({ store, state, clock, onApplied, onRead, onFatal });
     const round = () => this.#tailer.read();
     const task = "reading the metadata log";
     this.#tailLoop = new BackgroundLoop({ name: "log_tailer", task, intervalMs: LOG_POLL_MS, clock, logger, round, onFatal });
-    this.#endWakes = store.onAppended(() => {
-      // The answer of an own insert brings its row without a read.
+    this.#unsubscribe = store.onAppended(() => {
+      // The result of this node's own insert delivers the row, so no read is needed.
       if (this.#membership?.proposer.isSending !== true) this.#tailLoop.wake();
     });
   }
@@ -168,12 +167,12 @@ export class MetadataLog implements Metadata {
     return this.#membership?.heartbeats.lastSuccess ?? null;
   }
 
-  /** The heartbeats of other nodes; null before this one is registered. */
+  /** Monitors the heartbeats of other nodes. Null until this node is registered. */
   get heartbeatWatch(): HeartbeatWatch | null {
     return this.#membership?.watch ?? null;
   }
 
-  /** This node's heartbeats name those registrations as the ones that it recovers, from now on. */
+  /** Sets the registrations that this node's heartbeats report as being recovered. */
   tellRecovering(victims: readonly RegistrationName[]): void {
     this.#membership?.tellRecovering(victims);
   }
@@ -183,17 +182,17 @@ export class MetadataLog implements Metadata {
     return this.#membership?.lease.isHeld ?? false;
   }
 
-  /** The lease as last seen; null before the first look. */
+  /** The lease as last read, or null before the first read. */
   get lease(): Lease | null {
     return this.#membership?.lease.lease ?? null;
   }
 
-  /** The lowest index that any live node has applied; 0 before this node is registered. Rejects as the database does. */
+  /** Returns the lowest applied index among the live nodes, or 0 before this node is registered. Propagates database errors. */
   async appliedByAll(): Promise<number> {
     return (await this.#membership?.appliedByAll()) ?? 0;
   }
 
-  /** The next ids that the state would give out. */
+  /** The next ids that would be allocated. */
   get nextIds(): { readonly nextStreamId: number; readonly nextObjectId: number } {
     const { nextStreamId, nextObjectId } = this.#state.counters;
     return { nextStreamId, nextObjectId };
@@ -204,16 +203,16 @@ export class MetadataLog implements Metadata {
     return this.#snapshotter.storedIndex;
   }
 
-  get snapshotFigures(): SnapshotFigures {
+  get snapshotFigures(): SnapshotStats {
     return this.#snapshotter.figures;
   }
 
-  /** Hash of the state at the applied index: equal on all nodes there. */
+  /** Hash of the state at the applied index. It is the same on every node at that index. */
   stateHash(): HashedRows & { readonly index: number } {
     return { index: this.#state.appliedIndex, ...this.#state.hash() };
   }
 
-  /** The background loops; those of a registration once it works. */
+  /** Stats of the background loops. The registration's loops are included after `start`. */
   get loops(): readonly LoopFigures[] {
     return [this.#tailLoop, ...(this.#membership?.loops ?? [])].map((loop) => loop.record);
   }
@@ -233,7 +232,10 @@ export class MetadataLog implements Metadata {
     };
   }
 
-  /** `fences` for a `fence` command: the victim with the heartbeat counter that was seen. It is refused as `node_alive` if that moved. */
+  /**
+   * For a `fence` command, `fences` holds the victim and its observed heartbeat counter. If that has changed, the outcome is
+   * `node_alive`.
+   */
   propose(command: Command, fences: readonly FenceMark[] = []): Proposal {
     return this.#propose(command, (proposer) => proposer.propose(command, fences));
   }
@@ -243,36 +245,40 @@ export class MetadataLog implements Metadata {
   }
 
   #propose(command: Command, send: (proposer: Proposer, lease: LeaseKeeper) => Proposal): Proposal {
-    const unreadable = this.#unreadable(command);
-    if (unreadable !== null) return neverSent(unreadable);
-    if (this.#expiresInDoubt(command)) {
-      const why =
-        "whether the stream is past its deadline cannot be told: the clock of the database has jumped, or nothing was heard of it for long";
-      return neverSent(new PicoError("unavailable", `${command.type} refused: ${why}; try again`, { retryAfterSeconds: 5 }));
+    const unsupported = this.#checkPeerSupport(command);
+    if (unsupported !== null) return neverSent(unsupported);
+    if (this.#expiresOnUnsteadyClock(command)) {
+      const reason = "cannot determine whether the stream has expired, because the database clock jumped or has not been read recently";
+      return neverSent(new PicoError("unavailable", `${command.type} rejected: ${reason}; try again`, { retryAfterSeconds: 5 }));
     }
-    // What waits behind a registration that is refused would go in its place, and take its name in the log for good.
+    // Queue nothing until `register` is applied. If it were rejected, a queued command would take its batch number and
+    // permanently claim the registration's name in the log.
     if (this.#membership !== null && this.registration !== null) return send(this.#membership.proposer, this.#membership.lease);
     return neverSent(this.#failure ?? new PicoError("unavailable", "this node is not registered", { retryAfterSeconds: 1 }));
   }
 
-  /** Whether the command would remove a stream, as an acquire past the deadline does, by a clock that cannot be trusted (FAULTS C1). */
-  #expiresInDoubt(command: Command): boolean {
+  /** Whether the command is an acquire that would delete an expired stream based on an unsteady database clock. */
+  #expiresOnUnsteadyClock(command: Command): boolean {
     if (command.type !== "acquire_stream" || this.isDatabaseClockSteady) return false;
     const entry = this.#state.streamById(command.streamId);
     const deadlineMs = entry === null ? null : this.#state.unownedDeadlineMs(entry);
     return deadlineMs !== null && this.databaseNowMs() >= deadlineMs;
   }
 
-  /** The refusal of a command that would stop another live node, whose program does not speak it (FAULTS U1). */
-  #unreadable({ type }: Command): PicoError | null {
+  /** Returns an error if another live node's build does not support the command, since reading it would stop that node. */
+  #checkPeerSupport({ type }: Command): PicoError | null {
     const version = commandVersionOf(type);
     if (version === 1) return null;
     for (const { name, state, commandVersion } of this.#state.unendedRegistrations()) {
       if (state !== "live" || commandVersion >= version || name.nodeId === this.#membership?.name.nodeId) continue;
-      const who = formatRegistration(name);
-      return new PicoError("unavailable", `${type} refused: node ${who} runs an older program that cannot read it; upgrade it first`, {
-        retryAfterSeconds: 60,
-      });
+      const peer = formatRegistration(name);
+      return new PicoError(
+        "unavailable",
+        `${type} rejected: node ${peer} runs an older version that cannot read this command; upgrade it first`,
+        {
+          retryAfterSeconds: 60,
+        },
+      );
     }
     return null;
   }
@@ -281,7 +287,7 @@ export class MetadataLog implements Metadata {
     return this.#tailer.catchUp();
   }
 
-  /** Brings the estimate of the database's clock up to date. Rejects as the database does. */
+  /** Refreshes the estimate of the database clock. Propagates database errors. */
   async readDatabaseClock(): Promise<void> {
     const { clock, store } = this.#options;
     const sentMs = clock.monotonicMs();
@@ -293,30 +299,30 @@ export class MetadataLog implements Metadata {
   }
 
   onApplied(listener: AppliedListener): () => void {
-    // Wrapped, so that one function given twice is called, and ended, twice.
+    // Wrapped, so that subscribing the same function twice creates two independent subscriptions.
     const entry: AppliedListener = (commands, outcomes, proposer) => listener(commands, outcomes, proposer);
     this.#listeners.add(entry);
     return () => this.#listeners.delete(entry);
   }
 
   /**
-   * Registers this node. `predecessorCounter`: the heartbeat counter last seen of the registration that
-   * the command replaces; null where a lock proves its death. After a refusal the node is not registered,
-   * and another epoch may be tried. `others` are applied in the same row behind it, or refused with it. Rejects as a proposal does.
+   * Registers this node. `predecessorCounter` is the last observed heartbeat counter of the registration being replaced, or
+   * null if a lock shows that its process is dead. `others` follow in the same row, and are rejected if the registration is.
+   * After a rejected outcome the node is not registered and may try another epoch. Throws the same errors as a proposal.
    */
   async register(command: CommandOf<"register">, predecessorCounter: number | null, others: readonly Command[] = []): Promise<Outcome> {
     assert(this.#membership === null, "a node registers once");
     const { node, replaces } = command;
     const lastEpoch = this.#state.node(node.nodeId)?.lastEpoch ?? 0;
-    // The database would refuse it too, but only until the first row under that name is truncated.
+    // The database would reject this too, but only until that registration's first row is truncated.
     if (this.#state.registration(node) !== null) return refused("epoch_conflict", { lastEpoch });
     const membership = this.#newMembership(node, command.failoverTimeoutMs);
     this.#membership = membership;
     const fences = replaces === null ? [] : [{ victim: { nodeId: node.nodeId, nodeEpoch: replaces }, counter: predecessorCounter }];
     try {
       for (const other of others) {
-        const unreadable = this.#unreadable(other);
-        if (unreadable !== null) throw unreadable;
+        const unsupported = this.#checkPeerSupport(other);
+        if (unsupported !== null) throw unsupported;
       }
       const registered = membership.proposer.propose(command, fences).outcome;
       for (const other of others) membership.proposer.propose(other);
@@ -325,22 +331,22 @@ export class MetadataLog implements Metadata {
       else this.#membership = null;
       return outcome;
     } catch (error) {
-      // It was certainly not inserted, or this log has stopped.
+      // The row was definitely not inserted, or this log has stopped.
       this.#membership = null;
       throw error;
     }
   }
 
-  /** Begins lease, snapshots, truncation and maintenance; heartbeats began with the registration. */
+  /** Starts the lease, snapshot, truncation and maintenance loops. Heartbeats have been running since registration. */
   start(sources: MembershipSources): void {
     assert(this.#membership !== null, "a node is registered before its loops start");
     this.#membership.start(sources);
   }
 
   /**
-   * Ends this node's registration gracefully: `lastNumber` is its last WAL number, which must be the
-   * committed one. An applied end is final: the background work stops and nothing can be proposed any
-   * more; the log is still followed until `stop`. Rejects as a proposal does.
+   * Ends this node's registration gracefully. `lastNumber` is its last WAL segment, which must be committed. Once the end is
+   * applied, background work stops and nothing more can be proposed, but the log is still tailed until `stop`. Throws the same
+   * errors as a proposal.
    */
   async end(lastNumber: number): Promise<Outcome> {
     const membership = this.#membership;
@@ -353,9 +359,9 @@ export class MetadataLog implements Metadata {
     return ended;
   }
 
-  /** Ends all work. What waits to be sent is rejected with `unavailable`, what is sent with `unknown_outcome`. */
+  /** Stops all work. Queued proposals are rejected with `unavailable`, and those in flight with `unknown_outcome`. */
   async stop(): Promise<void> {
-    this.#endWakes();
+    this.#unsubscribe();
     this.#tailer.stop();
     this.#membership?.proposer.stop(new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 }), false);
     await this.#membership?.stopLoops();
@@ -389,7 +395,7 @@ export class MetadataLog implements Metadata {
     });
   }
 
-  #takeRow(row: CommandRow, outcomes: readonly Outcome[]): void {
+  #handleRow(row: CommandRow, outcomes: readonly Outcome[]): void {
     const membership = this.#membership;
     this.#lastAppliedMs = this.#options.clock.monotonicMs();
     this.#snapshotter.noteApplied(row.commands.length);
@@ -402,17 +408,17 @@ export class MetadataLog implements Metadata {
         this.#options.logger.error("a listener of the metadata log failed", { error, index: row.index });
       }
     }
-    this.#checkOwnLife(row.proposer);
+    this.#checkOwnRegistration(row.proposer);
   }
 
-  /** `by`: the proposer of the row that was applied last. */
-  #checkOwnLife(by: RegistrationName): void {
+  /** Stops if this node's registration is no longer live. `by` is the proposer of the last applied row. */
+  #checkOwnRegistration(by: RegistrationName): void {
     const membership = this.#membership;
     const state = membership === null ? undefined : this.#state.registration(membership.name)?.state;
     if (membership === null || state === undefined || state === "live") return;
     if (state === "ended" && this.#isEnding)
       membership.proposer.stop(new PicoError("fenced_node", "this node's registration has ended"), true);
-    else this.#fail(fencedNode(membership.name, by, "the command log says so"));
+    else this.#fail(fencedNode(membership.name, by, "recorded in the command log"));
   }
 
   #fail(error: unknown): void {
@@ -420,16 +426,16 @@ export class MetadataLog implements Metadata {
     this.#failure = isPicoError(error) ? error : new PicoError("internal", `the metadata log stopped: ${messageOf(error)}`, {}, error);
     this.#tailer.stop();
     const isFenced = isPicoError(error, "fenced_node");
-    const refusal = isFenced
+    const stopError = isFenced
       ? this.#failure
       : new PicoError("unavailable", "the metadata log has stopped", { retryAfterSeconds: 1 }, error);
-    this.#membership?.proposer.stop(refusal, this.#isDead());
+    this.#membership?.proposer.stop(stopError, this.#isDead());
     if (this.#isOpen) this.#options.onFatal(error);
   }
 
   /**
-   * True once the fence of this node is applied: what is not settled by then lies above it in the log, if
-   * anywhere, and is refused. A refused heartbeat alone does not say that.
+   * True once this node's fence or end has been applied. Any unsettled batch can then only come later in the log, where it is
+   * rejected. A rejected heartbeat alone does not guarantee this.
    */
   #isDead(): boolean {
     const name = this.#membership?.name;

@@ -1,4 +1,4 @@
-/** Nodes' metadata logs on one database in memory and one manual clock. */
+/** The metadata logs of several nodes, sharing an in-memory database and a manual clock. */
 
 import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { silentLogger } from "../../src/lib/telemetry/log.ts";
@@ -12,11 +12,11 @@ import { nodeName, PLAIN, registerCommand } from "./state-fixture.ts";
 export interface TestNode {
   readonly log: MetadataLog;
   readonly store: MemorySqlStore;
-  /** What `onFatal` was given. */
+  /** The errors passed to `onFatal`. */
   readonly fatal: unknown[];
-  /** Streams that the node begins to serve, as it tells its maintenance. */
+  /** The streams that the node reports to maintenance as in use. */
   readonly inUse: Set<number>;
-  /** As its heartbeats tell. */
+  /** The value reported in its heartbeats. */
   takesStreams: boolean;
 }
 
@@ -26,7 +26,7 @@ export class LogFixture implements AsyncDisposable {
   readonly #nodes: TestNode[] = [];
   #seed = 1;
 
-  /** A log that follows the database and has no registration. `prepare` sees its store before the first call. */
+  /** Opens an unregistered log that tails the database. `prepare` can set up its store before the first call. */
   async open(prepare: (store: MemorySqlStore) => void = () => undefined): Promise<TestNode> {
     const store = new MemorySqlStore(this.database);
     prepare(store);
@@ -44,18 +44,18 @@ export class LogFixture implements AsyncDisposable {
     return node;
   }
 
-  /** A registered node whose loops run. */
+  /** Opens a log, registers it and starts its loops. */
   async node(name: RegistrationName, replaces: number | null = null): Promise<TestNode> {
     const node = await this.open();
     const outcome = await node.log.register(registerCommand(name, replaces), null);
-    if (!outcome.applied) throw new Error(`register refused: ${outcome.code}`);
+    if (!outcome.applied) throw new Error(`register rejected: ${outcome.code}`);
     const load = () => ({ isServing: true, takesStreams: node.takesStreams, openStreams: 0, backlogBytes: 0, durableNumber: 0 });
     node.log.start({ load, isInUse: (streamId) => node.inUse.has(streamId) });
     await this.clock.advance(0);
     return node;
   }
 
-  /** The database as it was `rows` log rows ago. */
+  /** Rolls the log back by `rows` rows. */
   loseRows(rows: number): void {
     const head = this.database.statements.readLog(0, 1).head - rows;
     this.database.database.run(`DELETE FROM log WHERE log_index > ${head}`);
@@ -82,7 +82,7 @@ export function createCommand(streamId: number, name = `s/${streamId}`): Command
   return { type: "create_stream", streamId, name, settings: PLAIN, isClosed: false, fork: null };
 }
 
-/** `pending`, `applied`, a refusal's code, or the code of the rejection. */
+/** Tracks a proposal's state: `pending`, `applied`, the outcome's rejection code, or `rejected <error code>`. */
 export function watch(outcome: Promise<Outcome>): { state: string } {
   const watched = { state: "pending" };
   outcome.then(

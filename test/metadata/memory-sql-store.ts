@@ -1,4 +1,4 @@
-/** The real SQLite statements on a database in memory, as a `SqlStore` whose calls a test can make fail. */
+/** A `SqlStore` with fault injection, backed by the real SQLite statements on an in-memory database. */
 import type { Database } from "bun:sqlite";
 import type { Clock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -18,12 +18,17 @@ import type {
 import { openMemoryDatabase } from "../../src/sql/sqlite/open.ts";
 import { SqliteStatements } from "../../src/sql/sqlite/statements.ts";
 
-/** `refuse`: it did not happen. `lose_request`, `lose_answer`: unknown to the caller; it did not, or did, happen. `hang`: no answer before `unhang`. */
+/**
+ * - `refuse`: the call definitely fails.
+ * - `lose_request`: the outcome is unknown to the caller, and the call did not take effect.
+ * - `lose_answer`: the outcome is unknown to the caller, and the call did take effect.
+ * - `hang`: the call does not return until `unhang`.
+ */
 export type Fault = "refuse" | "lose_request" | "lose_answer" | "hang";
 
 export type Method = Exclude<keyof SqlStore, "description" | "onAppended" | "close">;
 
-/** One database, for any number of stores. */
+/** A database that any number of stores can share. */
 export class MemoryDatabase {
   readonly database: Database = openMemoryDatabase();
   readonly statements: SqliteStatements;
@@ -37,9 +42,9 @@ export class MemoryDatabase {
 
 export class MemorySqlStore implements SqlStore {
   readonly description = "memory";
-  /** Asked before each call. */
+  /** Returns the fault to inject, if any. Called before each call. */
   faultOf: (method: Method) => Fault | null = () => null;
-  /** Runs after a call took effect and before it is answered. */
+  /** Runs after a call takes effect and before it returns. */
   afterCall: (method: Method) => void = () => undefined;
   readonly calls: Method[] = [];
   readonly #wakes = new Set<() => void>();
@@ -123,7 +128,7 @@ export class MemorySqlStore implements SqlStore {
 
   async close(): Promise<void> {}
 
-  /** Ends the calls that hang, as a time-out does. */
+  /** Fails the hanging calls, as a timeout would. */
   unhang(): void {
     for (const reject of this.#hung) reject();
     this.#hung.clear();
@@ -132,16 +137,16 @@ export class MemorySqlStore implements SqlStore {
   async #call<T>(method: Method, run: (statements: SqliteStatements) => T): Promise<T> {
     this.calls.push(method);
     const fault = this.faultOf(method);
-    if (fault === "hang") return new Promise<T>((_, reject) => this.#hung.add(() => reject(unanswered(method))));
-    if (fault === "refuse") throw new PicoError("database_failed", `${method} was refused`);
-    if (fault === "lose_request") throw unanswered(method);
-    const answer = run(this.shared.statements);
+    if (fault === "hang") return new Promise<T>((_, reject) => this.#hung.add(() => reject(unknownOutcome(method))));
+    if (fault === "refuse") throw new PicoError("database_failed", `${method} was rejected`);
+    if (fault === "lose_request") throw unknownOutcome(method);
+    const result = run(this.shared.statements);
     this.afterCall(method);
-    if (fault === "lose_answer") throw unanswered(method);
-    return answer;
+    if (fault === "lose_answer") throw unknownOutcome(method);
+    return result;
   }
 }
 
-function unanswered(method: Method): PicoError {
-  return new PicoError("unknown_outcome", `${method} was not answered`);
+function unknownOutcome(method: Method): PicoError {
+  return new PicoError("unknown_outcome", `${method} got no response`);
 }

@@ -19,12 +19,12 @@ afterEach(async () => {
   await f.close();
 });
 
-/** Puts a row into the log as another program would. */
+/** Inserts a log row directly, as another process would. */
 function insertRow(payload: Uint8Array, batch: number): void {
   f.database.statements.insertBatch({ rowId: `${batch}`.padStart(32, "a"), proposer: A, batch, payload, fences: [] });
 }
 
-test("a command of one node is seen by the others at the next poll, and at once after a catch-up", async () => {
+test("peers see a command at their next poll, or immediately after a catch-up", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   await a.log.propose(createCommand(1)).outcome;
@@ -37,7 +37,7 @@ test("a command of one node is seen by the others at the next poll, and at once 
   expect(a.log.stateHash()).toEqual(b.log.stateHash());
 });
 
-test("the view is as old as the last read of the log that succeeded, from its begin", async () => {
+test("the view's age is measured from the start of the last successful log read", async () => {
   const { log, store } = await f.node(A);
   await log.catchUp();
   expect(log.viewAgeMs).toBe(0);
@@ -49,7 +49,7 @@ test("the view is as old as the last read of the log that succeeded, from its be
   expect(log.viewAgeMs).toBe(0);
 });
 
-test("catch-ups that wait share one read, and one that comes later gets a read of its own", async () => {
+test("catch-ups that arrive during a read share one follow-up read", async () => {
   const a = await f.node(A);
   a.store.calls.length = 0;
   const waits = [a.log.catchUp(), a.log.catchUp(), a.log.catchUp()];
@@ -57,7 +57,7 @@ test("catch-ups that wait share one read, and one that comes later gets a read o
   expect(a.store.calls.filter((method) => method === "readLog")).toHaveLength(2);
 });
 
-test("a catch-up sees what was in the log when it was called, also while an older read is under way", async () => {
+test("a catch-up sees everything logged before the call, even if an older read is in progress", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   const early = b.log.catchUp();
@@ -67,7 +67,7 @@ test("a catch-up sees what was in the log when it was called, also while an olde
   expect(b.log.view.streamByName("s/1")).not.toBeNull();
 });
 
-test("a catch-up is unavailable where the database refuses or does not answer", async () => {
+test("a catch-up fails as unavailable if the database fails or times out", async () => {
   const { log, store } = await f.node(A);
   store.faultOf = (method) => (method === "readLog" ? "refuse" : null);
   await expect(log.catchUp()).rejects.toMatchObject({ code: "unavailable" });
@@ -79,15 +79,15 @@ test("a catch-up is unavailable where the database refuses or does not answer", 
 
 test("a listener that throws stops neither the log nor the other listeners", async () => {
   const { log } = await f.node(A);
-  const heard: Command["type"][] = [];
+  const received: Command["type"][] = [];
   log.onApplied(() => {
     throw new Error("observer");
   });
-  const end = log.onApplied((commands) => heard.push(...commands.map((command) => command.type)));
+  const end = log.onApplied((commands) => received.push(...commands.map((command) => command.type)));
   expect(await log.propose(createCommand(1)).outcome).toMatchObject({ applied: true });
   end();
   await log.propose(createCommand(2)).outcome;
-  expect(heard).toEqual(["create_stream"]);
+  expect(received).toEqual(["create_stream"]);
 });
 
 test("an outcome is settled before listeners run", async () => {
@@ -99,20 +99,20 @@ test("an outcome is settled before listeners run", async () => {
   expect(order[0]).toBe("outcome");
 });
 
-test("a repeated row is applied without telling listeners", async () => {
+test("a duplicate row is applied without notifying listeners", async () => {
   const { log } = await f.node(A);
   await log.propose(createCommand(1)).outcome;
-  const heard: unknown[] = [];
-  log.onApplied((commands) => heard.push(...commands));
+  const received: unknown[] = [];
+  log.onApplied((commands) => received.push(...commands));
   const [row] = f.database.statements.readLog(1, 1).rows;
   if (row === undefined) throw new Error("no row");
-  // As a delayed insert would, after its row was truncated.
+  // Simulates a delayed insert that arrives after the original row was truncated.
   f.database.database.run("DELETE FROM log WHERE log_index = 2");
   f.database.statements.insertBatch({ ...row, rowId: "e".repeat(32), fences: [] });
   f.database.database.run("DELETE FROM log WHERE log_index < 2");
   await log.catchUp();
   expect(log.view.appliedIndex).toBe(3);
-  expect(heard).toEqual([]);
+  expect(received).toEqual([]);
 });
 
 test("a log that is shorter than what was applied stops the node", async () => {
@@ -126,7 +126,7 @@ test("a log that is shorter than what was applied stops the node", async () => {
   expect(log.view.streamByName("s/1")).not.toBeNull();
 });
 
-test("a log that was set back and has grown again stops the node, before a foreign row is applied", async () => {
+test("a log that was rolled back and grew again stops the node before a divergent row is applied", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   await a.log.propose(createCommand(1)).outcome;
@@ -140,7 +140,7 @@ test("a log that was set back and has grown again stops the node, before a forei
   }
 });
 
-test("a log that was set back and has grown to the same length is found without new rows", async () => {
+test("a log that was rolled back and regrew to the same length is detected without new rows", async () => {
   const { log, fatal } = await f.node(A);
   await log.propose(createCommand(1)).outcome;
   f.loseRows(1);
@@ -149,7 +149,7 @@ test("a log that was set back and has grown to the same length is found without 
   expect(fatal).toEqual([expect.objectContaining({ code: "corrupt" })]);
 });
 
-test("an insert that gets an index which was applied already stops the node", async () => {
+test("an insert that gets an already applied index stops the node", async () => {
   const { log, store, fatal } = await f.node(A);
   await log.propose(createCommand(1)).outcome;
   store.faultOf = (method) => (method === "readLog" ? "refuse" : null);
@@ -160,7 +160,7 @@ test("an insert that gets an index which was applied already stops the node", as
   expect(watched.state).toBe("rejected unknown_outcome");
 });
 
-test("an insert behind rows that took the place of applied ones stops the node, and is not applied", async () => {
+test("an insert after rows that replaced applied ones stops the node and is not applied", async () => {
   const { log, fatal } = await f.node(A);
   await log.propose(createCommand(1)).outcome;
   f.loseRows(1);
@@ -172,7 +172,7 @@ test("an insert behind rows that took the place of applied ones stops the node, 
   expect([...log.view.streams()].map((entry) => entry.streamId)).toEqual([1]);
 });
 
-test("a hole in the log stops the node instead of being stepped over", async () => {
+test("a gap in the log stops the node instead of being skipped", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   b.store.faultOf = (method) => (method === "readLog" ? "refuse" : null);
@@ -198,7 +198,7 @@ test("a node whose next row is truncated stops and skips nothing", async () => {
   expect(b.fatal).toEqual([expect.objectContaining({ code: "fenced_node" })]);
 });
 
-test("a row of an unknown command type, or a damaged one, stops every node", async () => {
+test("an unreadable row stops the node without being applied", async () => {
   for (const payload of [new Uint8Array([1, 2, 3]), new Uint8Array(9)]) {
     const fixture = new LogFixture();
     const { log, fatal } = await fixture.node(A);
@@ -210,13 +210,13 @@ test("a row of an unknown command type, or a damaged one, stops every node", asy
   }
 });
 
-test("a start on a log with a damaged row is refused", async () => {
+test("startup fails on a log with a corrupt row", async () => {
   await f.node(A);
   insertRow(new Uint8Array([1, 2, 3]), 1);
   await expect(f.open()).rejects.toMatchObject({ code: "corrupt" });
 });
 
-test("a start while the database refuses is refused, and changes nothing", async () => {
+test("startup fails and changes nothing while the database is down", async () => {
   const { log } = await f.node(A);
   const before = log.stateHash();
   await expect(
@@ -227,7 +227,7 @@ test("a start while the database refuses is refused, and changes nothing", async
   expect(log.stateHash()).toEqual(before);
 });
 
-test("heartbeats move a counter, and go on after the database was away", async () => {
+test("heartbeats advance a counter and resume after a database outage", async () => {
   const { log, store } = await f.node(A);
   await f.clock.advance(3000);
   const counterOf = () => f.database.statements.readHeartbeats()[0]?.counter ?? 0;
@@ -244,7 +244,7 @@ test("heartbeats move a counter, and go on after the database was away", async (
   expect(log.lastHeartbeat?.monotonicMs).toBeGreaterThan(sentAt);
 });
 
-test("a node that replaces a predecessor refuses its heartbeats in the same transaction", async () => {
+test("replacing a predecessor makes the database reject its heartbeats", async () => {
   const first = await f.node(A);
   first.store.faultOf = (method) => (method === "readLog" ? "refuse" : null);
   await f.node({ nodeId: 1, nodeEpoch: 11 }, 10);
@@ -252,11 +252,11 @@ test("a node that replaces a predecessor refuses its heartbeats in the same tran
   expect(first.fatal).toEqual([expect.objectContaining({ code: "fenced_node" })]);
 });
 
-test("the end of a fenced node names who took over, as far as that can be read, and the remedy", async () => {
-  const words = async (isBlind: boolean, take: (f: LogFixture) => Promise<unknown>) => {
+test("the error of a fenced node names who took over, if known, and the remedy", async () => {
+  const errorOf = async (isBlind: boolean, take: (f: LogFixture) => Promise<unknown>) => {
     const fixture = new LogFixture();
     const first = await fixture.node(A);
-    // Only its heartbeat finds the fence: it is sent before the log is looked at again.
+    // With log reads failing, only the heartbeat can detect the fence.
     if (isBlind) first.store.faultOf = (method) => (method === "readLog" ? "refuse" : null);
     await take(fixture);
     await fixture.clock.advance(1500);
@@ -270,33 +270,33 @@ test("the end of a fenced node names who took over, as far as that can be read, 
     const other = await fixture.node(B);
     await other.log.propose({ type: "fence", victim: A }, [{ victim: A, counter: null }]).outcome;
   };
-  expect(await words(false, replace)).toBe(
-    "a later process of node 1 (1@11) has taken over from 1@10, which is fenced and stops: the command log says so. " +
-      "What was acknowledged is kept. Remedy: leave this process down; if it is meant to be another node, start it with a --node-id of its own",
+  expect(await errorOf(false, replace)).toBe(
+    "a newer process of node 1 (1@11) has taken over from 1@10, which is fenced and will stop: recorded in the command log. " +
+      "Acknowledged data is safe. Remedy: leave this process stopped; if it is meant to be a different node, start it with its own --node-id",
   );
-  expect(await words(false, fence)).toMatch(/^node 2 \(2@10\) has taken over from 1@10, .* Remedy: start this node again, unless /);
-  expect(await words(true, replace)).toMatch(
-    /^another process has taken over from 1@10, .*: the database refuses its heartbeats.* Remedy: /,
+  expect(await errorOf(false, fence)).toMatch(/^node 2 \(2@10\) has taken over from 1@10, .* Remedy: restart this node, but /);
+  expect(await errorOf(true, replace)).toMatch(
+    /^another process has taken over from 1@10, .*: the database rejected its heartbeat.* Remedy: /,
   );
 });
 
-test("a refused heartbeat ends the node before anything else is asked", async () => {
+test("a rejected heartbeat stops the node before any further query", async () => {
   const first = await f.node(A);
-  const asked: string[] = [];
-  let isRefused = false;
+  const queries: string[] = [];
+  let isRejected = false;
   first.store.faultOf = (method) => {
-    if (isRefused && first.fatal.length === 0) asked.push(method);
-    if (method === "heartbeat") isRefused = true;
-    // The log's own row does not end it first.
+    if (isRejected && first.fatal.length === 0) queries.push(method);
+    if (method === "heartbeat") isRejected = true;
+    // Log reads fail, so the fence row cannot stop the node first.
     return method === "readLog" ? "refuse" : null;
   };
   await f.node({ nodeId: 1, nodeEpoch: 11 }, 10);
   while (first.fatal.length === 0) await f.clock.advance(100);
-  expect(isRefused).toBe(true);
-  expect(asked).toEqual([]);
+  expect(isRejected).toBe(true);
+  expect(queries).toEqual([]);
 });
 
-test("a graceful end stops the loops, gives the lease up and is no failure", async () => {
+test("a graceful end stops the loops and releases the lease without a fatal error", async () => {
   const { log, fatal } = await f.node(A);
   await f.clock.advance(1000);
   expect(log.isLeaseHeld).toBe(true);
@@ -310,14 +310,14 @@ test("a graceful end stops the loops, gives the lease up and is no failure", asy
   await expect(log.propose({ type: "reserve_ids" }).outcome).rejects.toMatchObject({ code: "fenced_node" });
 });
 
-test("an end at another WAL number is refused and the node lives on", async () => {
+test("an end at the wrong WAL position is rejected and the node keeps running", async () => {
   const { log, fatal } = await f.node(A);
   expect(await log.end(3)).toMatchObject({ applied: false, code: "wal_position" });
   expect(await log.propose({ type: "reserve_ids" }).outcome).toMatchObject({ applied: true });
   expect(fatal).toEqual([]);
 });
 
-test("one node holds the lease; after its silence another takes it", async () => {
+test("one node holds the lease, and another takes it when the holder goes silent", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   await f.clock.advance(30_000);
@@ -327,7 +327,7 @@ test("one node holds the lease; after its silence another takes it", async () =>
   expect([a.log.isLeaseHeld, b.log.isLeaseHeld]).toEqual([false, true]);
 });
 
-test("a holder that cannot write leaves the lease to a node that can, and keeps it where there is none", async () => {
+test("a holder that cannot write yields the lease to a node that can, and keeps it if there is none", async () => {
   const a = await f.node(A);
   a.takesStreams = false;
   await f.clock.advance(LEASE_TTL_MS * 2);
@@ -346,7 +346,7 @@ test("a lease whose renewals fail is trusted no longer than it lasts in the data
   expect(log.isLeaseHeld).toBe(false);
 });
 
-test("a lease is not trusted behind a sleep of the machine, in which the monotonic clock stood still", async () => {
+test("a lease is not trusted after a suspend during which the monotonic clock stopped", async () => {
   const { log } = await f.node(A);
   expect(log.isLeaseHeld).toBe(true);
   f.clock.stepWall(LEASE_TTL_MS);
@@ -355,7 +355,7 @@ test("a lease is not trusted behind a sleep of the machine, in which the monoton
   expect(log.isLeaseHeld).toBe(true);
 });
 
-test("what a term of the lease allowed is not sent in another one, and what needs no lease is", async () => {
+test("a command proposed under the lease is not sent in a later term, but other commands are", async () => {
   const { log, store } = await f.node(A);
   await f.clock.advance(2000);
   const reserve = { type: "reserve_ids" } as const;
@@ -364,7 +364,7 @@ test("what a term of the lease allowed is not sent in another one, and what need
   await f.clock.advance(10);
   const late = watch(log.proposeUnderLease(reserve).outcome);
   const other = watch(log.propose(reserve).outcome);
-  // Another node has the lease for a while, and then this one again.
+  // Another node holds the lease briefly, then this node regains it.
   f.database.statements.releaseLease(A);
   f.database.statements.acquireLease(B, 1000);
   await f.clock.advance(LEASE_TTL_MS);
@@ -374,14 +374,14 @@ test("what a term of the lease allowed is not sent in another one, and what need
   expect([first.state, late.state, other.state]).toEqual(["applied", "rejected unavailable", "applied"]);
 });
 
-test("a node without the lease proposes nothing under it", async () => {
+test("a node without the lease cannot propose under it", async () => {
   await f.node(A);
   const { log } = await f.node(B);
   await f.clock.advance(2000);
   await expect(log.proposeUnderLease({ type: "reserve_ids" }).outcome).rejects.toMatchObject({ code: "unavailable" });
 });
 
-test("a step of the database's clock is seen, and pauses trust in it", async () => {
+test("a jump of the database clock is detected and makes it unsteady for a while", async () => {
   const { log } = await f.node(A);
   await f.clock.advance(2000);
   expect(log.isDatabaseClockSteady).toBe(true);
@@ -394,7 +394,7 @@ test("a step of the database's clock is seen, and pauses trust in it", async () 
   expect(log.isDatabaseClockSteady).toBe(true);
 });
 
-test("a stream that only a jump of the database's clock puts past its deadline is not acquired, which would remove it", async () => {
+test("an acquire is not proposed if a database clock jump would make it delete the stream", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   const settings = { ...PLAIN, ttlSeconds: 3600n };
@@ -412,17 +412,17 @@ test("a stream that only a jump of the database's clock puts past its deadline i
   expect(await acquire(1)).toMatchObject({ applied: true });
 });
 
-test("a step of this node's wall clock changes no estimate", async () => {
+test("a jump of the local wall clock does not affect the database clock estimate", async () => {
   const { log } = await f.node(A);
   await f.clock.advance(2000);
-  // The database shares the test's clock, so its reading is held where it was.
+  // The database shares the test's clock, so cancel the jump on its side.
   f.clock.stepWall(86_400_000);
   f.database.clockOffsetMs = -86_400_000;
   await f.clock.advance(2000);
   expect(log.isDatabaseClockSteady).toBe(true);
 });
 
-test("the background work of a node walks over no lives that have ended, however many there were", async () => {
+test("background work does not iterate over ended registrations", async () => {
   const { log, store } = await f.node(A);
   await f.node(B);
   await log.catchUp();
@@ -434,7 +434,7 @@ test("the background work of a node walks over no lives that have ended, however
   expect(walks).not.toHaveBeenCalled();
 });
 
-test("every background loop works again after an error, and says when it last did", async () => {
+test("every background loop resumes after an error and records its last success", async () => {
   const { log, store } = await f.node(A);
   await f.clock.advance(61_000);
   store.faultOf = () => "refuse";
@@ -447,7 +447,7 @@ test("every background loop works again after an error, and says when it last di
     expect({ name: loop.name, works: (loop.lastSuccessMs ?? 0) > startMs }).toEqual({ name: loop.name, works: true });
 });
 
-test("a refused register of a twin under the same epoch leaves the first one in peace", async () => {
+test("a rejected duplicate register with the same epoch does not disturb the original", async () => {
   const { fatal } = await f.node(A);
   const twin = await f.open();
   expect(await twin.log.register(registerCommand(A, 10), null)).toMatchObject({ applied: false, code: "epoch_conflict" });
@@ -455,21 +455,21 @@ test("a refused register of a twin under the same epoch leaves the first one in 
   expect(fatal).toEqual([]);
 });
 
-test("nothing is proposed behind a registration that may yet be refused: in its place it would take the name for good", async () => {
+test("nothing can be proposed while register is pending, so no other command claims the registration's name", async () => {
   const { log, store } = await f.open();
   let inserts = 0;
   store.faultOf = (method) => (method === "insertBatch" && ++inserts <= PROPOSAL_TRIES_MAX ? "refuse" : null);
-  const refused = watch(log.register(registerCommand(A), null));
-  // In the same turn it would share the batch, and its fate.
+  const registering = watch(log.register(registerCommand(A), null));
+  // A command proposed in the same turn would share the batch and its outcome.
   await f.clock.advance(1);
   const early = watch(log.propose(createCommand(1)).outcome);
   await f.clock.advance(5000);
-  expect(refused.state).toBe("rejected unavailable");
+  expect(registering.state).toBe("rejected unavailable");
   expect(early.state).toBe("rejected unavailable");
   expect(await log.register(registerCommand(A), null)).toMatchObject({ applied: true });
 });
 
-test("a newer command is not proposed while a live node cannot read it (FAULTS U1)", async () => {
+test("a newer command is not proposed while a live node cannot read it", async () => {
   const older = await f.node(B);
   const { log, fatal } = await f.open();
   await log.register({ ...registerCommand(A), commandVersion: COMMAND_VERSION }, null);

@@ -1,6 +1,6 @@
 /**
- * Random command sequences for properties of apply: mostly commands that make sense in the present state,
- * some that cannot, batches repeated now and then, time that mostly goes on.
+ * Generates random command sequences for property tests of `apply`. Most commands are valid in the current state and some are
+ * not. Batches are occasionally duplicated, and time occasionally goes backwards.
  */
 import type { Command, ObjectSummary, StreamSettings } from "../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../src/metadata/commands/command-format.ts";
@@ -143,8 +143,8 @@ export class RandomCommands {
     const { random } = this;
     const victim = random.pick([...this.fixture.state.registrations()]);
     if (victim.state === "live" && random.fraction() < 0.3) return { type: "fence", victim: victim.name };
-    const heir = random.fraction() < 0.5 ? proposer.name : null;
-    return { type: "end", victim: victim.name, lastNumber: victim.committedNumber, heir };
+    const successor = random.fraction() < 0.5 ? proposer.name : null;
+    return { type: "end", victim: victim.name, lastNumber: victim.committedNumber, heir: successor };
   }
 
   #streamId(): number {

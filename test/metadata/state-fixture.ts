@@ -1,4 +1,4 @@
-/** A state under test: applies single commands as rows of a log that this fixture numbers, and keeps the rows. */
+/** Applies commands to a state as consecutively numbered log rows, and records the rows. */
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import { apply, type CommandRow } from "../../src/metadata/apply/apply.ts";
 import type { Command, ObjectSummary, Outcome, StreamSettings } from "../../src/metadata/commands/command.ts";
@@ -38,7 +38,7 @@ export function summaryOf(objectId: number, firstId = 1, lastId = 1, level = 0):
   };
 }
 
-/** `applied`, or the refusal's code. */
+/** Returns `applied` or the rejection code. */
 export function verdict(outcome: Outcome): string {
   return outcome.applied ? "applied" : outcome.code;
 }
@@ -50,7 +50,7 @@ export class StateFixture {
 
   constructor(readonly state = new MetadataState()) {}
 
-  /** Applies a row that holds `commands`, as it comes out of its stored form. */
+  /** Applies a row with `commands`, after a round trip through the stored encoding. */
   batch(proposer: RegistrationName, commands: readonly Command[], batch = this.#nextBatch(proposer, commands)): readonly Outcome[] {
     const decoded = decodeBatch(encodeBatch(commands.map(encodeCommand)), "test row");
     const index = this.state.appliedIndex + 1;
@@ -68,13 +68,13 @@ export class StateFixture {
   /** Registers a node; its first stream id is `firstStreamId`. */
   register(node: RegistrationName, replaces: number | null = null): { readonly node: RegistrationName; readonly firstStreamId: number } {
     const outcome = this.run(node, registerCommand(node, replaces));
-    if (!outcome.applied) throw new Error(`register refused: ${outcome.code}`);
+    if (!outcome.applied) throw new Error(`register rejected: ${outcome.code}`);
     return { node, firstStreamId: outcome.facts.firstStreamId ?? 0 };
   }
 
   create(owner: RegistrationName, streamId: number, name: string, settings = PLAIN): StreamEntry {
     const outcome = this.run(owner, { type: "create_stream", streamId, name, settings, isClosed: false, fork: null });
-    if (!outcome.applied) throw new Error(`create refused: ${outcome.code}`);
+    if (!outcome.applied) throw new Error(`create rejected: ${outcome.code}`);
     return this.stream(streamId);
   }
 

@@ -1,14 +1,13 @@
 /**
- * Apply: the pure step from state to state. Synchronous; it reads no clock (times are the row's), no
- * setting and no chance, so that every node makes the same state of the same log. Constants that it
- * depends on (`STREAM_IDS_PER_RESERVATION`) belong to the command version.
+ * The state machine's transition function. It is synchronous and uses no clock (times come from the log row), configuration or
+ * randomness, so every node derives the same state from the same log. The constants it depends on
+ * (`STREAM_IDS_PER_RESERVATION`) are part of the command version.
  *
  * Invariants:
- * - Row n+1 is applied after row n and after nothing else.
- * - A command whose precondition fails changes nothing, with one exception that its case names
- *   (`acquire_stream` past the deadline removes).
- * - Nothing changes in the name of a registration that is unknown, fenced or ended.
- * - A batch of a registration takes effect once, whatever is in the log.
+ * - Rows are applied in index order, without gaps.
+ * - A command whose precondition fails changes nothing. The one exception is `acquire_stream`, which deletes an expired stream.
+ * - Commands from an unknown, fenced or ended registration change nothing.
+ * - Each batch of a registration takes effect once, even if the log contains it twice.
  */
 
 import { unreachable } from "../../lib/assert.ts";
@@ -16,7 +15,7 @@ import { type RegistrationName, sameRegistration } from "../../lib/identity/regi
 import type { Command, Outcome } from "../commands/command.ts";
 import { refused } from "../commands/outcome.ts";
 import type { MetadataState } from "../state/state.ts";
-import { applyHoldRemoval, applyRaiseIds } from "./cluster.ts";
+import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import type { ApplyContext } from "./context.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyCompact, applyDestroy, applyPrepare, applyRemove } from "./object.ts";
@@ -29,14 +28,14 @@ export interface CommandRow {
   readonly atMs: number;
   readonly rowId: string;
   readonly proposer: RegistrationName;
-  /** Number of the batch in its registration, from 0. */
+  /** Sequence number of the batch within its registration, from 0. */
   readonly batch: number;
-  /** Command version that the batch needs. */
+  /** Command version required to read the batch. */
   readonly version: number;
   readonly commands: readonly Command[];
 }
 
-/** Applies the row and returns an outcome a command. */
+/** Applies the row and returns one outcome per command. */
 export function apply(state: MetadataState, row: CommandRow): readonly Outcome[] {
   state.beginRow(row.index, row.rowId, row.atMs, row.version);
   const outcomes = applyBatch(state, row);
@@ -44,7 +43,7 @@ export function apply(state: MetadataState, row: CommandRow): readonly Outcome[]
   return outcomes;
 }
 
-/** Whether the row repeats the last applied batch of its registration, so that applying it changes nothing but the index. */
+/** Whether the row duplicates its registration's last applied batch. Applying a duplicate only advances the index. */
 export function isRepeat(state: MetadataState, row: Pick<CommandRow, "proposer" | "batch">): boolean {
   return state.registration(row.proposer)?.lastBatch === row.batch;
 }
@@ -52,7 +51,7 @@ export function isRepeat(state: MetadataState, row: Pick<CommandRow, "proposer" 
 function applyBatch(state: MetadataState, row: CommandRow): readonly Outcome[] {
   const before = state.registration(row.proposer);
   if (before !== null) {
-    // The row of a batch may have been truncated before a delayed repeat of it arrived.
+    // A delayed retry can be inserted again if the original row has already been truncated.
     if (row.batch === before.lastBatch) return before.lastOutcomes;
     if (before.state !== "live") return row.commands.map(() => refused("proposer_dead"));
     if (row.batch !== before.lastBatch + 1) return row.commands.map(() => refused("batch_order"));
@@ -84,7 +83,7 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
     case "reserve_ids":
       return applyReserveIds(context);
     case "hold_removal":
-      return applyHoldRemoval(context, command);
+      return applyGcHold(context, command);
     case "raise_ids":
       return applyRaiseIds(context, command);
     case "create_stream":

@@ -2,11 +2,11 @@
 import type { RegistrationEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
 
-/** What the cases get: the state and what the row says. */
+/** The state, plus the index, time and proposer of the row being applied. */
 export interface ApplyContext {
   readonly state: MetadataState;
   readonly index: number;
   readonly atMs: number;
-  /** Live at this command. */
+  /** Always live when the command is applied. */
   readonly proposer: RegistrationEntry;
 }

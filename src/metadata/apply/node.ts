@@ -1,11 +1,11 @@
 /**
- * Commands on nodes and registrations. Each has constant size and touches no stream, however many the
+ * Applies commands on nodes and registrations. Each has constant size and touches no stream entry, however many streams the
  * registration owns.
  *
  * Invariants:
- * - Epochs of a node id rise; at most one registration of it is live.
- * - A registration goes live → fenced → ended, or live → ended by its own word; never back.
- * - It ends only when everything in its WAL is committed.
+ * - The epochs of a node id increase, and at most one of its registrations is live.
+ * - A registration goes live → fenced → ended, or live → ended if it ends itself. It never goes back.
+ * - A registration ends only after its whole WAL is committed.
  */
 
 import { sameRegistration } from "../../lib/identity/registration.ts";
@@ -16,7 +16,7 @@ import type { RegistrationEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
 import type { ApplyContext } from "./context.ts";
 
-/** Fact `firstStreamId`: the first of the ids reserved with it. */
+/** Also reserves a block of stream ids, and returns its start as `firstStreamId`. */
 export function applyRegister(state: MetadataState, atMs: number, command: CommandOf<"register">): Outcome {
   const { nodeId, nodeEpoch } = command.node;
   const node = state.node(nodeId);
@@ -67,9 +67,10 @@ export function applyEnd({ state, atMs, proposer }: ApplyContext, command: Comma
   if (victim.state === "live" && !sameRegistration(victim.name, proposer.name)) return refused("not_fenced");
   if (command.lastNumber !== victim.committedNumber) return refused("wal_position", { committedNumber: victim.committedNumber });
   if (command.heir !== null) {
-    // An heir that is not alive would leave the streams in recovery again; a victim cannot inherit from itself.
-    const heir = state.registration(command.heir);
-    if (heir === null || heir.state !== "live" || sameRegistration(heir.name, victim.name)) return refused("unknown_registration");
+    // A successor that is not live would leave the streams in recovery again, and a registration cannot succeed itself.
+    const successor = state.registration(command.heir);
+    if (successor === null || successor.state !== "live" || sameRegistration(successor.name, victim.name))
+      return refused("unknown_registration");
   }
   state.putRegistration({ ...victim, state: "ended", endedAtMs: atMs, heir: command.heir });
   return done();
@@ -85,7 +86,7 @@ export function applyResize({ state }: ApplyContext, command: CommandOf<"resize"
 export function applyRemoveNode({ state }: ApplyContext, command: CommandOf<"remove_node">): Outcome {
   const node = state.node(command.nodeId);
   if (node === null || node.isRemoved) return refused("unknown_node");
-  // Also one that is fenced and not ended: its WAL may hold acknowledged records.
+  // A fenced registration also blocks this, because its WAL may hold acknowledged records.
   for (const registration of state.registrationsOfNode(command.nodeId)) {
     if (registration.state !== "ended") return refused("node_alive");
   }
@@ -93,7 +94,7 @@ export function applyRemoveNode({ state }: ApplyContext, command: CommandOf<"rem
   return done();
 }
 
-/** Fact `firstStreamId`. */
+/** Reserves a block of stream ids, and returns its start as `firstStreamId`. */
 export function applyReserveIds({ state, proposer }: ApplyContext): Outcome {
   const firstStreamId = takeStreamIds(state);
   state.putRegistration({ ...proposer, streamIdBlocks: [...proposer.streamIdBlocks, firstStreamId] });

@@ -1,11 +1,11 @@
 /**
- * Commands on data objects.
+ * Applies commands on data objects.
  *
  * Invariants:
- * - An object goes prepared → live → destroyed, or prepared → destroyed; then it is removed. Never back,
- *   so a repeated commit or compaction finds its objects in another state and is refused (FAULTS G3).
- * - A commit extends the committed position of its WAL without a gap: a second recoverer, or a late
- *   upload of the dead, finds another position and is refused.
+ * - An object goes prepared → live → destroyed, or prepared → destroyed, and is then removed. It never goes back, so a
+ *   duplicate commit or compaction finds its objects in the wrong state and is rejected.
+ * - A commit advances the committed position of its WAL without a gap. A second recovering node, or a late upload from the
+ *   failed node, sees a different position and is rejected.
  * - A command on several objects changes all of them or none.
  */
 import { sameRegistration } from "../../lib/identity/registration.ts";
@@ -15,7 +15,7 @@ import type { ObjectEntry } from "../state/entries.ts";
 import { comparePlaces } from "../state/object-index.ts";
 import type { ApplyContext } from "./context.ts";
 
-/** Ids are consecutive. Fact `firstObjectId`. */
+/** Allocates consecutive object ids, and returns the first as `firstObjectId`. */
 export function applyPrepare({ state, proposer }: ApplyContext, command: CommandOf<"prepare_objects">): Outcome {
   const firstObjectId = state.counters.nextObjectId;
   state.putCounters({ nextObjectId: firstObjectId + command.randoms.length });
@@ -36,8 +36,8 @@ export function applyPrepare({ state, proposer }: ApplyContext, command: Command
 }
 
 /**
- * Makes the objects live and moves the committed position. A prepared object past its expiry may still
- * be committed, as long as no command has destroyed it.
+ * Makes the objects live and advances the committed position. An expired prepared object can still be committed unless a
+ * command has destroyed it.
  */
 export function applyCommit(context: ApplyContext, command: CommandOf<"commit">): Outcome {
   const { state, proposer } = context;
@@ -49,8 +49,8 @@ export function applyCommit(context: ApplyContext, command: CommandOf<"commit">)
   }
   const { committedNumber } = wal;
   if (command.from !== committedNumber || command.to <= command.from) return refused("wal_position", { committedNumber });
-  const fault = faultOfOutputs(context, command.objects);
-  if (fault !== null) return fault;
+  const rejection = checkOutputs(context, command.objects);
+  if (rejection !== null) return rejection;
   makeLive(context, command.objects);
   state.putRegistration({ ...wal, committedNumber: command.to });
   for (const streamId of command.closedStreams) {
@@ -62,27 +62,28 @@ export function applyCommit(context: ApplyContext, command: CommandOf<"commit">)
 }
 
 /**
- * Replaces live objects by a run: outputs of one level whose ranges of places ascend and are disjoint, with
- * no stream that lies outside of what the inputs span, and no more records than they had. No outputs: nothing
- * of the inputs was still needed.
+ * Replaces live objects with a sorted run. The outputs must share one level, cover ascending and disjoint ranges, stay within
+ * the inputs' range of stream ids, and hold no more records than the inputs. An empty output list means that none of the input
+ * data is still needed.
  */
 export function applyCompact(context: ApplyContext, command: CommandOf<"compact">): Outcome {
-  const inputs = objectsIn(context, command.inputs, (entry) => entry.state === "live");
+  const inputs = findObjects(context, command.inputs, (entry) => entry.state === "live");
   if (!Array.isArray(inputs)) return inputs;
-  const fault = faultOfOutputs(context, command.outputs) ?? faultOfRun(inputs, command.outputs);
-  if (fault !== null) return fault;
+  const rejection = checkOutputs(context, command.outputs) ?? checkRun(inputs, command.outputs);
+  if (rejection !== null) return rejection;
   for (const entry of inputs) putDestroyed(context, entry);
   makeLive(context, command.outputs);
   return done();
 }
 
 /**
- * Gives up what was never committed: who prepared it may at any time, others once its expiry has passed. A commit may have been
- * on its way all the while, so a live object is refused; one that is dead goes by a compaction without outputs.
+ * Abandons objects that were never committed. The registration that prepared an object may do so at any time, others only after
+ * it expires. A commit may have been in flight meanwhile, so live objects are rejected; those are destroyed by a compaction
+ * with no outputs.
  */
 export function applyDestroy(context: ApplyContext, command: CommandOf<"destroy_objects">): Outcome {
   const { atMs, proposer } = context;
-  const entries = objectsIn(
+  const entries = findObjects(
     context,
     command.objectIds,
     (entry) => entry.state === "prepared" && (sameRegistration(entry.preparedBy, proposer.name) || atMs >= entry.preparedUntilMs),
@@ -92,32 +93,36 @@ export function applyDestroy(context: ApplyContext, command: CommandOf<"destroy_
   return done();
 }
 
-/** The store confirmed that it no longer has them. */
+/** Drops the entries of objects that the store has confirmed as deleted. */
 export function applyRemove(context: ApplyContext, command: CommandOf<"remove_objects">): Outcome {
-  const entries = objectsIn(context, command.objectIds, (entry) => entry.state === "destroyed");
+  const entries = findObjects(context, command.objectIds, (entry) => entry.state === "destroyed");
   if (!Array.isArray(entries)) return entries;
   for (const entry of entries) context.state.removeObject(entry);
   return done();
 }
 
-/** The entries, each named once and fit; else the refusal, with fact `objectId`. */
-function objectsIn(context: ApplyContext, objectIds: readonly number[], isFit: (entry: ObjectEntry) => boolean): ObjectEntry[] | Outcome {
+/** Looks up the objects. Returns a rejection with `objectId` if one is unknown, listed twice or not eligible. */
+function findObjects(
+  context: ApplyContext,
+  objectIds: readonly number[],
+  isEligible: (entry: ObjectEntry) => boolean,
+): ObjectEntry[] | Outcome {
   const entries = new Map<number, ObjectEntry>();
   for (const objectId of objectIds) {
     const entry = context.state.object(objectId);
     if (entry === null) return refused("unknown_object", { objectId });
-    if (!isFit(entry) || entries.has(objectId)) return refused("object_state", { objectId });
+    if (!isEligible(entry) || entries.has(objectId)) return refused("object_state", { objectId });
     entries.set(objectId, entry);
   }
   return [...entries.values()];
 }
 
-/** Why these objects cannot be made live by the proposer; null where they can. */
-function faultOfOutputs(context: ApplyContext, summaries: readonly ObjectSummary[]): Outcome | null {
+/** Returns a rejection if the proposer cannot make these objects live, otherwise null. */
+function checkOutputs(context: ApplyContext, summaries: readonly ObjectSummary[]): Outcome | null {
   const disordered = summaries.find((summary) => comparePlaces(summary.first, summary.last) > 0);
   if (disordered !== undefined) return refused("object_state", { objectId: disordered.objectId });
   const { proposer } = context;
-  const found = objectsIn(
+  const found = findObjects(
     context,
     summaries.map((summary) => summary.objectId),
     (entry) => entry.state === "prepared" && sameRegistration(entry.preparedBy, proposer.name),
@@ -125,8 +130,8 @@ function faultOfOutputs(context: ApplyContext, summaries: readonly ObjectSummary
   return Array.isArray(found) ? null : found;
 }
 
-/** Why the outputs cannot take the place of the inputs; null where they can. Fact `objectId`: the output. */
-function faultOfRun(inputs: readonly ObjectEntry[], outputs: readonly ObjectSummary[]): Outcome | null {
+/** Returns a rejection with the offending `objectId` if the outputs cannot replace the inputs, otherwise null. */
+function checkRun(inputs: readonly ObjectEntry[], outputs: readonly ObjectSummary[]): Outcome | null {
   const replaced = inputs.flatMap(({ summary }) => (summary === null ? [] : [summary]));
   const lowestId = Math.min(...replaced.map(({ first }) => first.streamId));
   const highestId = Math.max(...replaced.map(({ last }) => last.streamId));

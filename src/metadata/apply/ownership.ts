@@ -1,11 +1,11 @@
 /**
- * Commands that change who owns a stream: acquire, release, hand-over, and the transfer that leads to them.
+ * Applies commands that change a stream's owner: acquire, release, hand-over, and the start and finish of a transfer.
  *
  * Invariants:
- * - A stream has at most one owner. It is acquired only from nobody, and released or handed over only by its owner once
- *   the owner's committed WAL position covers its last entry.
- * - A release, an acquire and a hand-over carry the deadline on, so that no change of owner shortens a life.
- * - A transfer is pending until its target owns the stream, its deadline passed, or either side is gone.
+ * - A stream has at most one owner. Only an unowned stream can be acquired. Only the owner can release or hand over a stream,
+ *   and only after its committed WAL position covers the stream's last entry.
+ * - Release, acquire and hand-over preserve the deadline, so a change of owner never shortens a stream's lifetime.
+ * - A transfer is pending until the target owns the stream, the transfer's deadline passes, or either node is gone.
  */
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import type { Outcome } from "../commands/command.ts";
@@ -17,8 +17,8 @@ import type { ApplyContext } from "./context.ts";
 import { dropStream, isRefusal, ownedStream } from "./stream.ts";
 
 /**
- * Fact `streamEpoch`. A stream past its deadline is removed instead, and the acquire refused as
- * `expired`. Acquiring what one owns already is applied and changes nothing.
+ * Returns the `streamEpoch`. If the stream is past its deadline, deletes it and rejects with `expired`. Acquiring a stream that
+ * the proposer already owns succeeds and changes nothing.
  */
 export function applyAcquire({ state, atMs, proposer }: ApplyContext, command: CommandOf<"acquire_stream">): Outcome {
   const entry = state.streamById(command.streamId);
@@ -45,7 +45,7 @@ export function applyAcquire({ state, atMs, proposer }: ApplyContext, command: C
   return done({ streamEpoch });
 }
 
-/** Refused as `wal_position` with fact `committedNumber` where that does not cover the stream's last entry. */
+/** Rejected with `wal_position` and `committedNumber` if the committed position does not cover the stream's last entry. */
 export function applyRelease(context: ApplyContext, command: CommandOf<"release_stream">): Outcome {
   const { state, atMs, proposer } = context;
   const entry = ownedStream(context, command.streamId);
@@ -56,7 +56,7 @@ export function applyRelease(context: ApplyContext, command: CommandOf<"release_
   return done();
 }
 
-/** Refused unless `to` is live and is the target of the stream's transfer; refused as `wal_position` like a release. */
+/** Rejected unless `to` is live and is the transfer's target. Checks the WAL position as a release does. */
 export function applyHandOver(context: ApplyContext, command: CommandOf<"hand_over_stream">): Outcome {
   const { state, atMs, proposer } = context;
   const entry = ownedStream(context, command.streamId);
@@ -83,23 +83,24 @@ export function applyStartTransfer({ state, atMs }: ApplyContext, command: Comma
   return done();
 }
 
-/** Ends a transfer without a move: by either side at any time, by others once it is no longer pending. */
+/** Cancels a transfer. The owner and the target may do so at any time, other nodes only once it is no longer pending. */
 export function applyFinishTransfer({ state, atMs, proposer }: ApplyContext, command: CommandOf<"finish_transfer">): Outcome {
   const entry = state.streamById(command.streamId);
   if (entry === null || entry.isDeleted) return refused("unknown_stream");
   if (entry.transfer === null) return refused("no_transfer");
   const owner = state.ownerOf(entry);
-  const isSide = entry.transfer.toNodeId === proposer.name.nodeId || (owner !== null && sameRegistration(owner.owner.name, proposer.name));
-  if (!isSide && isTransferPending(state, entry, atMs)) return refused("transfer_pending");
+  const isParticipant =
+    entry.transfer.toNodeId === proposer.name.nodeId || (owner !== null && sameRegistration(owner.owner.name, proposer.name));
+  if (!isParticipant && isTransferPending(state, entry, atMs)) return refused("transfer_pending");
   state.putStream({ ...entry, transfer: null });
   return done();
 }
 
-/** Whether the stream is on its way to another node at that time of the database. */
+/** Whether the stream is being transferred to another node at database time `atMs`. */
 export function isTransferPending(state: View, entry: StreamEntry, atMs: number): boolean {
   if (entry.transfer === null || atMs >= entry.transfer.deadlineMs) return false;
   if (liveRegistrationOf(state, entry.transfer.toNodeId) === null) return false;
-  // Without a stored owner the stream was released and waits for its target; a stored one must be alive.
+  // With no stored owner, the stream was released and is waiting for the target. A stored owner must still be live.
   return entry.owner === null || state.ownerOf(entry)?.recovering === false;
 }
 
@@ -108,7 +109,7 @@ function liveRegistrationOf(state: View, nodeId: number): RegistrationEntry | nu
   return registration?.state === "live" ? registration : null;
 }
 
-/** What the owner states, but never below what is known; a TTL stream released without one lives a TTL from now. */
+/** The deadline that the owner states, but never earlier than the known one. If it states none, a full TTL from now. */
 function releasedDeadlineMs(state: MetadataState, entry: StreamEntry, statedMs: number | null, atMs: number): number | null {
   const ttlMs = ttlMsOf(entry.settings);
   if (ttlMs === null) return null;

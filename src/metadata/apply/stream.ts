@@ -1,12 +1,13 @@
 /**
- * Commands on streams as such: create, delete, expire, trim, deadlines.
+ * Applies commands on the stream lifecycle: create, delete, expire and trim.
  *
  * Invariants:
- * - Only today's owner changes a stream, and nobody does between the fence and the end of its owner
- *   (`owner_in_recovery`). A stream that nobody owns is expired by any live registration.
- * - A deleted stream that forks still need stays, with its name taken, until the last kept fork goes.
- * - `forkCount` rises only with a fork that is created, in the same command (FAULTS E4).
- * - Nothing shortens a life: a stored deadline never falls, and a stated one counts only above it.
+ * - Only the current owner can change a stream. Between the owner's fence and its end, no node can (`owner_in_recovery`). Any
+ *   live registration can expire an unowned stream.
+ * - A deleted stream is retained, and its name stays taken, until the last fork that needs it is removed.
+ * - `forkCount` increases only in the command that creates the fork.
+ * - A stream's lifetime is never shortened: the stored deadline never decreases, and a stated deadline counts only if it is
+ *   later.
  */
 import { assert } from "../../lib/assert.ts";
 import { sameRegistration } from "../../lib/identity/registration.ts";
@@ -17,7 +18,7 @@ import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
 import type { ApplyContext } from "./context.ts";
 
-/** The stream, where the proposer owns it today; else the refusal that says why not. */
+/** Returns the stream if the proposer currently owns it, otherwise a rejection. */
 export function ownedStream({ state, proposer }: ApplyContext, streamId: number): StreamEntry | Outcome {
   const entry = state.streamById(streamId);
   if (entry === null || entry.isDeleted) return refused("unknown_stream");
@@ -31,7 +32,7 @@ export function isRefusal(found: StreamEntry | Outcome): found is Outcome {
   return "applied" in found;
 }
 
-/** The proposer owns the stream. Refused as `name_taken` with facts `streamId` and `isDeleted` (1: kept for its forks). */
+/** The proposer becomes the owner. A `name_taken` rejection carries `streamId` and `isDeleted` (1 if retained for its forks). */
 export function applyCreate(context: ApplyContext, command: CommandOf<"create_stream">): Outcome {
   const { state, atMs, proposer } = context;
   const taken = state.streamByName(command.name);
@@ -81,7 +82,7 @@ export function applyExpire(context: ApplyContext, command: CommandOf<"expire_st
   return done();
 }
 
-/** Never falls: a trim point below the present one is applied and changes nothing. Fact `startOffset`: the one that holds. */
+/** Returns the effective `startOffset`. A trim below the current trim point succeeds and changes nothing. */
 export function applyTrim(context: ApplyContext, command: CommandOf<"trim_stream">): Outcome {
   const entry = ownedStream(context, command.streamId);
   if (isRefusal(entry)) return entry;
@@ -90,8 +91,8 @@ export function applyTrim(context: ApplyContext, command: CommandOf<"trim_stream
 }
 
 /**
- * Deletes a stream: it goes, or stays hidden while forks need its records. When it goes, so does each
- * source above it that waited only for it; the work is the length of that chain.
+ * Deletes a stream, or only hides it if forks still need its records. Removing a fork also removes each deleted ancestor that
+ * was retained only for it, so the cost is proportional to the length of that chain.
  */
 export function dropStream(state: MetadataState, entry: StreamEntry): void {
   let current = entry;
@@ -103,15 +104,15 @@ export function dropStream(state: MetadataState, entry: StreamEntry): void {
     state.removeStream(current);
     if (current.fork === null) return;
     const source = state.streamById(current.fork.sourceId);
-    assert(source !== null, "the source of a fork is kept as long as the fork");
-    const left = { ...source, forkCount: source.forkCount - 1 };
-    state.putStream(left);
-    if (!left.isDeleted || left.forkCount > 0) return;
-    current = left;
+    assert(source !== null, "the source of a fork outlives the fork");
+    const updated = { ...source, forkCount: source.forkCount - 1 };
+    state.putStream(updated);
+    if (!updated.isDeleted || updated.forkCount > 0) return;
+    current = updated;
   }
 }
 
-/** The source, alive, the proposer's own, and with the fork offset not yet trimmed; else null. */
+/** Returns the source if it exists, the proposer owns it and the fork offset is not trimmed; otherwise null. */
 function forkSource(context: ApplyContext, fork: ForkOrigin): StreamEntry | null {
   const source = ownedStream(context, fork.sourceId);
   return isRefusal(source) || fork.offset < source.startOffset ? null : source;

@@ -1,15 +1,15 @@
 /**
- * A batch of commands as the bytes of one log row.
+ * The encoding of a command batch as the payload of one log row.
  *
- * | bytes | what |
+ * | bytes | content |
  * | --- | --- |
- * | u8 | command version that the batch needs: that of its newest command |
+ * | u8 | command version required to read the batch: the highest among its commands |
  * | varint | number of commands |
  * | ... | each command: u8 type number, then its fields (`field-format.ts`) in the order written below |
- * | u64 | checksum (`lib/checksum.ts`) of all before |
+ * | u64 | checksum (`lib/checksum.ts`) of all preceding bytes |
  *
- * Type numbers are permanent. A type that this program does not know throws `incompatible`: to skip it
- * would make this node's state differ from the others', so the node stops instead.
+ * Type numbers are permanent. An unknown type throws `incompatible` and stops the node, because skipping the command would make
+ * this node's state diverge from its peers'.
  */
 import { unreachable } from "../../lib/assert.ts";
 import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
@@ -43,10 +43,10 @@ import {
   writeWalLocation,
 } from "./field-format.ts";
 
-/** The newest command version that this program reads and writes. */
+/** The highest command version that this build reads and writes. */
 export const COMMAND_VERSION = 3;
 
-/** The version that a program must speak to read a command; 1 where none is named. */
+/** The command version that introduced each type. Types not listed are version 1. */
 const VERSIONS: Partial<Readonly<Record<Command["type"], number>>> = { hold_removal: 2, raise_ids: 2, hand_over_stream: 3 };
 
 const TYPE_NUMBERS: Readonly<Record<Command["type"], number>> = {
@@ -75,7 +75,7 @@ const TYPE_NUMBERS: Readonly<Record<Command["type"], number>> = {
 };
 const TYPES = invert(TYPE_NUMBERS);
 
-/** Bytes of a batch beyond those of its commands, at most. */
+/** Upper bound on the bytes that a batch adds to those of its commands. */
 export const BATCH_OVERHEAD_BYTES = 1 + 8 + CHECKSUM_BYTES;
 
 export interface CommandBatch {
@@ -83,12 +83,12 @@ export interface CommandBatch {
   readonly commands: readonly Command[];
 }
 
-/** What every live node must speak before the command is proposed (FAULTS U1). */
+/** The version that every live node must support before a command of this type may be proposed. */
 export function commandVersionOf(type: Command["type"]): number {
   return VERSIONS[type] ?? 1;
 }
 
-/** One command, as `encodeBatch` joins them. */
+/** Encodes one command for `encodeBatch`. */
 export function encodeCommand(command: Command): Uint8Array {
   const writer = new ByteWriter(128);
   writer.u8(TYPE_NUMBERS[command.type]);
@@ -96,7 +96,7 @@ export function encodeCommand(command: Command): Uint8Array {
   return writer.copy();
 }
 
-/** The payload of a log row from commands that `encodeCommand` made. */
+/** Builds the payload of a log row from commands encoded by `encodeCommand`. */
 export function encodeBatch(encoded: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter(1024);
   writer.u8(encoded.reduce((version, command) => Math.max(version, versionOfEncoded(command)), 1));
@@ -106,18 +106,18 @@ export function encodeBatch(encoded: readonly Uint8Array[]): Uint8Array {
   return writer.copy();
 }
 
-/** Throws `incompatible` (newer version or type) or `corrupt`; `what` names the row in both. */
+/** Throws `incompatible` (newer version or unknown type) or `corrupt`. `what` names the row in error messages. */
 export function decodeBatch(payload: Uint8Array, what: string): CommandBatch {
   const reader = new ByteReader(payload, 0, Math.max(0, payload.length - CHECKSUM_BYTES), what);
   const stored = new ByteReader(payload, reader.end, payload.length, what).bigU64();
   if (stored !== checksum64(payload.subarray(0, reader.end))) {
-    throw new PicoError("corrupt", `${what}: checksum does not match; the database is damaged`, { where: what });
+    throw new PicoError("corrupt", `${what}: checksum does not match; the database is corrupt`, { where: what });
   }
   const version = reader.u8();
   if (version === 0 || version > COMMAND_VERSION) {
     throw new PicoError(
       "incompatible",
-      `${what}: command version ${version}, this program reads up to ${COMMAND_VERSION}; run a newer one`,
+      `${what}: unsupported command version ${version} (this build reads up to ${COMMAND_VERSION}); upgrade PicoMQ`,
       {
         version,
       },

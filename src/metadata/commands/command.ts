@@ -1,22 +1,22 @@
 /**
- * The commands: every change of cluster state, as a value that already holds every choice (ids, names,
- * randomness), so that `apply` needs no clock, no setting and no chance. Times they need are the log
- * row's. Encoding and permanent type numbers: `command-format.ts`. Preconditions: `apply.ts`.
+ * Commands describe every change to the cluster state. A command already contains every choice (ids, names, random values), so
+ * `apply` needs no clock, configuration or randomness; times come from the log row. See `command-format.ts` for the encoding
+ * and type numbers, and `../apply/` for the preconditions.
  *
- * Every command has a proposer, the registration of the log row that carries it, and is refused with
- * `proposer_dead` once that is fenced or ended.
+ * Every command has a proposer: the registration that wrote its log row. Once the proposer is fenced or ended, its commands are
+ * rejected with `proposer_dead`.
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 
 /** Where a registration's WAL is and whether another node can take it over by fencing. */
 export interface WalLocation {
   readonly kind: "local" | "object" | "postgres";
-  /** For operators, and to tell who shares it (`lib/identity/wal-identity.ts`); without secrets. */
+  /** Shown to operators, and used to determine which nodes share the WAL (`lib/identity/wal-identity.ts`). Contains no secrets. */
   readonly description: string;
 }
 
 export interface Addresses {
-  /** Advertised URLs of the listeners; null where there is none. */
+  /** Advertised URL of each listener, or null if the node does not have that listener. */
   readonly pico: string | null;
   readonly durableStreams: string | null;
   readonly admin: string | null;
@@ -24,7 +24,7 @@ export interface Addresses {
 
 export interface StreamSettings {
   readonly contentType: string;
-  /** Sliding life in seconds, a u64; null: none. Excludes `expiresAtMs`. */
+  /** Sliding TTL in seconds (a u64), or null for none. Mutually exclusive with `expiresAtMs`. */
   readonly ttlSeconds: bigint | null;
   readonly expiresAtMs: number | null;
 }
@@ -32,27 +32,27 @@ export interface StreamSettings {
 export interface ForkOrigin {
   readonly sourceId: number;
   readonly sourceName: string;
-  /** First offset that is the fork's own; below it the source's records are read. */
+  /** The first offset that belongs to the fork itself. Lower offsets are read from the source. */
   readonly offset: number;
-  /** As asked for, for the comparison of a repeated PUT; null: the source's tail at that time. */
+  /** The offset in the original request, for comparison with a repeated PUT. Null means the source's tail at that time. */
   readonly requestedOffset: number | null;
   readonly requestedSubOffset: number;
 }
 
-/** Place of a record in the order of data objects. */
+/** Position of a record in the sort order of data objects. */
 export interface RecordPlace {
   readonly streamId: number;
   readonly offset: number;
 }
 
-/** A data object as commits name it. */
+/** A data object as described in a commit or compaction. */
 export interface ObjectSummary {
   readonly objectId: number;
   readonly level: number;
   readonly sizeBytes: number;
   readonly streamCount: number;
   readonly recordCount: number;
-  /** Lowest and highest place in it. An object that holds only tail states has offset = that stream's next offset. */
+  /** Lowest and highest position in the object. A stream with only a tail state in the object is positioned at its next offset. */
   readonly first: RecordPlace;
   readonly last: RecordPlace;
 }
@@ -61,33 +61,33 @@ export type Command =
   // Nodes.
   | {
       readonly type: "register";
-      /** The new registration: also the proposer. */
+      /** The new registration, which is also the proposer. */
       readonly node: RegistrationName;
       readonly addresses: Addresses;
       readonly wal: WalLocation;
       readonly slots: number;
       readonly failoverTimeoutMs: number;
       readonly commandVersion: number;
-      /** Epoch of the registration of the same node id that this one replaces and fences; null: none was known. Compare-and-set. */
+      /** Compare-and-set: the epoch of this node id's previous registration, which is fenced. Null if there was none. */
       readonly replaces: number | null;
     }
   | { readonly type: "fence"; readonly victim: RegistrationName }
   | {
       readonly type: "end";
       readonly victim: RegistrationName;
-      /** Number of the last WAL segment of the victim: must be its committed position. */
+      /** Number of the victim's last WAL segment. Must equal its committed position. */
       readonly lastNumber: number;
-      /** Owns the victim's streams from here on; null: they are nobody's. */
+      /** The registration that takes over the victim's streams. If null, they become unowned. */
       readonly heir: RegistrationName | null;
     }
   | { readonly type: "resize"; readonly nodeId: number; readonly slots: number }
   | { readonly type: "remove_node"; readonly nodeId: number }
-  /** Reserves `STREAM_IDS_PER_RESERVATION` stream ids for the proposer: fact `firstStreamId`. */
+  /** Reserves `STREAM_IDS_PER_RESERVATION` stream ids for the proposer. The outcome carries `firstStreamId`. */
   | { readonly type: "reserve_ids" }
   // The cluster.
-  /** Nothing leaves the store until then, by the time of the database; null: removal goes on. */
+  /** GC hold: nothing is deleted from the store until `untilMs`, in database time. Null releases the hold. */
   | { readonly type: "hold_removal"; readonly untilMs: number | null }
-  /** Ids below these are never given out again, whoever had them. Lower ones than the present change nothing. */
+  /** Ensures that ids below these values are never allocated again. Values below the current counters have no effect. */
   | { readonly type: "raise_ids"; readonly nextStreamId: number; readonly nextObjectId: number }
   // Streams.
   | {
@@ -99,12 +99,12 @@ export type Command =
       readonly fork: ForkOrigin | null;
     }
   | { readonly type: "delete_stream"; readonly streamId: number }
-  /** `deadlineMs`: what the owner (or, for unowned streams, the state) holds it to be; refused before that time. */
+  /** Rejected before `deadlineMs`, which is the deadline according to the owner or, for an unowned stream, the state. */
   | { readonly type: "expire_stream"; readonly streamId: number; readonly deadlineMs: number }
   | { readonly type: "trim_stream"; readonly streamId: number; readonly startOffset: number }
   | { readonly type: "acquire_stream"; readonly streamId: number }
   | { readonly type: "release_stream"; readonly streamId: number; readonly deadlineMs: number | null; readonly walNumber: number }
-  /** Completes a transfer in one step, so that the stream always has an owner. Its TTL runs out `remainingMs` after this command. */
+  /** Completes a transfer in one step, so the stream always has an owner. Its TTL expires `remainingMs` after this command. */
   | {
       readonly type: "hand_over_stream";
       readonly streamId: number;
@@ -117,27 +117,27 @@ export type Command =
   // Objects.
   | {
       readonly type: "prepare_objects";
-      /** One object a member: 64 random bits, 16 hex digits, for the key. */
+      /** One element per object: 64 random bits as 16 hex digits, used in the object's key. */
       readonly randoms: readonly string[];
       readonly expiresAtMs: number;
     }
   | {
       readonly type: "commit";
-      /** Whose WAL: the proposer's own, or that of a fenced registration. */
+      /** The registration whose WAL is committed: the proposer itself, or a fenced registration. */
       readonly wal: RegistrationName;
       /** The WAL interval (from, to] whose records the objects hold. */
       readonly from: number;
       readonly to: number;
       readonly objects: readonly ObjectSummary[];
-      /** Streams that the interval closed. */
+      /** Streams that were closed within the interval. */
       readonly closedStreams: readonly number[];
     }
   | { readonly type: "compact"; readonly inputs: readonly number[]; readonly outputs: readonly ObjectSummary[] }
-  /** Those that are prepared, and will not be committed. */
+  /** Abandons prepared objects that will not be committed. */
   | { readonly type: "destroy_objects"; readonly objectIds: readonly number[] }
   | { readonly type: "remove_objects"; readonly objectIds: readonly number[] };
 
-export type RefusalCode =
+export type RejectionCode =
   | "proposer_dead" // the proposer is unknown, fenced or ended
   | "epoch_conflict" // register: another registration of this node id is current
   | "unknown_registration"
@@ -145,7 +145,7 @@ export type RefusalCode =
   | "not_fenced"
   | "already_ended"
   | "wal_position" // end, commit, release, hand-over: not the committed position
-  | "name_taken" // create: fact `streamId`
+  | "name_taken" // create: the outcome carries `streamId`
   | "id_taken"
   | "unknown_stream"
   | "not_owner" // the proposer does not own the stream
@@ -158,12 +158,12 @@ export type RefusalCode =
   | "unknown_node"
   | "node_alive"
   | "unknown_object"
-  | "object_state" // not prepared, not live, or not destroyed, as the command needs
-  | "fork_source" // the source is unknown, deleted, or not the proposer's
-  | "stale_version" // proposed by a node that does not speak the cluster's command version
-  | "batch_order"; // the batch is not the next one of its registration: a late repeat of an older one
+  | "object_state" // the object is not in the state that the command requires
+  | "fork_source" // the source is unknown, deleted, or not owned by the proposer
+  | "stale_version" // proposed by a node that does not support the cluster's command version
+  | "batch_order"; // out of sequence for its registration: a delayed retry of an older batch
 
-/** What apply made of one command. Facts are small numbers that the proposer needs. */
+/** The result of applying one command, with any numeric values that the proposer needs. */
 export type Outcome =
   | { readonly applied: true; readonly facts: Readonly<Record<string, number>> }
-  | { readonly applied: false; readonly code: RefusalCode; readonly facts: Readonly<Record<string, number>> };
+  | { readonly applied: false; readonly code: RejectionCode; readonly facts: Readonly<Record<string, number>> };

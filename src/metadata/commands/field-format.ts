@@ -1,6 +1,6 @@
 /**
- * The fields that commands and state entries share, as bytes. Every number here is permanent: a code is
- * never reused or renumbered, and a change of layout is a new version of the format that uses it.
+ * Encodings of the fields that commands and state entries share. Every numeric code here is permanent and is never reused or
+ * renumbered. Changing a layout requires a new version of each format that uses it.
  *
  * | field | layout |
  * | --- | --- |
@@ -12,12 +12,12 @@
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { Addresses, ForkOrigin, ObjectSummary, Outcome, RefusalCode, StreamSettings, WalLocation } from "./command.ts";
+import type { Addresses, ForkOrigin, ObjectSummary, Outcome, RejectionCode, StreamSettings, WalLocation } from "./command.ts";
 
 const WAL_KIND_NUMBERS: Readonly<Record<WalLocation["kind"], number>> = { local: 1, object: 2, postgres: 3 };
 const WAL_KINDS = invert(WAL_KIND_NUMBERS);
 
-const REFUSAL_NUMBERS: Readonly<Record<RefusalCode, number>> = {
+const REJECTION_NUMBERS: Readonly<Record<RejectionCode, number>> = {
   proposer_dead: 1,
   epoch_conflict: 2,
   unknown_registration: 3,
@@ -43,13 +43,13 @@ const REFUSAL_NUMBERS: Readonly<Record<RefusalCode, number>> = {
   stale_version: 23,
   batch_order: 24,
 };
-const REFUSALS = invert(REFUSAL_NUMBERS);
+const REJECTIONS = invert(REJECTION_NUMBERS);
 
-/** The member of a closed set behind its number; an unknown one was stored by a newer program. */
+/** Maps a stored code to its enum member. An unknown code was written by a newer build and throws `incompatible`. */
 export function memberOf<T extends string>(members: ReadonlyMap<number, T>, number: number, what: string): T {
   const member = members.get(number);
   if (member === undefined) {
-    throw new PicoError("incompatible", `${what} ${number} is not known to this version of the program; run a newer one`, { what, number });
+    throw new PicoError("incompatible", `unknown ${what} ${number}; upgrade PicoMQ`, { what, number });
   }
   return member;
 }
@@ -64,7 +64,7 @@ export function writeFlag(writer: ByteWriter, flag: boolean): void {
 
 export function readFlag(reader: ByteReader): boolean {
   const byte = reader.u8();
-  if (byte > 1) throw new PicoError("corrupt", `${reader.what}: flag ${byte} at byte ${reader.at - 1}`, { where: reader.what });
+  if (byte > 1) throw new PicoError("corrupt", `${reader.what}: invalid flag ${byte} at byte ${reader.at - 1}`, { where: reader.what });
   return byte === 1;
 }
 
@@ -84,9 +84,11 @@ export function writeList<T>(writer: ByteWriter, values: readonly T[], write: (w
 
 export function readList<T>(reader: ByteReader, read: (reader: ByteReader) => T): T[] {
   const count = reader.varint();
-  // Each element takes a byte at least, so a damaged count cannot ask for more memory than there are bytes.
+  // Each element takes at least one byte. This check stops a corrupt count from causing a huge allocation.
   if (count > reader.remaining) {
-    throw new PicoError("corrupt", `${reader.what}: list of ${count} in ${reader.remaining} bytes`, { where: reader.what });
+    throw new PicoError("corrupt", `${reader.what}: a list of ${count} elements does not fit in ${reader.remaining} bytes`, {
+      where: reader.what,
+    });
   }
   const values: T[] = [];
   for (let i = 0; i < count; i++) values.push(read(reader));
@@ -164,9 +166,9 @@ export function writeSummary(writer: ByteWriter, summary: ObjectSummary): void {
   writer.varint(summary.sizeBytes);
   writer.varint(summary.streamCount);
   writer.varint(summary.recordCount);
-  for (const place of [summary.first, summary.last]) {
-    writer.varint(place.streamId);
-    writer.varint(place.offset);
+  for (const position of [summary.first, summary.last]) {
+    writer.varint(position.streamId);
+    writer.varint(position.offset);
   }
 }
 
@@ -182,9 +184,9 @@ export function readSummary(reader: ByteReader): ObjectSummary {
   };
 }
 
-/** Outcome: u8 0 (applied) or the refusal's number; then the facts, sorted by name, as a list of (text, number). */
+/** Layout: u8 0 (applied) or the rejection code, then the details as a list of (text, number) sorted by name. */
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
-  writer.u8(outcome.applied ? 0 : REFUSAL_NUMBERS[outcome.code]);
+  writer.u8(outcome.applied ? 0 : REJECTION_NUMBERS[outcome.code]);
   const facts = Object.entries(outcome.facts).sort(([left], [right]) => (left < right ? -1 : 1));
   writeList(writer, facts, (target, [name, value]) => {
     target.text(name);
@@ -195,5 +197,5 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
 export function readOutcome(reader: ByteReader): Outcome {
   const number = reader.u8();
   const facts = Object.fromEntries(readList(reader, (source): [string, number] => [source.text(), source.varint()]));
-  return number === 0 ? { applied: true, facts } : { applied: false, code: memberOf(REFUSALS, number, "refusal"), facts };
+  return number === 0 ? { applied: true, facts } : { applied: false, code: memberOf(REJECTIONS, number, "rejection code"), facts };
 }

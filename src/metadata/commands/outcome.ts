@@ -1,17 +1,17 @@
-/** Makers of outcomes, and the command of one type. */
-import type { Command, Outcome, RefusalCode } from "./command.ts";
+/** Constructors for command outcomes, and a type that selects a command by its `type`. */
+import type { Command, Outcome, RejectionCode } from "./command.ts";
 
 export type CommandOf<Type extends Command["type"]> = Extract<Command, { type: Type }>;
 
-type Facts = Outcome["facts"];
+type Details = Outcome["facts"];
 
-const NO_FACTS: Facts = Object.freeze({});
+const NO_DETAILS: Details = Object.freeze({});
 
-export function done(facts: Facts = NO_FACTS): Outcome {
+export function done(facts: Details = NO_DETAILS): Outcome {
   return { applied: true, facts };
 }
 
-/** Facts are whole numbers from 0. */
-export function refused(code: RefusalCode, facts: Facts = NO_FACTS): Outcome {
+/** Detail values must be non-negative integers. */
+export function refused(code: RejectionCode, facts: Details = NO_DETAILS): Outcome {
   return { applied: false, code, facts };
 }

@@ -1,52 +1,53 @@
-/** The surface of the metadata log that other folders build on; `metadata-log.ts` implements it. */
+/** The interface of the metadata log that other modules depend on. `../metadata-log.ts` implements it. */
 
 import type { SentAt } from "../../lib/clock-reading.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import type { View } from "../state/view.ts";
 
-/** A command on its way. */
+/** A command that has been proposed. */
 export interface Proposal {
   /**
-   * What this node's apply made of it. Rejects with `unavailable` or `fenced_node` where it has certainly
-   * not taken effect and never will: withdrawn, refused by the database, never sent because the queue is
-   * full or the log stopped, or this registration is fenced. A lost answer is settled by repeating the
-   * insert, for as long as it takes; it never rejects for that. Only a node that stops meanwhile rejects
-   * with `unknown_outcome`.
+   * The result of applying the command on this node.
+   *
+   * Rejects with `unavailable` or `fenced_node` only if the command has not taken effect and never will: it was withdrawn, the
+   * database rejected it, the queue was full, the log stopped, or this registration is fenced. If the result of an insert is
+   * lost, the insert is retried indefinitely. The promise rejects with `unknown_outcome` only if the node stops in the
+   * meantime.
    */
   readonly outcome: Promise<Outcome>;
-  /** True once the batch that holds it has been handed to SQL: from then on the outcome is open. */
+  /** True once its batch has been sent to the database. From then on the command may take effect. */
   readonly isSent: boolean;
-  /** Takes it back if it is not sent; then `outcome` rejects with `unavailable`. False: too late. */
+  /** Cancels an unsent command, making `outcome` reject with `unavailable`. Returns false if it is too late. */
   withdraw(): boolean;
 }
 
 export interface Metadata {
   readonly view: View;
-  /** Everything that was in the log so long ago is in the view. */
+  /** Staleness bound: the view includes everything that was in the log this many milliseconds ago. */
   readonly viewAgeMs: number;
-  /** This node's registration; null before `register` was applied. */
+  /** This node's registration, or null until `register` is applied. */
   readonly registration: RegistrationName | null;
-  /** Estimate of the database's clock: last answer plus monotonic time since. */
+  /** Estimates the database clock from its last reading plus the monotonic time since. */
   databaseNowMs(): number;
-  /** True while that estimate can be trusted (the database's clock did not jump against the monotonic one). */
+  /** True while that estimate is reliable: the database clock has not recently jumped relative to the monotonic clock. */
   readonly isDatabaseClockSteady: boolean;
-  /** When the last such jump was seen, by the clock as it went on; 0: none was. Earlier times of the database say nothing of how long ago they were. */
+  /** Database time just after the last jump, or 0 if there was none. Ages cannot be computed from earlier database timestamps. */
   readonly databaseSteppedAtMs: number;
-  /** A batch has been out for longer than an answer takes: what waits for the log may wait long. */
+  /** True if a batch has been in flight for unusually long, so further proposals may be slow too. */
   readonly isAnswerOverdue: boolean;
-  /** When the last heartbeat that was taken had been sent; null before the first. */
+  /** When the last accepted heartbeat was sent, or null before the first. */
   readonly lastHeartbeat: SentAt | null;
   propose(command: Command): Proposal;
   /**
-   * The same for work that the maintenance lease allows: it is sent in the term in which it was proposed, or never. What is sent may
-   * take effect behind that term, where the database was away; then its precondition makes it harmless.
+   * Proposes a command that requires the maintenance lease. It is sent during the current lease term or not at all. After a
+   * database outage a sent command may still take effect in a later term; its precondition makes that harmless.
    */
   proposeUnderLease(command: Command): Proposal;
-  /** Applies everything that is in the log now: one shared read of the head. Rejects with `unavailable` where SQL does not answer in time. */
+  /** Applies everything currently in the log. Concurrent calls share a read. Rejects with `unavailable` if the database times out. */
   catchUp(): Promise<void>;
-  /** The row id in the command log, or null where the row is truncated or was never there. Rejects as the database does. */
+  /** Returns the id of the log row at `index`, or null if it is truncated or never existed. Propagates database errors. */
   rowIdAt(index: number): Promise<string | null>;
-  /** Calls `listener` after each applied row, with the commands and outcomes of it. Returns a function that ends it. */
+  /** Calls `listener` with the commands and outcomes of each applied row. Returns a function that unsubscribes. */
   onApplied(listener: (commands: readonly Command[], outcomes: readonly Outcome[], proposer: RegistrationName) => void): () => void;
 }

@@ -1,13 +1,13 @@
 /**
- * The proposer: brings this registration's commands into the log by group commit.
+ * Appends this registration's commands to the log, using group commit.
  *
  * Invariants:
- * - One batch is in flight. The next one takes what has collected meanwhile, up to the limits.
- * - A number belongs to one batch with one row id. It is given to another batch only when SQL has said
- *   for certain that the first was not inserted; until then the same insert is repeated (FAULTS D4).
- * - A batch is settled by the row that this node applied, never by the answer of an insert alone, unless that says that
- *   it is not in the log. A row that was answered and is not there to be read was lost by a failover of the database: the insert is repeated.
- * - A proposal is settled once: by its outcome, or rejected.
+ * - At most one batch is in flight. The next batch takes the commands queued meanwhile, up to the limits.
+ * - A batch number belongs to one batch with one row id. It is reused only after the database has confirmed that the batch was
+ *   not inserted; until then the same insert is retried.
+ * - A batch is settled when this node applies its row. The result of an insert settles it only if it shows that the batch is
+ *   not in the log. If a confirmed row cannot be read back, it was lost in a database failover and the insert is retried.
+ * - Each proposal is settled exactly once, with an outcome or an error.
  */
 import { InvariantError } from "../../lib/assert.ts";
 import { backOffMs } from "../../lib/async/backoff.ts";
@@ -25,9 +25,9 @@ import { refused } from "../commands/outcome.ts";
 import { COMMAND_BATCH_BYTES_MAX, PROPOSALS_WAITING_MAX } from "./limits.ts";
 import type { Proposal } from "./metadata.ts";
 
-/** A batch whose outcome is not known after this long is overdue: the database is slow or away. */
+/** A batch with no outcome after this long is overdue: the database is slow or down. */
 const PROPOSAL_OVERDUE_MS = 1000;
-/** Inserts of a batch that SQL refused for certain, before its proposals answer `unavailable`. */
+/** Number of definite insert failures after which a batch's proposals fail with `unavailable`. */
 export const PROPOSAL_TRIES_MAX = 3;
 
 export type FenceMark = BatchInsert["fences"][number];
@@ -37,26 +37,26 @@ export interface ProposerOptions {
   readonly store: SqlStore;
   readonly clock: Clock;
   readonly random: Random;
-  /** A row that was inserted just now, with the id of the row before it and the monotonic time before the insert. */
+  /** Called with a newly inserted row, the id of the preceding row, and the monotonic time at which the insert was sent. */
   readonly onInserted: (row: LogRow, previousRowId: string, sentMs: number) => void;
-  /** The row is in the log at an index that is not applied yet. */
+  /** Called if the row is already in the log but has not been applied yet. */
   readonly onFound: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** A registration begins with the command that makes it. */
+/** The first batch of a registration carries its `register` command. */
 const REGISTER_BATCH = 0;
 
-/** Withdrawn proposals that are worth a walk through the queue. */
-const WITHDRAWN_KEPT_MIN = 500;
+/** Minimum number of withdrawn proposals that justifies a pass over the queue to drop them. */
+const WITHDRAWN_SWEEP_MIN = 500;
 
 const ALWAYS = () => true;
 
-interface Waiting {
+interface QueuedProposal {
   readonly encoded: Uint8Array;
   readonly fences: readonly FenceMark[];
-  /** Asked when its batch is made: false withdraws it. */
-  readonly isDue: () => boolean;
+  /** Checked when the batch is built. If it returns false, the command is withdrawn. */
+  readonly isWanted: () => boolean;
   /** Monotonic time of the proposal. */
   readonly proposedMs: number;
   readonly resolve: (outcome: Outcome) => void;
@@ -64,27 +64,27 @@ interface Waiting {
   state: "waiting" | "sent" | "withdrawn";
 }
 
-interface Flight {
+interface InFlightBatch {
   readonly insert: BatchInsert;
-  readonly members: readonly Waiting[];
+  readonly members: readonly QueuedProposal[];
   /** Monotonic time of the first insert. */
   readonly sentMs: number;
-  /** An insert may have taken effect, so that no later refusal is certain. */
-  isDoubtful: boolean;
-  /** Monotonic time at which the row was known to be in the log, from where it is waited for; null: it is not. */
+  /** An earlier attempt may have taken effect, so a later failure is not conclusive. */
+  isInDoubt: boolean;
+  /** Monotonic time at which the row was confirmed to be in the log, or null if it is not confirmed. */
   foundMs: number | null;
   isSettled: boolean;
-  /** Ends the pause or wait of whoever sends it; called when it is settled. */
+  /** Wakes the send loop from its wait or backoff. Called when the batch is settled. */
   endWait: () => void;
 }
 
 export class Proposer {
-  /** From a proposal to its outcome, applied here. */
+  /** Latency from proposing a command to applying it on this node. */
   readonly durations = new DurationHistogram();
   readonly #options: ProposerOptions;
-  #queue: Waiting[] = [];
+  #queue: QueuedProposal[] = [];
   #withdrawnCount = 0;
-  #flight: Flight | null = null;
+  #flight: InFlightBatch | null = null;
   #nextBatch = 0;
   #isPumping = false;
   #stopError: PicoError | null = null;
@@ -98,7 +98,7 @@ export class Proposer {
     return this.#flight !== null;
   }
 
-  /** True while the batch in flight waits for longer than the database takes when it is well. */
+  /** True if the batch in flight has taken longer than a healthy database would need. */
   get isOverdue(): boolean {
     return this.#flight !== null && this.#options.clock.monotonicMs() - this.#flight.sentMs > PROPOSAL_OVERDUE_MS;
   }
@@ -108,19 +108,23 @@ export class Proposer {
   }
 
   /**
-   * `fences`: the registrations that the command fences, with the heartbeat counter that was seen. Such a command travels alone, for
-   * where one of them lives the whole batch is refused; but for a registration, without which nothing else of the batch could be.
-   * `isDue`: a command that waits is withdrawn where this has become false.
+   * Queues a command.
+   *
+   * `fences` lists the registrations that the command fences, each with its last observed heartbeat counter. Such a command
+   * gets its own batch, because the database rejects the whole batch if a victim is alive. The exception is `register`, since
+   * the rest of its batch cannot succeed without it.
+   *
+   * A queued command is withdrawn if `isWanted` returns false when its batch is built.
    */
-  propose(command: Command, fences: readonly FenceMark[] = [], isDue: () => boolean = ALWAYS): Proposal {
+  propose(command: Command, fences: readonly FenceMark[] = [], isWanted: () => boolean = ALWAYS): Proposal {
     const { promise, resolve, reject } = Promise.withResolvers<Outcome>();
-    // Who does not wait for the outcome must not end the process by it.
+    // Avoids an unhandled rejection if the caller ignores the outcome.
     promise.catch(() => undefined);
     const proposedMs = this.#options.clock.monotonicMs();
-    const waiting: Waiting = { encoded: encodeCommand(command), fences, isDue, proposedMs, resolve, reject, state: "waiting" };
+    const waiting: QueuedProposal = { encoded: encodeCommand(command), fences, isWanted, proposedMs, resolve, reject, state: "waiting" };
     if (this.#stopError !== null) reject(this.#stopError);
     else if (this.waitingCount >= PROPOSALS_WAITING_MAX) {
-      reject(unavailable(`${PROPOSALS_WAITING_MAX} commands wait for the database`));
+      reject(unavailable(`the proposal queue is full: ${PROPOSALS_WAITING_MAX} commands are waiting for the database`));
     } else {
       this.#dropWithdrawn();
       this.#queue.push(waiting);
@@ -136,7 +140,7 @@ export class Proposer {
     };
   }
 
-  /** This node applied a row of this registration. */
+  /** Called when this node has applied a row of its own registration. */
   settle(batch: number, rowId: string, outcomes: readonly Outcome[]): void {
     const flight = this.#flight;
     if (flight === null || flight.insert.batch !== batch || flight.insert.rowId !== rowId) return;
@@ -147,18 +151,18 @@ export class Proposer {
     });
     const nowMs = this.#options.clock.monotonicMs();
     for (const { proposedMs } of flight.members) this.durations.record(nowMs - proposedMs);
-    this.#land(flight, batch + 1);
+    this.#finishBatch(flight, batch + 1);
   }
 
-  /** This node has applied all that the log held at `atMs`, monotonic. */
+  /** Called when this node has applied everything that was in the log at monotonic time `atMs`. */
   noteRead(atMs: number): void {
     const flight = this.#flight;
     if (flight !== null && flight.foundMs !== null && flight.foundMs < atMs) flight.endWait();
   }
 
   /**
-   * Takes no more proposals and rejects what waits with `error`. What is in flight is rejected with
-   * `fenced_node` where `isDead` says that it can no longer take effect, else with `unknown_outcome`.
+   * Stops accepting proposals and rejects the queued ones with `error`. The batch in flight is rejected with `unknown_outcome`,
+   * or with `error` if `isDead` says that it can no longer take effect.
    */
   stop(error: PicoError, isDead: boolean): void {
     if (this.#stopError !== null) return;
@@ -169,14 +173,14 @@ export class Proposer {
     for (const waiting of queue) waiting.reject(error);
     const flight = this.#flight;
     if (flight === null) return;
-    const open = isDead
+    const inFlightError = isDead
       ? error
       : new PicoError("unknown_outcome", "the node stopped before the outcome of the command was known", {}, error);
-    for (const member of flight.members) member.reject(open);
-    this.#land(flight, this.#nextBatch);
+    for (const member of flight.members) member.reject(inFlightError);
+    this.#finishBatch(flight, this.#nextBatch);
   }
 
-  #withdraw(waiting: Waiting): boolean {
+  #withdraw(waiting: QueuedProposal): boolean {
     if (waiting.state !== "waiting" || this.#stopError !== null) return waiting.state === "withdrawn";
     waiting.state = "withdrawn";
     this.#withdrawnCount += 1;
@@ -184,9 +188,9 @@ export class Proposer {
     return true;
   }
 
-  /** They leave with the next batch; where none leaves for long, as while the database is away, they would fill the memory. */
+  /** Withdrawn proposals normally leave the queue with the next batch. During a database outage they would accumulate without bound. */
   #dropWithdrawn(): void {
-    if (this.#withdrawnCount < WITHDRAWN_KEPT_MIN || this.#withdrawnCount * 2 < this.#queue.length) return;
+    if (this.#withdrawnCount < WITHDRAWN_SWEEP_MIN || this.#withdrawnCount * 2 < this.#queue.length) return;
     this.#queue = this.#queue.filter((waiting) => waiting.state !== "withdrawn");
     this.#withdrawnCount = 0;
   }
@@ -198,27 +202,27 @@ export class Proposer {
       // Proposals made in the same turn share the first batch.
       await Promise.resolve();
       for (let members = this.#takeMembers(); members.length > 0; members = this.#takeMembers()) {
-        await this.#send(this.#takeOff(members));
+        await this.#send(this.#startBatch(members));
       }
     } finally {
       this.#isPumping = false;
     }
   }
 
-  #takeMembers(): Waiting[] {
-    const members: Waiting[] = [];
+  #takeMembers(): QueuedProposal[] {
+    const members: QueuedProposal[] = [];
     let bytes = BATCH_OVERHEAD_BYTES;
     let taken = 0;
     for (const waiting of this.#queue) {
-      if (!waiting.isDue()) this.#withdraw(waiting);
+      if (!waiting.isWanted()) this.#withdraw(waiting);
       if (waiting.state === "withdrawn") {
         taken += 1;
         this.#withdrawnCount -= 1;
         continue;
       }
       const isFull = members.length >= COMMANDS_PER_BATCH_MAX || bytes + waiting.encoded.length > COMMAND_BATCH_BYTES_MAX;
-      const isBehindFence = (members[0]?.fences.length ?? 0) > 0 && this.#nextBatch !== REGISTER_BATCH;
-      const isAlone = waiting.fences.length > 0 || isBehindFence;
+      const followsFence = (members[0]?.fences.length ?? 0) > 0 && this.#nextBatch !== REGISTER_BATCH;
+      const isAlone = waiting.fences.length > 0 || followsFence;
       if (members.length > 0 && (isFull || isAlone)) break;
       members.push(waiting);
       bytes += waiting.encoded.length;
@@ -228,7 +232,7 @@ export class Proposer {
     return members;
   }
 
-  #takeOff(members: readonly Waiting[]): Flight {
+  #startBatch(members: readonly QueuedProposal[]): InFlightBatch {
     const { registration, random, clock } = this.#options;
     for (const member of members) member.state = "sent";
     const insert: BatchInsert = {
@@ -238,11 +242,11 @@ export class Proposer {
       payload: encodeBatch(members.map((member) => member.encoded)),
       fences: members.flatMap((member) => member.fences),
     };
-    const flight: Flight = {
+    const flight: InFlightBatch = {
       insert,
       members,
       sentMs: clock.monotonicMs(),
-      isDoubtful: false,
+      isInDoubt: false,
       foundMs: null,
       isSettled: false,
       endWait: () => {},
@@ -251,27 +255,27 @@ export class Proposer {
     return flight;
   }
 
-  /** Returns when the flight is settled: its row applied, certainly refused by SQL, or the proposer stopped. */
-  async #send(flight: Flight): Promise<void> {
+  /** Resolves once the batch is settled: its row was applied, the database definitely rejected it, or the proposer stopped. */
+  async #send(flight: InFlightBatch): Promise<void> {
     const { store, clock, random } = this.#options;
     for (let tries = 1; !flight.isSettled; tries++) {
       const sentMs = clock.monotonicMs();
       try {
-        const answer = await store.insertBatch(flight.insert);
+        const result = await store.insertBatch(flight.insert);
         if (flight.isSettled) return;
-        this.#takeAnswer(flight, answer, sentMs);
-        flight.isDoubtful = true;
+        this.#handleInsertResult(flight, result, sentMs);
+        flight.isInDoubt = true;
         flight.foundMs = clock.monotonicMs();
         await this.#wait(flight, null);
         flight.foundMs = null;
       } catch (error) {
         if (error instanceof InvariantError || isPicoError(error, "corrupt")) return this.#options.onFatal(error);
         const isCertain = isPicoError(error, "database_failed") || isPicoError(error, "storage_full");
-        if (!isCertain) flight.isDoubtful = true;
-        if (!flight.isSettled && !flight.isDoubtful && tries >= PROPOSAL_TRIES_MAX) {
-          const refusal = unavailable(`the database refused the command: ${messageOf(error)}`, { cause: error });
-          for (const member of flight.members) member.reject(refusal);
-          this.#land(flight, this.#nextBatch);
+        if (!isCertain) flight.isInDoubt = true;
+        if (!flight.isSettled && !flight.isInDoubt && tries >= PROPOSAL_TRIES_MAX) {
+          const failure = unavailable(`the database rejected the command: ${messageOf(error)}`, { cause: error });
+          for (const member of flight.members) member.reject(failure);
+          this.#finishBatch(flight, this.#nextBatch);
           return;
         }
         await this.#wait(flight, backOffMs(random, tries, PROPOSAL_RETRY_MIN_MS, PROPOSAL_RETRY_MAX_MS));
@@ -279,8 +283,8 @@ export class Proposer {
     }
   }
 
-  /** Resolves when the flight is settled, or after `delayMs` if that is sooner. */
-  #wait(flight: Flight, delayMs: number | null): Promise<void> {
+  /** Resolves when the batch is settled, or after `delayMs` if that is sooner. */
+  #wait(flight: InFlightBatch, delayMs: number | null): Promise<void> {
     return new Promise((resolve) => {
       if (flight.isSettled) return resolve();
       const timer = delayMs === null ? null : this.#options.clock.schedule(delayMs, resolve);
@@ -291,29 +295,29 @@ export class Proposer {
     });
   }
 
-  #takeAnswer(flight: Flight, answer: BatchOutcome, sentMs: number): void {
+  #handleInsertResult(flight: InFlightBatch, result: BatchOutcome, sentMs: number): void {
     const { insert } = flight;
-    if (answer.inserted) {
+    if (result.inserted) {
       const { rowId, proposer, batch, payload } = insert;
-      const row: LogRow = { index: answer.index, atMs: answer.atMs, rowId, proposer, batch, payload };
-      this.#options.onInserted(row, answer.previousRowId, sentMs);
-    } else if (answer.reason === "victim_alive") {
-      // Nothing was inserted, and the number is free: the repeat of an insert that took effect is answered by `exists`.
+      const row: LogRow = { index: result.index, atMs: result.atMs, rowId, proposer, batch, payload };
+      this.#options.onInserted(row, result.previousRowId, sentMs);
+    } else if (result.reason === "victim_alive") {
+      // Nothing was inserted, so the batch number is still free. A retry of a successful insert would have returned `exists`.
       for (const member of flight.members) member.resolve(refused("node_alive"));
-      this.#land(flight, this.#nextBatch);
-    } else if (answer.rowId === insert.rowId) {
+      this.#finishBatch(flight, this.#nextBatch);
+    } else if (result.rowId === insert.rowId) {
       this.#options.onFound();
     } else if (insert.batch === REGISTER_BATCH) {
-      // Another process has the name, and this one never had it.
+      // Another process registered this node id and epoch first.
       this.#options.onFound();
       for (const member of flight.members) member.resolve(refused("epoch_conflict", { lastEpoch: insert.proposer.nodeEpoch }));
-      this.#land(flight, this.#nextBatch);
+      this.#finishBatch(flight, this.#nextBatch);
     } else {
-      this.#options.onFatal(fencedNode(insert.proposer, null, `batch ${insert.batch} of its commands is another process's`));
+      this.#options.onFatal(fencedNode(insert.proposer, null, `another process wrote its command batch ${insert.batch}`));
     }
   }
 
-  #land(flight: Flight, nextBatch: number): void {
+  #finishBatch(flight: InFlightBatch, nextBatch: number): void {
     this.#flight = null;
     this.#nextBatch = nextBatch;
     flight.isSettled = true;

@@ -1,7 +1,7 @@
 /**
- * Builds the state from the stored snapshot, and proves it: number and sum of the rows must be those of
- * the head, and the log must hold the very row that the head names. What does not fit throws `corrupt`
- * and nothing of it is used, so that a missing row is never taken for a deleted entry (FAULTS L2, D1).
+ * Loads the state from the stored snapshot and verifies it. The row count and checksum must match the snapshot's head, and the
+ * log must contain the row that the head refers to. Any mismatch throws `corrupt`, so a missing row is never mistaken for a
+ * deleted entry.
  */
 import { PicoError } from "../../lib/errors.ts";
 import type { SnapshotHead, SqlStore } from "../../sql/sql-store.ts";
@@ -9,53 +9,53 @@ import { MetadataState } from "../state/state.ts";
 import { decodeRow } from "../state/state-format.ts";
 import { type HashedRows, RowSum } from "../state/state-hash.ts";
 
-/** Reads of a snapshot that another node replaced, and truncated the log below, meanwhile. */
+/** Attempts to load a snapshot while other nodes keep replacing it and truncating the log. */
 const READ_TRIES_MAX = 5;
 
-/** The state at the snapshot's index; an empty one where there is no snapshot. Throws `corrupt` or `incompatible`. */
+/** Returns the state at the snapshot's index, or an empty state if there is no snapshot. Throws `corrupt` or `incompatible`. */
 export async function loadState(store: SqlStore): Promise<MetadataState> {
   for (let tries = 1; ; tries++) {
     const state = new MetadataState();
     const head = await store.readSnapshot((rows) => {
       for (const { key, value } of rows) state.load(key, value, decodeRow(key, value));
     });
-    assertWhole(store, head, state.hash());
+    assertIntact(store, head, state.hash());
     state.loaded(head.index, head.rowId);
     if (head.index === 0) return state;
     const { first, previousRowId } = await store.readLog(head.index, 1);
     if (previousRowId === head.rowId) return state;
     // The row at the newest snapshot's index is never truncated.
     const isReplaced = previousRowId === null && first > head.index;
-    if (!isReplaced || tries >= READ_TRIES_MAX) throw foreignLog(store, head, previousRowId);
+    if (!isReplaced || tries >= READ_TRIES_MAX) throw logMismatchError(store, head, previousRowId);
   }
 }
 
-/** The head of the stored snapshot, once all its rows were read and found right. Throws `corrupt`. */
+/** Reads and verifies all rows of the stored snapshot, and returns its head. Throws `corrupt`. */
 export async function verifySnapshot(store: SqlStore): Promise<SnapshotHead> {
   const sum = new RowSum();
   const head = await store.readSnapshot((rows) => {
     for (const { key, value } of rows) sum.add(key, value);
   });
-  assertWhole(store, head, sum);
+  assertIntact(store, head, sum);
   return head;
 }
 
-function assertWhole(store: SqlStore, head: SnapshotHead, found: HashedRows): void {
+function assertIntact(store: SqlStore, head: SnapshotHead, found: HashedRows): void {
   if (found.rowCount === head.rowCount && found.rowSum === head.rowSum) return;
   throw new PicoError(
     "corrupt",
-    `the metadata snapshot in ${store.description} is damaged: ${head.rowCount} rows with sum ${head.rowSum.toString(16)} expected, ` +
-      `${found.rowCount} with ${found.rowSum.toString(16)} found; restore the database from a backup`,
+    `the metadata snapshot in ${store.description} is corrupt: expected ${head.rowCount} rows with sum ${head.rowSum.toString(16)}, ` +
+      `found ${found.rowCount} with sum ${found.rowSum.toString(16)}; restore the database from a backup`,
     { where: "metadata snapshot", expected: head.rowCount, found: found.rowCount },
   );
 }
 
-/** The log is another one than the snapshot was made from, or an older state of it. */
-function foreignLog(store: SqlStore, head: SnapshotHead, rowId: string | null): PicoError {
+/** The error for a log that differs from, or is older than, the one that the snapshot was built from. */
+function logMismatchError(store: SqlStore, head: SnapshotHead, rowId: string | null): PicoError {
   return new PicoError(
     "corrupt",
-    `the command log in ${store.description} does not belong to its snapshot: row ${head.index} is ${rowId ?? "missing"}, ` +
-      `${head.rowId} was applied; restore log and snapshot together`,
+    `the command log in ${store.description} does not match its snapshot: row ${head.index} is ${rowId ?? "missing"}, ` +
+      `expected ${head.rowId}; restore the log and the snapshot together`,
     { where: "command log", index: head.index },
   );
 }

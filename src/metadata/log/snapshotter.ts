@@ -1,17 +1,16 @@
 /**
- * Writes snapshots of the state while it goes on changing. A snapshot is the rows that changed since the
- * stored one, in one transaction that also names the new index, so its cost follows what changed.
+ * Writes incremental snapshots while the state keeps changing. Each write stores the rows changed since the stored snapshot,
+ * and the new index, in one transaction, so its cost is proportional to what changed.
  *
  * Invariants:
- * - The dirty rows hold every row touched above the stored index, whichever node wrote that snapshot;
- *   they are forgotten only up to an index that is certainly stored.
- * - Rows, count and sum are taken in one synchronous step, at one index. Entries are immutable, so they
- *   can be encoded later.
- * - A write whose answer was lost is taken for one that did not happen. If it did, the next one loses the
- *   compare-and-set, like one that another node came before; then the stored snapshot is read, whole and
- *   verified, before the next one is built on it (FAULTS L4).
- * - What was stored stays stored. A database that holds an older snapshot again was set back, and lacks rows that
- *   are forgotten here: `corrupt`, and nothing is built on it (FAULTS D1).
+ * - The dirty set contains every row changed after the stored index, whichever node wrote that snapshot. Rows leave it only up
+ *   to an index that is known to be stored.
+ * - The rows, their count and their sum are captured synchronously at one index. Entries are immutable, so they can be encoded
+ *   later.
+ * - A write with an unknown outcome is treated as failed. If it did succeed, the next write loses the compare-and-set, as if
+ *   another node had written first. The stored snapshot is then read and verified in full before the next one is built on it.
+ * - The stored index never decreases. If it does, the database was rolled back and lacks rows that are no longer marked dirty
+ *   here. That throws `corrupt`, and nothing is built on the older snapshot.
  */
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -23,7 +22,7 @@ import { verifySnapshot } from "./snapshot-loader.ts";
 /** Commands applied between two snapshots. */
 export const SNAPSHOT_EVERY_COMMANDS = 1024;
 
-/** Rows encoded without a pause: about a millisecond, to which a collection of garbage may add its own. */
+/** Rows encoded before yielding to the event loop. This takes about a millisecond, plus any garbage collection pause. */
 const ENCODE_ROWS_MAX = 256;
 
 export interface SnapshotterOptions {
@@ -37,14 +36,14 @@ interface Capture {
   readonly rows: readonly (readonly [string, StateRow | null])[];
 }
 
-/** What became of this node's snapshots; for operators. */
-export interface SnapshotFigures {
+/** Statistics about this node's snapshots, for operators. */
+export interface SnapshotStats {
   /** Index of the stored snapshot, as far as this node knows. */
   readonly lastAppliedIndex: number;
-  /** Bytes of the rows that the last one changed, and how long it took to write. */
+  /** Size of the rows that the last snapshot changed, and how long it took to write. */
   readonly lastBytes: number;
   readonly lastDurationMs: number;
-  /** Wall clock of its end; 0 before the first. */
+  /** Wall-clock time at which the last snapshot finished, or 0 before the first. */
   readonly lastAtMs: number;
   readonly taken: number;
   readonly failed: number;
@@ -52,14 +51,14 @@ export interface SnapshotFigures {
 
 export class Snapshotter {
   readonly #options: SnapshotterOptions;
-  /** At or below the index that is stored: behind it where another node wrote one, or an answer was lost. */
+  /** A lower bound of the stored index. It lags if another node wrote a snapshot or the result of a write was lost. */
   #storedIndex: number;
-  /** Commands applied since the last snapshot, this node's or another's. */
+  /** Commands applied since the last snapshot by any node. */
   #unsavedCommands = 0;
 
   #last = { lastBytes: 0, lastDurationMs: 0, lastAtMs: 0, taken: 0, failed: 0 };
 
-  /** `storedIndex`: of the snapshot that the state was loaded from. */
+  /** `storedIndex` is the index of the snapshot that the state was loaded from. */
   constructor(options: SnapshotterOptions, storedIndex: number) {
     this.#options = options;
     this.#storedIndex = storedIndex;
@@ -70,11 +69,11 @@ export class Snapshotter {
     return this.#storedIndex;
   }
 
-  get figures(): SnapshotFigures {
+  get figures(): SnapshotStats {
     return { lastAppliedIndex: this.storedIndex, ...this.#last };
   }
 
-  /** Whether enough was applied to make a snapshot worth its cost. */
+  /** Whether enough commands have been applied to justify a snapshot. */
   get isDue(): boolean {
     return this.#unsavedCommands >= SNAPSHOT_EVERY_COMMANDS;
   }
@@ -83,16 +82,16 @@ export class Snapshotter {
     this.#unsavedCommands += commandCount;
   }
 
-  /** The log begins at `first`: what lay below it was truncated, hence is in the stored snapshot, whoever wrote that. */
+  /** Records that the log starts at `first`. Earlier rows were truncated, so the stored snapshot must cover them. */
   noteTruncation(first: number): void {
     this.#setStored(first - 1);
   }
 
-  /** Writes a snapshot of the present state. False where there is nothing to write, or another one came first. */
+  /** Writes a snapshot of the current state. Returns false if there is nothing to write or another node wrote first. */
   async write(): Promise<boolean> {
     const commandsBefore = this.#unsavedCommands;
     const isWritten = await this.#tryWrite();
-    // Also where another node's came first: it holds about the same commands.
+    // Reset the count even if another node wrote first: its snapshot covers about the same commands.
     this.#unsavedCommands -= commandsBefore;
     return isWritten;
   }
@@ -113,7 +112,7 @@ export class Snapshotter {
     }
     this.#last = { ...this.#last, failed: this.#last.failed + 1 };
     const { index } = await verifySnapshot(store);
-    if (index < expectedIndex) throw setBack(store, index, expectedIndex);
+    if (index < expectedIndex) throw rolledBackError(store, index, expectedIndex);
     this.#setStored(index);
     return false;
   }
@@ -141,11 +140,11 @@ export class Snapshotter {
   }
 }
 
-function setBack(store: SqlStore, found: number, stored: number): PicoError {
+function rolledBackError(store: SqlStore, found: number, stored: number): PicoError {
   return new PicoError(
     "corrupt",
-    `the metadata snapshot in ${store.description} stands at ${found} and stood at ${stored} before: the database was set back, as by a fail-over. ` +
-      "This node stops. Start it again: it loads that snapshot and the log behind it",
+    `the metadata snapshot in ${store.description} went back from index ${stored} to ${found}: the database was rolled back, for example by a failover. ` +
+      "This node is stopping. Restart it to load that snapshot and the log after it",
     { where: "metadata snapshot", expected: stored, found },
   );
 }

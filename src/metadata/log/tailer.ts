@@ -1,13 +1,11 @@
 /**
- * The tailer: reads the command log and applies it, row by row.
+ * Reads the command log and applies it row by row.
  *
  * Invariants:
- * - Row n+1 is applied after row n. A row that is missing stops the tailer with an error, it is never
- *   stepped over (FAULTS L3).
- * - Rows are applied only while the log still holds the row applied last, with the same row id: a log
- *   that is shorter than, or different from, what was applied stops the tailer (FAULTS D1). Whoever uses
- *   the state must then stop too, and delete nothing.
- * - What throws while a row is decoded or applied stops the tailer for good: the state is not used again.
+ * - Rows are applied in index order. A missing row stops the tailer with an error; it is never skipped.
+ * - Rows are applied only while the log still contains the last applied row with the same row id. A log that is shorter or has
+ *   diverged stops the tailer. Everything that uses the state must then stop too, and delete nothing.
+ * - An error while decoding or applying a row stops the tailer permanently, and the state is not used again.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
@@ -18,24 +16,24 @@ import type { Outcome } from "../commands/command.ts";
 import { decodeBatch } from "../commands/command-format.ts";
 import type { MetadataState } from "../state/state.ts";
 
-/** A catch-up waits this long for the database before it answers `unavailable`. */
+/** How long a catch-up waits for the database before it fails with `unavailable`. */
 export const CATCH_UP_WAIT_MS = 5000;
 
 export interface LogTailerOptions {
   readonly store: SqlStore;
   readonly state: MetadataState;
   readonly clock: Clock;
-  /** Called after each applied row, before the next, except for one that repeats a batch. Must not throw. */
+  /** Called after each applied row, unless the row duplicates a batch. Must not throw. */
   readonly onApplied: (row: CommandRow, outcomes: readonly Outcome[]) => void;
-  /** Called when all is applied that the log held at `atMs`, monotonic. Must not throw. */
+  /** Called once everything that was in the log at monotonic time `atMs` has been applied. Must not throw. */
   readonly onRead: (atMs: number) => void;
-  /** Called once, when the tailer has stopped for good. */
+  /** Called once if the tailer stops because of an error. */
   readonly onFatal: (error: unknown) => void;
 }
 
 export class LogTailer {
   readonly #options: LogTailerOptions;
-  /** The read under way, and the one that begins behind it for those who came later. */
+  /** The read in progress, and the follow-up read shared by callers that arrived after it started. */
   #current: Promise<void> | null = null;
   #next: Promise<void> | null = null;
   #isStopped = false;
@@ -51,12 +49,12 @@ export class LogTailer {
     return this.#span;
   }
 
-  /** Monotonic time at which the last read began that brought the state to the log's head. */
+  /** Monotonic start time of the last read that reached the head of the log. */
   get readMs(): number {
     return this.#readMs;
   }
 
-  /** Applies whatever is in the log when the read begins, which is after this call. Rejects as the database does. */
+  /** Applies at least everything that is in the log at the time of this call. Propagates database errors. */
   read(): Promise<void> {
     if (this.#next !== null) return this.#next;
     if (this.#current === null) return this.#begin();
@@ -68,14 +66,14 @@ export class LogTailer {
     return this.#next;
   }
 
-  /** `read` with a bound: rejects with `unavailable` where the database fails or does not answer in time. */
+  /** Like `read`, but with a timeout. Rejects with `unavailable` if the database fails or does not respond in time. */
   async catchUp(): Promise<void> {
     if (this.#isStopped) throw new PicoError("unavailable", "the metadata log has stopped", { retryAfterSeconds: 1 });
     const { clock } = this.#options;
     await new Promise<void>((resolve, reject) => {
       const fail = (reason: string, cause?: unknown) =>
         reject(new PicoError("unavailable", `cannot read the head of the metadata log: ${reason}`, { retryAfterSeconds: 1 }, cause));
-      const timer = clock.schedule(CATCH_UP_WAIT_MS, () => fail(`the database did not answer within ${CATCH_UP_WAIT_MS} ms`));
+      const timer = clock.schedule(CATCH_UP_WAIT_MS, () => fail(`the database did not respond within ${CATCH_UP_WAIT_MS} ms`));
       this.read()
         .then(resolve, (error) => fail(messageOf(error), error))
         .finally(() => timer.cancel());
@@ -84,16 +82,16 @@ export class LogTailer {
   }
 
   /**
-   * Takes a row that this node has just inserted. In the common case it stands right behind the row applied last and is
-   * applied without a read; else a read brings what lies before it, and it, or finds that the log is another one.
+   * Accepts a row that this node just inserted. Usually it directly follows the last applied row and is applied without a read.
+   * Otherwise a read fetches it along with the rows before it, or detects that the log has diverged.
    */
   offer(row: LogRow, previousRowId: string): void {
     if (this.#isStopped) return;
     const { state } = this.#options;
     if (row.index === state.appliedIndex + 1 && previousRowId === state.appliedRowId) this.#applyRow(row);
     else if (row.index <= state.appliedIndex)
-      this.#stop(lostHistory(this.#options.store, row.index, "has been applied with another row id"));
-    // A failed read is repeated by the poll.
+      this.#stop(lostHistoryError(this.#options.store, row.index, "was already applied with a different row id"));
+    // If the read fails, the next poll retries it.
     else this.read().catch(() => undefined);
   }
 
@@ -116,15 +114,15 @@ export class LogTailer {
       const after = state.appliedIndex;
       const afterRowId = state.appliedRowId;
       const page = await store.readLog(after, LOG_PAGE_ROWS);
-      if (page.head < after) return this.#stop(lostHistory(store, after, `is missing: the log ends at ${page.head}`));
-      if (page.first > after + 1) return this.#stop(truncatedTooFar(after, page));
-      // One that is truncated cannot be compared.
+      if (page.head < after) return this.#stop(lostHistoryError(store, after, `is missing: the log ends at ${page.head}`));
+      if (page.first > after + 1) return this.#stop(fellBehindError(after, page));
+      // A truncated row cannot be compared.
       if (page.first <= after && page.previousRowId !== afterRowId) {
         const fault = page.previousRowId === null ? "is missing" : `is now ${page.previousRowId}, ${afterRowId} was applied`;
-        return this.#stop(lostHistory(store, after, fault));
+        return this.#stop(lostHistoryError(store, after, fault));
       }
       this.#span = { first: page.first, head: page.head };
-      for (const row of page.rows) if (!this.#isStopped) this.#takeRow(row);
+      for (const row of page.rows) if (!this.#isStopped) this.#handleRow(row);
       isMore = page.rows.length > 0 && state.appliedIndex < page.head;
     }
     if (this.#isStopped) return;
@@ -132,13 +130,13 @@ export class LogTailer {
     this.#options.onRead(beganMs);
   }
 
-  #takeRow(row: LogRow): void {
+  #handleRow(row: LogRow): void {
     const { store, state } = this.#options;
-    // Applied by an offer while the page was on its way.
+    // Already applied by `offer` while the page was being read.
     if (row.index < state.appliedIndex) return;
     if (row.index === state.appliedIndex) {
       if (row.rowId !== state.appliedRowId)
-        this.#stop(lostHistory(store, row.index, `is now ${row.rowId}, ${state.appliedRowId} was applied`));
+        this.#stop(lostHistoryError(store, row.index, `is now ${row.rowId}, ${state.appliedRowId} was applied`));
       return;
     }
     if (row.index !== state.appliedIndex + 1) {
@@ -171,27 +169,27 @@ export class LogTailer {
   }
 }
 
-/** Whether a node stopped because the database lacks what was applied, here or by another node. */
+/** Whether the error means that the database lost rows that this or another node had applied. */
 export function isLostHistory(error: unknown): boolean {
   return isPicoError(error, "corrupt") && error.facts.where === LOST_HISTORY;
 }
 
-/** What such an error names as its place. */
+/** The `where` detail of such an error. */
 export const LOST_HISTORY = "history of the command log";
 
-function lostHistory(store: SqlStore, index: number, fault: string): PicoError {
+function lostHistoryError(store: SqlStore, index: number, fault: string): PicoError {
   return new PicoError(
     "corrupt",
-    `the command log in ${store.description} is not the one that was applied: row ${index} ${fault}. ` +
-      "The database was set back or replaced; nothing was deleted. Bring back its newest state, then start again",
+    `the command log in ${store.description} does not match what this node applied: row ${index} ${fault}. ` +
+      "The database was rolled back or replaced; nothing was deleted. Restore its latest state, then restart the node",
     { where: LOST_HISTORY, index },
   );
 }
 
-function truncatedTooFar(applied: number, page: LogPage): PicoError {
+function fellBehindError(applied: number, page: LogPage): PicoError {
   return new PicoError(
     "fenced_node",
-    `this node fell behind the command log: row ${applied + 1} is truncated, the first kept one is ${page.first}; it must start again from the snapshot`,
+    `this node fell behind the command log: row ${applied + 1} is truncated, and the log now starts at ${page.first}; restart the node to load the snapshot`,
     { applied, first: page.first },
   );
 }

@@ -1,14 +1,14 @@
 /**
- * Truncation of the command log below the stored snapshot. Rows that are young, or that a live node has
- * not applied, stay, so that nobody who lives has to start again; beyond a hard cap the older half goes too. The row
- * at the snapshot's own index always stays: it proves to a loader that log and snapshot belong together.
+ * Truncates the command log below the stored snapshot. Recent rows, and rows that a live node has not applied, are retained so
+ * that no live node has to restart. Beyond a hard cap the older half is dropped regardless. The row at the snapshot's index is
+ * always retained, because the loader uses it to verify that the log matches the snapshot.
  */
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { LiveNodes } from "../state/live-nodes.ts";
 
 /** Log rows younger than this survive truncation. */
 export const LOG_KEEP_MS = 10 * 60_000;
-/** Beyond this many rows truncation spares neither young ones nor those that a slow node has not applied. */
+/** Beyond this many rows, truncation also drops recent rows and rows that a slow node has not applied. */
 export const LOG_ROWS_MAX = 200_000;
 
 export class LogTruncation {
@@ -20,7 +20,7 @@ export class LogTruncation {
     this.#nodes = options.nodes;
   }
 
-  /** Removes what may go; returns how many rows went. `storedIndex`: of the snapshot, as far as this node knows. */
+  /** Deletes eligible rows and returns their count. `storedIndex` is the last known index of the stored snapshot. */
   async truncate(storedIndex: number, span: { readonly first: number; readonly head: number }): Promise<number> {
     const applied = this.#nodes.appliedByAll(await this.#store.readHeartbeats());
     const upTo = storedIndex - 1;

@@ -1,8 +1,9 @@
 /**
- * An estimate of the database's clock between its answers: what they said, plus the monotonic time since. Each answer
- * says between which two offsets the clocks were while it was under way; the estimate moves no further than into that
- * range, so that one that was long under way, as behind a pause of the process, spoils nothing. A database clock that
- * steps against the monotonic one cannot be trusted for a while, and expiry pauses (FAULTS C1).
+ * Estimates the database clock between readings, as an offset from the monotonic clock.
+ *
+ * Each reading bounds the offset to a range as wide as the query's round trip. The estimate moves only as far as needed to fall
+ * within that range, so a slow reading (after a process pause, for example) does not degrade it. If the database clock jumps
+ * relative to the monotonic clock, it is considered unsteady for a while and expiry pauses.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { DATABASE_CLOCK_JUMP_MS } from "../../lib/limits.ts";
@@ -13,8 +14,8 @@ export const DATABASE_CLOCK_STEADY_MS = 60_000;
 interface Sample {
   /** Database time minus monotonic time. */
   readonly offsetMs: number;
-  /** How far the offset may be off. */
-  readonly doubtMs: number;
+  /** Error bound of the offset. */
+  readonly uncertaintyMs: number;
   readonly atMonotonicMs: number;
 }
 
@@ -28,7 +29,7 @@ export class DatabaseClock {
     this.#clock = clock;
   }
 
-  /** Takes in the time that an answer carried; `sentMs` is the monotonic time just before its call. */
+  /** Records a reading of the database clock. `sentMs` is the monotonic time just before the query. */
   observe(databaseMs: number, sentMs: number): void {
     const nowMs = this.#clock.monotonicMs();
     const lowestMs = databaseMs - nowMs;
@@ -36,30 +37,30 @@ export class DatabaseClock {
     const rangeMs = highestMs - lowestMs;
     const before = this.#sample;
     if (before === null) {
-      this.#sample = { offsetMs: lowestMs + rangeMs / 2, doubtMs: rangeMs / 2, atMonotonicMs: nowMs };
+      this.#sample = { offsetMs: lowestMs + rangeMs / 2, uncertaintyMs: rangeMs / 2, atMonotonicMs: nowMs };
       return;
     }
     const offsetMs = Math.min(Math.max(before.offsetMs, lowestMs), highestMs);
-    if (Math.abs(offsetMs - before.offsetMs) > DATABASE_CLOCK_JUMP_MS + before.doubtMs) {
+    if (Math.abs(offsetMs - before.offsetMs) > DATABASE_CLOCK_JUMP_MS + before.uncertaintyMs) {
       this.#unsteadyUntilMs = nowMs + DATABASE_CLOCK_STEADY_MS;
       this.#steppedAtMs = Math.floor(offsetMs + nowMs);
     }
-    const doubtMs = offsetMs === before.offsetMs ? Math.min(before.doubtMs, rangeMs) : rangeMs;
-    this.#sample = { offsetMs, doubtMs, atMonotonicMs: nowMs };
+    const uncertaintyMs = offsetMs === before.offsetMs ? Math.min(before.uncertaintyMs, rangeMs) : rangeMs;
+    this.#sample = { offsetMs, uncertaintyMs, atMonotonicMs: nowMs };
   }
 
-  /** Whole milliseconds since 1970. The node's own wall clock before the first answer. */
+  /** Whole milliseconds since the Unix epoch. Falls back to the local wall clock before the first reading. */
   nowMs(): number {
     if (this.#sample === null) return this.#clock.nowMs();
     return Math.floor(this.#sample.offsetMs + this.#clock.monotonicMs());
   }
 
-  /** The database's time, by its clock as it went on, when its last step was seen; 0: none was. */
+  /** Database time just after the last detected jump, or 0 if there was none. */
   get steppedAtMs(): number {
     return this.#steppedAtMs;
   }
 
-  /** False before the first answer, long after the last one, and for a while after a step. */
+  /** False before the first reading, if the last reading is stale, and for a while after a jump. */
   get isSteady(): boolean {
     const nowMs = this.#clock.monotonicMs();
     if (this.#sample === null || nowMs - this.#sample.atMonotonicMs > DATABASE_CLOCK_STEADY_MS) return false;

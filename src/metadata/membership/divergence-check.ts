@@ -1,22 +1,22 @@
 /**
- * Compares the state of this node with those of others (FAULTS L1): equal logs make equal states, so two hashes that differ at one
- * index are a defect of a program or a machine. Each node marks the same indexes, every `STATE_MARK_ROWS` rows and where the log
- * rests, and its heartbeats tell the newest mark.
+ * Detects state divergence between nodes. Equal logs produce equal states, so different hashes at the same index indicate a
+ * software or hardware fault. Every node records a mark (index and hash) each `STATE_MARK_ROWS` rows and when the log is idle,
+ * and reports its latest mark in its heartbeats.
  *
- * A node whose state is not that of most nodes stops: it may serve what is not its own, and a start loads the stored snapshot.
- * Of two nodes nobody can tell which is wrong; both go on, and say so.
+ * A node that disagrees with the majority stops, because it might serve streams that it does not own; a restart reloads the
+ * stored snapshot. With only two nodes there is no majority, so both continue and log an error.
  */
 
 import { RecentMap } from "../../lib/collections/lru-map.ts";
 import type { HashedRows } from "../state/state-hash.ts";
 
-/** Nodes compare their states at the multiples of this many rows, and remember so many marks. */
+/** States are compared at multiples of this index. The last `STATE_MARKS_MAX` marks are retained. */
 export const STATE_MARK_ROWS = 64;
 const STATE_MARKS_MAX = 64;
 
 export interface StateMark {
   readonly index: number;
-  /** Of all rows of the state behind that index. */
+  /** Hash of the whole state after the row at `index` was applied. */
   readonly hash: string;
 }
 
@@ -25,19 +25,19 @@ export interface HashedState {
   hash(): HashedRows;
 }
 
-export interface StateVerdict {
-  /** Nodes whose state differs from this one's, with the index where that was seen last. */
+export interface DivergenceResult {
+  /** Nodes whose state differs from this node's, each with the last index at which it differed. */
   readonly differing: ReadonlyMap<string, number>;
-  /** Index at which most nodes have one state, and this one another; null: there is none. */
+  /** An index at which a majority agrees on a state that differs from this node's, or null if there is none. */
   readonly outvotedAt: number | null;
 }
 
-export class StateMarks {
-  /** By index: the hash of each node, by name. */
+export class DivergenceCheck {
+  /** Log index → node name → state hash. */
   readonly #marks = new RecentMap<number, Map<string, string>>(STATE_MARKS_MAX);
   #newest: StateMark | null = null;
-  #restingIndex = 0;
-  /** Until two hashes of one index have differed there are no votes to count. */
+  #idleIndex = 0;
+  /** Skips vote counting until two hashes have differed at some index. */
   #hasDiffered = false;
 
   constructor(
@@ -45,26 +45,26 @@ export class StateMarks {
     private readonly state: HashedState,
   ) {}
 
-  /** This node's own. */
+  /** This node's latest mark. */
   get newest(): StateMark | null {
     return this.#newest;
   }
 
-  /** To be called behind each row. */
+  /** Call after each applied row. */
   noteApplied(): void {
     if (this.state.appliedIndex % STATE_MARK_ROWS === 0) this.#mark();
   }
 
-  /** To be called now and then: marks an index that was there the last time, too. */
+  /** Call periodically. Records a mark if the applied index has not changed since the previous call. */
   noteTime(): void {
     const { appliedIndex } = this.state;
-    if (appliedIndex === this.#restingIndex && this.#newest?.index !== appliedIndex) this.#mark();
-    this.#restingIndex = appliedIndex;
+    if (appliedIndex === this.#idleIndex && this.#newest?.index !== appliedIndex) this.#mark();
+    this.#idleIndex = appliedIndex;
   }
 
-  /** `told`: the newest marks of all other live nodes, null for one that tells none. */
-  compare(told: ReadonlyMap<string, StateMark | null>): StateVerdict {
-    for (const [name, mark] of told) if (mark !== null) this.#take(name, mark);
+  /** `reported` holds the latest mark of every other live node, or null for a node that reports none. */
+  compare(reported: ReadonlyMap<string, StateMark | null>): DivergenceResult {
+    for (const [name, mark] of reported) if (mark !== null) this.#record(name, mark);
     const differing = new Map<string, number>();
     let outvotedAt: number | null = null;
     if (!this.#hasDiffered) return { differing, outvotedAt };
@@ -72,13 +72,13 @@ export class StateMarks {
       const own = hashes.get(this.self);
       if (own === undefined) continue;
       const votes = new Map<string, number>();
-      for (const name of told.keys()) {
+      for (const name of reported.keys()) {
         const hash = hashes.get(name);
         if (hash === undefined || hash === own) continue;
         differing.set(name, index);
         votes.set(hash, (votes.get(hash) ?? 0) + 1);
       }
-      if (Math.max(0, ...votes.values()) * 2 > told.size + 1) outvotedAt = index;
+      if (Math.max(0, ...votes.values()) * 2 > reported.size + 1) outvotedAt = index;
     }
     return { differing, outvotedAt };
   }
@@ -86,10 +86,10 @@ export class StateMarks {
   #mark(): void {
     const { rowCount, rowSum } = this.state.hash();
     this.#newest = { index: this.state.appliedIndex, hash: `${rowSum.toString(16)}-${rowCount}` };
-    this.#take(this.self, this.#newest);
+    this.#record(this.self, this.#newest);
   }
 
-  #take(name: string, { index, hash }: StateMark): void {
+  #record(name: string, { index, hash }: StateMark): void {
     const hashes = this.#marks.get(index) ?? new Map<string, string>();
     for (const other of hashes.values()) if (other !== hash) this.#hasDiffered = true;
     hashes.set(name, hash);

@@ -1,61 +1,59 @@
 /**
- * How long the heartbeat counter of another registration has stood still, as a series of looks tells. Pure: the looks
- * bring the time.
+ * Failure detector: tracks how long a peer's heartbeat counter has been unchanged. Pure; each poll supplies its timestamps.
  *
- * What keeps a living node from its heartbeats must not count against it (as in `predecessor-monitor.ts`):
- * - A database that takes no writes. Only time in which each of our own heartbeats was taken counts.
- * - A database that is slow or stalls, and a pause of the whole host or of this process. Either makes a look slow, which
- *   begins the watch anew. A standstill means something only if it is twice as long as any look in it: heartbeats take as
- *   long as looks do, and one of them comes in that time. So a database that is slow all the time does not begin the watch
- *   anew for ever.
+ * As in `predecessor-monitor.ts`, conditions that stop a healthy node from sending heartbeats must not count against it:
+ * - The database rejects writes. Only time during which all of this node's own heartbeats succeeded is counted.
+ * - The database is slow or stalled, or the host or process is paused. This makes a poll slow, which restarts the measurement.
+ *   A stall is significant only if it lasts twice as long as any poll within it: heartbeats take as long as polls, so one would
+ *   have arrived. The threshold grows accordingly, so a consistently slow database cannot restart the measurement forever.
  */
 import { HEARTBEAT_INTERVAL_MS, PREDECESSOR_WATCH_MS_MAX } from "./limits.ts";
 
-export interface Sighting {
-  /** 0: no heartbeat yet. */
+export interface HeartbeatObservation {
+  /** 0 before the first heartbeat. */
   readonly counter: number;
-  /** Monotonic time of the look that saw this counter first. */
+  /** Monotonic time of the poll that first saw this counter value. */
   readonly movedMs: number;
-  /** Monotonic time since which the standstill counts. */
+  /** Monotonic time from which the stall is measured. */
   readonly sinceMs: number;
-  /** As of the last look: it has certainly not moved for this long, while nothing kept us from seeing it. */
+  /** How long the counter had been unchanged at the last poll, counting only time in which a change could have been seen. */
   readonly stillMs: number;
-  /** A standstill of this length means that the node is silent. */
+  /** The stall duration at which the node is considered silent. */
   readonly neededMs: number;
 }
 
 export interface Look {
   readonly counter: number;
-  /** Failover limit of the registration. */
+  /** The registration's failover timeout. */
   readonly limitMs: number;
-  /** Monotonic times before the question and behind its answer. */
+  /** Monotonic times just before and just after the query. */
   readonly sentMs: number;
-  readonly answeredMs: number;
-  /** From the end of the look before to the end of this one. */
+  readonly receivedMs: number;
+  /** Time from the end of the previous poll to the end of this one. */
   readonly gapMs: number;
-  /** Since when our own heartbeats were all taken, and when the last of them had been sent; null: the last one was not. */
-  readonly own: { readonly takenSinceMs: number; readonly lastSentMs: number } | null;
+  /** Since when all of this node's own heartbeats have succeeded, and when the last was sent. Null if the last one failed. */
+  readonly own: { readonly succeededSinceMs: number; readonly lastSentMs: number } | null;
 }
 
-/** A standstill is at least so many looks long. */
-const LOOKS_WATCHED = 2;
+/** A stall must last at least this many poll intervals. */
+const STALL_POLLS_MIN = 2;
 
-export function sight(before: Sighting | null, look: Look): Sighting {
-  const { counter, limitMs, sentMs, answeredMs, gapMs, own } = look;
+export function observe(before: HeartbeatObservation | null, poll: Look): HeartbeatObservation {
+  const { counter, limitMs, sentMs, receivedMs, gapMs, own } = poll;
   if (before === null || before.counter !== counter) {
-    return { counter, movedMs: answeredMs, sinceMs: answeredMs, stillMs: 0, neededMs: limitMs };
+    return { counter, movedMs: receivedMs, sinceMs: receivedMs, stillMs: 0, neededMs: limitMs };
   }
-  if (gapMs * LOOKS_WATCHED > before.neededMs) {
-    const neededMs = Math.min(Math.max(limitMs, PREDECESSOR_WATCH_MS_MAX), gapMs * LOOKS_WATCHED);
-    return { ...before, sinceMs: answeredMs, stillMs: 0, neededMs: Math.max(before.neededMs, neededMs) };
+  if (gapMs * STALL_POLLS_MIN > before.neededMs) {
+    const neededMs = Math.min(Math.max(limitMs, PREDECESSOR_WATCH_MS_MAX), gapMs * STALL_POLLS_MIN);
+    return { ...before, sinceMs: receivedMs, stillMs: 0, neededMs: Math.max(before.neededMs, neededMs) };
   }
-  // One that has no answer for long is no success either.
+  // A heartbeat that has been pending for a long time does not count as a success either.
   const isBeating = own !== null && sentMs - own.lastSentMs <= HEARTBEAT_INTERVAL_MS + limitMs / 2;
-  if (!isBeating) return { ...before, sinceMs: answeredMs, stillMs: 0 };
-  const sinceMs = Math.max(before.sinceMs, own.takenSinceMs);
+  if (!isBeating) return { ...before, sinceMs: receivedMs, stillMs: 0 };
+  const sinceMs = Math.max(before.sinceMs, own.succeededSinceMs);
   return { ...before, sinceMs, stillMs: Math.max(0, sentMs - sinceMs) };
 }
 
-export function isSilent({ stillMs, neededMs }: Sighting): boolean {
+export function isSilent({ stillMs, neededMs }: HeartbeatObservation): boolean {
   return stillMs >= neededMs;
 }

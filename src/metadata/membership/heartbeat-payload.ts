@@ -1,25 +1,25 @@
 /**
- * What a heartbeat tells beside its counter, for operators, for those who have streams for the node, for the comparison of states
- * and for whoever recovers the node: the JSON of its `load`. Programs of other versions may tell less or more, so what is missing or odd is null and nothing else.
+ * The JSON payload in a heartbeat's `load` column. It is used for operator stats, stream placement, the divergence check and
+ * recovery. Other builds may send more or fewer fields, so a missing or malformed field decodes as null.
  */
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { StateMark } from "./divergence-check.ts";
 
 export interface NodeLoad {
-  /** Its start is over, and it was not told to stop. */
+  /** The node has finished starting and is not shutting down. */
   readonly isServing: boolean;
-  /** Streams may go there: it serves, its WAL takes writes, and its uploads do not keep failing. */
+  /** The node can accept streams: it is serving, its WAL accepts writes, and its uploads are not failing repeatedly. */
   readonly takesStreams: boolean;
   /** Streams in use on the node. */
   readonly openStreams: number;
-  /** WAL entries that are not uploaded: what a recovery would have to read. */
+  /** Size of the WAL entries not yet uploaded, which a recovery would have to read. */
   readonly backlogBytes: number;
-  /** Every segment of its WAL up to this one is durable; 0: none yet. */
+  /** Every WAL segment up to this number is durable. 0 if there is none yet. */
   readonly durableNumber: number;
 }
 
-export interface ToldLoad {
+export interface ReportedLoad {
   readonly isServing: boolean | null;
   readonly takesStreams: boolean | null;
   readonly openStreams: number | null;
@@ -43,23 +43,23 @@ export function encodeLoad(
 }
 
 /** Never throws. */
-export function decodeLoad(text: string): ToldLoad {
-  const told = parseObject(text);
-  const index = toCount(told.stateIndex);
-  const { stateHash: hash } = told;
+export function decodeLoad(text: string): ReportedLoad {
+  const fields = parseObject(text);
+  const index = toCount(fields.stateIndex);
+  const { stateHash: hash } = fields;
   return {
-    isServing: toFlag(told.isServing),
-    takesStreams: toFlag(told.takesStreams),
-    openStreams: toCount(told.openStreams),
-    backlogBytes: toCount(told.backlogBytes),
-    durableNumber: toCount(told.durableNumber),
+    isServing: toFlag(fields.isServing),
+    takesStreams: toFlag(fields.takesStreams),
+    openStreams: toCount(fields.openStreams),
+    backlogBytes: toCount(fields.backlogBytes),
+    durableNumber: toCount(fields.durableNumber),
     state: index === null || typeof hash !== "string" ? null : { index, hash },
   };
 }
 
 /**
- * The last segment of the registration's WAL that was durable when it sent its last heartbeat; 0 where that is not known. A
- * store that ends below was set back. Rejects as the database does.
+ * Returns the last durable WAL segment that the registration reported in a heartbeat, or 0 if unknown. A WAL that ends before
+ * this segment was rolled back. Propagates database errors.
  */
 export async function lastToldNumber(sql: Pick<SqlStore, "readHeartbeats">, name: RegistrationName): Promise<number> {
   const beats = await sql.readHeartbeats();

@@ -1,7 +1,7 @@
 /**
- * This node's heartbeats: they prove to others that it lives, and to itself that it is not fenced. A
- * fence marks the row in the same transaction as its insert, so a refused heartbeat means that this
- * registration is over, and the node stops.
+ * Sends this node's heartbeats. They show peers that the node is alive, and show the node that it is not fenced. A fence marks
+ * the heartbeat row in the transaction that inserts the command, so a rejected heartbeat means that this registration is fenced
+ * and the node must stop.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { type SentAt, sentNow } from "../../lib/clock-reading.ts";
@@ -10,8 +10,8 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { DatabaseClock } from "./database-clock.ts";
 
-/** What a heartbeat tells beside the node being alive. */
-export interface HeartbeatFacts {
+/** The data that a heartbeat carries in addition to its counter. */
+export interface HeartbeatInfo {
   readonly appliedIndex: number;
   readonly recovering: RegistrationName | null;
   /** JSON. */
@@ -23,7 +23,7 @@ export interface HeartbeatSenderOptions {
   readonly store: SqlStore;
   readonly clock: Clock;
   readonly databaseClock: DatabaseClock;
-  readonly facts: () => HeartbeatFacts;
+  readonly facts: () => HeartbeatInfo;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -31,32 +31,32 @@ export class HeartbeatSender {
   readonly #options: HeartbeatSenderOptions;
   #counter = 0;
   #lastSuccess: SentAt | null = null;
-  #takenSinceMs: number | null = null;
+  #succeededSinceMs: number | null = null;
 
   constructor(options: HeartbeatSenderOptions) {
     this.#options = options;
   }
 
-  /** Of the last heartbeat that was taken; null before the first. */
+  /** When the last accepted heartbeat was sent, or null before the first. */
   get lastSuccess(): SentAt | null {
     return this.#lastSuccess;
   }
 
-  /** Monotonic time since which every heartbeat was taken; null where the last one was not, or none was sent. */
-  get takenSinceMs(): number | null {
-    return this.#takenSinceMs;
+  /** Monotonic time since which every heartbeat has succeeded. Null if the last one failed or none was sent. */
+  get succeededSinceMs(): number | null {
+    return this.#succeededSinceMs;
   }
 
-  /** Sends one. Rejects as the database does; a lost answer counts as no success. */
+  /** Sends one heartbeat. Propagates database errors; an unknown outcome counts as a failure. */
   async send(): Promise<void> {
     const { clock, databaseClock, registration, onFatal } = this.#options;
     const sentAt = sentNow(clock);
-    const answer = await this.#beat();
-    databaseClock.observe(answer.nowMs, sentAt.monotonicMs);
-    this.#takenSinceMs ??= clock.monotonicMs();
-    if (answer.refused) {
-      // At once: to look up in the log who it was would leave time for another acknowledgement.
-      onFatal(fencedNode(registration, null, "the database refuses its heartbeats"));
+    const result = await this.#beat();
+    databaseClock.observe(result.nowMs, sentAt.monotonicMs);
+    this.#succeededSinceMs ??= clock.monotonicMs();
+    if (result.refused) {
+      // Stop immediately. Reading the log to find out who fenced this node would leave time for another acknowledgement.
+      onFatal(fencedNode(registration, null, "the database rejected its heartbeat"));
     } else {
       this.#lastSuccess = sentAt;
     }
@@ -68,7 +68,7 @@ export class HeartbeatSender {
     try {
       return await store.heartbeat({ registration, counter: this.#counter, ...facts() });
     } catch (error) {
-      this.#takenSinceMs = null;
+      this.#succeededSinceMs = null;
       throw error;
     }
   }

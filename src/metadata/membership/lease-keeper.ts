@@ -1,8 +1,9 @@
 /**
- * The maintenance lease: taken when free, renewed by its holder. The database's clock decides when it
- * expires. The holder trusts it for one TTL from before the last successful call was sent, by whichever of its clocks moved more:
- * that ends no later than the row does, also where the machine slept. It brings liveness only: whatever its holder proposes has a
- * precondition.
+ * Acquires and renews the maintenance lease. The database clock decides when the lease expires. The holder relies on it for one
+ * TTL from when the last successful call was sent, measured by whichever local clock advanced more. That period never outlasts
+ * the lease row, even if the machine was suspended.
+ *
+ * The lease provides only liveness, not safety: every command that the holder proposes has a precondition.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { ageMs, NEVER_SENT, sentNow } from "../../lib/clock-reading.ts";
@@ -18,7 +19,7 @@ export interface LeaseKeeperOptions {
 
 export class LeaseKeeper {
   readonly #options: LeaseKeeperOptions;
-  /** When the call that took or renewed it had been sent. */
+  /** When the call that acquired or renewed the lease was sent. */
   #renewedAt = NEVER_SENT;
   #lease: Lease | null = null;
   #isReleased = false;
@@ -27,23 +28,23 @@ export class LeaseKeeper {
     this.#options = options;
   }
 
-  /** Whether maintenance may go on now. Ask before each step of it (FAULTS O6). */
+  /** Whether maintenance may run now. Check before each step, because the lease can be lost at any time. */
   get isHeld(): boolean {
     return !this.#isReleased && ageMs(this.#renewedAt, this.#options.clock) < LEASE_TTL_MS;
   }
 
-  /** As last seen, this node's or another's; null before the first look. */
+  /** The lease as last read, whichever node holds it. Null before the first read. */
   get lease(): Lease | null {
     return this.#lease;
   }
 
-  /** The present term, as a condition for what is done in its name: true until the lease is lost, also where it comes back behind another holder. */
+  /** Returns a check that is true during the current term. It stays false if the lease is regained after another node held it. */
   claim(): () => boolean {
     const term = this.#lease?.term;
     return () => this.isHeld && this.#lease?.term === term;
   }
 
-  /** Takes or renews it. Rejects as the database does; what was held then runs out by itself. */
+  /** Acquires or renews the lease. Propagates database errors, in which case a held lease simply expires. */
   async renew(): Promise<void> {
     if (this.#isReleased) return;
     const { registration, store, clock } = this.#options;
@@ -53,7 +54,7 @@ export class LeaseKeeper {
     this.#renewedAt = lease.held ? sentAt : NEVER_SENT;
   }
 
-  /** Gives it up for good, so that another node need not wait for its expiry. */
+  /** Releases the lease permanently, so that another node does not have to wait for it to expire. */
   async release(): Promise<void> {
     this.#isReleased = true;
     await this.#options.store.releaseLease(this.#options.registration);

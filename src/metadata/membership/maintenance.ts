@@ -1,7 +1,6 @@
 /**
- * What the lease holder does in the background, a bounded piece a round: it expires streams that nobody
- * owns, and gives up prepared objects whose uploader never committed them. Both are commands that apply
- * checks again by the row's own time, so a holder that is late, or wrong, changes nothing.
+ * The lease holder's background work, done in bounded rounds: expiring unowned streams, and abandoning prepared objects that
+ * were never committed. `apply` rechecks both commands against the row's timestamp, so a stale or mistaken holder does no harm.
  */
 import type { Command } from "../commands/command.ts";
 import type { Proposal } from "../log/metadata.ts";
@@ -9,34 +8,34 @@ import type { StreamEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
 import { MAINTENANCE_COMMANDS_PER_ROUND, PREPARED_OBJECT_GRACE_MS } from "./limits.ts";
 
-/** Streams examined in one maintenance round. */
+/** Streams scanned in one maintenance round. */
 export const MAINTENANCE_STREAMS_PER_ROUND = 20_000;
 
 export interface MaintenanceOptions {
   readonly state: MetadataState;
-  /** False: nothing is proposed, also in the middle of a round. */
+  /** Nothing is proposed while this returns false, even in the middle of a round. */
   readonly isAllowed: () => boolean;
   readonly databaseNowMs: () => number;
-  /** By this node. Apply would take the expiry for the word of the owner, whose deadline has moved since. */
+  /** Whether this node is using the stream. If so, `apply` would trust the expiry as the owner's, although the deadline has moved. */
   readonly isInUse: (streamId: number) => boolean;
-  /** For the same reason the stream must not come into use until `applied` settles: an acquire of this node may be ahead in the log. */
+  /** Blocks use of the stream until `applied` settles, for the same reason: this node's acquire may precede the expiry in the log. */
   readonly withhold: (streamId: number, applied: Promise<unknown>) => void;
   readonly propose: (command: Command) => Proposal;
 }
 
 export class Maintenance {
   readonly #options: MaintenanceOptions;
-  /** Walks over all streams, a piece a round; null between two walks. One that is left standing keeps whatever was in the map since. */
-  #walk: Iterator<StreamEntry> | null = null;
+  /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
+  #scan: Iterator<StreamEntry> | null = null;
 
   constructor(options: MaintenanceOptions) {
     this.#options = options;
   }
 
-  /** Returns how many commands it proposed and saw applied; where that is `MAINTENANCE_COMMANDS_PER_ROUND`, more may wait. */
+  /** Returns the number of commands applied. If it equals `MAINTENANCE_COMMANDS_PER_ROUND`, more work may remain. */
   async round(): Promise<number> {
     if (!this.#options.isAllowed()) {
-      this.#walk = null;
+      this.#scan = null;
       return 0;
     }
     const commands = [...this.#commands().take(MAINTENANCE_COMMANDS_PER_ROUND)];
@@ -52,7 +51,7 @@ export class Maintenance {
     return proposal;
   }
 
-  /** Whoever takes only some of them finds the others in the next round. */
+  /** Commands that the caller does not consume are generated again in a later round. */
   *#commands(): Generator<Command> {
     yield* this.#dueStreams();
     yield* this.#abandonedObjects();
@@ -61,12 +60,12 @@ export class Maintenance {
   *#dueStreams(): Generator<Command> {
     const { state, databaseNowMs, isInUse } = this.#options;
     const nowMs = databaseNowMs();
-    // The iterator survives changes of the state, so a walk can go on where the last round left it.
-    this.#walk ??= state.streams()[Symbol.iterator]();
+    // The iterator stays valid across state changes, so the scan resumes where the last round stopped.
+    this.#scan ??= state.streams()[Symbol.iterator]();
     for (let seen = 0; seen < MAINTENANCE_STREAMS_PER_ROUND; seen++) {
-      const step = this.#walk.next();
+      const step = this.#scan.next();
       if (step.done) {
-        this.#walk = null;
+        this.#scan = null;
         return;
       }
       const entry = step.value;
@@ -77,7 +76,7 @@ export class Maintenance {
     }
   }
 
-  /** One command an object: a neighbour that was committed meanwhile must not keep it. */
+  /** One command per object, so that an object committed in the meantime does not block the others. */
   *#abandonedObjects(): Generator<Command> {
     const { state, databaseNowMs } = this.#options;
     const nowMs = databaseNowMs();

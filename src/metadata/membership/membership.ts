@@ -1,6 +1,6 @@
 /**
- * What a node has as long as its registration lives: the proposer, the heartbeat, the lease, and the
- * rounds that the lease allows (snapshots, truncation, maintenance).
+ * The components that run for the lifetime of a registration: the proposer, heartbeats, the lease, and the lease holder's loops
+ * (snapshots, truncation and maintenance).
  */
 import { assert } from "../../lib/assert.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
@@ -17,7 +17,7 @@ import { LogTruncation } from "../log/truncation.ts";
 import { LiveNodes } from "../state/live-nodes.ts";
 import type { MetadataState } from "../state/state.ts";
 import type { DatabaseClock } from "./database-clock.ts";
-import { type StateMark, StateMarks } from "./divergence-check.ts";
+import { DivergenceCheck, type StateMark } from "./divergence-check.ts";
 import { HeartbeatWatch } from "./heartbeat-monitor.ts";
 import { decodeLoad, encodeLoad, type NodeLoad } from "./heartbeat-payload.ts";
 import { HeartbeatSender } from "./heartbeat-sender.ts";
@@ -27,14 +27,14 @@ import { Maintenance } from "./maintenance.ts";
 
 /** Pause between rounds of the loops that save a snapshot and truncate the command log. */
 export const LOG_TRUNCATE_INTERVAL_MS = 60_000;
-/** Pause between maintenance rounds; there is none after a round that was full of commands. */
+/** Pause between maintenance rounds. It is skipped after a full round. */
 const MAINTENANCE_INTERVAL_MS = 1000;
-/** A node with a short failover limit sends them more often: so many in that time. */
+/** Minimum number of heartbeats per failover timeout. A short timeout shortens the heartbeat interval. */
 const HEARTBEATS_PER_FAILOVER_MIN = 4;
 
 export interface MembershipOptions {
   readonly name: RegistrationName;
-  /** Of this registration. */
+  /** This registration's failover timeout. */
   readonly failoverTimeoutMs: number;
   readonly store: SqlStore;
   readonly clock: Clock;
@@ -45,35 +45,35 @@ export interface MembershipOptions {
   readonly databaseClock: DatabaseClock;
   /** Lowest and highest index in the log as last read. */
   readonly logSpan: () => { readonly first: number; readonly head: number };
-  /** With the id of the row before it. */
+  /** Called with a newly inserted row and the id of the preceding row. */
   readonly onInserted: (row: LogRow, previousRowId: string) => void;
   readonly onFound: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
 export interface MembershipSources {
-  /** What heartbeats tell; asked at each. */
+  /** Returns the load to report. Called for each heartbeat. */
   readonly load: () => NodeLoad;
-  /** This node begins to serve the stream, or does: its own acquire may not be applied yet. @default none */
+  /** Whether this node is serving or opening the stream. Its acquire may not be applied yet. Defaults to false. */
   readonly isInUse?: (streamId: number) => boolean;
-  /** This node does not begin to serve the stream until `applied` settles. */
+  /** Prevents this node from opening the stream until `applied` settles. */
   readonly withhold?: (streamId: number, applied: Promise<unknown>) => void;
-  /** The heartbeats of others were looked at. @default nobody is told */
+  /** Called after each poll of the peers' heartbeats. */
   readonly onLooked?: () => void;
 }
 
-/** Of a node that does not serve yet. */
+/** The load of a node that is not serving yet. */
 const NO_LOAD: NodeLoad = { isServing: false, takesStreams: false, openStreams: 0, backlogBytes: 0, durableNumber: 0 };
 
 export class Membership {
   readonly proposer: Proposer;
   readonly heartbeats: HeartbeatSender;
-  /** The heartbeats of others. */
+  /** Monitors the heartbeats of other nodes. */
   readonly watch: HeartbeatWatch;
   readonly lease: LeaseKeeper;
   readonly #options: MembershipOptions;
-  readonly #marks: StateMarks;
-  /** Nodes whose state is not this one's. */
+  readonly #divergence: DivergenceCheck;
+  /** Nodes whose state differs from this node's. */
   #differing: ReadonlySet<string> = new Set();
   readonly #nodes: LiveNodes;
   readonly #truncation: LogTruncation;
@@ -83,9 +83,9 @@ export class Membership {
   readonly #beating: BackgroundLoop;
   readonly #loops: readonly BackgroundLoop[];
   #sources: MembershipSources | null = null;
-  /** Whom this node recovers; each heartbeat names the next of them. */
+  /** The registrations that this node is recovering. Heartbeats report them one at a time, round-robin. */
   #recovering: readonly RegistrationName[] = [];
-  #namedCount = 0;
+  #reportedCount = 0;
 
   constructor(options: MembershipOptions) {
     const { name, store, clock, random, state, databaseClock, onInserted, onFound, onFatal } = options;
@@ -110,8 +110,8 @@ export class Membership {
       databaseClock,
       facts: () => ({
         appliedIndex: state.appliedIndex,
-        recovering: this.#nextNamed(),
-        load: this.#tellLoad(),
+        recovering: this.#nextReported(),
+        load: this.#encodeLoad(),
       }),
       onFatal,
     });
@@ -126,7 +126,7 @@ export class Membership {
         this.#sources?.onLooked?.();
       },
     });
-    this.#marks = new StateMarks(formatRegistration(name), state);
+    this.#divergence = new DivergenceCheck(formatRegistration(name), state);
     this.#nodes = new LiveNodes(state, clock);
     this.#truncation = new LogTruncation({ store, nodes: this.#nodes });
     this.#maintenance = new Maintenance({
@@ -145,7 +145,7 @@ export class Membership {
     this.#beating = this.#newLoop("heartbeat", "the heartbeat", beatMs, () => this.heartbeats.send());
     this.#loops = [
       this.#beating,
-      this.#newLoop("heartbeat_watch", "looking at the heartbeats of others", HEARTBEAT_LOOK_MS, () => this.watch.look()),
+      this.#newLoop("heartbeat_watch", "polling peer heartbeats", HEARTBEAT_LOOK_MS, () => this.watch.look()),
       this.#newLoop("lease", "the lease", LEASE_TTL_MS / 4, () => this.#renewLease()),
       this.#saving,
       this.#newLoop("log_truncation", "truncating the metadata log", LOG_TRUNCATE_INTERVAL_MS, () => this.#truncateRound()),
@@ -162,90 +162,94 @@ export class Membership {
   }
 
   start(sources: MembershipSources): void {
-    assert(this.#sources === null, "the loops of a registration start once");
+    assert(this.#sources === null, "the loops of a registration are started only once");
     this.#sources = sources;
-    // A start may have looked, long ago.
+    // Startup may have polled a long time ago.
     this.watch.forget();
     for (const loop of this.#loops) loop.start();
-    // Others have streams for a node that serves.
+    // Report right away that this node is serving, so that peers can send it streams.
     this.#beating.wake();
   }
 
-  /** The lowest index that any live node has applied. Rejects as the database does. */
+  /** Returns the lowest applied index among the live nodes. Propagates database errors. */
   async appliedByAll(): Promise<number> {
     return this.#nodes.appliedByAll(await this.#options.store.readHeartbeats());
   }
 
-  /** Resolves when no round is under way any more. */
+  /** Resolves once no round is in progress. */
   async stopLoops(): Promise<void> {
     await Promise.all(this.#loops.map((loop) => loop.stop()));
   }
 
-  /** From the registration on, so that nobody takes a node for dead that recovers for long. */
+  /** Heartbeats start at registration, so that a node with a long recovery is not considered dead. */
   startHeartbeats(): void {
     this.#beating.start();
   }
 
-  /** Named by heartbeats from now on, the first at once. */
+  /** Sets the registrations that heartbeats report as being recovered, and sends a heartbeat immediately if there are any. */
   tellRecovering(victims: readonly RegistrationName[]): void {
     this.#recovering = victims;
     if (victims.length > 0) this.#beating.wake();
   }
 
-  /** Nodes whose state differs from this one's at the same index. */
+  /** Number of nodes whose state differs from this node's at the same index. */
   get differingCount(): number {
     return this.#differing.size;
   }
 
-  #tellLoad(): string {
-    this.#marks.noteTime();
-    return encodeLoad(this.#sources?.load() ?? NO_LOAD, this.#marks.newest);
+  #encodeLoad(): string {
+    this.#divergence.noteTime();
+    return encodeLoad(this.#sources?.load() ?? NO_LOAD, this.#divergence.newest);
   }
 
   #compareStates(): void {
     const { name, logger, onFatal } = this.#options;
-    const told = new Map<string, StateMark | null>();
-    for (const { registration, load } of this.watch.nodes()) told.set(formatRegistration(registration), decodeLoad(load).state);
-    const { differing, outvotedAt } = this.#marks.compare(told);
+    const reported = new Map<string, StateMark | null>();
+    for (const { registration, load } of this.watch.nodes()) reported.set(formatRegistration(registration), decodeLoad(load).state);
+    const { differing, outvotedAt } = this.#divergence.compare(reported);
     for (const [registration, index] of differing) {
-      if (!this.#differing.has(registration)) logger.error("the state of another node is not the same as here", { registration, index });
+      if (!this.#differing.has(registration)) logger.error("metadata state differs from a peer's", { registration, index });
     }
     this.#differing = new Set(differing.keys());
-    if (outvotedAt !== null) onFatal(outvoted(name, outvotedAt));
+    if (outvotedAt !== null) onFatal(divergedError(name, outvotedAt));
   }
 
-  #nextNamed(): RegistrationName | null {
+  #nextReported(): RegistrationName | null {
     const victims = this.#recovering;
-    this.#namedCount += 1;
-    return victims[this.#namedCount % victims.length] ?? null;
+    this.#reportedCount += 1;
+    return victims[this.#reportedCount % victims.length] ?? null;
   }
 
-  /** After the registration has ended. Both steps only spare others a wait, so a failure is no error. */
+  /** Cleans up after the registration has ended. Both steps only save peers a wait, so failures are just logged. */
   async leave(): Promise<void> {
     const { name, store, logger } = this.#options;
     await this.stopLoops();
-    await this.lease.release().catch((error) => logger.warn("the lease was not released and will run out", { error }));
-    await store.removeHeartbeat(name).catch((error) => logger.warn("the heartbeat row was not removed", { error }));
+    await this.lease.release().catch((error) => logger.warn("failed to release the lease; it will expire", { error }));
+    await store.removeHeartbeat(name).catch((error) => logger.warn("failed to remove the heartbeat row", { error }));
   }
 
-  /** Rows were applied: a snapshot may be due. One that failed waits for its next turn: each try sends all that changed. */
+  /**
+   * Called after each applied row; may trigger a snapshot. A failed snapshot waits for its interval, since each try resends all
+   * changes.
+   */
   noteApplied(): void {
-    this.#marks.noteApplied();
+    this.#divergence.noteApplied();
     if (this.#options.snapshotter.isDue && this.lease.isHeld && !this.#saving.isFailing) this.#saving.wake();
   }
 
-  /** Most of what its holder does needs the store: a node that cannot write leaves it to one that can. */
+  /** Most of the holder's work needs the store, so a node that cannot write leaves the lease to a peer that can. */
   async #renewLease(): Promise<void> {
-    const isFit = (name: RegistrationName) => this.watch.takesStreams(name) && this.watch.silentForMs(name) < OWNER_SILENCE_MS;
-    const isLeft = this.#sources?.load().takesStreams === false && [...this.watch.nodes()].some(({ registration }) => isFit(registration));
-    if (!isLeft) await this.lease.renew();
+    const isHealthy = (name: RegistrationName) => this.watch.takesStreams(name) && this.watch.silentForMs(name) < OWNER_SILENCE_MS;
+    const shouldYield =
+      this.#sources?.load().takesStreams === false && [...this.watch.nodes()].some(({ registration }) => isHealthy(registration));
+    if (!shouldYield) await this.lease.renew();
   }
 
   async #saveRound(): Promise<void> {
     const { snapshotter } = this.#options;
     if (!snapshotter.isDue || !this.lease.isHeld) return;
     await snapshotter.write();
-    // In a round of its own: under enough commands one is always due, and a stop waits for the round.
+    // Use a new round instead of looping: under heavy load a snapshot is always due, and shutdown waits for the current round.
     if (snapshotter.isDue) this.#saving.wake();
   }
 
@@ -262,11 +266,11 @@ export class Membership {
   }
 }
 
-function outvoted(name: RegistrationName, index: number): PicoError {
+function divergedError(name: RegistrationName, index: number): PicoError {
   return new PicoError(
     "corrupt",
-    `the state of ${formatRegistration(name)} at command ${index} is not the one that most nodes have; this node stops. ` +
-      "Start it again: it loads the stored state. If that happens twice, look at its memory and its version",
+    `the state of ${formatRegistration(name)} at command ${index} differs from that of most nodes; this node is stopping. ` +
+      "Restart it to reload the stored state. If this happens again, check the machine's memory and the PicoMQ version",
     { where: "metadata state", index },
   );
 }

@@ -1,14 +1,14 @@
 /**
- * Watches the registration that a starting node is to replace, where no lock proves that its process is dead:
- * only a heartbeat counter that stands still for the failover limit does (DESIGN 4). The registration then names
- * the counter, so that a process which wakes up in between keeps its place.
+ * Monitors the registration that a starting node will replace, if no lock shows that its process is dead. The only evidence
+ * then is a heartbeat counter that stays unchanged for the failover timeout. The new registration is conditional on that
+ * counter, so a process that wakes up in between is not replaced.
  *
- * What keeps a living process from its heartbeats must not count against it:
- * - A database that takes no writes. So each look writes before it reads, as a heartbeat would, and one that
- *   fails ends the watch.
- * - A database that is slow or stalls, and a pause of the whole host. Either makes a look slow, which begins the
- *   watch anew, and longer: for four times as long as that look took. A living process then has sent several, and a
- *   database that is slow all the time does not begin the watch anew for ever.
+ * Conditions that stop a healthy process from sending heartbeats must not count against it:
+ * - The database rejects writes. Each poll therefore writes before it reads, as a heartbeat would, and a failed poll ends the
+ *   wait.
+ * - The database is slow or stalled, or the host is paused. This makes a poll slow, which restarts the wait and extends it to
+ *   four times that poll's duration. A live process sends several heartbeats in that time, and a consistently slow database
+ *   cannot restart the wait forever.
  */
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
@@ -18,66 +18,64 @@ import type { SqlStore } from "../../sql/sql-store.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 import { PREDECESSOR_LOOK_MS, PREDECESSOR_WATCH_MS_MAX } from "./limits.ts";
 
-export interface PredecessorWatch {
+export interface PredecessorMonitorDeps {
   readonly sql: Pick<SqlStore, "checkWrites" | "readHeartbeats">;
   readonly clock: Clock;
   readonly log: Logger;
   readonly signal: AbortSignal;
 }
 
-/** A slow look is followed by a watch of this many times its length. */
-const SLOW_LOOKS_WATCHED = 4;
+/** After a slow poll, the wait is this many times the poll's duration. */
+const SLOW_POLL_MULTIPLIER = 4;
 
 /**
- * The counter that stood still; 0 where the registration never sent a heartbeat. Throws `locked`, naming its address,
- * once the counter moves; `unavailable` where the database fails, since that makes every counter stand still, where another node
- * ends the registration meanwhile, and when `signal` aborts.
+ * Waits until the predecessor's heartbeat has stalled, and returns its counter (0 if it never sent a heartbeat).
+ *
+ * Throws `locked`, with the predecessor's address, if the counter advances. Throws `unavailable` if the database fails (which
+ * stalls every counter), if another node ends the registration meanwhile, or if `signal` aborts.
  */
-export async function awaitStandstill(victim: RegistrationEntry, { sql, clock, log, signal }: PredecessorWatch): Promise<number> {
-  const counter = await lookAt(victim, sql);
+export async function awaitStandstill(victim: RegistrationEntry, { sql, clock, log, signal }: PredecessorMonitorDeps): Promise<number> {
+  const counter = await pollCounter(victim, sql);
   let neededMs = victim.failoverTimeoutMs;
   let sinceMs = clock.monotonicMs();
-  let answeredMs = sinceMs;
-  for (let standstillMs = 0; standstillMs < neededMs; ) {
+  let polledMs = sinceMs;
+  for (let stalledMs = 0; stalledMs < neededMs; ) {
     await sleep(clock, PREDECESSOR_LOOK_MS, signal);
     if (signal.aborted) throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
     const sentMs = clock.monotonicMs();
-    const current = await lookAt(victim, sql);
+    const current = await pollCounter(victim, sql);
     if (current > counter) throw alive(victim);
-    // The row goes once a life has ended, which the view will say.
-    if (current < counter) throw unavailable(`another node has recovered ${formatRegistration(victim.name)} meanwhile`);
-    const lookMs = clock.monotonicMs() - answeredMs;
-    answeredMs += lookMs;
-    standstillMs = sentMs - sinceMs;
-    if (lookMs <= neededMs / 2) continue;
-    sinceMs = answeredMs;
-    standstillMs = 0;
-    neededMs = Math.max(neededMs, Math.min(PREDECESSOR_WATCH_MS_MAX, lookMs * SLOW_LOOKS_WATCHED));
-    log.warn(
-      "the database is too slow, or this process was paused, to tell whether another process of this node id lives; it is watched anew",
-      {
-        registration: formatRegistration(victim.name),
-        lookMs: Math.round(lookMs),
-        waitMs: Math.round(neededMs),
-      },
-    );
+    // The row is deleted once the registration has ended. The view will show that.
+    if (current < counter) throw unavailable(`another node has recovered ${formatRegistration(victim.name)} in the meantime`);
+    const pollMs = clock.monotonicMs() - polledMs;
+    polledMs += pollMs;
+    stalledMs = sentMs - sinceMs;
+    if (pollMs <= neededMs / 2) continue;
+    sinceMs = polledMs;
+    stalledMs = 0;
+    neededMs = Math.max(neededMs, Math.min(PREDECESSOR_WATCH_MS_MAX, pollMs * SLOW_POLL_MULTIPLIER));
+    log.warn("slow database or paused process; restarting the check for another process with this node id", {
+      registration: formatRegistration(victim.name),
+      lookMs: Math.round(pollMs),
+      waitMs: Math.round(neededMs),
+    });
   }
   return counter;
 }
 
-/** The counter, as of a moment at which the database took a write. */
-async function lookAt(victim: RegistrationEntry, sql: PredecessorWatch["sql"]): Promise<number> {
+/** Reads the counter right after checking that the database accepts writes. */
+async function pollCounter(victim: RegistrationEntry, sql: PredecessorMonitorDeps["sql"]): Promise<number> {
   try {
     await sql.checkWrites();
     return await counterOf(victim, sql);
   } catch (error) {
     if (!isPicoError(error, "database_failed") && !isPicoError(error, "unknown_outcome")) throw error;
-    const reason = `whether ${formatRegistration(victim.name)} is alive cannot be told until the database takes writes: ${messageOf(error)}`;
+    const reason = `cannot determine whether ${formatRegistration(victim.name)} is alive until the database accepts writes: ${messageOf(error)}`;
     throw new PicoError("unavailable", reason, { retryAfterSeconds: 1 }, error);
   }
 }
 
-async function counterOf({ name }: RegistrationEntry, sql: PredecessorWatch["sql"]): Promise<number> {
+async function counterOf({ name }: RegistrationEntry, sql: PredecessorMonitorDeps["sql"]): Promise<number> {
   const beats = await sql.readHeartbeats();
   return beats.find(({ registration }) => sameRegistration(registration, name))?.counter ?? 0;
 }

@@ -1,8 +1,8 @@
 /**
- * Which rows changed at which index, so that a snapshot writes only what changed since the one before
- * it, whichever node wrote that.
+ * Tracks the index at which each row last changed, so that a snapshot writes only the changes since the previous snapshot,
+ * whichever node wrote it.
  *
- * Invariant: keys stand in ascending order of the index that touched them last.
+ * Invariant: keys are in ascending order of the index that last changed them.
  */
 export class DirtyRows {
   readonly #touchedAt = new Map<string, number>();
@@ -11,14 +11,14 @@ export class DirtyRows {
     return this.#touchedAt.size;
   }
 
-  /** `index` never falls from call to call. */
+  /** `index` must not decrease between calls. */
   mark(key: string, index: number): void {
     // Deleting first moves the key to the end of the map's order.
     this.#touchedAt.delete(key);
     this.#touchedAt.set(key, index);
   }
 
-  /** Forgets rows last touched at or below `index`: a stored snapshot holds them. */
+  /** Forgets the rows last changed at or before `index`, which a stored snapshot now covers. */
   forgetUpTo(index: number): void {
     for (const [key, touchedAt] of this.#touchedAt) {
       if (touchedAt > index) return;

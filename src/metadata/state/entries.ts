@@ -1,30 +1,30 @@
 /**
- * The entries of the metadata state. Each is an immutable value that apply replaces on change, so what a
- * reader holds never changes under it. Their stored form: `state-format.ts`, one snapshot row each.
+ * The entries of the metadata state. Each is immutable and is replaced on change, so a reader's reference stays consistent.
+ * Each is stored as one snapshot row (`state-format.ts`).
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Addresses, ForkOrigin, ObjectSummary, Outcome, StreamSettings, WalLocation } from "../commands/command.ts";
 
 export interface StreamEntry {
-  /** Unique for ever; a recreated name gets another. */
+  /** Never reused. A stream recreated under the same name gets a new id. */
   readonly streamId: number;
   readonly name: string;
   readonly settings: StreamSettings;
   readonly createdAtMs: number;
-  /** Rises with each change of owner, from 1. */
+  /** Starts at 1 and increases each time the stream is acquired or handed over. */
   readonly streamEpoch: number;
-  /** As stored: the registration that acquired it, maybe ended since. Ask `View.ownerOf` for today's owner. Null: released. */
+  /** The registration that acquired the stream, which may have ended since; null if released. `View.ownerOf` gives the current owner. */
   readonly owner: RegistrationName | null;
-  /** Stored deadline (TTL streams): a lower bound of the owner's own. Null without TTL or while never stored. */
+  /** For TTL streams, a lower bound of the deadline that the owner tracks. Null without a TTL or if never stored. */
   readonly deadlineMs: number | null;
-  /** Trim point. Never falls. */
+  /** The trim point. Never decreases. */
   readonly startOffset: number;
-  /** As of the last commit; the owner knows better. For lists. */
+  /** As of the last commit, so it may lag the owner. Used for listings. */
   readonly isClosed: boolean;
   readonly fork: ForkOrigin | null;
-  /** Forks that still need this stream's records, deleted ones that are kept included. */
+  /** Number of forks that still need this stream's records, including deleted forks that are retained. */
   readonly forkCount: number;
-  /** Deleted, but kept until `forkCount` is 0. Its name is taken (`gone`). */
+  /** Deleted, but retained until `forkCount` is 0. The name stays taken, and requests get `gone`. */
   readonly isDeleted: boolean;
   readonly transfer: { readonly toNodeId: number; readonly deadlineMs: number } | null;
 }
@@ -38,26 +38,26 @@ export interface RegistrationEntry {
   readonly failoverTimeoutMs: number;
   readonly commandVersion: number;
   readonly registeredAtMs: number;
-  /** WAL position up to which everything is in data objects (0: nothing yet). */
+  /** The WAL position up to which everything is in data objects. 0 if nothing is committed yet. */
   readonly committedNumber: number;
-  /** `committedNumber` when the fence was applied: every recoverer replays from here. Null while live. */
+  /** `committedNumber` at the time of the fence; every recovery replays from here. Null if never fenced. */
   readonly fencedNumber: number | null;
   readonly endedAtMs: number | null;
-  /** First ids of the blocks of `STREAM_IDS_PER_RESERVATION` stream ids that it may create streams with, ascending. */
+  /** The first id of each reserved block of `STREAM_IDS_PER_RESERVATION` stream ids, ascending. */
   readonly streamIdBlocks: readonly number[];
-  /** Owns its streams since the end; null: nobody does. */
+  /** The registration that took over its streams when it ended, or null if none did. */
   readonly heir: RegistrationName | null;
-  /** Number of its last applied batch and what became of it, so that a repeat is answered alike. */
+  /** The number and outcomes of its last applied batch, so that a duplicate gets the same outcomes. */
   readonly lastBatch: number;
   readonly lastOutcomes: readonly Outcome[];
 }
 
-/** A node id: survives its registrations, so that epochs never go back. */
+/** A node id. The entry outlives its registrations, so that epochs never decrease. */
 export interface NodeEntry {
   readonly nodeId: number;
   readonly lastEpoch: number;
   readonly slots: number;
-  /** Removed by an operator. The entry stays for its epoch; registering again brings the node back. */
+  /** Removed by an operator. The entry is retained for its epoch; registering again brings the node back. */
   readonly isRemoved: boolean;
 }
 
@@ -65,20 +65,20 @@ export interface ObjectEntry {
   readonly objectId: number;
   /** 16 hex digits. */
   readonly random: string;
-  /** `destroyed`: replaced by a compaction, or given up; may leave the store later. */
+  /** A `destroyed` object was replaced by a compaction or abandoned, and may be garbage collected. */
   readonly state: "prepared" | "live" | "destroyed";
   readonly preparedBy: RegistrationName;
   readonly preparedUntilMs: number;
   /** Null while prepared. */
   readonly summary: ObjectSummary | null;
-  /** Index of the command that made it live; null while prepared, and if it never was. */
+  /** Index of the command that made the object live, or null if it has never been live. */
   readonly liveIndex: number | null;
   /** Index of the command that destroyed it, and that row's time. */
   readonly destroyedIndex: number | null;
   readonly destroyedAtMs: number | null;
 }
 
-/** Of the store keys of all data objects. */
+/** The key prefix of all data objects. */
 export function objectPrefix(clusterId: string): string {
   return `${clusterId}/data/`;
 }
@@ -88,7 +88,7 @@ export function objectKey(clusterId: string, entry: { readonly random: string; r
   return `${objectPrefix(clusterId)}${entry.random}/${entry.objectId}`;
 }
 
-/** Null for a key that `objectKey` does not make. */
+/** The inverse of `objectKey`. Returns null for any other key. */
 export function parseObjectKey(clusterId: string, key: string): { readonly random: string; readonly objectId: number } | null {
   const [, random = "", digits] = /^([0-9a-f]{16})\/(\d{1,16})$/.exec(key.slice(objectPrefix(clusterId).length)) ?? [];
   const named = { random, objectId: Number(digits) };

@@ -1,4 +1,4 @@
 /** Limits and defaults of `metadata/state/`. */
 
-/** A node whose heartbeat counter stood still this long does not hold back truncation. */
+/** A node whose heartbeat has stalled for this long no longer holds back truncation. */
 export const HEARTBEAT_LIVE_MS = 60_000;

@@ -1,8 +1,8 @@
 /**
- * Which nodes live, and how far all of them have applied the log: asked before log rows go, and before objects
- * leave the store. A node lives whose registration is neither fenced nor ended, and whose heartbeat counter
- * moved within the last minute by this node's monotonic clock; also for the first minute in which it is seen,
- * with a heartbeat or without one.
+ * Determines how far all live nodes have applied the log. Consulted before truncating the log and before deleting objects.
+ *
+ * A node counts as live if its registration is neither fenced nor ended and its heartbeat counter changed within the last
+ * minute, by this node's monotonic clock. A newly seen node counts as live for a minute, even without a heartbeat.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { formatRegistration } from "../../lib/identity/registration.ts";
@@ -11,7 +11,7 @@ import { HEARTBEAT_LIVE_MS } from "./limits.ts";
 import type { View } from "./view.ts";
 
 interface Seen {
-  /** -1: no heartbeat yet. */
+  /** -1 before the first heartbeat. */
   readonly counter: number;
   /** Monotonic time at which this counter was first seen. */
   readonly sinceMs: number;
@@ -27,7 +27,7 @@ export class LiveNodes {
     this.#clock = clock;
   }
 
-  /** The lowest index that any live node has applied, by heartbeats that were just read; 0 where one has not said yet. */
+  /** Returns the lowest applied index among the live nodes, given fresh heartbeats. Returns 0 if one has not reported yet. */
   appliedByAll(heartbeats: readonly Heartbeat[]): number {
     const nowMs = this.#clock.monotonicMs();
     const beats = new Map(heartbeats.map((beat) => [formatRegistration(beat.registration), beat]));

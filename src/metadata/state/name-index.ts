@@ -1,22 +1,22 @@
 /**
- * Stream names in ascending byte order of their UTF-8, for prefix lists. JavaScript compares UTF-16 code
- * units, which differs from that only where a surrogate pair (U+10000 and up) meets U+E000 to U+FFFF. So
- * names are kept under a key in which those two ranges of units have changed places, and the engine's own
- * comparison, many times faster than one written here, gives the order. The key of nearly every name is
- * the name itself.
+ * An index of stream names in UTF-8 byte order, for prefix listing.
+ *
+ * JavaScript compares UTF-16 code units, which differs from UTF-8 order only when a surrogate pair (U+10000 and up) is compared
+ * with U+E000 to U+FFFF. Names are therefore stored under a key that swaps those two ranges. This allows the native string
+ * comparison, which is many times faster than a custom one. For nearly every name, the key is the name itself.
  */
 import { SortedMap, sortedMapOf } from "../../lib/collections/sorted-map.ts";
 
 const MOVED_UNITS = /[\ud800-\uffff]/;
 
-/** A string that sorts among its like, by code units, as the UTF-8 of `name` does by bytes. */
+/** Returns a key whose code unit order matches the UTF-8 byte order of `name`. */
 export function sortKeyOf(name: string): string {
   if (!MOVED_UNITS.test(name)) return name;
   const units = Array.from({ length: name.length }, (_, i) => moveUnit(name.charCodeAt(i)));
   return String.fromCharCode(...units);
 }
 
-/** Surrogates go above U+E000 to U+FFFF, where the characters that they make are in UTF-8. */
+/** Moves surrogates above U+E000 to U+FFFF, which is where their characters sort in UTF-8. */
 function moveUnit(unit: number): number {
   if (unit < 0xd800) return unit;
   return unit >= 0xe000 ? unit - 0x800 : unit + 0x2000;
@@ -27,15 +27,16 @@ function compareKeys(left: string, right: string): number {
   return left === right ? 0 : 1;
 }
 
-/** Keys of one node of the tree. */
+/** Maximum number of keys per tree node. */
 const NODE_KEYS_MAX = 64;
 
 /**
- * Names and their stream ids, in one tree. A hash map beside it would find a name sooner, and would be scanned in one piece by the
- * garbage collector behind each create (see `IdMap`). Requests for a stream in use here look its name up only while a transfer is pending.
+ * Maps names to stream ids in a single tree. An additional hash map would make lookups faster, but the garbage collector would
+ * rescan all of it after each create (see `PagedIdMap`). Requests for a stream in use on this node look up its name only while
+ * a transfer is pending.
  */
-export class NameOrder {
-  /** By sort key, like `#loading`. */
+export class NameIndex {
+  /** Keyed by sort key, as is `#loading`. */
   #ids = new SortedMap<string, number>(undefined, compareKeys, NODE_KEYS_MAX);
   readonly #loading = new Map<string, number>();
 
@@ -47,12 +48,12 @@ export class NameOrder {
     this.#ids.set(sortKeyOf(name), streamId);
   }
 
-  /** Like `add`, while there is no name yet, for those that nobody asks for before `loaded`. */
+  /** Bulk-load version of `add`, for an empty index. The names are not visible until `loaded` is called. */
   load(name: string, streamId: number): void {
     this.#loading.set(sortKeyOf(name), streamId);
   }
 
-  /** Puts all names in order at once: of a million some seven seconds faster than one by one, in one pause of less than one. */
+  /** Builds the tree in one pass. For a million names this takes under a second, about seven seconds less than separate inserts. */
   loaded(): void {
     const keys = [...this.#loading.keys()].sort();
     const ids = keys.map((key) => this.#loading.get(key) ?? 0);

@@ -1,40 +1,40 @@
-/** How many data objects there are, by state and level, kept up with each change of one. */
+/** Incrementally maintained counts of data objects, by state and level. */
 import type { ObjectEntry } from "./entries.ts";
 
-export interface LevelTally {
+export interface LevelCounts {
   readonly level: number;
   readonly objects: number;
   readonly bytes: number;
 }
 
 export interface ObjectFigures {
-  /** Live ones, the lowest level first. */
-  readonly levels: readonly LevelTally[];
+  /** Live objects per level, lowest level first. */
+  readonly levels: readonly LevelCounts[];
   readonly prepared: number;
-  /** Destroyed ones that the metadata still holds. */
+  /** Destroyed objects that still have a metadata entry. */
   readonly destroyed: number;
-  /** Index of the command that destroyed the first of them; null without any. */
+  /** Index of the command that destroyed the oldest of them, or null if there are none. */
   readonly oldestDestroyedIndex: number | null;
 }
 
-export class ObjectTally {
-  readonly #levels = new Map<number, LevelTally>();
+export class ObjectCounts {
+  readonly #levels = new Map<number, LevelCounts>();
   #prepared = 0;
-  /** Object ids to the index that destroyed them, which rises from one to the next. */
+  /** Object id → index of the command that destroyed it, in ascending order of that index. */
   #destroyed = new Map<number, number>();
 
-  /** Takes in that `before` became `after`; null: the object is new, or removed. */
+  /** Records a change. `before` is null for a new object, and `after` is null for a removed one. */
   change(before: ObjectEntry | null, after: ObjectEntry | null): void {
     this.#count(before, -1);
     this.#count(after, 1);
   }
 
-  /** Entries were loaded in any order. */
+  /** Restores the order after a snapshot load, which delivers entries in any order. */
   loaded(): void {
     this.#destroyed = new Map([...this.#destroyed].sort(([, left], [, right]) => left - right));
   }
 
-  /** The oldest destruction first. */
+  /** Returns the ids in order of destruction, oldest first. */
   destroyedIds(): Iterable<number> {
     return this.#destroyed.keys();
   }

@@ -1,11 +1,11 @@
 /**
- * The live data objects by the range of places that each covers, to answer "which objects may hold this
- * stream between those offsets" and "which may hold its newest tail state".
+ * An interval index over live data objects. It finds the objects that may hold a range of a stream's offsets, or the stream's
+ * latest tail state.
  *
- * One list a level, ascending by first place, with the highest last place of everything up to each
- * position. A question finds by bisection the objects that begin at or before the highest offset, and walks
- * down from there until nothing below reaches the lowest. In level 0 objects are wide and most are answers; in deeper
- * levels a run's objects are narrow and disjoint, so the walk is about as long as there are runs.
+ * Each level is a list sorted by first position, with a running maximum of the last positions. A query binary-searches for the
+ * objects that start at or before the end of the range, then scans backwards until no earlier object reaches its start. Level 0
+ * objects are wide, so most of them match. In deeper levels the objects of a run are narrow and disjoint, so the scan visits
+ * about one object per run.
  */
 import { assert } from "../../lib/assert.ts";
 import type { RecordPlace } from "../commands/command.ts";
@@ -13,7 +13,7 @@ import type { ObjectEntry } from "./entries.ts";
 
 interface Level {
   readonly entries: ObjectEntry[];
-  /** `reach[i]`: the highest last place of `entries[0..i]`; right only below `stale`. */
+  /** `reach[i]` is the highest last position in `entries[0..i]`. Valid only for `i < stale`. */
   readonly reach: RecordPlace[];
   stale: number;
 }
@@ -44,7 +44,7 @@ export class ObjectIndex {
     level.stale = Math.min(level.stale, at);
   }
 
-  /** Both offsets included. Lowest level first; in a level the newest commit first. */
+  /** Both offsets are inclusive. Sorted by level, lowest first, then by commit, newest first. */
   covering(streamId: number, fromOffset: number, toOffset: number): ObjectEntry[] {
     const from = { streamId, offset: fromOffset };
     const to = { streamId, offset: toOffset };
@@ -62,9 +62,9 @@ export class ObjectIndex {
   }
 
   /**
-   * Those that may hold the stream's newest tail state, in the order of `covering`. An object with a tail state
-   * reaches at least up to the last record that the state knows of (`engine/objects/writer.ts`), and the newest one
-   * knows of every record: so what ends below a place where another object has the stream is none of them.
+   * Returns the objects that may hold the stream's latest tail state, in the same order as `covering`. An object with a tail
+   * state extends at least to the last record that the state covers (`engine/objects/writer.ts`), and the latest state covers
+   * every record. An object that ends before another object's position in the stream can therefore be skipped.
    */
   coveringTail(streamId: number): ObjectEntry[] {
     const end = { streamId, offset: Number.MAX_SAFE_INTEGER };
@@ -74,11 +74,11 @@ export class ObjectIndex {
       const at = countUpTo(level.entries, end) - 1;
       const entry = level.entries[at];
       if (entry === undefined) continue;
-      for (const place of [summaryOf(entry).first, level.reach[at]]) {
-        if (place?.streamId === streamId) highest = Math.max(highest, place.offset);
+      for (const position of [summaryOf(entry).first, level.reach[at]]) {
+        if (position?.streamId === streamId) highest = Math.max(highest, position.offset);
       }
     }
-    // A stream without records in an object stands there at its next offset, one above its last record.
+    // A stream with no records in an object is positioned at its next offset, one past its last record.
     return this.covering(streamId, Math.max(0, highest - 1), end.offset);
   }
 
@@ -101,14 +101,14 @@ function summaryOf(entry: ObjectEntry) {
   return entry.summary;
 }
 
-/** How many entries begin at or before `place`. */
-function countUpTo(entries: readonly ObjectEntry[], place: RecordPlace): number {
+/** Counts the entries that start at or before `position`. */
+function countUpTo(entries: readonly ObjectEntry[], position: RecordPlace): number {
   let low = 0;
   let high = entries.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
     const entry = entries[middle];
-    if (entry !== undefined && comparePlaces(summaryOf(entry).first, place) <= 0) low = middle + 1;
+    if (entry !== undefined && comparePlaces(summaryOf(entry).first, position) <= 0) low = middle + 1;
     else high = middle;
   }
   return low;

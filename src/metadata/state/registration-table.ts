@@ -1,13 +1,11 @@
 /**
- * All registrations, and who owns today what each of them once owned.
+ * Holds all registrations, and resolves which one currently owns the streams that each of them acquired.
  *
- * An end that names an heir moves the streams of the victim without touching one of them: a stream
- * keeps the name of the registration that acquired it, and the table follows the heirs from there. Each
- * restart adds a link, so a walk makes every registration on its way point at the chain's last one. That
- * shortcut is derived from the entries and never stored.
+ * An `end` command with a successor moves the victim's streams without touching them: each stream still names the registration
+ * that acquired it, and the table follows the chain of successors from there. Every restart adds a link, so lookups use path
+ * compression. The shortcuts are derived from the entries and are never stored.
  *
- * Invariant: the heir of an ended registration never changes, so a shortcut never becomes wrong, only
- * longer: its target may end in turn.
+ * Invariant: the successor of an ended registration never changes, so a shortcut stays valid even if its target ends later.
  */
 import { assert } from "../../lib/assert.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
@@ -15,26 +13,26 @@ import type { RegistrationEntry } from "./entries.ts";
 
 interface Slot {
   readonly name: RegistrationName;
-  /** Null for a name that was only mentioned, while rows are being loaded. */
+  /** Null while loading, for a registration that is referenced before its own row is read. */
   entry: RegistrationEntry | null;
-  /** The heir, or one further along the chain; null where the chain ends here. */
+  /** The successor or a later link in the chain. Null at the end of the chain. */
   next: Slot | null;
-  /** Latest end of the registrations from here to `next`, without `next` itself. */
+  /** The latest end time among the registrations from this one up to, but excluding, `next`. */
   endedAtMs: number;
 }
 
-/** Where the chain of heirs leads. */
+/** The result of following a chain of successors. */
 export interface ChainEnd {
-  /** The last registration of the chain: live, fenced, or ended without an heir. */
+  /** The last registration in the chain: live, fenced, or ended without a successor. */
   readonly last: RegistrationEntry;
-  /** Latest end of any registration on the chain; null where none has ended. */
+  /** The latest end time of any registration in the chain, or null if none has ended. */
   readonly endedAtMs: number | null;
 }
 
 export class RegistrationTable {
-  /** By node id, then by node epoch: no key string is built for a lookup. */
+  /** Nested by node id and epoch, so that a lookup does not build a key string. */
   readonly #slots = new Map<number, Map<number, Slot>>();
-  /** By their shared name. */
+  /** Keyed by interned name. */
   readonly #unended = new Map<RegistrationName, RegistrationEntry>();
 
   get(name: RegistrationName): RegistrationEntry | null {
@@ -67,17 +65,17 @@ export class RegistrationTable {
     }
   }
 
-  /** One shared object a registration, so that a million streams do not hold a million equal names. */
+  /** Returns one shared name object per registration, so that a million streams do not hold a million copies. */
   intern(name: RegistrationName): RegistrationName {
     return this.#slotOf(name).name;
   }
 
-  /** Follows the heirs from `name`; null for an unknown registration. */
+  /** Follows the successors from `name`. Returns null for an unknown registration. */
   chainEnd(name: RegistrationName): ChainEnd | null {
     const start = this.#slots.get(name.nodeId)?.get(name.nodeEpoch);
     if (start === undefined || start.entry === null) return null;
     const last = start.next === null ? start : shorten(start);
-    assert(last.entry !== null, "an heir is a known registration");
+    assert(last.entry !== null, "a successor is a known registration");
     const ownEnd = last.entry.endedAtMs;
     if (last === start) return { last: last.entry, endedAtMs: ownEnd };
     return { last: last.entry, endedAtMs: Math.max(start.endedAtMs, ownEnd ?? 0) };
@@ -98,7 +96,7 @@ export class RegistrationTable {
   }
 }
 
-/** Makes every slot from `start` point at the chain's last one, which is returned. */
+/** Path compression: points every slot from `start` at the last slot of the chain, and returns that slot. */
 function shorten(start: Slot): Slot {
   const path: Slot[] = [];
   let last = start;

@@ -1,36 +1,36 @@
 /**
- * The streams of which a log row leaves fewer records needed: those that it deletes, expires or trims, and the
- * sources above them whose records they alone still needed. Whoever looks for dead bytes hears of them here,
- * since a fork that is gone does not say any more whose it was.
+ * Collects the streams that need fewer records after a log row: those that the row deletes, expires or trims, and ancestors
+ * whose records only they still needed. Compaction learns about dead bytes from here, because a removed fork no longer
+ * identifies its source.
  *
- * Derived from the row, never stored, and no part of the state hash. A change costs the length of the chain of
- * sources up to the first one that needs its records itself.
+ * The set is derived from the row, is never stored and is not part of the state hash. Each change walks up the chain of sources
+ * until it reaches one that still needs the records itself.
  */
 import type { StreamEntry } from "./entries.ts";
 
 export class ShrunkStreams {
   readonly #ids = new Set<number>();
 
-  /** Of the row, each once. */
+  /** The streams affected by the current row. */
   get ids(): ReadonlySet<number> {
     return this.#ids;
   }
 
-  /** A row begins. */
+  /** Call at the start of each row. */
   clear(): void {
     this.#ids.clear();
   }
 
-  /** Takes in that `before` becomes `after`, null: is removed. Its sources are still known. */
+  /** Records a change; `after` is null if the stream is being removed. Call while its sources are still in the state. */
   note(before: StreamEntry, after: StreamEntry | null, streamById: (streamId: number) => StreamEntry | null): void {
-    // What is kept of a deleted stream is its forks', and shrinks with them: in a row that removes it, with the last one.
+    // A deleted stream retains records only for its forks, so it was already recorded when they shrank or were removed.
     if (before.isDeleted) return;
     const isDropped = after === null || after.isDeleted;
     if (!isDropped && after.startOffset === before.startOffset) return;
     this.#ids.add(before.streamId);
     for (let reader = before; reader.fork !== null; ) {
       const source = streamById(reader.fork.sourceId);
-      // A source that is read from as low itself needs all of it, and so of what is above it.
+      // A source with an equal or lower trim point still needs these records itself, including those it inherits.
       if (source === null || (!source.isDeleted && source.startOffset <= before.startOffset)) return;
       this.#ids.add(source.streamId);
       reader = source;

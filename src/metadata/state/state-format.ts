@@ -1,5 +1,5 @@
 /**
- * The state as snapshot rows: one entry a row, key and value.
+ * The encoding of the state as snapshot rows, with one key-value row per entry.
  *
  * | key | value, after u8 row version |
  * | --- | --- |
@@ -9,9 +9,8 @@
  * | `s<stream id>` | stream |
  * | `o<object id>` | data object |
  *
- * What the key says is not repeated in the value. Field order is that of the functions below; shared
- * fields and permanent codes are in `field-format.ts`. A row version or key letter that this program
- * does not know throws `incompatible`.
+ * The value does not repeat what is in the key. The functions below define the field order; shared fields and permanent codes
+ * are in `../commands/field-format.ts`. An unknown row version or key prefix throws `incompatible`.
  */
 import { unreachable } from "../../lib/assert.ts";
 import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
@@ -45,19 +44,19 @@ import {
 } from "../commands/field-format.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
 
-/** The newest version of each kind of row. A row is written in the lowest version that holds it. */
+/** The latest version of each kind of row. A row is written in the lowest version that can represent it. */
 const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = { counters: 2, node: 1, registration: 1, stream: 1, object: 1 };
 
-/** What the state holds once. */
+/** Cluster-wide values, stored in a single row. */
 export interface Counters {
   /** First id of the next block of stream ids. */
   readonly nextStreamId: number;
   readonly nextObjectId: number;
-  /** Highest command version found in the log: a program that speaks less must not register any more. */
+  /** The highest command version in the log. A build that supports only lower versions can no longer register. */
   readonly commandVersion: number;
   /** Time of the last applied row. */
   readonly appliedAtMs: number;
-  /** Nothing leaves the store before this time of the database; null: nothing holds it. In rows of version 2 only. */
+  /** Database time at which the GC hold expires, or null if there is no hold. Stored only in version 2 rows. */
   readonly removalHeldUntilMs: number | null;
 }
 
@@ -68,7 +67,7 @@ export type StateRow =
   | { readonly kind: "stream"; readonly entry: StreamEntry }
   | { readonly kind: "object"; readonly entry: ObjectEntry };
 
-/** A row key, taken apart. */
+/** A parsed row key. */
 export type RowName =
   | { readonly kind: "counters" }
   | { readonly kind: "node" | "stream" | "object"; readonly id: number }
@@ -87,7 +86,7 @@ const OBJECT_STATES = invert(OBJECT_STATE_NUMBERS);
 
 export function encodeRowValue(row: StateRow): Uint8Array {
   const writer = new ByteWriter(128);
-  // The lowest that holds it, the same on all nodes: an older program goes on reading what it knows.
+  // Use the lowest possible version: all nodes then encode the same bytes, and older builds can still read them.
   const version = row.kind === "counters" && row.entry.removalHeldUntilMs !== null ? 2 : 1;
   writer.u8(version);
   switch (row.kind) {
@@ -124,7 +123,7 @@ export function decodeRow(key: string, value: Uint8Array): StateRow {
   if (version === 0 || version > versionMax) {
     throw new PicoError(
       "incompatible",
-      `metadata row ${key} has version ${version}, this program reads up to ${versionMax}; run a newer one`,
+      `metadata row ${key} has unsupported version ${version} (this build reads up to ${versionMax}); upgrade PicoMQ`,
       { version },
     );
   }
@@ -152,17 +151,13 @@ function readRow(reader: ByteReader, name: RowName, version: number): StateRow {
 
 const KEY_FORM = /^(?:c|([nso])(-?\d{1,16})|r(-?\d{1,10})@(\d{1,16}))$/;
 
-/** Throws `incompatible` for a key that this program does not write. */
+/** Throws `incompatible` for an unknown kind of key. */
 export function parseRowKey(key: string): RowName {
   const match = KEY_FORM.exec(key);
   if (match === null) {
-    throw new PicoError(
-      "incompatible",
-      `metadata row ${JSON.stringify(key)} is of a kind that this program does not know; run a newer one`,
-      {
-        key,
-      },
-    );
+    throw new PicoError("incompatible", `metadata row ${JSON.stringify(key)} is of an unknown kind; upgrade PicoMQ`, {
+      key,
+    });
   }
   const [, letter, id, nodeId, nodeEpoch] = match;
   if (letter === undefined) {

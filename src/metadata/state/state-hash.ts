@@ -1,12 +1,11 @@
 /**
- * The state hash: the sum, modulo 2^64, of the checksums of all snapshot rows. A sum has no order, so it
- * follows single changes, and nodes that applied the same log have the same one whatever order their
- * maps are in. The snapshot's head stores it with the number of rows, so that a missing row is never
- * taken for a deleted entry (FAULTS L2).
+ * The state hash is the sum, modulo 2^64, of the checksums of all snapshot rows. A sum can be updated incrementally and does
+ * not depend on order, so nodes that applied the same log get the same hash. The snapshot's head stores it with the row count,
+ * so a missing row is never mistaken for a deleted entry.
  *
- * Invariant: sum and count stand for the rows as of the last `fold`; `#before` holds, for each row
- * touched since, what the sum still counts for it. No checksum is kept a row: the old value is encoded
- * once more when it is taken out, which costs time for changed rows only, and no memory for the others.
+ * Invariant: the sum and count reflect the rows as of the last `fold`. For each row changed since, `#before` holds the value
+ * that the sum still includes. Checksums are not cached: the old value is re-encoded to subtract it, which costs time only for
+ * changed rows and no memory for the others.
  */
 import { ByteWriter } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
@@ -42,19 +41,19 @@ export class RowSum implements HashedRows {
   }
 }
 
-/** Changed rows that may wait for a fold: bounds the pause of one, and the old entries kept for it. */
+/** Maximum number of changed rows between folds. Bounds the duration of a fold and the old entries retained for it. */
 const FOLD_ROWS_MAX = 512;
 
 export class StateHash {
   readonly #sum = new RowSum();
   readonly #before = new Map<string, StateRow | null>();
 
-  /** Takes a row that comes from storage into the sum. */
+  /** Adds a row loaded from a snapshot to the sum. */
   load(key: string, value: Uint8Array): void {
     this.#sum.add(key, value);
   }
 
-  /** Must be called before each change: `before` is the entry as it stands, null where there is none. */
+  /** Must be called before each change. `before` is the current row, or null if there is none. */
   touch(key: string, before: StateRow | null): void {
     if (!this.#before.has(key)) this.#before.set(key, before);
   }
@@ -63,7 +62,7 @@ export class StateHash {
     return this.#before.size >= FOLD_ROWS_MAX;
   }
 
-  /** Brings the sum up to date; `current` looks a row up as it stands. */
+  /** Brings the sum up to date. `current` returns a row's current value. */
   fold(current: (key: string) => StateRow | null): HashedRows {
     for (const [key, before] of this.#before) {
       if (before !== null) this.#sum.remove(key, encodeRowValue(before));

@@ -1,15 +1,15 @@
 /**
- * The metadata state: what the applied log rows make. `apply` alone changes it, through the `put` and
- * `remove` methods here, and everybody else reads it as a `View`.
+ * The metadata state built from the applied log rows. Only `apply` changes it, through the `put` and `remove` methods; all
+ * other code reads it as a `View`.
  *
- * Invariants (cheap ones are asserted here and in `apply`; all of them by `checkInvariants`):
- * - `appliedIndex` grows by one a row, never more, never less.
- * - Entries are immutable and replaced on change; every index below holds exactly the newest ones.
- * - A name belongs to at most one stream, a deleted one that forks keep included.
+ * Invariants (the cheap ones are asserted here and in `apply`; tests check all of them with `checkInvariants`):
+ * - `appliedIndex` increases by exactly one per row.
+ * - Entries are immutable and are replaced on change. Every index holds exactly the current entries.
+ * - A name belongs to at most one stream, counting deleted streams that are retained for their forks.
  * - `forkCount` of a stream is the number of entries whose `fork.sourceId` is its id.
- * - A stream's trim point never falls, and its owner is a known registration.
+ * - A stream's trim point never decreases, and its owner is a known registration.
  * - An object has one state; only live ones are found by `liveObjectsOf`.
- * - Every change of a row is told to the hash (before) and to the dirty rows.
+ * - Every change to a row is reported to the hash and the dirty set before it is made.
  */
 import { assert } from "../../lib/assert.ts";
 import { IdMap } from "../../lib/collections/paged-id-map.ts";
@@ -18,8 +18,8 @@ import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { DirtyRows } from "./dirty-rows.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
-import { NameOrder } from "./name-index.ts";
-import { type ObjectFigures, ObjectTally } from "./object-counts.ts";
+import { NameIndex } from "./name-index.ts";
+import { ObjectCounts, type ObjectFigures } from "./object-counts.ts";
 import { ObjectIndex } from "./object-index.ts";
 import { type ChainEnd, RegistrationTable } from "./registration-table.ts";
 import { ShrunkStreams } from "./shrunk-streams.ts";
@@ -34,30 +34,30 @@ import {
   streamKey,
 } from "./state-format.ts";
 import { type HashedRows, StateHash } from "./state-hash.ts";
-import { StreamTallies } from "./stream-counts.ts";
+import { StreamCounts } from "./stream-counts.ts";
 import type { View } from "./view.ts";
 
-/** The same for every program: all nodes start from one state. */
+/** Must be the same in every build, so that all nodes start from the same state. */
 const FIRST_COUNTERS: Counters = { nextStreamId: 1, nextObjectId: 1, commandVersion: 1, appliedAtMs: 0, removalHeldUntilMs: null };
 
-/** Distinct settings kept for sharing; beyond, streams get objects of their own. */
+/** Maximum number of distinct settings objects that are interned. Further ones are not shared. */
 const SHARED_SETTINGS_MAX = 4096;
 
 export class MetadataState implements View {
   #appliedIndex = 0;
-  /** Row id of the last applied row; empty before the first. */
+  /** Id of the last applied row. Empty before the first. */
   #appliedRowId = "";
   /** Null until the first row is applied: an empty state has no rows. */
   #counters: Counters | null = null;
   readonly #streams = new IdMap<StreamEntry>();
-  readonly #names = new NameOrder();
+  readonly #names = new NameIndex();
   readonly #nodes = new Map<number, NodeEntry>();
   readonly #registrations = new RegistrationTable();
   readonly #objects = new Map<number, ObjectEntry>();
   readonly #preparedIds = new Set<number>();
   readonly #liveObjects = new ObjectIndex();
-  readonly #objectTally = new ObjectTally();
-  readonly #streamTallies = new StreamTallies();
+  readonly #objectCounts = new ObjectCounts();
+  readonly #streamCounts = new StreamCounts();
   readonly #shrunkStreams = new ShrunkStreams();
   readonly #sharedSettings = new Map<string, StreamSettings>();
   readonly #hash = new StateHash();
@@ -103,7 +103,7 @@ export class MetadataState implements View {
     if (limit <= 0) return found;
     for (const streamId of this.#names.idsFrom(prefix, after)) {
       const entry = this.streamById(streamId);
-      assert(entry !== null, "a name leads to a stream");
+      assert(entry !== null, "an indexed name refers to a known stream");
       if (entry.isDeleted) continue;
       found.push(entry);
       if (found.length >= limit) break;
@@ -116,7 +116,7 @@ export class MetadataState implements View {
   }
 
   *forksOf(streamId: number): Generator<StreamEntry> {
-    for (const forkId of this.#streamTallies.forksOf(streamId)) {
+    for (const forkId of this.#streamCounts.forksOf(streamId)) {
       const entry = this.streamById(forkId);
       assert(entry !== null, "a fork is known");
       yield entry;
@@ -125,7 +125,7 @@ export class MetadataState implements View {
 
   ownedCounts(): ReadonlyMap<RegistrationEntry, number> {
     const counts = new Map<RegistrationEntry, number>();
-    for (const [name, count] of this.#streamTallies.owned()) {
+    for (const [name, count] of this.#streamCounts.owned()) {
       const end = this.#registrations.chainEnd(name);
       if (end !== null && end.last.state !== "ended") counts.set(end.last, (counts.get(end.last) ?? 0) + count);
     }
@@ -133,13 +133,13 @@ export class MetadataState implements View {
   }
 
   get transferringCount(): number {
-    return this.#streamTallies.transferringCount;
+    return this.#streamCounts.transferringCount;
   }
 
   *transferringStreams(): Generator<StreamEntry> {
-    for (const streamId of this.#streamTallies.transferring()) {
+    for (const streamId of this.#streamCounts.transferring()) {
       const entry = this.streamById(streamId);
-      assert(entry !== null, "a stream that is transferred is known");
+      assert(entry !== null, "a transferring stream is known");
       yield entry;
     }
   }
@@ -218,7 +218,7 @@ export class MetadataState implements View {
   }
 
   *destroyedObjects(): Generator<ObjectEntry> {
-    for (const objectId of this.#objectTally.destroyedIds()) {
+    for (const objectId of this.#objectCounts.destroyedIds()) {
       const entry = this.object(objectId);
       assert(entry !== null, "a destroyed object is known");
       yield entry;
@@ -226,7 +226,7 @@ export class MetadataState implements View {
   }
 
   objectFigures(): ObjectFigures {
-    return this.#objectTally.figures();
+    return this.#objectCounts.figures();
   }
 
   liveObjectsOf(streamId: number, fromOffset = 0, toOffset = Number.MAX_SAFE_INTEGER): readonly ObjectEntry[] {
@@ -239,7 +239,7 @@ export class MetadataState implements View {
 
   // Rows, for the hash and snapshots.
 
-  /** The row as it stands; null where there is none. */
+  /** Returns the current row, or null if there is none. */
   row(key: string): StateRow | null {
     const name = parseRowKey(key);
     switch (name.kind) {
@@ -256,7 +256,7 @@ export class MetadataState implements View {
     }
   }
 
-  /** Every key, in no order. */
+  /** Yields every row key, in no particular order. */
   *rowKeys(): Generator<string> {
     if (this.#counters !== null) yield COUNTERS_KEY;
     for (const nodeId of this.#nodes.keys()) yield nodeKey(nodeId);
@@ -265,14 +265,14 @@ export class MetadataState implements View {
     for (const objectId of this.#objects.keys()) yield objectRowKey(objectId);
   }
 
-  /** Number and sum of all rows as they stand: equal on all nodes at an equal index. */
+  /** Returns the count and sum of all rows. They are the same on every node at the same index. */
   hash(): HashedRows {
     return this.#hash.fold((key) => this.row(key));
   }
 
   // Loading.
 
-  /** Takes in a row of a stored snapshot. */
+  /** Adds a row from a stored snapshot. */
   load(key: string, value: Uint8Array, row: StateRow): void {
     this.#hash.load(key, value);
     switch (row.kind) {
@@ -295,15 +295,15 @@ export class MetadataState implements View {
     }
   }
 
-  /** Ends the loading: the rows stand for this index. */
+  /** Finishes loading a snapshot taken at `index`. */
   loaded(index: number, rowId: string): void {
     this.#appliedIndex = index;
     this.#appliedRowId = rowId;
     this.#names.loaded();
-    this.#objectTally.loaded();
+    this.#objectCounts.loaded();
   }
 
-  // Changes, for `apply` alone.
+  // Mutations. Only `apply` may call these.
 
   beginRow(index: number, rowId: string, atMs: number, commandVersion: number): void {
     assert(index === this.#appliedIndex + 1, `row ${index} follows row ${this.#appliedIndex}`);
@@ -335,7 +335,7 @@ export class MetadataState implements View {
   putStream(entry: StreamEntry): void {
     const before = this.streamById(entry.streamId);
     assert(before === null || before.name === entry.name, "a stream keeps its name");
-    assert(before === null || before.startOffset <= entry.startOffset, "a trim point never falls");
+    assert(before === null || before.startOffset <= entry.startOffset, "a trim point never decreases");
     assert(entry.forkCount >= 0, "a fork count is not negative");
     this.#touch(streamKey(entry.streamId), rowOf("stream", before));
     if (before === null) this.#names.add(entry.name, entry.streamId);
@@ -344,12 +344,12 @@ export class MetadataState implements View {
   }
 
   removeStream(entry: StreamEntry): void {
-    assert(entry.forkCount === 0, "a stream that goes has no forks");
+    assert(entry.forkCount === 0, "a removed stream has no forks");
     const before = this.streamById(entry.streamId);
-    assert(before !== null, "a stream that goes is known");
+    assert(before !== null, "a removed stream is known");
     this.#touch(streamKey(entry.streamId), rowOf("stream", before));
     this.#shrunkStreams.note(before, null, (id) => this.streamById(id));
-    this.#streamTallies.change(before, null);
+    this.#streamCounts.change(before, null);
     this.#streams.delete(entry.streamId);
     this.#names.remove(entry.name);
   }
@@ -362,7 +362,7 @@ export class MetadataState implements View {
   removeObject(entry: ObjectEntry): void {
     assert(entry.state === "destroyed", "only a destroyed object is removed");
     this.#touch(objectRowKey(entry.objectId), rowOf("object", entry));
-    this.#objectTally.change(this.object(entry.objectId), null);
+    this.#objectCounts.change(this.object(entry.objectId), null);
     this.#objects.delete(entry.objectId);
   }
 
@@ -375,15 +375,15 @@ export class MetadataState implements View {
 
   #setStream(entry: StreamEntry): void {
     const before = this.#streams.get(entry.streamId);
-    const settings = before?.settings === entry.settings ? entry.settings : this.#share(entry.settings);
+    const settings = before?.settings === entry.settings ? entry.settings : this.#internSettings(entry.settings);
     const owner = entry.owner === null ? null : this.#registrations.intern(entry.owner);
     const shared = settings === entry.settings && owner === entry.owner ? entry : { ...entry, settings, owner };
     this.#streams.set(entry.streamId, shared);
-    this.#streamTallies.change(before ?? null, shared);
+    this.#streamCounts.change(before ?? null, shared);
   }
 
-  /** Most streams of a server have one of a few settings; equal ones share an object. */
-  #share(settings: StreamSettings): StreamSettings {
+  /** Interns settings, because most streams use one of a few combinations. */
+  #internSettings(settings: StreamSettings): StreamSettings {
     const key = `${settings.ttlSeconds} ${settings.expiresAtMs} ${settings.contentType}`;
     const shared = this.#sharedSettings.get(key);
     if (shared !== undefined) return shared;
@@ -393,7 +393,7 @@ export class MetadataState implements View {
 
   #setObject(entry: ObjectEntry): void {
     const before = this.#objects.get(entry.objectId);
-    this.#objectTally.change(before ?? null, entry);
+    this.#objectCounts.change(before ?? null, entry);
     if (before?.state === "live") this.#liveObjects.remove(before);
     if (before?.state === "prepared") this.#preparedIds.delete(entry.objectId);
     this.#objects.set(entry.objectId, entry);
@@ -407,12 +407,12 @@ export class MetadataState implements View {
   }
 }
 
-/** The sliding life in ms, cut to what a double holds; null without one. */
+/** Returns the sliding TTL in milliseconds, capped to a safe integer, or null if there is none. */
 export function ttlMsOf(settings: StreamSettings): number | null {
   return settings.ttlSeconds === null ? null : Math.min(OFFSET_MAX, Number(settings.ttlSeconds) * 1000);
 }
 
 function rowOf<Kind extends StateRow["kind"]>(kind: Kind, entry: Extract<StateRow, { kind: Kind }>["entry"] | null): StateRow | null {
-  // The pairs of kind and entry are those of `StateRow`, which the compiler cannot see through a type parameter.
+  // `kind` and `entry` always match a member of `StateRow`, but the compiler cannot see that through the type parameter.
   return entry === null ? null : ({ kind, entry } as StateRow);
 }

@@ -1,23 +1,22 @@
 /**
- * What the state knows of its streams as a whole, kept up with each change, so that operators may ask as
- * often as they like however many streams there are: how many each registration owns as stored, which
- * streams are on their way to another node, and the forks of each source.
+ * Incrementally maintained aggregates over all streams, so that admin queries stay cheap however many streams there are: the
+ * number of streams per stored owner, the streams being transferred, and the forks of each source.
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamEntry } from "./entries.ts";
 
-export class StreamTallies {
-  /** By the shared name of the registration that the entry stores; ended ones included. */
+export class StreamCounts {
+  /** Keyed by the interned name of the stored owner, including ended registrations. */
   readonly #owned = new Map<RegistrationName, number>();
   readonly #transferring = new Set<number>();
   readonly #forks = new Map<number, Set<number>>();
 
-  /** Takes in that `before` became `after`; null: the stream is new, or removed. */
+  /** Records a change. `before` is null for a new stream, and `after` is null for a removed one. */
   change(before: StreamEntry | null, after: StreamEntry | null): void {
-    const [left, taken] = [countedOwner(before), countedOwner(after)];
-    if (left !== taken) {
-      this.#count(left, -1);
-      this.#count(taken, 1);
+    const [oldOwner, newOwner] = [countedOwner(before), countedOwner(after)];
+    if (oldOwner !== newOwner) {
+      this.#count(oldOwner, -1);
+      this.#count(newOwner, 1);
     }
     if (after !== null && after.transfer !== null) this.#transferring.add(after.streamId);
     else if (before !== null && before.transfer !== null) this.#transferring.delete(before.streamId);
@@ -37,7 +36,7 @@ export class StreamTallies {
     return this.#transferring;
   }
 
-  /** Ids, in the order in which the forks were made or loaded. */
+  /** Returns the fork ids in the order in which the forks were created or loaded. */
   forksOf(streamId: number): Iterable<number> {
     return this.#forks.get(streamId) ?? [];
   }
@@ -62,7 +61,7 @@ export class StreamTallies {
   }
 }
 
-/** A deleted stream that forks keep is served by nobody, and moves nowhere. */
+/** A deleted stream that is retained for its forks is neither served nor moved, so it is not counted. */
 function countedOwner(entry: StreamEntry | null): RegistrationName | null {
   return entry === null || entry.isDeleted ? null : entry.owner;
 }

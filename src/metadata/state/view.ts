@@ -1,6 +1,6 @@
 /**
- * The view: questions about the metadata state, answered from memory. It hides how the state is laid
- * out. Entries it returns are immutable values; the view itself always shows the newest applied state.
+ * Read-only, in-memory queries over the metadata state, independent of its layout. The returned entries are immutable; the view
+ * itself always reflects the latest applied row.
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
@@ -9,73 +9,73 @@ import type { ObjectFigures } from "./object-counts.ts";
 export interface View {
   /** Index of the last applied log row. */
   readonly appliedIndex: number;
-  /** Row id of that row, 32 hex digits; empty before the first. */
+  /** Id of that row, as 32 hex digits. Empty before the first. */
   readonly appliedRowId: string;
   /** Time of the last applied row. */
   readonly appliedAtMs: number;
   readonly streamCount: number;
-  /** Nothing leaves the store before this time of the database (`hold_removal`); null: nothing holds it. */
+  /** Database time at which the GC hold (`hold_removal`) expires, or null if there is no hold. */
   readonly removalHeldUntilMs: number | null;
 
-  /** Includes deleted streams that forks keep (`isDeleted`). */
+  /** Includes deleted streams that are retained for their forks (`isDeleted`). */
   streamByName(name: string): StreamEntry | null;
   streamById(streamId: number): StreamEntry | null;
-  /** Streams whose names begin with `prefix` and are greater than `after`, in byte order of UTF-8; not the deleted. */
+  /** Lists streams whose names start with `prefix` and sort after `after`, in UTF-8 byte order. Excludes deleted streams. */
   listStreams(prefix: string, after: string | null, limit: number): readonly StreamEntry[];
-  /** Streams that still need this one's records, deleted ones that are kept included. */
+  /** The forks that still need this stream's records, including deleted forks that are retained. */
   forksOf(streamId: number): Iterable<StreamEntry>;
   /**
-   * Streams of which the last applied row left fewer records needed: deleted, expired or trimmed ones, and the
-   * sources whose records only those still needed. Some are not known any more.
+   * Streams that need fewer records after the last applied row: those it deleted, expired or trimmed, and sources whose records
+   * only they needed. Some of these ids may no longer exist.
    */
   shrunkStreams(): Iterable<number>;
-  /** How many streams each registration that has not ended owns today, deleted ones that are kept not among them; those without are left out. */
+  /** The number of streams that each unended registration currently owns. Omits deleted streams, and registrations that own none. */
   ownedCounts(): ReadonlyMap<RegistrationEntry, number>;
-  /** Streams with a transfer that is stored; it may be over. */
+  /** Number of streams with a stored transfer, which may no longer be pending. */
   readonly transferringCount: number;
   transferringStreams(): Iterable<StreamEntry>;
-  /** All streams, in no particular order. The state may change meanwhile: a stream that stays is met once, a new one perhaps. */
+  /** All streams, in no particular order. If the state changes during iteration, surviving streams appear once and new ones may appear. */
   streams(): Iterable<StreamEntry>;
 
   /**
-   * Today's owner: the stored one, or along the heirs of ended registrations; null where nobody is.
-   * `recovering`: the owner is fenced and not ended.
+   * Returns the current owner, following the successors of ended registrations, or null if the stream is unowned. `recovering`
+   * is true if the owner is fenced but not yet ended.
    */
   ownerOf(entry: StreamEntry): { readonly owner: RegistrationEntry; readonly recovering: boolean } | null;
 
-  /** As `ownerOf`, but also one that has ended without an heir; null where the stream was released. */
+  /** Like `ownerOf`, but also returns an owner that ended without a successor. Null if the stream was released. */
   lastOwnerOf(entry: StreamEntry): RegistrationEntry | null;
   /**
-   * Deadline of a stream that nobody owns: max(stored, end of its last registration + TTL), or the
-   * absolute expiry; null without either. For an owned stream: what its owner found when it became the
-   * owner, a lower bound of today's.
+   * Returns the deadline of an unowned stream: its absolute expiry, or max(stored deadline, end of its last owner + TTL). Null
+   * if it has neither an expiry nor a TTL. For an owned stream this is the deadline that the owner inherited, a lower bound of
+   * the current one.
    */
   unownedDeadlineMs(entry: StreamEntry): number | null;
 
   registration(name: RegistrationName): RegistrationEntry | null;
-  /** All that were ever made, ended ones too: what is done again and again asks for the next ones. */
+  /** Every registration ever made, including ended ones. Periodic work should use `unendedRegistrations` instead. */
   registrations(): Iterable<RegistrationEntry>;
-  /** The live and the fenced ones: as many as there are nodes, however often these were started. */
+  /** The live and fenced registrations. Their number depends on the cluster size, not on the number of restarts. */
   unendedRegistrations(): Iterable<RegistrationEntry>;
-  /** The registration that this node id made last, whatever became of it. */
+  /** The latest registration of this node id, in any state. */
   currentRegistration(nodeId: number): RegistrationEntry | null;
-  /** Removed nodes included (`isRemoved`): their epoch still counts. */
+  /** Includes removed nodes (`isRemoved`), because their epoch still matters. */
   node(nodeId: number): NodeEntry | null;
-  /** Without the removed ones. */
+  /** Excludes removed nodes. */
   nodes(): Iterable<NodeEntry>;
 
   object(objectId: number): ObjectEntry | null;
-  /** Every id that was ever given out is below. */
+  /** Greater than every object id allocated so far. */
   readonly nextObjectId: number;
   objects(): Iterable<ObjectEntry>;
-  /** Destroyed objects that the store may still hold; the oldest destruction first. */
+  /** Destroyed objects that may still be in the store, in order of destruction. */
   destroyedObjects(): Iterable<ObjectEntry>;
   objectFigures(): ObjectFigures;
   /**
-   * Live objects whose range of places covers an offset of the stream from `fromOffset` to `toOffset`, both included; the lowest
-   * level first, in it the newest commit first. Of a long stream these are many, unless the offsets are near each other.
+   * Returns the live objects whose range overlaps the stream's offsets `fromOffset` to `toOffset`, inclusive. Sorted by level,
+   * lowest first, then by commit, newest first. A wide range of a long stream can match many objects.
    */
   liveObjectsOf(streamId: number, fromOffset?: number, toOffset?: number): readonly ObjectEntry[];
-  /** The few live objects of which one holds the stream's newest tail state, if anything of it was uploaded. */
+  /** Returns the few live objects that may hold the stream's latest tail state. One of them does if the stream was ever uploaded. */
   liveObjectsAtTailOf(streamId: number): readonly ObjectEntry[];
 }

@@ -11,7 +11,7 @@ function fixture(): StateFixture {
   return f;
 }
 
-test("a hold of removal stands until it is replaced or released", () => {
+test("a GC hold lasts until it is replaced or released", () => {
   const f = fixture();
   expect(f.state.removalHeldUntilMs).toBeNull();
   f.run(A, { type: "hold_removal", untilMs: f.atMs + 1000 });
@@ -23,7 +23,7 @@ test("a hold of removal stands until it is replaced or released", () => {
   checkInvariants(f.state);
 });
 
-test("raised ids are passed over by whoever takes the next ones, and never go back", () => {
+test("allocation continues from raised ids, and the counters never decrease", () => {
   const f = fixture();
   f.run(A, { type: "raise_ids", nextStreamId: 2 ** 40, nextObjectId: 2 ** 33 });
   f.run(A, { type: "raise_ids", nextStreamId: 5, nextObjectId: 5 });
@@ -34,7 +34,7 @@ test("raised ids are passed over by whoever takes the next ones, and never go ba
   checkInvariants(f.state);
 });
 
-test("once the log holds a newer command, a program that does not speak it cannot register", () => {
+test("a build cannot register once the log contains a command version that it does not support", () => {
   const f = fixture();
   f.run(A, { type: "hold_removal", untilMs: null });
   const B = nodeName(2);

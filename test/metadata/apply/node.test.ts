@@ -3,7 +3,7 @@ import { STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
 import { checkInvariants } from "../../support/state-invariants.ts";
 import { nodeName, registerCommand, StateFixture, summaryOf, verdict } from "../state-fixture.ts";
 
-test("a node that nobody knows registers and gets a block of stream ids", () => {
+test("a new node registers and gets a block of stream ids", () => {
   const f = new StateFixture();
   const first = f.register(nodeName(1));
   const second = f.register(nodeName(2));
@@ -12,7 +12,7 @@ test("a node that nobody knows registers and gets a block of stream ids", () => 
   checkInvariants(f.state);
 });
 
-test("a register that names another predecessor than the current one is refused and fences nobody", () => {
+test("a register that names the wrong predecessor is rejected and fences nothing", () => {
   const f = new StateFixture();
   f.register(nodeName(1, 5));
   for (const replaces of [null, 4, 6])
@@ -20,7 +20,7 @@ test("a register that names another predecessor than the current one is refused 
   expect(f.state.registration(nodeName(1, 5))?.state).toBe("live");
 });
 
-test("a register with an epoch that does not rise is refused", () => {
+test("a register whose epoch does not increase is rejected", () => {
   const f = new StateFixture();
   f.register(nodeName(1, 5));
   expect(verdict(f.run(nodeName(1, 4), registerCommand(nodeName(1, 4), 5)))).toBe("epoch_conflict");
@@ -35,20 +35,20 @@ test("a register fences the predecessor that it names, in the same command", () 
   expect(f.state.registration(nodeName(1, 1))).toMatchObject({ state: "fenced", fencedNumber: 7 });
 });
 
-test("a register of a program older than the log's command version is refused", () => {
+test("a register from a build older than the log's command version is rejected", () => {
   const f = new StateFixture();
   f.state.putCounters({ commandVersion: 2 });
   expect(verdict(f.run(nodeName(1), registerCommand(nodeName(1))))).toBe("stale_version");
   expect(f.state.registration(nodeName(1))).toBeNull();
 });
 
-test("a register in another's name is refused", () => {
+test("a register proposed by another registration is rejected", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   expect(f.batch(nodeName(1), [registerCommand(nodeName(2))], 1).map(verdict)).toEqual(["proposer_dead"]);
 });
 
-test("every command of an unknown, fenced or ended proposer is refused and changes nothing", () => {
+test("every command from an unknown, fenced or ended proposer is rejected and changes nothing", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   const dead = f.register(nodeName(2));
@@ -71,7 +71,7 @@ test("every command of an unknown, fenced or ended proposer is refused and chang
   expect(f.state.streamById(dead.firstStreamId)).toBe(before);
 });
 
-test("the rest of a batch is refused once it has ended its own proposer", () => {
+test("the rest of a batch is rejected after it ends its own proposer", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   const outcomes = f.batch(nodeName(1), [
@@ -82,7 +82,7 @@ test("the rest of a batch is refused once it has ended its own proposer", () => 
   expect(outcomes.map(verdict)).toEqual(["applied", "applied", "proposer_dead"]);
 });
 
-test("a fence of the fenced, the ended or the unknown is refused by name", () => {
+test("fencing a fenced, ended or unknown registration is rejected with a specific code", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   f.register(nodeName(2));
@@ -94,7 +94,7 @@ test("a fence of the fenced, the ended or the unknown is refused by name", () =>
   expect(verdict(f.run(nodeName(1), { type: "fence", victim: nodeName(9) }))).toBe("unknown_registration");
 });
 
-test("an end is refused while the victim lives, above or below its committed position, and twice", () => {
+test("an end is rejected if the victim is live, the WAL position is wrong, or it has already ended", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   f.register(nodeName(2));
@@ -106,18 +106,18 @@ test("an end is refused while the victim lives, above or below its committed pos
   expect(verdict(f.run(nodeName(1), end))).toBe("already_ended");
 });
 
-test("an end is refused with an heir that is unknown, dead, or the victim itself", () => {
+test("an end is rejected if the successor is unknown, not live, or the victim itself", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   f.register(nodeName(2));
   f.register(nodeName(3));
   for (const nodeId of [2, 3]) f.run(nodeName(1), { type: "fence", victim: nodeName(nodeId) });
-  for (const heir of [nodeName(2), nodeName(3), nodeName(9)]) {
-    expect(verdict(f.run(nodeName(1), { type: "end", victim: nodeName(2), lastNumber: 0, heir }))).toBe("unknown_registration");
+  for (const successor of [nodeName(2), nodeName(3), nodeName(9)]) {
+    expect(verdict(f.run(nodeName(1), { type: "end", victim: nodeName(2), lastNumber: 0, heir: successor }))).toBe("unknown_registration");
   }
 });
 
-test("heirs own along a chain of restarts, with no stream touched", () => {
+test("ownership follows a chain of successors across restarts without changing stream entries", () => {
   const f = new StateFixture();
   const { firstStreamId } = f.register(nodeName(1, 1));
   const entry = f.create(nodeName(1, 1), firstStreamId, "a");
@@ -158,7 +158,7 @@ test("a resize changes the node's slots", () => {
   expect(f.state.node(1)?.slots).toBe(42);
 });
 
-test("a repeated batch changes nothing and gets the same outcomes", () => {
+test("a duplicate batch changes nothing and gets the same outcomes", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   const commands = [{ type: "reserve_ids" }, { type: "delete_stream", streamId: 3 }] as const;
@@ -170,7 +170,7 @@ test("a repeated batch changes nothing and gets the same outcomes", () => {
   expect(f.state.registration(nodeName(1))).toBe(entry);
 });
 
-test("a late repeat of an older batch, or one behind a gap, is refused", () => {
+test("an older batch, or one that skips a number, is rejected", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   f.run(nodeName(1), { type: "reserve_ids" });
@@ -178,7 +178,7 @@ test("a late repeat of an older batch, or one behind a gap, is refused", () => {
   for (const batch of [1, 4]) expect(f.batch(nodeName(1), [{ type: "reserve_ids" }], batch).map(verdict)).toEqual(["batch_order"]);
 });
 
-test("the last batch of a registration is answered alike after its fence", () => {
+test("a duplicate of the last batch gets the same outcomes after the proposer is fenced", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   f.register(nodeName(2));
@@ -187,7 +187,7 @@ test("the last batch of a registration is answered alike after its fence", () =>
   expect(f.batch(nodeName(2), [{ type: "reserve_ids" }], 1)).toEqual(outcomes);
 });
 
-test("late batches of the dead leave no trace in their registration", () => {
+test("late batches from a fenced node do not change its registration", () => {
   const f = new StateFixture();
   f.register(nodeName(1));
   f.register(nodeName(2));

@@ -29,7 +29,7 @@ test("a commit makes its objects live and moves the committed position", () => {
   checkInvariants(f.state);
 });
 
-test("a commit from another position, repeated, or that moves nothing is refused and leaves its objects", () => {
+test("a commit that is misplaced, duplicated or does not advance is rejected and leaves its objects prepared", () => {
   const f = pair();
   const [first = 0, second = 0] = f.prepare(A, 2);
   expect(verdict(f.run(A, commitOf(A, 1, 2, [first])))).toBe("wal_position");
@@ -42,7 +42,7 @@ test("a commit from another position, repeated, or that moves nothing is refused
   checkInvariants(f.state);
 });
 
-test("another's WAL is committed only between its fence and its end", () => {
+test("a peer's WAL can be committed only between its fence and its end", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(B, 1);
   expect(verdict(f.run(B, commitOf(A, 0, 4, [objectId])))).toBe("not_fenced");
@@ -53,7 +53,7 @@ test("another's WAL is committed only between its fence and its end", () => {
   expect(verdict(f.run(B, commitOf(A, 4, 5, [])))).toBe("already_ended");
 });
 
-test("a second recoverer of one WAL is refused", () => {
+test("a second node's commit of the same recovered WAL range is rejected", () => {
   const f = pair();
   const C = nodeName(3);
   f.register(C);
@@ -64,7 +64,7 @@ test("a second recoverer of one WAL is refused", () => {
   expect(verdict(f.run(C, commitOf(A, 0, 4, [ofC])))).toBe("wal_position");
 });
 
-test("objects that another prepared cannot be committed", () => {
+test("objects prepared by another node cannot be committed", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(B, 1);
   expect(verdict(f.run(A, commitOf(A, 0, 4, [objectId])))).toBe("object_state");
@@ -81,14 +81,14 @@ test("an abandoned object is destroyed after its expiry, and then cannot be comm
   expect(f.state.object(objectId)).toMatchObject({ state: "destroyed", destroyedIndex: f.state.appliedIndex - 1, destroyedAtMs: f.atMs });
 });
 
-test("an object past its expiry that nobody destroyed is committed", () => {
+test("an expired object can be committed if it has not been destroyed", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(A, 1, f.atMs + 1000);
   f.atMs += 5000;
   expect(verdict(f.run(A, commitOf(A, 0, 1, [objectId])))).toBe("applied");
 });
 
-test("an object that was committed at the last moment is not destroyed as an abandoned one", () => {
+test("an object committed at the last moment is not destroyed as abandoned", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(A, 1, f.atMs + 1000);
   f.atMs += 5000;
@@ -97,13 +97,13 @@ test("an object that was committed at the last moment is not destroyed as an aba
   expect(f.state.object(objectId)?.state).toBe("live");
 });
 
-test("who prepared an object gives it up at any time", () => {
+test("the node that prepared an object can abandon it at any time", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(A, 1);
   expect(verdict(f.run(A, { type: "destroy_objects", objectIds: [objectId] }))).toBe("applied");
 });
 
-test("a compaction replaces live inputs by prepared outputs, once", () => {
+test("a compaction replaces live inputs with prepared outputs exactly once", () => {
   const f = pair();
   const inputs = f.prepare(A, 2);
   f.run(A, commitOf(A, 0, 1, inputs));
@@ -119,18 +119,18 @@ test("a compaction replaces live inputs by prepared outputs, once", () => {
   checkInvariants(f.state);
 });
 
-describe("outputs of a compaction that are no run in the place of its inputs are refused", () => {
-  const place = (streamId: number, offset: number) => ({ streamId, offset });
+describe("a compaction is rejected if it has", () => {
+  const position = (streamId: number, offset: number) => ({ streamId, offset });
   const cases: Record<string, readonly Partial<ObjectSummary>[]> = {
-    "a stream below the inputs": [{ first: place(9, 0) }],
-    "a stream above the inputs": [{ last: place(21, 0) }],
-    "more records than the inputs had": [
-      { last: place(15, 5), recordCount: 4 },
-      { first: place(16, 0), recordCount: 7 },
+    "an output stream below the inputs' range": [{ first: position(9, 0) }],
+    "an output stream above the inputs' range": [{ last: position(21, 0) }],
+    "more output records than input records": [
+      { last: position(15, 5), recordCount: 4 },
+      { first: position(16, 0), recordCount: 7 },
     ],
-    "two that overlap": [{ last: place(16, 5) }, { first: place(16, 5) }],
-    "two out of order": [{ first: place(16, 0) }, { last: place(15, 5) }],
-    "two of different levels": [{ last: place(15, 5) }, { first: place(16, 0), level: 2 }],
+    "overlapping outputs": [{ last: position(16, 5) }, { first: position(16, 5) }],
+    "unsorted outputs": [{ first: position(16, 0) }, { last: position(15, 5) }],
+    "outputs in different levels": [{ last: position(15, 5) }, { first: position(16, 0), level: 2 }],
   };
   test.each(Object.entries(cases))("%s", (_, changes) => {
     const f = pair();
@@ -139,14 +139,14 @@ describe("outputs of a compaction that are no run in the place of its inputs are
     f.run(A, { type: "commit", wal: A, from: 0, to: 1, objects, closedStreams: [] });
     const ids = f.prepare(A, 2);
     const outputs = changes.map((change, at) => ({ ...summaryOf(ids[at] ?? 0, 10, 20, 1), ...change }));
-    const refused = f.run(A, { type: "compact", inputs, outputs });
-    expect(verdict(refused)).toBe("object_state");
-    expect(refused.facts.objectId).toBe(outputs.at(-1)?.objectId ?? 0);
+    const outcome = f.run(A, { type: "compact", inputs, outputs });
+    expect(verdict(outcome)).toBe("object_state");
+    expect(outcome.facts.objectId).toBe(outputs.at(-1)?.objectId ?? 0);
     expect(inputs.map((objectId) => f.state.object(objectId)?.state)).toEqual(["live", "live"]);
     checkInvariants(f.state);
   });
 
-  test("as are any where there is no input; of inputs that are all dead there may be none", () => {
+  test("outputs but no inputs, whereas inputs without outputs are accepted", () => {
     const f = pair();
     const inputs = f.prepare(A, 1);
     f.run(A, commitOf(A, 0, 1, inputs));
@@ -158,7 +158,7 @@ describe("outputs of a compaction that are no run in the place of its inputs are
   });
 });
 
-test("only destroyed objects are removed, all of a command or none", () => {
+test("only destroyed objects can be removed, and a command removes all of its objects or none", () => {
   const f = pair();
   const [destroyed = 0, live = 0] = f.prepare(A, 2);
   f.run(A, commitOf(A, 0, 1, [live]));
@@ -170,7 +170,7 @@ test("only destroyed objects are removed, all of a command or none", () => {
   checkInvariants(f.state);
 });
 
-test("objects of a stream come lowest level first, newest commit first, and only those that reach the offset", () => {
+test("a stream's objects are filtered by offset and sorted by level, then newest commit first", () => {
   const f = pair();
   const ids = f.prepare(A, 6);
   const [a = 0, b = 0, c = 0, d = 0, e = 0, input = 0] = ids;

@@ -7,7 +7,7 @@ const A = nodeName(1);
 const B = nodeName(2);
 const TTL_10: StreamSettings = { contentType: "text/plain", ttlSeconds: 10n, expiresAtMs: null };
 
-/** Two nodes; ids of the first begin at 1. */
+/** Two registered nodes. The first one's stream ids start at 1. */
 function pair(): StateFixture & { readonly idsOfB: number } {
   const f = new StateFixture();
   f.register(A);
@@ -15,13 +15,13 @@ function pair(): StateFixture & { readonly idsOfB: number } {
   return Object.assign(f, { idsOfB: firstStreamId });
 }
 
-/** Makes stream 1 of `A` nobody's, as a crash does. */
+/** Leaves the streams of `A` unowned, as a crash does. */
 function crash(f: StateFixture): void {
   f.run(B, { type: "fence", victim: A });
   f.run(B, { type: "end", victim: A, lastNumber: 0, heir: null });
 }
 
-test("the creator owns the stream from the same command", () => {
+test("the creator owns the stream as soon as it is created", () => {
   const f = pair();
   const entry = f.create(A, 1, "chat/1");
   expect(entry).toMatchObject({ streamEpoch: 1, startOffset: 0, createdAtMs: f.atMs, forkCount: 0, isDeleted: false });
@@ -29,14 +29,14 @@ test("the creator owns the stream from the same command", () => {
   expect(f.state.streamByName("chat/1")).toBe(entry);
 });
 
-test("a taken name is refused with the id that holds it", () => {
+test("creating a taken name is rejected with the id of the existing stream", () => {
   const f = pair();
   f.create(A, 1, "a");
   const create = { type: "create_stream", streamId: f.idsOfB, name: "a", settings: PLAIN, isClosed: false, fork: null } as const;
   expect(f.run(B, create)).toEqual({ applied: false, code: "name_taken", facts: { streamId: 1, isDeleted: 0 } });
 });
 
-test("an id that is taken or that another node reserved is refused", () => {
+test("an id that is taken or reserved by another node is rejected", () => {
   const f = pair();
   f.create(A, 1, "a");
   for (const streamId of [1, f.idsOfB]) {
@@ -45,7 +45,7 @@ test("an id that is taken or that another node reserved is refused", () => {
   }
 });
 
-test("a name that was deleted can be created again under another id", () => {
+test("a deleted name can be created again with a new id", () => {
   const f = pair();
   f.create(A, 1, "a");
   f.run(A, { type: "delete_stream", streamId: 1 });
@@ -53,7 +53,7 @@ test("a name that was deleted can be created again under another id", () => {
   expect(f.create(A, 2, "a").streamId).toBe(2);
 });
 
-test("only the owner deletes, trims or releases", () => {
+test("only the owner can delete, trim, release or expire a stream", () => {
   const f = pair();
   f.create(A, 1, "a");
   for (const command of [
@@ -66,7 +66,7 @@ test("only the owner deletes, trims or releases", () => {
   }
 });
 
-test("between fence and end of the owner nothing touches its streams", () => {
+test("a stream cannot be changed between its owner's fence and end", () => {
   const f = pair();
   f.create(A, 1, "a", TTL_10);
   f.run(B, { type: "fence", victim: A });
@@ -84,7 +84,7 @@ test("between fence and end of the owner nothing touches its streams", () => {
   expect(f.stream(1)).toBe(entry);
 });
 
-test("after the end a stream is acquired by whoever comes first, with a higher stream epoch", () => {
+test("after the owner ends, another node can acquire the stream with a higher stream epoch", () => {
   const f = pair();
   f.create(A, 1, "a");
   expect(verdict(f.run(B, { type: "acquire_stream", streamId: 1 }))).toBe("owned");
@@ -93,7 +93,7 @@ test("after the end a stream is acquired by whoever comes first, with a higher s
   expect(f.run(B, { type: "acquire_stream", streamId: 1 })).toEqual({ applied: true, facts: { streamEpoch: 2 } });
 });
 
-test("a trim point never falls", () => {
+test("a trim point never decreases", () => {
   const f = pair();
   f.create(A, 1, "a");
   expect(f.run(A, { type: "trim_stream", streamId: 1, startOffset: 5 }).facts).toEqual({ startOffset: 5 });
@@ -101,7 +101,7 @@ test("a trim point never falls", () => {
   expect(f.stream(1).startOffset).toBe(5);
 });
 
-test("a release is refused above the committed position and then makes the stream nobody's", () => {
+test("a release is rejected until the WAL is committed, and then leaves the stream unowned", () => {
   const f = pair();
   f.create(A, 1, "a");
   const release = { type: "release_stream", streamId: 1, deadlineMs: null, walNumber: 3 } as const;
@@ -122,7 +122,7 @@ test("an owned TTL stream expires at the owner's stated deadline and no sooner",
   expect(f.state.streamByName("a")).toBeNull();
 });
 
-test("a stated deadline below the first TTL or the stored one expires nothing", () => {
+test("a stated deadline earlier than the initial TTL or the stored deadline does not expire a stream", () => {
   const f = pair();
   f.create(A, 1, "a", TTL_10);
   f.atMs = START_MS + 9_999;
@@ -132,7 +132,7 @@ test("a stated deadline below the first TTL or the stored one expires nothing", 
   expect(verdict(f.run(A, { type: "expire_stream", streamId: 1, deadlineMs: 0 }))).toBe("not_due");
 });
 
-test("a stored deadline never falls", () => {
+test("a stored deadline never decreases", () => {
   const f = pair();
   f.create(A, 1, "a", TTL_10);
   for (const deadlineMs of [START_MS + 30_000, START_MS + 20_000]) {
@@ -149,7 +149,7 @@ test("a stream without TTL or expiry never expires", () => {
   expect(verdict(f.run(A, { type: "expire_stream", streamId: 1, deadlineMs: 0 }))).toBe("not_due");
 });
 
-test("an absolute expiry comes from the entry, whatever is stated", () => {
+test("an absolute expiry overrides the stated deadline", () => {
   const f = pair();
   f.create(A, 1, "a", { ...PLAIN, expiresAtMs: START_MS + 500 });
   f.atMs = START_MS + 499;
@@ -158,7 +158,7 @@ test("an absolute expiry comes from the entry, whatever is stated", () => {
   expect(verdict(f.run(A, { type: "expire_stream", streamId: 1, deadlineMs: 0 }))).toBe("applied");
 });
 
-test("a stream whose owner crashed lives a TTL from the end; then anybody expires it", () => {
+test("after its owner crashes, a stream lasts a full TTL from the end and any node can then expire it", () => {
   const f = pair();
   f.create(A, 1, "a", TTL_10);
   f.atMs = START_MS + 60_000;
@@ -179,7 +179,7 @@ test("an acquire past the deadline removes the stream instead", () => {
   expect(f.state.streamByName("a")).toBeNull();
 });
 
-test("release and acquire carry the deadline, and never shorten it", () => {
+test("release and acquire preserve the deadline and never shorten it", () => {
   const f = pair();
   f.create(A, 1, "a", TTL_10);
   f.run(A, { type: "release_stream", streamId: 1, deadlineMs: START_MS + 12_000, walNumber: 0 });
@@ -189,7 +189,7 @@ test("release and acquire carry the deadline, and never shorten it", () => {
   expect(f.state.unownedDeadlineMs(f.stream(1))).toBe(START_MS + 12_000);
 });
 
-test("an heir inherits the life that the crash lengthened", () => {
+test("a successor inherits the deadline that the crash extended", () => {
   const f = pair();
   f.create(A, 1, "a", TTL_10);
   f.atMs = START_MS + 60_000;
@@ -199,7 +199,7 @@ test("an heir inherits the life that the crash lengthened", () => {
   expect(verdict(f.run(B, { type: "expire_stream", streamId: 1, deadlineMs: 0 }))).toBe("not_due");
 });
 
-test("a life follows the latest end of a chain of heirs, also where the database's clock stepped back between them", () => {
+test("the deadline follows the latest end in a chain of successors, even if the database clock jumped back", () => {
   const f = pair();
   const C = nodeName(3);
   f.register(C);
@@ -213,7 +213,7 @@ test("a life follows the latest end of a chain of heirs, also where the database
   expect(f.state.unownedDeadlineMs(f.stream(1))).toBe(START_MS + 70_000);
 });
 
-test("a TTL of 2^64-1 seconds never comes due", () => {
+test("a TTL of 2^64-1 seconds never expires", () => {
   const f = pair();
   f.create(A, 1, "a", { ...PLAIN, ttlSeconds: 2n ** 64n - 1n });
   crash(f);
@@ -221,7 +221,7 @@ test("a TTL of 2^64-1 seconds never comes due", () => {
   expect(verdict(f.run(B, { type: "expire_stream", streamId: 1, deadlineMs: 0 }))).toBe("not_due");
 });
 
-test("a fork takes the source's start and counts only when it is created", () => {
+test("a fork inherits the source's trim point and is counted only if it is created", () => {
   const f = pair();
   f.create(A, 1, "source");
   f.run(A, { type: "trim_stream", streamId: 1, startOffset: 4 });
@@ -237,7 +237,7 @@ test("a fork takes the source's start and counts only when it is created", () =>
   checkInvariants(f.state);
 });
 
-test("a deleted source stays hidden with its name taken until its last fork goes", () => {
+test("a deleted source stays hidden, with its name taken, until its last fork is deleted", () => {
   const f = pair();
   f.create(A, 1, "source");
   f.fork(A, 2, 1);
@@ -256,7 +256,7 @@ test("a deleted source stays hidden with its name taken until its last fork goes
   checkInvariants(f.state);
 });
 
-test("the last fork takes a whole chain of deleted sources with it, up to the first that lives", () => {
+test("deleting the last fork removes its chain of deleted sources, up to the first live one", () => {
   const f = pair();
   f.create(A, 1, "root");
   for (let id = 2; id <= 40; id++) f.fork(A, id, id - 1);
@@ -267,7 +267,7 @@ test("the last fork takes a whole chain of deleted sources with it, up to the fi
   expect([...f.state.streams()].map((entry) => [entry.streamId, entry.forkCount])).toEqual([[1, 0]]);
 });
 
-test("an expired source with forks is kept like a deleted one", () => {
+test("an expired source with forks is retained like a deleted one", () => {
   const f = pair();
   f.create(A, 1, "source", TTL_10);
   f.fork(A, 2, 1);
@@ -276,7 +276,7 @@ test("an expired source with forks is kept like a deleted one", () => {
   expect(f.stream(1).isDeleted).toBe(true);
 });
 
-test("a transfer lets only its target acquire until it is no longer pending", () => {
+test("only the target can acquire a stream while its transfer is pending", () => {
   const f = pair();
   const C = nodeName(3);
   f.register(C);
@@ -309,7 +309,7 @@ test("a hand-over completes a transfer in one command, and the remaining TTL cou
   checkInvariants(f.state);
 });
 
-test("a hand-over never shortens the stored deadline, and is refused once its target is fenced", () => {
+test("a hand-over never shortens the stored deadline, and is rejected if its target is fenced", () => {
   const f = pair();
   for (const streamId of [1, 2]) {
     f.create(A, streamId, `s${streamId}`, TTL_10);
@@ -322,7 +322,7 @@ test("a hand-over never shortens the stored deadline, and is refused once its ta
   expect(verdict(f.run(A, { ...handOver, streamId: 2 }))).toBe("unknown_registration");
 });
 
-test("a transfer ends with its deadline, and with either side", () => {
+test("any node can finish a transfer once its deadline passes or its target is fenced", () => {
   const f = pair();
   const C = nodeName(3);
   f.register(C);

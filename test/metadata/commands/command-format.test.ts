@@ -15,7 +15,7 @@ const summary = {
   last: { streamId: 2 ** 40, offset: 299 },
 };
 
-/** One of each type with the bytes that it has for ever (type number first). */
+/** One command of each type with its permanent encoding, which starts with the type number. */
 const golden: readonly (readonly [Command, string])[] = [
   [
     {
@@ -70,7 +70,7 @@ function payloadOf(commands: readonly Command[]): Uint8Array {
   return encodeBatch(commands.map(encodeCommand));
 }
 
-/** `bytes` with a checksum that fits, so that only the content is at fault. */
+/** Appends a valid checksum, so that only the content is wrong. */
 function sealed(bytes: readonly number[]): Uint8Array {
   const payload = new Uint8Array(bytes.length + CHECKSUM_BYTES);
   payload.set(bytes);
@@ -88,24 +88,24 @@ function codeOf(run: () => unknown): string {
 }
 
 for (const [command, bytes] of golden) {
-  test(`${command.type} has its permanent bytes`, () => {
+  test(`${command.type} matches its golden bytes`, () => {
     expect(encodeCommand(command).toHex()).toBe(bytes);
   });
 }
 
-test("every command of a batch comes back as it was", () => {
+test("a batch with every command type round-trips", () => {
   const commands = golden.map(([command]) => command);
   expect(decodeBatch(payloadOf(commands), "row 1")).toEqual({ version: 3, commands });
 });
 
-test("a batch needs the version of its newest command, so that older programs read all others", () => {
+test("a batch requires only the highest version among its commands, so older builds can read the other batches", () => {
   const hold: Command = { type: "hold_removal", untilMs: null };
   expect(decodeBatch(payloadOf([hold]), "row 1")).toEqual({ version: 2, commands: [hold] });
   const newer = new Map(Object.entries({ hold_removal: 2, raise_ids: 2, hand_over_stream: 3 }));
   for (const [command] of golden) expect(payloadOf([command])[0]).toBe(newer.get(command.type) ?? 1);
 });
 
-test("a batch has its permanent frame", () => {
+test("the batch framing matches its golden bytes", () => {
   expect(payloadOf([{ type: "reserve_ids" }]).toHex()).toMatch(/^010106[0-9a-f]{16}$/);
 });
 
@@ -117,26 +117,26 @@ test("a newer command version is incompatible", () => {
   expect(codeOf(() => decodeBatch(sealed([4, 0]), "row 1"))).toBe("incompatible");
 });
 
-test("any flipped bit of a batch is corrupt", () => {
+test("a batch with any bit flipped is corrupt", () => {
   const payload = payloadOf(golden.map(([command]) => command));
   for (let bit = 0; bit < payload.length * 8; bit++) {
-    const damaged = payload.slice();
-    damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-    expect(codeOf(() => decodeBatch(damaged, "row 1"))).toBe("corrupt");
+    const corrupted = payload.slice();
+    corrupted[bit >> 3] = (corrupted[bit >> 3] ?? 0) ^ (1 << (bit & 7));
+    expect(codeOf(() => decodeBatch(corrupted, "row 1"))).toBe("corrupt");
   }
 });
 
-test("a batch cut short anywhere is corrupt", () => {
+test("a batch truncated at any length is corrupt", () => {
   const payload = payloadOf(golden.map(([command]) => command));
   for (let length = 0; length < payload.length; length++) {
     expect(codeOf(() => decodeBatch(payload.slice(0, length), "row 1"))).toBe("corrupt");
   }
 });
 
-test("a list longer than its bytes is corrupt and takes no memory", () => {
+test("a list count larger than the remaining bytes is corrupt and allocates nothing", () => {
   expect(codeOf(() => decodeBatch(sealed([1, 0xff, 0xff, 0xff, 0xff, 0x7f]), "row 1"))).toBe("corrupt");
 });
 
-test("bytes behind the last command are corrupt", () => {
+test("a batch with trailing bytes is corrupt", () => {
   expect(codeOf(() => decodeBatch(sealed([1, 1, 6, 0]), "row 1"))).toBe("corrupt");
 });

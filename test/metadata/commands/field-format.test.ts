@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
 import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
-import type { Outcome, RefusalCode, WalLocation } from "../../../src/metadata/commands/command.ts";
+import type { Outcome, RejectionCode, WalLocation } from "../../../src/metadata/commands/command.ts";
 import { readOutcome, readWalLocation, writeOutcome, writeWalLocation } from "../../../src/metadata/commands/field-format.ts";
 
-/** The number that each has for ever. */
-const REFUSALS: Readonly<Record<RefusalCode, string>> = {
+/** The permanent code of each rejection. */
+const REJECTIONS: Readonly<Record<RejectionCode, string>> = {
   proposer_dead: "01",
   epoch_conflict: "02",
   unknown_registration: "03",
@@ -38,8 +38,8 @@ function written(write: (writer: ByteWriter) => void): Uint8Array {
   return writer.copy();
 }
 
-test("each refusal has its permanent number and comes back as it was", () => {
-  for (const [code, number] of Object.entries(REFUSALS) as [RefusalCode, string][]) {
+test("each rejection round-trips with its permanent code", () => {
+  for (const [code, number] of Object.entries(REJECTIONS) as [RejectionCode, string][]) {
     const outcome: Outcome = { applied: false, code, facts: {} };
     const bytes = written((writer) => writeOutcome(writer, outcome));
     expect([code, bytes.toHex()]).toEqual([code, `${number}00`]);
@@ -47,7 +47,7 @@ test("each refusal has its permanent number and comes back as it was", () => {
   }
 });
 
-test("each kind of WAL has its permanent number and comes back as it was", () => {
+test("each WAL kind round-trips with its permanent code", () => {
   for (const [kind, number] of Object.entries(WAL_KINDS) as [WalLocation["kind"], string][]) {
     const wal: WalLocation = { kind, description: "" };
     const bytes = written((writer) => writeWalLocation(writer, wal));

@@ -1,4 +1,4 @@
-/** What must come to an end although other nodes fill the log. */
+/** Operations that must finish even while other nodes keep filling the log. */
 import { expect, test } from "bun:test";
 import { sleep } from "../../../src/lib/clock.ts";
 import { SNAPSHOT_EVERY_COMMANDS } from "../../../src/metadata/log/snapshotter.ts";
@@ -9,26 +9,26 @@ function proposeMany({ log }: TestNode, count: number): void {
   for (let at = 0; at < count; at++) log.propose({ type: "resize", nodeId: B.nodeId, slots: 1 + (at % 3) });
 }
 
-test("the lease holder ends behind one snapshot, though the next is always due", async () => {
+test("the lease holder can end after one snapshot even if another is always due", async () => {
   await using f = new LogFixture();
   const [holder, other] = [await f.node(A), await f.node(B)];
   expect(holder.log.isLeaseHeld).toBe(true);
   const write = holder.store.writeSnapshot.bind(holder.store);
   holder.store.writeSnapshot = (snapshot) => sleep(f.clock, 300).then(() => write(snapshot));
-  const goOn = async () => {
+  const keepProposing = async () => {
     for (let step = 0; step < 10; step++) {
       proposeMany(other, SNAPSHOT_EVERY_COMMANDS / 2);
       await f.clock.advance(100);
     }
   };
-  await goOn();
+  await keepProposing();
   expect(holder.log.snapshotFigures.taken).toBeGreaterThan(1);
   const end = watch(holder.log.end(0));
-  await goOn();
+  await keepProposing();
   expect(end.state).toBe("applied");
 });
 
-test("an epoch that was used is refused also when its rows are truncated", async () => {
+test("a used epoch is rejected even after its rows are truncated", async () => {
   await using f = new LogFixture();
   const other = await f.node(B);
   await (await f.node(A)).log.stop();

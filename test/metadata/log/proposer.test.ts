@@ -23,7 +23,7 @@ function rowsOf(fixture: LogFixture): number[] {
   return rows.map((row) => decodeBatch(row.payload, "row").commands.length);
 }
 
-test("a proposal is applied from the insert's answer, with no read of the log", async () => {
+test("a proposal is applied from the insert's result without reading the log", async () => {
   const { log, store } = await f.node(A);
   store.calls.length = 0;
   const counted = log.figures.proposals.count;
@@ -36,7 +36,7 @@ test("a proposal is applied from the insert's answer, with no read of the log", 
   expect(log.view.streamByName("s/1")?.streamId).toBe(1);
 });
 
-test("a proposal is measured until its outcome, however long the database takes", async () => {
+test("proposal latency is measured until the outcome, however long the database takes", async () => {
   const { log, store } = await f.node(A);
   const { sumMs } = log.figures.proposals;
   const insert = store.insertBatch.bind(store);
@@ -54,7 +54,7 @@ test("a proposal is measured until its outcome, however long the database takes"
   expect(log.figures.proposals.sumMs - sumMs).toBe(70);
 });
 
-test("what is proposed in one turn, or while a batch is out, shares a batch", async () => {
+test("commands proposed in the same turn, or while a batch is in flight, share a batch", async () => {
   const { log } = await f.node(A);
   for (let id = 1; id <= 3; id++) log.propose(createCommand(id));
   await Promise.resolve();
@@ -65,7 +65,7 @@ test("what is proposed in one turn, or while a batch is out, shares a batch", as
   expect(log.view.streamCount).toBe(4 + COMMANDS_PER_BATCH_MAX);
 });
 
-test("a broken invariant in an insert stops the node, and is not tried again for ever", async () => {
+test("an invariant violation in an insert stops the node instead of being retried", async () => {
   const { log, store, fatal } = await f.node(A);
   const broken = new InvariantError("broken");
   store.insertBatch = () => Promise.reject(broken);
@@ -75,7 +75,7 @@ test("a broken invariant in an insert stops the node, and is not tried again for
 });
 
 for (const fault of ["lose_answer", "lose_request"] as const) {
-  test(`a batch with ${fault} is repeated until it is settled, and takes effect once`, async () => {
+  test(`a batch with ${fault} is retried until it is settled, and takes effect once`, async () => {
     const { log, store } = await f.node(A);
     let faults = 3;
     store.faultOf = (method) => (method === "insertBatch" && faults-- > 0 ? fault : null);
@@ -91,7 +91,7 @@ for (const fault of ["lose_answer", "lose_request"] as const) {
   });
 }
 
-test("a batch whose answers are all lost is settled by the tail", async () => {
+test("a batch whose insert results are all lost is settled by the tailer", async () => {
   const { log, store } = await f.node(A);
   store.faultOf = (method) => (method === "insertBatch" ? "lose_answer" : null);
   const watched = watch(log.propose(createCommand(1)).outcome);
@@ -99,14 +99,14 @@ test("a batch whose answers are all lost is settled by the tail", async () => {
   expect(watched.state).toBe("applied");
 });
 
-test("a batch whose row was answered, and lost before this node read it, is inserted again", async () => {
+test("a confirmed batch is inserted again if its row is lost before this node reads it", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   b.store.faultOf = (method) => (method === "readLog" ? "refuse" : null);
   await a.log.propose({ type: "reserve_ids" }).outcome;
   const watched = watch(b.log.propose({ type: "reserve_ids" }).outcome);
   await quiet();
-  // The standby that takes over has the row before it, which this node has not read either.
+  // The standby that takes over has the preceding row, which this node has not read either.
   f.loseRows(1);
   await f.clock.advance(10_000);
   b.store.faultOf = (method) => (method === "insertBatch" ? "refuse" : null);
@@ -118,7 +118,7 @@ test("a batch whose row was answered, and lost before this node read it, is inse
   expect(a.log.view.registration(B)?.streamIdBlocks).toHaveLength(2);
 });
 
-test("a batch in doubt stays open however often the database then refuses", async () => {
+test("a batch with an unknown outcome stays pending however often later attempts fail", async () => {
   const { log, store } = await f.node(A);
   const faults: Fault[] = ["lose_request"];
   store.faultOf = (method) => (method === "insertBatch" ? (faults.shift() ?? "refuse") : null);
@@ -132,7 +132,7 @@ test("a batch in doubt stays open however often the database then refuses", asyn
   expect(log.isAnswerOverdue).toBe(false);
 });
 
-test("a batch that the database refuses for certain is unavailable, changes nothing, and its number is free again", async () => {
+test("a batch that definitely failed is rejected as unavailable, changes nothing and frees its number", async () => {
   const { log, store } = await f.node(A);
   store.faultOf = (method) => (method === "insertBatch" ? "refuse" : null);
   const watched = watch(log.propose(createCommand(1)).outcome);
@@ -144,7 +144,7 @@ test("a batch that the database refuses for certain is unavailable, changes noth
   expect(log.view.registration(A)?.lastBatch).toBe(1);
 });
 
-test("a proposal that is not sent can be withdrawn, and then never takes effect", async () => {
+test("an unsent proposal can be withdrawn and never takes effect", async () => {
   const { log, store } = await f.node(A);
   store.faultOf = (method) => (method === "insertBatch" ? "hang" : null);
   log.propose(createCommand(1));
@@ -157,7 +157,7 @@ test("a proposal that is not sent can be withdrawn, and then never takes effect"
   expect(watched.state).toBe("rejected unavailable");
 });
 
-test("withdrawn proposals are not kept while the database is away", async () => {
+test("withdrawn proposals do not accumulate during a database outage", async () => {
   const { store } = await f.open();
   store.faultOf = (method) => (method === "insertBatch" ? "lose_request" : null);
   const proposer: Proposer = new Proposer({
@@ -169,24 +169,24 @@ test("withdrawn proposals are not kept while the database is away", async () => 
     onFound: () => undefined,
     onFatal: (error) => expect(error).toBeUndefined(),
   });
-  let asked = 0;
-  const isDue = () => {
-    asked += 1;
+  let checks = 0;
+  const isWanted = () => {
+    checks += 1;
     return true;
   };
   proposer.propose(registerCommand(A));
   await quiet();
-  const kept = watch(proposer.propose(createCommand(1), [], isDue).outcome);
-  for (let i = 0; i < 10_000; i++) proposer.propose({ type: "reserve_ids" }, [], isDue).withdraw();
+  const kept = watch(proposer.propose(createCommand(1), [], isWanted).outcome);
+  for (let i = 0; i < 10_000; i++) proposer.propose({ type: "reserve_ids" }, [], isWanted).withdraw();
   expect(proposer.waitingCount).toBe(1);
   store.faultOf = () => null;
   await f.clock.advance(10_000);
   expect(kept.state).toBe("applied");
-  // Each that was still in the queue was asked when the batch was made.
-  expect(asked).toBeLessThan(1000);
+  // Every proposal still in the queue was checked when the batch was built.
+  expect(checks).toBeLessThan(1000);
 });
 
-test("proposals beyond the waiting bound are unavailable at once", async () => {
+test("proposals beyond the queue limit fail immediately as unavailable", async () => {
   const { log, store } = await f.node(A);
   store.faultOf = (method) => (method === "insertBatch" ? "hang" : null);
   log.propose(createCommand(1));
@@ -197,7 +197,7 @@ test("proposals beyond the waiting bound are unavailable at once", async () => {
   expect(watched.state).toBe("rejected unavailable");
 });
 
-test("a fence of a node whose heartbeat moved is refused as node_alive and leaves the number free", async () => {
+test("a fence is rejected as node_alive if the victim's heartbeat advanced, and frees its batch number", async () => {
   const { log } = await f.node(A);
   await f.node(B);
   await f.clock.advance(3000);
@@ -207,7 +207,7 @@ test("a fence of a node whose heartbeat moved is refused as node_alive and leave
   expect(log.view.registration(B)?.state).toBe("live");
 });
 
-test("a fence that the database takes late is refused if its victim was heard of meanwhile, and stands if it was not", async () => {
+test("a delayed fence is rejected if the victim sent a heartbeat meanwhile, and applied otherwise", async () => {
   for (const isSilent of [false, true]) {
     await using fixture = new LogFixture();
     const a = await fixture.node(A);
@@ -226,7 +226,7 @@ test("a fence that the database takes late is refused if its victim was heard of
   }
 });
 
-test("a fence travels alone, so that its refusal keeps nothing else out", async () => {
+test("a fence gets its own batch, so its rejection does not affect other commands", async () => {
   const { log } = await f.node(A);
   await f.node(B);
   await f.clock.advance(3000);
@@ -239,7 +239,7 @@ test("a fence travels alone, so that its refusal keeps nothing else out", async 
   expect(outcomes.map((watched) => watched.state)).toEqual(["applied", "node_alive", "applied"]);
 });
 
-test("a fenced node's proposals are rejected, what is out too, and the node is told to stop", async () => {
+test("a fence rejects the victim's queued and in-flight proposals and stops it", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   b.store.faultOf = (method) => (method === "insertBatch" ? "lose_request" : null);
@@ -254,7 +254,7 @@ test("a fenced node's proposals are rejected, what is out too, and the node is t
   await expect(b.log.propose({ type: "reserve_ids" }).outcome).rejects.toMatchObject({ code: "fenced_node" });
 });
 
-test("a heartbeat refused before the fence is applied leaves what is out unknown", async () => {
+test("if a heartbeat is rejected before the fence is applied, in-flight proposals have an unknown outcome", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   b.store.faultOf = (method) => (method === "readLog" ? "refuse" : method === "insertBatch" ? "hang" : null);
@@ -265,7 +265,7 @@ test("a heartbeat refused before the fence is applied leaves what is out unknown
   expect(out.state).toBe("rejected unknown_outcome");
 });
 
-test("a second process under the same registration is found by its row id, and stops", async () => {
+test("a second process using the same registration is detected by row id, and the node stops", async () => {
   const { log } = await f.node(A);
   f.database.statements.insertBatch({
     rowId: "f".repeat(32),
@@ -281,7 +281,7 @@ test("a second process under the same registration is found by its row id, and s
   expect(watched.state).toBe("rejected unknown_outcome");
 });
 
-test("a stop rejects what waits as unavailable and what is out as unknown", async () => {
+test("stopping rejects queued proposals as unavailable and in-flight ones as unknown_outcome", async () => {
   const { log, store } = await f.node(A);
   store.faultOf = (method) => (method === "insertBatch" ? "lose_request" : null);
   const out = watch(log.propose(createCommand(1)).outcome);
@@ -293,12 +293,12 @@ test("a stop rejects what waits as unavailable and what is out as unknown", asyn
   await stopped;
 });
 
-test("a node that is not registered proposes nothing", async () => {
+test("an unregistered node cannot propose", async () => {
   const { log } = await f.open();
   await expect(log.propose({ type: "reserve_ids" }).outcome).rejects.toMatchObject({ code: "unavailable" });
 });
 
-test("a refused register leaves the node unregistered, and another epoch may be tried", async () => {
+test("after a rejected register the node stays unregistered and can try another epoch", async () => {
   await f.node(A);
   const { log } = await f.open();
   expect(await log.register(registerCommand({ ...A, nodeEpoch: 11 }, null), null)).toMatchObject({
@@ -310,13 +310,13 @@ test("a refused register leaves the node unregistered, and another epoch may be 
   expect(log.registration).toEqual({ nodeId: 1, nodeEpoch: 12 });
 });
 
-test("slots that are kept hold from the row of the registration on, and a refused one changes none", async () => {
+test("preserved slots are applied in the registration's row, and not at all if it is rejected", async () => {
   const { log } = await f.open();
   const resize = (slots: number) => ({ type: "resize", nodeId: A.nodeId, slots }) as const;
   expect(await log.register(registerCommand(A, null), null, [resize(4)])).toMatchObject({ applied: true });
   const next = { ...A, nodeEpoch: A.nodeEpoch + 1 };
   const second = await f.open();
-  // The predecessor lives: neither of the two commands takes effect.
+  // The predecessor is alive, so neither command takes effect.
   await f.clock.advance(1000);
   expect(await second.log.register(registerCommand(next, A.nodeEpoch), 0, [resize(7)])).toMatchObject({
     applied: false,
@@ -328,7 +328,7 @@ test("slots that are kept hold from the row of the registration on, and a refuse
   expect(rowsOf(f)).toEqual([2, 2]);
 });
 
-test("a register whose name another process took is refused, and another epoch may be tried", async () => {
+test("a register is rejected if another process took the same epoch, and can be retried with a new one", async () => {
   const taker = await f.open();
   const { log, fatal } = await f.open();
   expect(await taker.log.register(registerCommand(A, null), null)).toMatchObject({ applied: true });

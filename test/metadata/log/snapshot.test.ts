@@ -30,7 +30,7 @@ async function codeOfOpen(): Promise<string> {
   );
 }
 
-test("a snapshot follows after so many commands, and a start from it equals the running state", async () => {
+test("a snapshot is written after enough commands, and loading it gives the running state", async () => {
   const a = await f.node(A);
   for (let id = 1; id <= 50; id++) a.log.propose(createCommand(id));
   await passSnapshot(a);
@@ -41,7 +41,7 @@ test("a snapshot follows after so many commands, and a start from it equals the 
   expect(b.log.view.streamCount).toBe(49);
 });
 
-test("a second snapshot writes what changed since the first, deletions too", async () => {
+test("a second snapshot writes only the changes since the first, including deletions", async () => {
   const a = await f.node(A);
   for (let id = 1; id <= 50; id++) a.log.propose(createCommand(id));
   await passSnapshot(a);
@@ -62,7 +62,7 @@ test("a second snapshot writes what changed since the first, deletions too", asy
   expect((await f.open()).log.stateHash()).toEqual(a.log.stateHash());
 });
 
-test("commands that are applied while a snapshot is written are in the next one", async () => {
+test("commands applied during a snapshot write are included in the next snapshot", async () => {
   const a = await f.node(A);
   let isFirst = true;
   a.store.afterCall = (method) => {
@@ -77,14 +77,14 @@ test("commands that are applied while a snapshot is written are in the next one"
   expect((await f.open()).log.stateHash()).toEqual(a.log.stateHash());
 });
 
-test("commands that are applied between two slices of a large snapshot are in none of its rows, and in what follows", async () => {
+test("commands applied between two slices of a large snapshot are excluded from it and replayed from the log", async () => {
   const a = await f.node(A);
   const schedule = f.clock.schedule.bind(f.clock);
   let pauses = 0;
   f.clock.schedule = (delayMs, run) => {
     if (delayMs > 0) return schedule(delayMs, run);
     pauses += 1;
-    // A row of the slice that is done, and one of the slice to come.
+    // One row from a slice already encoded, and one from a later slice.
     const changes = [7, 1090].map((streamId) => a.log.propose({ type: "delete_stream", streamId }).outcome);
     return schedule(0, () => void Promise.all(changes).then(run));
   };
@@ -113,7 +113,7 @@ for (const fault of ["refuse", "lose_answer", "lose_request"] as const) {
   });
 }
 
-test("a snapshot that cannot be written is tried again after a while, and not behind each command", async () => {
+test("a failed snapshot is retried after an interval, not after every command", async () => {
   const a = await f.node(A);
   a.store.faultOf = (method) => (method === "writeSnapshot" ? "refuse" : null);
   await passSnapshot(a);
@@ -125,7 +125,7 @@ test("a snapshot that cannot be written is tried again after a while, and not be
   expect(storedHead().index).toBe(a.log.view.appliedIndex);
 });
 
-test("a snapshot that comes second loses, resurrects nothing, and the loser's next one is right", async () => {
+test("a snapshot that loses the compare-and-set resurrects nothing, and the next one is correct", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   for (let id = 1; id <= 20; id++) a.log.propose(createCommand(id));
@@ -152,14 +152,14 @@ test("only the lease holder writes snapshots", async () => {
   expect(b.store.calls).not.toContain("writeSnapshot");
 });
 
-for (const [damage, sql] of [
-  ["a row that is missing", "DELETE FROM snapshot_rows WHERE key = 's3'"],
-  ["a row too many", "INSERT INTO snapshot_rows (key, value) SELECT 's99', value FROM snapshot_rows WHERE key = 's3'"],
-  ["a row under another key", "UPDATE snapshot_rows SET key = 's99' WHERE key = 's3'"],
+for (const [corruption, sql] of [
+  ["a missing row", "DELETE FROM snapshot_rows WHERE key = 's3'"],
+  ["an extra row", "INSERT INTO snapshot_rows (key, value) SELECT 's99', value FROM snapshot_rows WHERE key = 's3'"],
+  ["a row under the wrong key", "UPDATE snapshot_rows SET key = 's99' WHERE key = 's3'"],
   ["no rows at all", "DELETE FROM snapshot_rows"],
-  ["a row cut short", "UPDATE snapshot_rows SET value = substr(value, 1, 5) WHERE key = 's3'"],
+  ["a truncated row", "UPDATE snapshot_rows SET value = substr(value, 1, 5) WHERE key = 's3'"],
 ] as const) {
-  test(`a start on a snapshot with ${damage} is refused as corrupt`, async () => {
+  test(`startup fails as corrupt on a snapshot with ${corruption}`, async () => {
     const a = await f.node(A);
     for (let id = 1; id <= 5; id++) a.log.propose(createCommand(id));
     await passSnapshot(a);
@@ -168,21 +168,21 @@ for (const [damage, sql] of [
   });
 }
 
-test("a start on a snapshot with any flipped bit of a row is refused", async () => {
+test("startup fails on a snapshot with a flipped bit in a row", async () => {
   const a = await f.node(A);
   a.log.propose(createCommand(1));
   await passSnapshot(a);
   const row = f.database.database.query<{ value: Uint8Array }, []>("SELECT value FROM snapshot_rows WHERE key = 's1'").get();
   if (row === null) throw new Error("no row");
   for (let bit = 0; bit < row.value.length * 8; bit += 5) {
-    const damaged = row.value.slice();
-    damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-    f.database.database.run("UPDATE snapshot_rows SET value = ? WHERE key = 's1'", [damaged]);
+    const corrupted = row.value.slice();
+    corrupted[bit >> 3] = (corrupted[bit >> 3] ?? 0) ^ (1 << (bit & 7));
+    f.database.database.run("UPDATE snapshot_rows SET value = ? WHERE key = 's1'", [corrupted]);
     expect(["corrupt", "incompatible"]).toContain(await codeOfOpen());
   }
 });
 
-test("a start on a log that lost the snapshot's own row, or has another there, is refused", async () => {
+test("startup fails if the log row at the snapshot's index is missing or different", async () => {
   const a = await f.node(A);
   await passSnapshot(a);
   const { index } = storedHead();
@@ -193,7 +193,7 @@ test("a start on a log that lost the snapshot's own row, or has another there, i
   expect(await codeOfOpen()).toBe("corrupt");
 });
 
-test("the log is truncated below the snapshot once it is old enough, and its row at the snapshot stays", async () => {
+test("old log rows below the snapshot are truncated, and the row at its index is retained", async () => {
   const a = await f.node(A);
   await passSnapshot(a);
   const { index } = storedHead();
@@ -204,7 +204,7 @@ test("the log is truncated below the snapshot once it is old enough, and its row
   expect((await f.open()).log.stateHash()).toEqual(a.log.stateHash());
 });
 
-/** A snapshot whose rows the one before does not hold, lost as by a fail-over to a standby that had the log and not yet the snapshot. */
+/** Writes a snapshot with new rows and loses it, as in a failover to a standby that has the log but not yet that snapshot. */
 async function loseSnapshot(node: TestNode): Promise<void> {
   const { database } = f.database;
   await passSnapshot(node);
@@ -221,7 +221,7 @@ async function loseSnapshot(node: TestNode): Promise<void> {
   }
 }
 
-test("a database that lost the last snapshot keeps the log behind the one before", async () => {
+test("a database that lost the latest snapshot retains the log after the previous one", async () => {
   const a = await f.node(A);
   await loseSnapshot(a);
   await f.clock.advance(LOG_KEEP_MS + 180_000);
@@ -229,7 +229,7 @@ test("a database that lost the last snapshot keeps the log behind the one before
   expect((await f.open()).log.stateHash()).toEqual(a.log.stateHash());
 });
 
-test("who wrote a snapshot that the database lost builds none on the one before, and stops", async () => {
+test("a node whose snapshot was lost by the database stops instead of building on the previous one", async () => {
   const a = await f.node(A);
   await loseSnapshot(a);
   const { index } = storedHead();
@@ -240,7 +240,7 @@ test("who wrote a snapshot that the database lost builds none on the one before,
   expect((await f.open()).log.view.streamCount).toBe(5);
 });
 
-test("rows that a live node has not applied are kept, and go once it is silent for a minute: then it stops, and its next start has them all", async () => {
+test("unapplied rows are retained for a live node; after a minute of silence they are truncated and it must restart", async () => {
   const a = await f.node(A);
   const b = await f.node(B);
   b.store.faultOf = (method) => (method === "readLog" ? "refuse" : null);
@@ -257,7 +257,7 @@ test("rows that a live node has not applied are kept, and go once it is silent f
   expect((await f.open()).log.stateHash()).toEqual(a.log.stateHash());
 });
 
-test("a snapshot that is replaced, and the log truncated below it, while a start reads it is loaded anew", async () => {
+test("startup reloads the snapshot if it is replaced and the log is truncated during the read", async () => {
   const a = await f.node(A);
   await passSnapshot(a);
   const held: SnapshotWrite[] = [];

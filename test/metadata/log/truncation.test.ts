@@ -5,13 +5,13 @@ import type { SqlStore } from "../../../src/sql/sql-store.ts";
 
 const APPLIED = 150_000;
 
-/** What is asked of the database: up to which index, and of which age. */
+/** Returns the index and minimum age passed to `truncateLog`. */
 async function truncation(storedIndex: number, head: number): Promise<readonly [number, number] | null> {
-  let asked: readonly [number, number] | null = null;
+  let requested: readonly [number, number] | null = null;
   const store = {
     readHeartbeats: async () => [],
     truncateLog: async (upTo: number, olderThanMs: number) => {
-      asked = [upTo, olderThanMs];
+      requested = [upTo, olderThanMs];
       return 0;
     },
   } as unknown as SqlStore;
@@ -19,10 +19,10 @@ async function truncation(storedIndex: number, head: number): Promise<readonly [
     first: 1,
     head,
   });
-  return asked;
+  return requested;
 }
 
-test("what a live node has not applied stays, until there are too many rows; then the newer half stays", async () => {
+test("rows that a live node has not applied are retained up to the row cap, and then only the newer half is", async () => {
   expect(await truncation(LOG_ROWS_MAX - 10, LOG_ROWS_MAX)).toEqual([APPLIED, LOG_KEEP_MS]);
   expect(await truncation(LOG_ROWS_MAX, LOG_ROWS_MAX + 1)).toEqual([LOG_ROWS_MAX / 2 + 1, 0]);
   expect(await truncation(100, LOG_ROWS_MAX + 1)).toEqual([99, 0]);

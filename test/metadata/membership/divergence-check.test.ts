@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { STATE_MARK_ROWS, StateMarks } from "../../../src/metadata/membership/divergence-check.ts";
+import { DivergenceCheck, STATE_MARK_ROWS } from "../../../src/metadata/membership/divergence-check.ts";
 import { decodeLoad, encodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
 import type { MetadataState } from "../../../src/metadata/state/state.ts";
 import { A, B, createCommand, LogFixture, type TestNode } from "../log-fixture.ts";
@@ -15,19 +15,19 @@ afterEach(async () => {
   await f.close();
 });
 
-/** As a flipped bit or a defect of the program would. */
-function damage({ log }: TestNode): void {
+/** Corrupts the node's state, as a flipped bit or a bug would. */
+function corrupt({ log }: TestNode): void {
   const state = log.view as MetadataState;
   const node = state.node(1);
   if (node === null) throw new Error("there is no node 1");
   state.putNode({ ...node, slots: 77 });
 }
 
-test("a node whose state is not that of most nodes stops, and the others say which one it was", async () => {
+test("a node that diverges from the majority stops, and its peers count it as differing", async () => {
   const [a, b, c] = [await f.node(A), await f.node(B), await f.node(C)];
   await f.clock.advance(5000);
   expect([a, b, c].map(({ log }) => log.figures.differingCount)).toEqual([0, 0, 0]);
-  damage(c);
+  corrupt(c);
   await a.log.propose(createCommand(1)).outcome;
   await f.clock.advance(5000);
   expect(c.fatal).toMatchObject([{ code: "corrupt" }]);
@@ -35,18 +35,18 @@ test("a node whose state is not that of most nodes stops, and the others say whi
   expect([a, b].map(({ log }) => log.figures.differingCount)).toEqual([1, 1]);
 });
 
-test("of two nodes nobody can tell which is wrong: both go on, and count the other", async () => {
+test("if two nodes diverge, both keep running and each counts the other as differing", async () => {
   const [a, b] = [await f.node(A), await f.node(B)];
-  damage(b);
+  corrupt(b);
   await a.log.propose(createCommand(1)).outcome;
   await f.clock.advance(5000);
   expect([a.fatal, b.fatal]).toEqual([[], []]);
   expect([a, b].map(({ log }) => log.figures.differingCount)).toEqual([1, 1]);
 });
 
-test("nodes mark the same indexes while the log goes on, and where it rests", () => {
+test("marks are recorded at fixed indexes while the log grows, and at the head when it is idle", () => {
   const state = { appliedIndex: 0, hash: () => ({ rowCount: 1, rowSum: BigInt(state.appliedIndex) }) };
-  const marks = new StateMarks("a", state);
+  const marks = new DivergenceCheck("a", state);
   for (state.appliedIndex = 1; state.appliedIndex < STATE_MARK_ROWS + 10; state.appliedIndex++) marks.noteApplied();
   expect(marks.newest?.index).toBe(STATE_MARK_ROWS);
   marks.noteTime();
@@ -55,23 +55,23 @@ test("nodes mark the same indexes while the log goes on, and where it rests", ()
   expect(marks.newest?.index).toBe(STATE_MARK_ROWS + 10);
 });
 
-test("marks of different indexes are not compared, and half of the nodes are not most", () => {
+test("marks at different indexes are not compared, and half of the nodes is not a majority", () => {
   const state = { appliedIndex: STATE_MARK_ROWS, hash: () => ({ rowCount: 1, rowSum: 1n }) };
-  const marks = new StateMarks("a", state);
+  const marks = new DivergenceCheck("a", state);
   marks.noteApplied();
   const own = marks.newest ?? { index: 0, hash: "" };
   const other = { index: own.index, hash: "other" };
-  const verdict = (...told: ({ index: number; hash: string } | null)[]) => {
-    const { differing, outvotedAt } = marks.compare(new Map(told.map((mark, at) => [`n${at}`, mark])));
+  const compare = (...reported: ({ index: number; hash: string } | null)[]) => {
+    const { differing, outvotedAt } = marks.compare(new Map(reported.map((mark, at) => [`n${at}`, mark])));
     return [differing.size, outvotedAt];
   };
-  expect(verdict({ index: own.index + STATE_MARK_ROWS, hash: "other" }, null)).toEqual([0, null]);
-  expect(verdict(own, other)).toEqual([1, null]);
-  expect(verdict(other, other, own)).toEqual([2, null]);
-  expect(verdict(other, other)).toEqual([2, own.index]);
+  expect(compare({ index: own.index + STATE_MARK_ROWS, hash: "other" }, null)).toEqual([0, null]);
+  expect(compare(own, other)).toEqual([1, null]);
+  expect(compare(other, other, own)).toEqual([2, null]);
+  expect(compare(other, other)).toEqual([2, own.index]);
 });
 
-test("what a heartbeat tells is read back, and odd words of other programs are nothing", () => {
+test("the heartbeat payload round-trips, and missing or malformed fields decode as null", () => {
   const state = { index: 64, hash: "ff-3" };
   expect(
     decodeLoad(encodeLoad({ isServing: false, takesStreams: false, openStreams: 3, backlogBytes: 7, durableNumber: 9 }, state)),

@@ -1,102 +1,102 @@
 import { expect, test } from "bun:test";
-import { isSilent, type Look, type Sighting, sight } from "../../../src/metadata/membership/failure-detector.ts";
+import { type HeartbeatObservation, isSilent, type Look, observe } from "../../../src/metadata/membership/failure-detector.ts";
 
 const LIMIT_MS = 5000;
-const LOOK_MS = 500;
+const POLL_MS = 500;
 
-/** Looks one after the other, each a while on its way, at a counter and at our own heartbeats as the test sets them. */
-class Looks {
+/** Simulates a series of polls. The test controls the peer's counter and this node's own heartbeats. */
+class Polls {
   nowMs = 1000;
   counter = 7;
-  takenSinceMs: number | null = 0;
-  /** Null: our heartbeats go on being taken. */
+  succeededSinceMs: number | null = 0;
+  /** Null while this node's heartbeats keep succeeding. */
   lastSentMs: number | null = null;
-  sighting: Sighting | null = null;
+  observation: HeartbeatObservation | null = null;
   #endMs = 1000;
 
-  look(tookMs = 1, pauseMs = LOOK_MS): Sighting {
+  poll(tookMs = 1, pauseMs = POLL_MS): HeartbeatObservation {
     const sentMs = this.nowMs + pauseMs;
-    const answeredMs = sentMs + tookMs;
-    const { takenSinceMs, counter } = this;
-    const own: Look["own"] = takenSinceMs === null ? null : { takenSinceMs, lastSentMs: this.lastSentMs ?? sentMs - 100 };
-    this.sighting = sight(this.sighting, { counter, limitMs: LIMIT_MS, sentMs, answeredMs, gapMs: answeredMs - this.#endMs, own });
-    this.nowMs = answeredMs;
-    this.#endMs = answeredMs;
-    return this.sighting;
+    const receivedMs = sentMs + tookMs;
+    const { succeededSinceMs, counter } = this;
+    const own: Look["own"] = succeededSinceMs === null ? null : { succeededSinceMs, lastSentMs: this.lastSentMs ?? sentMs - 100 };
+    this.observation = observe(this.observation, { counter, limitMs: LIMIT_MS, sentMs, receivedMs, gapMs: receivedMs - this.#endMs, own });
+    this.nowMs = receivedMs;
+    this.#endMs = receivedMs;
+    return this.observation;
   }
 
-  /** Milliseconds until the node counts as silent; null: not within a minute of looks. */
+  /** Returns the milliseconds until the peer counts as silent, or null if that takes more than a minute. */
   untilSilent(tookMs = 1): number | null {
     const fromMs = this.nowMs;
-    while (this.nowMs - fromMs < 60_000) if (isSilent(this.look(tookMs))) return this.nowMs - fromMs;
+    while (this.nowMs - fromMs < 60_000) if (isSilent(this.poll(tookMs))) return this.nowMs - fromMs;
     return null;
   }
 }
 
-test("a counter that stands still for the limit, and no shorter, means silence; one that moves begins anew", () => {
-  const looks = new Looks();
-  looks.look();
-  const silentMs = looks.untilSilent() ?? 0;
+test("a peer is silent once its counter is unchanged for the timeout, and a change restarts the measurement", () => {
+  const polls = new Polls();
+  polls.poll();
+  const silentMs = polls.untilSilent() ?? 0;
   expect(silentMs).toBeGreaterThanOrEqual(LIMIT_MS);
-  expect(silentMs).toBeLessThan(LIMIT_MS + 2 * LOOK_MS);
-  looks.counter += 1;
-  expect(looks.look()).toMatchObject({ stillMs: 0, movedMs: looks.nowMs });
-  expect(looks.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
+  expect(silentMs).toBeLessThan(LIMIT_MS + 2 * POLL_MS);
+  polls.counter += 1;
+  expect(polls.poll()).toMatchObject({ stillMs: 0, movedMs: polls.nowMs });
+  expect(polls.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
 });
 
-test("one that has sent no heartbeat yet has the limit from the first look on", () => {
-  const looks = new Looks();
-  looks.counter = 0;
-  expect(looks.look().stillMs).toBe(0);
-  expect(looks.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
+test("a peer with no heartbeat yet gets the full timeout from the first poll", () => {
+  const polls = new Polls();
+  polls.counter = 0;
+  expect(polls.poll().stillMs).toBe(0);
+  expect(polls.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
 });
 
-test("while a heartbeat of our own fails, or has no answer, nobody is silent, and the limit begins behind it", () => {
-  const failed = new Looks();
-  failed.look();
-  failed.takenSinceMs = null;
+test("no peer is silent while our own heartbeat fails or hangs, and the timeout restarts afterwards", () => {
+  const failed = new Polls();
+  failed.poll();
+  failed.succeededSinceMs = null;
   expect(failed.untilSilent()).toBeNull();
-  failed.takenSinceMs = failed.nowMs;
+  failed.succeededSinceMs = failed.nowMs;
   expect(failed.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
 
-  const waiting = new Looks();
-  waiting.look();
+  const waiting = new Polls();
+  waiting.poll();
   waiting.lastSentMs = waiting.nowMs;
   expect(waiting.untilSilent()).toBeNull();
   waiting.lastSentMs = null;
-  expect(waiting.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS - LOOK_MS);
+  expect(waiting.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS - POLL_MS);
 });
 
-test("a heartbeat of our own that failed between two looks counts from when the next was taken", () => {
-  const looks = new Looks();
-  looks.look();
-  while (looks.look().stillMs < LIMIT_MS - 2 * LOOK_MS);
-  looks.takenSinceMs = looks.nowMs;
-  expect(looks.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
+test("if our own heartbeat fails between polls, the measurement restarts at the next successful one", () => {
+  const polls = new Polls();
+  polls.poll();
+  while (polls.poll().stillMs < LIMIT_MS - 2 * POLL_MS);
+  polls.succeededSinceMs = polls.nowMs;
+  expect(polls.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
 });
 
-test("a slow look, or a pause of our own, begins the watch anew, for twice its length at least", () => {
+test("a slow poll or a local pause restarts the measurement and raises the threshold to twice its length", () => {
   for (const [tookMs, pauseMs] of [
-    [4000, LOOK_MS],
+    [4000, POLL_MS],
     [1, 4000],
     [1, 90_000],
   ] as const) {
-    const looks = new Looks();
-    looks.look();
-    while (looks.look().stillMs < LIMIT_MS - 2 * LOOK_MS);
-    expect(isSilent(looks.look(tookMs, pauseMs))).toBe(false);
-    expect(looks.sighting?.stillMs).toBe(0);
+    const polls = new Polls();
+    polls.poll();
+    while (polls.poll().stillMs < LIMIT_MS - 2 * POLL_MS);
+    expect(isSilent(polls.poll(tookMs, pauseMs))).toBe(false);
+    expect(polls.observation?.stillMs).toBe(0);
     const neededMs = Math.max(LIMIT_MS, Math.min(120_000, 2 * (tookMs + pauseMs)));
-    expect(looks.sighting?.neededMs).toBe(neededMs);
-    looks.counter += 1;
-    expect(looks.look().neededMs).toBe(LIMIT_MS);
+    expect(polls.observation?.neededMs).toBe(neededMs);
+    polls.counter += 1;
+    expect(polls.poll().neededMs).toBe(LIMIT_MS);
   }
 });
 
-test("looks that are slow all the time delay the verdict and do not keep it away", () => {
-  const looks = new Looks();
-  looks.look();
-  const silentMs = looks.untilSilent(3000) ?? 0;
+test("consistently slow polls delay detection but do not prevent it", () => {
+  const polls = new Polls();
+  polls.poll();
+  const silentMs = polls.untilSilent(3000) ?? 0;
   expect(silentMs).toBeGreaterThanOrEqual(2 * 3500);
   expect(silentMs).toBeLessThan(20_000);
 });

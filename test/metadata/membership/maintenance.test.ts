@@ -19,7 +19,7 @@ async function create(node: TestNode, streamId: number, settings: StreamSettings
   await node.log.propose({ type: "create_stream", streamId, name: `s/${streamId}`, settings, isClosed: false, fork: null }).outcome;
 }
 
-/** Two nodes; stream 1 is nobody's, stream 2 is owned by the first, which holds the lease. */
+/** Two nodes. Stream 1 is unowned; stream 2 is owned by the first node, which holds the lease. */
 async function pair(settings: StreamSettings): Promise<TestNode> {
   const a = await f.node(A);
   await f.node(B);
@@ -29,7 +29,7 @@ async function pair(settings: StreamSettings): Promise<TestNode> {
   return a;
 }
 
-test("the lease holder expires streams that nobody owns, at their deadline and not sooner, and no owned one", async () => {
+test("the lease holder expires unowned streams at their deadline, and never owned ones", async () => {
   const a = await pair(TTL_60);
   await f.clock.advance(59_000);
   expect(a.log.view.streamById(1)).not.toBeNull();
@@ -39,7 +39,7 @@ test("the lease holder expires streams that nobody owns, at their deadline and n
   expect(a.log.view.streamById(2)).not.toBeNull();
 });
 
-test("streams of nobody that are due all at once are gone soon behind their deadline, however many they are", async () => {
+test("many unowned streams with the same deadline all expire soon after it", async () => {
   const a = await f.node(A);
   const ids = Array.from({ length: 3000 }, (_, i) => i + 1);
   await Promise.all(ids.map((streamId) => create(a, streamId, TTL_60)));
@@ -49,7 +49,7 @@ test("streams of nobody that are due all at once are gone soon behind their dead
   expect(ids.filter((streamId) => a.log.view.streamById(streamId) !== null)).toHaveLength(0);
 });
 
-test("a stream that the lease holder itself begins to serve is left to its owner, whose deadline has moved", async () => {
+test("the lease holder does not expire an unowned stream that it is opening", async () => {
   const a = await pair(TTL_60);
   a.inUse.add(1);
   await f.clock.advance(600_000);
@@ -59,7 +59,7 @@ test("a stream that the lease holder itself begins to serve is left to its owner
   expect(a.log.view.streamById(1)).toBeNull();
 });
 
-test("expiry pauses while the database's clock jumps, and an hour ahead kills nothing meanwhile", async () => {
+test("expiry pauses when the database clock jumps, so a jump of an hour deletes nothing", async () => {
   const a = await pair(TTL_60);
   await f.clock.advance(5000);
   f.database.clockOffsetMs = 3_600_000;
@@ -80,7 +80,7 @@ test("no maintenance is proposed while the lease is lost", async () => {
   expect(a.log.view.streamById(1)).not.toBeNull();
 });
 
-test("a prepared object that was never committed is given up after its expiry and a grace", async () => {
+test("an uncommitted prepared object is abandoned after its expiry plus a grace period", async () => {
   const a = await f.node(A);
   const expiresAtMs = f.clock.nowMs() + 10_000;
   await a.log.propose({ type: "prepare_objects", randoms: ["0123456789abcdef"], expiresAtMs }).outcome;
@@ -90,7 +90,7 @@ test("a prepared object that was never committed is given up after its expiry an
   expect(a.log.view.object(1)?.state).toBe("destroyed");
 });
 
-test("a walk that another holder of the lease goes on with keeps none of the streams that go meanwhile", async () => {
+test("a scan interrupted by losing the lease does not retain deleted streams in memory", async () => {
   const streams = new Map<number, object>();
   let nextId = 1;
   const replace = (): void => {

@@ -6,7 +6,7 @@ function slotsOf(node: NodeCore): number | undefined {
   return node.metadata.view.node(2)?.slots;
 }
 
-test("slots that an operator has set outlive restarts, until the node is started with others than before", async () => {
+test("slots set by an operator survive restarts until the node starts with a different --slots", async () => {
   using group = new NodeGroup();
   const first = await group.start(1);
   const restart = async (slots: number) => {
@@ -23,7 +23,7 @@ test("slots that an operator has set outlive restarts, until the node is started
   expect(await restart(3)).toBe(0);
 });
 
-test("a node that comes back after its removal has the slots that it is started with", async () => {
+test("a node that rejoins after removal uses the slots it is started with", async () => {
   using group = new NodeGroup();
   const first = await group.start(1);
   const second = await group.start(2, { slots: 1 });

@@ -13,10 +13,10 @@ const VICTIM = nodeName(1);
 const LIMIT_MS = 5000;
 const BEAT_MS = 1000;
 
-/** Of one process: each call is a while on its way, and takes effect at the end of it. */
+/** One process's connection. Each call is delayed, and takes effect at the end of the delay. */
 class SlowSqlStore extends MemorySqlStore {
   callMs = 0;
-  /** No call takes effect before. */
+  /** No call takes effect before this time. */
   stalledUntilMs = 0;
 
   constructor(
@@ -64,20 +64,20 @@ function makeHost() {
   let counter = 0;
   let isAlive = true;
   const beat = () => victimSql.heartbeat({ registration: VICTIM, counter: ++counter, appliedIndex: 0, recovering: null, load: "{}" });
-  /** The victim's loop: the next heartbeat comes a second behind the answer to the last one. */
+  /** The victim's heartbeat loop. Each heartbeat is sent one second after the previous one completes. */
   const live = async () => {
     while (isAlive) {
       await beat().catch(() => {});
       await sleep(clock, BEAT_MS);
     }
   };
-  /** What the watch came to, as far as it did. */
+  /** Starts waiting for the heartbeat to stall. `verdict` is null until the wait ends. */
   const watch = () => {
     const seen: { verdict: string | null } = { verdict: null };
     const signal = new AbortController().signal;
     const isOver = codeOf(() => awaitStandstill(victimEntry(), { sql, clock, log: silentLog, signal }));
     void isOver.then((code) => {
-      seen.verdict = code ?? "still";
+      seen.verdict = code ?? "stalled";
     });
     return seen;
   };
@@ -87,14 +87,14 @@ function makeHost() {
   return { clock, sql, victimSql, beat, live, die, watch };
 }
 
-test("a counter that stands still for the limit, and no shorter, is a standstill; one that moves is a life", async () => {
+test("the predecessor is dead once its counter is unchanged for the timeout, and alive if it advances", async () => {
   const { clock, beat, watch } = makeHost();
   await beat();
-  const still = watch();
+  const stalled = watch();
   await clock.advance(LIMIT_MS - 500);
-  expect(still.verdict).toBeNull();
+  expect(stalled.verdict).toBeNull();
   await clock.advance(1500);
-  expect(still.verdict).toBe("still");
+  expect(stalled.verdict).toBe("stalled");
   const moved = watch();
   await clock.advance(LIMIT_MS - 500);
   await beat();
@@ -102,7 +102,7 @@ test("a counter that stands still for the limit, and no shorter, is a standstill
   expect(moved.verdict).toBe("locked");
 });
 
-test("a life whose heartbeats are removed, since another node has ended it, is not alive: the start looks again", async () => {
+test("startup retries if another node ends the predecessor and removes its heartbeat", async () => {
   const { clock, sql, beat, watch } = makeHost();
   await beat();
   const ended = watch();
@@ -112,13 +112,13 @@ test("a life whose heartbeats are removed, since another node has ended it, is n
   expect(ended.verdict).toBe("unavailable");
 });
 
-test("a database that is slow all the time delays the verdict and does not keep it away", async () => {
+test("a consistently slow database delays the result but does not prevent it", async () => {
   for (const callMs of [700, 1300, 3000, 9000]) {
     const dead = makeHost();
     dead.sql.callMs = callMs;
     const verdict = dead.watch();
     await dead.clock.advance(LIMIT_MS + 20 * callMs);
-    expect([callMs, verdict.verdict]).toEqual([callMs, "still"]);
+    expect([callMs, verdict.verdict]).toEqual([callMs, "stalled"]);
     const living = makeHost();
     for (const sql of [living.sql, living.victimSql]) sql.callMs = callMs;
     void living.live();
@@ -131,7 +131,7 @@ test("a database that is slow all the time delays the verdict and does not keep 
   }
 });
 
-test("a database that stalls, or a host that sleeps, for longer than the limit is no standstill", async () => {
+test("a database stall or host suspend longer than the timeout does not count as a stalled heartbeat", async () => {
   for (const kind of ["stall", "sleep"]) {
     const { clock, sql, victimSql, live, die, watch } = makeHost();
     void live();
@@ -140,7 +140,7 @@ test("a database that stalls, or a host that sleeps, for longer than the limit i
     await clock.advance(BEAT_MS - 200);
     if (kind === "sleep") clock.stall(3_600_000);
     sql.stalledUntilMs = clock.monotonicMs() + 2 * LIMIT_MS;
-    // Of all who wait the living one comes last.
+    // The live predecessor's call is the last to resume.
     victimSql.stalledUntilMs = sql.stalledUntilMs + 600;
     await clock.advance(4 * LIMIT_MS);
     expect([kind, seen.verdict]).toEqual([kind, "locked"]);
@@ -149,12 +149,12 @@ test("a database that stalls, or a host that sleeps, for longer than the limit i
   }
 });
 
-test("while the database takes reads and no writes nothing is concluded, and the living one keeps its place when they return", async () => {
+test("a read-only database gives no result, and a live predecessor is not replaced once writes resume", async () => {
   const { clock, sql, victimSql, live, die, watch } = makeHost();
   void live();
   await clock.advance(3 * BEAT_MS);
-  const refuse = (method: string) => (method === "readHeartbeats" ? null : "refuse");
-  for (const each of [sql, victimSql]) each.faultOf = refuse;
+  const rejectWrites = (method: string) => (method === "readHeartbeats" ? null : "refuse");
+  for (const each of [sql, victimSql]) each.faultOf = rejectWrites;
   for (let tries = 0; tries < 3; tries++) {
     const seen = watch();
     await clock.advance(2 * LIMIT_MS);

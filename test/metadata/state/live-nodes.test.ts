@@ -22,13 +22,13 @@ function setUp() {
   return { clock, fixture, nodes: new LiveNodes(fixture.state, clock) };
 }
 
-test("the slowest live node decides", () => {
+test("appliedByAll is the applied index of the slowest live node", () => {
   const { nodes } = setUp();
   expect(nodes.appliedByAll([beat(FIRST, 1, 3), beat(SECOND, 1, 2)])).toBe(2);
   expect(nodes.appliedByAll([beat(FIRST, 2, 3), beat(SECOND, 2, 3)])).toBe(3);
 });
 
-test("a node that nobody has heard of yet may not have applied anything, for as long as it may still come", async () => {
+test("a node with no heartbeat yet counts as index 0 for a minute", async () => {
   const { clock, nodes } = setUp();
   expect(nodes.appliedByAll([beat(FIRST, 1, 3)])).toBe(0);
   await clock.advance(HEARTBEAT_LIVE_MS - 1);
@@ -38,7 +38,7 @@ test("a node that nobody has heard of yet may not have applied anything, for as 
   expect(nodes.appliedByAll([beat(FIRST, 4, 3), beat(SECOND, 1, 2)])).toBe(2);
 });
 
-test("a counter that stands still for a minute holds nobody back, one that moves again does", async () => {
+test("a node whose counter stalls for a minute is ignored until it advances again", async () => {
   const { clock, nodes } = setUp();
   expect(nodes.appliedByAll([beat(FIRST, 1, 3), beat(SECOND, 7, 2)])).toBe(2);
   await clock.advance(HEARTBEAT_LIVE_MS);
@@ -46,7 +46,7 @@ test("a counter that stands still for a minute holds nobody back, one that moves
   expect(nodes.appliedByAll([beat(FIRST, 3, 3), beat(SECOND, 8, 2)])).toBe(2);
 });
 
-test("the fenced and the ended hold nobody back", () => {
+test("a fenced node is ignored", () => {
   const { fixture, nodes } = setUp();
   fixture.batch(FIRST, [{ type: "fence", victim: SECOND }]);
   expect(nodes.appliedByAll([beat(FIRST, 1, 4), beat(SECOND, 1, 2)])).toBe(4);

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { NameOrder, sortKeyOf } from "../../../src/metadata/state/name-index.ts";
+import { NameIndex, sortKeyOf } from "../../../src/metadata/state/name-index.ts";
 
 const names = [
   "",
@@ -24,7 +24,7 @@ function compareKeys(left: string, right: string): number {
   return sortKeyOf(left) < sortKeyOf(right) ? -1 : sortKeyOf(left) > sortKeyOf(right) ? 1 : 0;
 }
 
-test("sort keys compare as the bytes of the names' UTF-8 do", () => {
+test("sort keys compare in the UTF-8 byte order of the names", () => {
   for (const left of names) {
     for (const right of names) {
       expect(compareKeys(left, right)).toBe(Buffer.compare(Buffer.from(left), Buffer.from(right)));
@@ -32,12 +32,12 @@ test("sort keys compare as the bytes of the names' UTF-8 do", () => {
   }
 });
 
-test("a prefix list is in byte order, holds every name of the prefix and goes on behind `after`", () => {
-  const order = new NameOrder();
+test("a prefix listing returns every matching name in byte order, starting after `after`", () => {
+  const index = new NameIndex();
   names.forEach((name, id) => {
-    order.add(name, id);
+    index.add(name, id);
   });
-  const list = (prefix: string, after: string | null) => [...order.idsFrom(prefix, after)].map((id) => names[id] ?? "");
+  const list = (prefix: string, after: string | null) => [...index.idsFrom(prefix, after)].map((id) => names[id] ?? "");
   const sorted = names.toSorted((left, right) => Buffer.compare(Buffer.from(left), Buffer.from(right)));
   for (const prefix of ["", "a", "a/", "x", "zz", "\u{10000}"]) {
     for (const after of [null, "", "a", "a/b", "a/bb", "zzz", "\u{ffff}"]) {
@@ -47,26 +47,26 @@ test("a prefix list is in byte order, holds every name of the prefix and goes on
   }
 });
 
-test("a removed name is listed no more", () => {
-  const order = new NameOrder();
-  order.add("a", 1);
-  order.remove("a");
-  expect([...order.idsFrom("", null)]).toEqual([]);
-  expect(order.get("a")).toBeNull();
+test("a removed name is no longer listed", () => {
+  const index = new NameIndex();
+  index.add("a", 1);
+  index.remove("a");
+  expect([...index.idsFrom("", null)]).toEqual([]);
+  expect(index.get("a")).toBeNull();
 });
 
-test("names that were loaded are listed like names that were added, with those that come and go behind them", () => {
-  const [loaded, added] = [new NameOrder(), new NameOrder()];
+test("bulk-loaded names behave like added ones, including after later adds and removes", () => {
+  const [loaded, added] = [new NameIndex(), new NameIndex()];
   names.forEach((name, id) => {
     loaded.load(name, id);
     added.add(name, id);
   });
   loaded.loaded();
-  const listsOf = (order: NameOrder) => ["", "a", "x"].map((prefix) => [...order.idsFrom(prefix, null)]);
+  const listsOf = (index: NameIndex) => ["", "a", "x"].map((prefix) => [...index.idsFrom(prefix, null)]);
   expect(listsOf(loaded)).toEqual(listsOf(added));
-  for (const order of [loaded, added]) {
-    order.add("ax", 100);
-    order.remove("a/b");
+  for (const index of [loaded, added]) {
+    index.add("ax", 100);
+    index.remove("a/b");
   }
   expect(listsOf(loaded)).toEqual(listsOf(added));
   expect(loaded.get("a/b")).toBeNull();

@@ -29,7 +29,7 @@ test("a row shrinks the streams that it deletes or trims, and no others", () => 
   expect(shrunkBy(remove(1))).toEqual([1]);
 });
 
-test("the last fork shrinks the whole chain of deleted sources that goes with it", () => {
+test("deleting the last fork shrinks its whole chain of deleted sources", () => {
   const { f, shrunkBy } = fixture();
   f.fork(A, 2, 1, 50);
   f.fork(A, 3, 2, 60);
@@ -39,7 +39,7 @@ test("the last fork shrinks the whole chain of deleted sources that goes with it
   expect(f.state.streamCount).toBe(0);
 });
 
-test("the work of the last fork's delete is the length of the chain that goes with it, not its square", () => {
+test("deleting the last fork takes work linear in the length of the chain", () => {
   const { f, shrunkBy } = fixture();
   const length = 500;
   for (let streamId = 2; streamId <= length; streamId++) f.fork(A, streamId, streamId - 1, streamId);
@@ -50,11 +50,11 @@ test("the work of the last fork's delete is the length of the chain that goes wi
   expect(lookups.mock.calls.length).toBeLessThan(20 * length);
 });
 
-test("a fork that is trimmed, or goes before others, shrinks the sources that do not need its records themselves", () => {
+test("trimming or deleting a fork shrinks the sources that do not need those records themselves", () => {
   const { f, shrunkBy } = fixture();
   f.fork(A, 2, 1, 50);
   f.fork(A, 3, 1, 60);
-  // The source reads all of it.
+  // The source still needs all of its records.
   expect(shrunkBy(trim(2, 10))).toEqual([2]);
   f.run(A, trim(1, 30));
   expect(shrunkBy(trim(2, 20))).toEqual([1, 2]);
@@ -63,7 +63,7 @@ test("a fork that is trimmed, or goes before others, shrinks the sources that do
   expect(shrunkBy(remove(3))).toEqual([1, 3]);
 });
 
-test("an expired stream shrinks when it is removed, also by an acquire that is refused", () => {
+test("an expired stream counts as shrunk when a rejected acquire removes it", () => {
   const { f, shrunkBy } = fixture();
   f.create(A, 2, "short", { ...PLAIN, ttlSeconds: 10n });
   f.run(A, { type: "release_stream", streamId: 2, deadlineMs: null, walNumber: 0 });

@@ -5,7 +5,7 @@ import { rowChecksum } from "../../../src/metadata/state/state-hash.ts";
 
 const owner = { nodeId: -7, nodeEpoch: 300 };
 
-/** One of each kind with the key and bytes that it has for ever (row version first). */
+/** One row of each kind with its permanent key and encoding, which starts with the row version. */
 const golden: readonly (readonly [string, StateRow, string])[] = [
   [
     "c",
@@ -111,13 +111,13 @@ function codeOf(run: () => unknown): string {
 }
 
 for (const [key, row, bytes] of golden) {
-  test(`a ${row.kind} row has its permanent bytes and comes back as it was`, () => {
+  test(`a ${row.kind} row matches its golden bytes and round-trips`, () => {
     const value = encodeRowValue(row);
     expect(value.toHex()).toBe(bytes);
     expect(decodeRow(key, value)).toEqual(row);
   });
 
-  test(`a ${row.kind} row cut short anywhere is corrupt`, () => {
+  test(`a ${row.kind} row truncated at any length is corrupt`, () => {
     const value = encodeRowValue(row);
     for (let length = 0; length < value.length; length++) expect(codeOf(() => decodeRow(key, value.slice(0, length)))).toBe("corrupt");
   });
@@ -129,7 +129,7 @@ for (const [key, row, bytes] of golden) {
   });
 }
 
-test("each state of a registration and of an object has its permanent number", () => {
+test("each registration state and object state has its permanent code", () => {
   const expectRow = (key: string, row: StateRow, bytes: string, at: number, number: number) => {
     const value = Uint8Array.fromHex(bytes);
     value[at] = number;
@@ -158,7 +158,7 @@ test("a row of an unknown kind is incompatible", () => {
     expect(codeOf(() => decodeRow(key, new Uint8Array([1])))).toBe("incompatible");
 });
 
-test("the checksum of a row covers its key and has its permanent value", () => {
+test("a row checksum covers the key and matches its golden value", () => {
   expect(rowChecksum("c", new Uint8Array([1])).toString(16)).toBe("4990f5d3cd9dbc37");
   expect(rowChecksum("c", new Uint8Array([1]))).not.toBe(rowChecksum("d", new Uint8Array([1])));
 });

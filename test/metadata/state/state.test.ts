@@ -10,7 +10,7 @@ import { RandomCommands } from "../random-commands.ts";
 const SEEDS = 24;
 const ROWS = 100;
 
-/** A state from the stored form of another's rows. */
+/** Copies a state by encoding and loading its rows. */
 function reloaded(state: MetadataState): MetadataState {
   const copy = new MetadataState();
   for (const key of state.rowKeys()) {
@@ -29,7 +29,7 @@ function replay(rows: readonly CommandRow[]): MetadataState {
   return state;
 }
 
-test("random commands keep every invariant, and reach most outcomes of most commands", () => {
+test("random commands preserve every invariant and cover every command type and the main rejections", () => {
   const seen = new Map<string, number>();
   for (let seed = 1; seed <= SEEDS; seed++) {
     const run = new RandomCommands(new SeededRandom(seed));
@@ -73,7 +73,7 @@ test("random commands keep every invariant, and reach most outcomes of most comm
     "start_transfer",
     "trim_stream",
   ]);
-  const refusals = new Set([...seen.keys()].map((key) => key.split(" ")[1]));
+  const rejections = new Set([...seen.keys()].map((key) => key.split(" ")[1]));
   for (const code of [
     "owner_in_recovery",
     "not_owner",
@@ -86,11 +86,11 @@ test("random commands keep every invariant, and reach most outcomes of most comm
     "proposer_dead",
     "transfer_pending",
   ]) {
-    expect(refusals).toContain(code);
+    expect(rejections).toContain(code);
   }
 });
 
-test("the same rows give the same outcomes and the same hash at every index", () => {
+test("the same rows give the same hash at every index", () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const run = new RandomCommands(new SeededRandom(seed));
     const other = new MetadataState();
@@ -104,7 +104,7 @@ test("the same rows give the same outcomes and the same hash at every index", ()
   }
 });
 
-test("a state loaded at any index and brought on by the tail equals a full replay", () => {
+test("a snapshot at any index plus the rest of the log equals a full replay", () => {
   for (let seed = 1; seed <= 4; seed++) {
     const run = new RandomCommands(new SeededRandom(seed));
     const copies: MetadataState[] = [];
@@ -121,7 +121,7 @@ test("a state loaded at any index and brought on by the tail equals a full repla
   }
 });
 
-test("a repeat of the last batch of any registration changes no row but the counters, and has its outcomes", () => {
+test("a duplicate of any registration's last batch returns its outcomes and changes only the counters row", () => {
   const run = new RandomCommands(new SeededRandom(99));
   for (let i = 0; i < ROWS; i++) run.step();
   const { state } = run.fixture;
@@ -134,7 +134,7 @@ test("a repeat of the last batch of any registration changes no row but the coun
   }
 });
 
-test("an id that is gone never comes back, whatever is repeated", () => {
+test("a removed stream or object id never reappears, even with duplicate batches", () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const run = new RandomCommands(new SeededRandom(seed));
     const gone = new Set<string>();
@@ -149,24 +149,24 @@ test("an id that is gone never comes back, whatever is repeated", () => {
   }
 });
 
-test("the covering objects are those that a full scan finds, at any index", () => {
+test("the object index finds the same objects as a full scan, at any log index", () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const run = new RandomCommands(new SeededRandom(seed));
     for (let i = 0; i < ROWS; i++) {
       run.step();
-      const place = { streamId: run.random.below(101), offset: run.random.pick([0, 5, 12, 100]) };
-      const end = { streamId: place.streamId, offset: run.random.pick([place.offset, place.offset + 7, Number.MAX_SAFE_INTEGER]) };
+      const position = { streamId: run.random.below(101), offset: run.random.pick([0, 5, 12, 100]) };
+      const end = { streamId: position.streamId, offset: run.random.pick([position.offset, position.offset + 7, Number.MAX_SAFE_INTEGER]) };
       const scanned = [...run.fixture.state.objects()].filter(
         ({ state, summary }) =>
-          state === "live" && summary !== null && comparePlaces(summary.first, end) <= 0 && comparePlaces(summary.last, place) >= 0,
+          state === "live" && summary !== null && comparePlaces(summary.first, end) <= 0 && comparePlaces(summary.last, position) >= 0,
       );
-      const found = run.fixture.state.liveObjectsOf(place.streamId, place.offset, end.offset);
+      const found = run.fixture.state.liveObjectsOf(position.streamId, position.offset, end.offset);
       expect(found.map((entry) => entry.objectId).sort()).toEqual(scanned.map((entry) => entry.objectId).sort());
     }
   }
 });
 
-test("equal settings and owner names of streams share one object", () => {
+test("equal stream settings and owner names are interned", () => {
   const run = new RandomCommands(new SeededRandom(5));
   for (let i = 0; i < ROWS; i++) run.step();
   const copy = reloaded(run.fixture.state);
