@@ -1,10 +1,10 @@
 /**
- * A chunk of the mirrored log: consecutive rows, with all that it takes to insert them again. Behind the head
- * that all objects of the mirror have (`object-format.ts`):
+ * The format of a mirrored log chunk: consecutive rows, with everything needed to insert them again. After the common header
+ * (`object-format.ts`):
  *
  *     u64     index of the first row
- *     u64     index that the mirror's unbroken log began with when this was written: 1, or where a truncated log
- *             could be taken up again
+ *     u64     start of the mirror's contiguous log when this chunk was written: 1, or the index at which
+ *             mirroring resumed after a gap left by truncation
  *     varint  count of rows, at least 1
  *     rows    varint time in ms, 16 row id, i32 node id, varint node epoch, varint batch, varint length and payload
  */
@@ -14,14 +14,14 @@ import { beginMirrorObject, damaged, logKey, type MirroredCluster, openMirrorObj
 export interface LogChunk {
   /** Ascending without gaps; at least one. */
   readonly rows: readonly LogRow[];
-  /** From here on the mirror holds every row up to the last one of this chunk. */
-  readonly unbrokenFrom: number;
+  /** The mirror holds every row from this index to the last row of this chunk. */
+  readonly contiguousFrom: number;
 }
 
-export function encodeLogChunk(cluster: MirroredCluster, { rows, unbrokenFrom }: LogChunk): Uint8Array {
+export function encodeLogChunk(cluster: MirroredCluster, { rows, contiguousFrom }: LogChunk): Uint8Array {
   const out = beginMirrorObject("log", cluster);
   out.u64(rows[0]?.index ?? 0);
-  out.u64(unbrokenFrom);
+  out.u64(contiguousFrom);
   out.varint(rows.length);
   for (const row of rows) {
     out.varint(row.atMs);
@@ -34,7 +34,7 @@ export function encodeLogChunk(cluster: MirroredCluster, { rows, unbrokenFrom }:
   return sealMirrorObject(out);
 }
 
-/** Errors as of `openMirrorObject`. */
+/** Throws the same errors as `openMirrorObject`. */
 export function decodeLogChunk(
   bytes: Uint8Array,
   clusterId: string,
@@ -42,10 +42,10 @@ export function decodeLogChunk(
   key = logKey(clusterId, first),
 ): LogChunk & { readonly clusterIdentity: string } {
   const { reader, clusterIdentity } = openMirrorObject(bytes, "log", clusterId, key);
-  if (reader.u64() !== first) throw damaged(key, "it begins with another row than its key says");
-  const unbrokenFrom = reader.u64();
+  if (reader.u64() !== first) throw damaged(key, "its first row does not match its key");
+  const contiguousFrom = reader.u64();
   const count = reader.varint();
-  if (count === 0 || count > reader.remaining) throw damaged(key, `it has ${count} rows`);
+  if (count === 0 || count > reader.remaining) throw damaged(key, `invalid row count ${count}`);
   const rows: LogRow[] = [];
   for (let at = 0; at < count; at++) {
     rows.push({
@@ -58,5 +58,5 @@ export function decodeLogChunk(
     });
   }
   reader.expectEnd();
-  return { rows, unbrokenFrom, clusterIdentity };
+  return { rows, contiguousFrom, clusterIdentity };
 }

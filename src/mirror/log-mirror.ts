@@ -1,12 +1,12 @@
 /**
- * Copies the command log into the bucket, chunk behind chunk.
+ * Copies the command log to the bucket, one chunk at a time.
  *
  * Invariants:
- * - Rows are immutable and a chunk is created once, under the index of its first row. So several mirrors of one
- *   log may be at work: who finds a chunk there takes it, if its rows are ours, and goes on behind its last one.
- * - A row in the mirror that our database has otherwise, or not at all, means that the database was set back or that
- *   two of them use one bucket: `corrupt`, and nothing is written behind it (FAULTS D1).
- * - `coveredIndex` rises only behind a create that the store confirmed, or a chunk that was read back.
+ * - Rows are immutable, and each chunk is created once, keyed by the index of its first row. Several nodes can therefore mirror
+ *   the same log: a node that finds an existing chunk checks that its rows match and continues after it.
+ * - A mirrored row that is different or missing in the database means that the database was rolled back, or that two databases
+ *   share the bucket. That throws `corrupt`, and nothing more is written.
+ * - `coveredIndex` advances only after the store confirms a create or a chunk is read back.
  */
 import { assert } from "../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
@@ -17,11 +17,11 @@ import { decodeLogChunk, encodeLogChunk, type LogChunk } from "./chunk-format.ts
 import { MIRROR_CHUNKS_MAX } from "./limits.ts";
 import { logKey, logPrefix, type MirroredCluster, parseLogKey } from "./object-format.ts";
 
-/** Rows of one chunk of the log; its bytes are those of a page (`LOG_PAGE_BYTES`). */
+/** Maximum rows per chunk. Its size in bytes is limited to one log page (`LOG_PAGE_BYTES`). */
 const MIRROR_CHUNK_ROWS_MAX = 4096;
-/** A chunk that reads back damaged is written again under another key, so often. */
+/** How many times a chunk that reads back corrupt is rewritten under a new key. */
 const MIRROR_REPAIRS_MAX = 9;
-/** Chunks that one copy of the log offers one by one before it lists the mirror, to skip what other nodes have copied. */
+/** Chunks that one copy tries individually before it lists the mirror to skip what other nodes have copied. */
 const MIRROR_CHUNKS_WALKED_MAX = 4;
 
 export interface LogMirrorOptions {
@@ -34,9 +34,9 @@ export interface LogMirrorOptions {
 /** The last mirrored row. */
 interface MirrorEnd {
   readonly index: number;
-  /** Null where its chunk could not be read. */
+  /** Null if its chunk could not be read. */
   readonly rowId: string | null;
-  readonly unbrokenFrom: number;
+  readonly contiguousFrom: number;
 }
 
 interface StoredChunk {
@@ -47,9 +47,9 @@ interface StoredChunk {
 
 export class LogMirror {
   readonly #options: LogMirrorOptions;
-  /** Null until the bucket was asked. */
+  /** Null until the bucket has been listed. */
   #end: MirrorEnd | null = null;
-  /** Chunks whose last row is above the newest snapshot, as far as is known: for when the next is due. */
+  /** The known chunks that end after the latest snapshot. Used to decide when the next snapshot is due. */
   #chunks: { readonly last: number; readonly bytes: number }[] = [];
   #round: Promise<void> | null = null;
 
@@ -57,29 +57,29 @@ export class LogMirror {
     this.#options = options;
   }
 
-  /** Every row from `unbrokenFrom` up to here is in the bucket; 0 until the bucket was asked. */
+  /** Every row from `contiguousFrom` up to this index is in the bucket. 0 until the bucket has been listed. */
   get coveredIndex(): number {
     return this.#end?.index ?? 0;
   }
 
-  get unbrokenFrom(): number {
-    return this.#end?.unbrokenFrom ?? 1;
+  get contiguousFrom(): number {
+    return this.#end?.contiguousFrom ?? 1;
   }
 
-  /** Bytes and number of the chunks that a snapshot at `index` would stand for. */
+  /** Returns the size and number of the chunks that a snapshot at `index` would replace. */
   weightUpTo(index: number): { readonly bytes: number; readonly chunks: number } {
     const below = this.#chunks.filter(({ last }) => last <= index);
     return { bytes: below.reduce((sum, { bytes }) => sum + bytes, 0), chunks: below.length };
   }
 
-  /** A snapshot stands for the log up to `index`. */
+  /** Forgets the chunks that a snapshot at `index` covers. */
   forgetUpTo(index: number): void {
     this.#chunks = this.#chunks.filter(({ last }) => last > index);
   }
 
   /**
-   * Copies what the log holds at the beginning and the bucket does not; a call while another is at work shares it. Throws `corrupt`
-   * where the bucket has another log, and as database and store do.
+   * Copies the rows that are in the log now but not in the bucket. Concurrent calls share one copy. Throws `corrupt` if the
+   * bucket holds a different log, and propagates database and store errors.
    */
   copy(): Promise<void> {
     this.#round ??= this.#copyAll().finally(() => {
@@ -88,7 +88,7 @@ export class LogMirror {
     return this.#round;
   }
 
-  /** Asks the bucket what it has, if it was not asked yet. Throws as `copy`. */
+  /** Returns the end of the mirrored log, listing the bucket on first use. Throws the same errors as `copy`. */
   async find(): Promise<MirrorEnd> {
     this.#end ??= await this.#findEnd();
     return this.#end;
@@ -97,30 +97,31 @@ export class LogMirror {
   async #copyAll(): Promise<void> {
     const { sql } = this.#options;
     let isFresh = this.#end === null;
-    // Rows may come faster than they are copied: what comes later is the next copy's.
+    // Rows may arrive faster than they are copied, so stop at the head seen at the start.
     let goal: number | null = null;
     for (let walked = 0; ; walked++) {
       const { index, rowId } = await this.find();
       if (goal !== null && index >= goal) return;
       const { head, previousRowId, rows } = await sql.readLog(index, MIRROR_CHUNK_ROWS_MAX);
-      if (head < index) throw this.#setBack(index, `ends at ${head}`);
+      if (head < index) throw this.#mismatchError(index, `ends at ${head}`);
       goal ??= head;
-      if (previousRowId !== null && rowId !== null && previousRowId !== rowId) throw this.#setBack(index, "has another row there");
+      if (previousRowId !== null && rowId !== null && previousRowId !== rowId)
+        throw this.#mismatchError(index, "has a different row there");
       const first = rows[0];
       if (first === undefined) return;
-      const isBroken = first.index > index + 1;
-      if ((isBroken || walked >= MIRROR_CHUNKS_WALKED_MAX) && !isFresh) {
-        // Others may have copied it meanwhile, in hundreds of chunks, or the bucket may have gone on with another database.
+      const hasGap = first.index > index + 1;
+      if ((hasGap || walked >= MIRROR_CHUNKS_WALKED_MAX) && !isFresh) {
+        // Other nodes may have copied hundreds of chunks meanwhile, or another database may have continued the mirror.
         this.#end = await this.#findEnd();
         isFresh = true;
         continue;
       }
-      // The log was truncated while nobody copied it: a snapshot must stand for what is missing.
-      await this.#put({ rows, unbrokenFrom: isBroken ? first.index : this.unbrokenFrom });
+      // A gap means that the log was truncated before it was copied. A snapshot must then cover the missing rows.
+      await this.#put({ rows, contiguousFrom: hasGap ? first.index : this.contiguousFrom });
     }
   }
 
-  /** What is there already; `corrupt` where that is not this log. */
+  /** Finds the end of the existing mirror. Throws `corrupt` if it belongs to a different log. */
   async #findEnd(): Promise<MirrorEnd> {
     const { store, cluster } = this.#options;
     const stored: StoredChunk[] = [];
@@ -131,28 +132,28 @@ export class LogMirror {
     stored.sort((left, right) => left.first - right.first || left.repair - right.repair);
     this.#chunks = stored.slice(0, -1).map(({ bytes }, at) => ({ last: (stored[at + 1]?.first ?? 1) - 1, bytes }));
     const newest = stored.at(-1);
-    if (newest === undefined) return { index: 0, rowId: null, unbrokenFrom: 1 };
+    if (newest === undefined) return { index: 0, rowId: null, contiguousFrom: 1 };
     const chunk = await this.#read(newest.first, newest.repair);
-    if (chunk === "damaged") {
-      // Its rows are copied again, under another key.
+    if (chunk === "corrupt") {
+      // Its rows will be copied again under a new key.
       const before = stored.findLast(({ first }) => first < newest.first);
       const earlier = before === undefined ? null : await this.#read(before.first, before.repair);
-      if (earlier === null || earlier === "damaged") return { index: newest.first - 1, rowId: null, unbrokenFrom: newest.first };
-      await this.#checkOurs(earlier.rows);
+      if (earlier === null || earlier === "corrupt") return { index: newest.first - 1, rowId: null, contiguousFrom: newest.first };
+      await this.#checkAgainstDatabase(earlier.rows);
       return {
         index: newest.first - 1,
         rowId: null,
-        unbrokenFrom: lastOf(earlier) === newest.first - 1 ? earlier.unbrokenFrom : newest.first,
+        contiguousFrom: lastOf(earlier) === newest.first - 1 ? earlier.contiguousFrom : newest.first,
       };
     }
     if (chunk === null) {
       throw new PicoError(
         "storage_failed",
-        `${logKey(cluster.clusterId, newest.first)} is listed and cannot be read; the mirror tries again`,
+        `${logKey(cluster.clusterId, newest.first)} is listed but cannot be read; the mirror will retry`,
         {},
       );
     }
-    await this.#checkOurs(chunk.rows);
+    await this.#checkAgainstDatabase(chunk.rows);
     this.#note(chunk, newest.bytes);
     return endOf(chunk);
   }
@@ -170,15 +171,15 @@ export class LogMirror {
       if (outcome === "created") return this.#advance(chunk, bytes.length);
       const found = await this.#read(first, repair);
       if (found === null) {
-        throw new PicoError("storage_failed", `${key} may not have been stored; the mirror tries again`, { key }, outcome);
+        throw new PicoError("storage_failed", `${key} may not have been stored; the mirror will retry`, { key }, outcome);
       }
-      if (found !== "damaged") {
+      if (found !== "corrupt") {
         await this.#checkSame(chunk, found);
         return this.#advance(found, bytes.length);
       }
-      log.warn("a chunk of the mirrored log reads back damaged and is written again", { key });
+      log.warn("mirrored log chunk read back corrupt; rewriting it", { key });
     }
-    throw new PicoError("storage_failed", `${logKey(cluster.clusterId, first)} and its repairs all read back damaged`, {});
+    throw new PicoError("storage_failed", `${logKey(cluster.clusterId, first)} and all of its rewrites read back corrupt`, {});
   }
 
   #advance(chunk: LogChunk, bytes: number): void {
@@ -188,15 +189,16 @@ export class LogMirror {
 
   #note(chunk: LogChunk, bytes: number): void {
     this.#chunks.push({ last: lastOf(chunk), bytes });
-    // Where another node takes the snapshots nobody asks for their weight. Of those that make one due here some are behind the stored snapshot.
+    // Bound the list by merging the oldest entries, since nothing trims it while another node takes the snapshots. The limit is
+    // doubled because some of the chunks lie after the stored snapshot and do not count towards a new one.
     if (this.#chunks.length <= 2 * MIRROR_CHUNKS_MAX) return;
     const [oldest] = this.#chunks.splice(0, 1);
     const next = this.#chunks[0];
     if (oldest !== undefined && next !== undefined) this.#chunks[0] = { last: next.last, bytes: oldest.bytes + next.bytes };
   }
 
-  /** Null where it is not there. Throws `corrupt` for one of another database, `incompatible` for one of a newer program. */
-  async #read(first: number, repair: number): Promise<LogChunk | "damaged" | null> {
+  /** Returns null if the chunk is missing. Throws `corrupt` if it is from another database, or `incompatible` if from a newer build. */
+  async #read(first: number, repair: number): Promise<LogChunk | "corrupt" | null> {
     const { store, cluster, log } = this.#options;
     const key = logKey(cluster.clusterId, first, repair);
     const bytes = await store.read(key);
@@ -206,51 +208,51 @@ export class LogMirror {
       if (chunk.clusterIdentity === cluster.clusterIdentity) return chunk;
     } catch (error) {
       if (!isPicoError(error, "corrupt")) throw error;
-      log.warn("a chunk of the mirrored log cannot be read", { key, reason: messageOf(error) });
-      return "damaged";
+      log.warn("failed to read a mirrored log chunk", { key, reason: messageOf(error) });
+      return "corrupt";
     }
     throw new PicoError(
       "corrupt",
-      `the bucket ${store.description} has the mirror of another database (${key}); name the right bucket and --cluster-id, or move the database of this start away and make that one with pico restore`,
+      `the bucket ${store.description} contains the mirror of another database (${key}); check the bucket and --cluster-id, or move this node's database aside and rebuild the original with pico restore`,
       { where: key },
     );
   }
 
-  /** A chunk that came first must hold our rows; it may end before or behind what we had. */
+  /** Checks that an existing chunk holds the same rows as ours. It may be shorter or longer. */
   async #checkSame(ours: LogChunk, found: LogChunk): Promise<void> {
     for (const [at, row] of found.rows.entries()) {
       const own = ours.rows[at];
-      if (own !== undefined && own.rowId !== row.rowId) throw this.#setBack(row.index, "has another row there");
+      if (own !== undefined && own.rowId !== row.rowId) throw this.#mismatchError(row.index, "has a different row there");
     }
-    if (found.rows.length > ours.rows.length) await this.#checkOurs(found.rows);
+    if (found.rows.length > ours.rows.length) await this.#checkAgainstDatabase(found.rows);
   }
 
-  /** Row ids are random: where the last one is the same, so is everything before. */
-  async #checkOurs(rows: readonly LogRow[]): Promise<void> {
+  /** Checks the rows against the database. Row ids are random, so if the last row matches, all earlier rows do. */
+  async #checkAgainstDatabase(rows: readonly LogRow[]): Promise<void> {
     const { sql } = this.#options;
     const last = rows.at(-1);
     assert(last !== undefined, "a chunk has rows");
     const { head, previousRowId } = await sql.readLog(last.index, 1);
-    if (head < last.index) throw this.#setBack(last.index, `ends at ${head}`);
-    // Where it is truncated there is nothing left to compare.
-    if (previousRowId !== null && previousRowId !== last.rowId) throw this.#setBack(last.index, "has another row there");
+    if (head < last.index) throw this.#mismatchError(last.index, `ends at ${head}`);
+    // If the row is truncated, there is nothing to compare.
+    if (previousRowId !== null && previousRowId !== last.rowId) throw this.#mismatchError(last.index, "has a different row there");
   }
 
-  #setBack(index: number, what: string): PicoError {
+  #mismatchError(index: number, what: string): PicoError {
     const { sql, store } = this.#options;
     return new PicoError(
       "corrupt",
-      `the mirror in ${store.description} holds row ${index} of the command log, and ${sql.description} ${what}: the database was lost or set back, ` +
-        "or another one goes on with this bucket. Nothing was deleted. Go on with the newest database, or make one from the bucket with pico restore",
+      `the mirror in ${store.description} holds row ${index} of the command log, but ${sql.description} ${what}: the database was lost or rolled back, ` +
+        "or another database is using this bucket. Nothing was deleted. Use the latest database, or rebuild one from the bucket with pico restore",
       { where: "the mirror of the command log", index },
     );
   }
 }
 
-function endOf({ rows, unbrokenFrom }: LogChunk): MirrorEnd {
+function endOf({ rows, contiguousFrom }: LogChunk): MirrorEnd {
   const last = rows.at(-1);
   assert(last !== undefined, "a chunk has rows");
-  return { index: last.index, rowId: last.rowId, unbrokenFrom };
+  return { index: last.index, rowId: last.rowId, contiguousFrom };
 }
 
 function lastOf(chunk: LogChunk): number {

@@ -1,4 +1,4 @@
-/** What a mirror holds, for a restore: its snapshots, and the log behind one of them, verified row by row. */
+/** Reads a mirror for a restore: lists its snapshots, and reads and verifies the log after one of them. */
 
 import { mapConcurrently } from "../lib/async/map-concurrently.ts";
 import { isPicoError } from "../lib/errors.ts";
@@ -7,7 +7,7 @@ import { listAll, type ObjectStore } from "../storage/object-store.ts";
 import { decodeLogChunk, type LogChunk } from "./chunk-format.ts";
 import { logPrefix, parseLogKey, parseSnapshotKey, snapshotPrefix } from "./object-format.ts";
 
-/** Objects of the mirror that a restore reads at once. */
+/** Mirror objects that a restore reads concurrently. */
 const MIRROR_READS_MAX = 8;
 
 interface MirroredChunk {
@@ -17,9 +17,9 @@ interface MirroredChunk {
 }
 
 export interface MirrorContents {
-  /** Indexes of snapshots that have a manifest, the newest first. */
+  /** Indexes of the snapshots that have a manifest, newest first. */
   readonly snapshots: readonly number[];
-  /** By their first rows, ascending. */
+  /** Sorted by first row, ascending. */
   readonly chunks: readonly MirroredChunk[];
 }
 
@@ -28,13 +28,13 @@ export interface DamagedChunk {
   readonly reason: string;
 }
 
-/** The log as far as it goes without a gap. */
+/** Where the contiguous part of the mirrored log ends. */
 export interface MirroredLogEnd {
-  /** Index of the last row that was handed over; one below the asked one where there was none. */
+  /** Index of the last row delivered, or `from - 1` if there was none. */
   readonly lastIndex: number;
-  /** Chunks that cannot be read, by the first row of each; what they held may be in others. */
+  /** The unreadable chunks. Other chunks may hold the same rows. */
   readonly damage: readonly DamagedChunk[];
-  /** First row of a chunk behind the end: what lies between is missing. Null: the log ends there. */
+  /** The first row after a gap, or null if the log simply ends at `lastIndex`. */
   readonly resumesAt: number | null;
 }
 
@@ -55,8 +55,8 @@ export async function findMirror(store: ObjectStore, clusterId: string): Promise
 }
 
 /**
- * Hands over the rows from index `from` on, in order and without a gap, some thousands at a time. Chunks may overlap:
- * rows are immutable. Throws `incompatible`, and as the store does.
+ * Delivers the rows from index `from` onwards, in order and without gaps, a few thousand at a time. Chunks may overlap, which
+ * is safe because rows are immutable. Throws `incompatible`, and propagates store errors.
  */
 export async function readMirroredLog(
   store: ObjectStore,
@@ -94,7 +94,7 @@ async function readChunk(
   { key, first }: MirroredChunk,
 ): Promise<(LogChunk & { readonly clusterIdentity: string }) | DamagedChunk> {
   const bytes = await store.read(key);
-  if (bytes === null) return { first, reason: `${key} is listed and missing` };
+  if (bytes === null) return { first, reason: `${key} is listed but missing` };
   try {
     return decodeLogChunk(bytes, clusterId, first, key);
   } catch (error) {

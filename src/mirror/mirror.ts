@@ -1,9 +1,9 @@
 /**
- * The mirror of the command log in the bucket: with it the database file is not the only copy of what the cluster
- * knows. The lease holder copies in the background, never in the way of proposals; others copy only when they are
- * asked to cover an index, which is harmless beside it.
+ * Mirrors the command log to the bucket, so that the database is not the only copy of the cluster's metadata. The lease holder
+ * copies in the background without blocking proposals. Other nodes copy only when asked to cover an index, which is safe to do
+ * concurrently.
  *
- * What leaves the store waits for `cover`: so everything that a restore of the mirror names is there.
+ * Garbage collection waits for `cover`, so every object that a restore from the mirror refers to still exists.
  */
 
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
@@ -13,7 +13,7 @@ import { MIB, PROBLEM_CHARACTERS_MAX, REMOVAL_RETRY_MS_MAX, REMOVAL_RETRY_MS_MIN
 import { boundedText } from "../lib/plain-text.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
-import { type HeldLog, isRemovalHeld } from "../metadata/log/gc-hold.ts";
+import { type GcHoldSource, isRemovalHeld } from "../metadata/log/gc-hold.ts";
 import type { View } from "../metadata/state/view.ts";
 import type { SqlStore } from "../sql/sql-store.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
@@ -21,16 +21,16 @@ import { MIRROR_CHUNKS_MAX } from "./limits.ts";
 import { LogMirror } from "./log-mirror.ts";
 import { SnapshotMirror } from "./snapshot-mirror.ts";
 
-/** How far the mirror is behind while there is something new, but for the store's own time. */
+/** Interval between copies. The mirror lags by at most this much, plus the store's latency. */
 const MIRROR_INTERVAL_MS = 1000;
-/** A snapshot is due once this much log, and more than half the size of the last snapshot, has followed it. */
+/** A snapshot is due once the log after the last one exceeds both this size and half the size of that snapshot. */
 const MIRROR_SNAPSHOT_LOG_BYTES = 4 * MIB;
-/** Between two looks whether a snapshot is due, or something older is left to delete. */
+/** Interval between checks for a due snapshot or obsolete objects to delete. */
 export const MIRROR_SNAPSHOT_INTERVAL_MS = 5000;
 
-/** What the mirror asks the metadata log; all of it costs nothing. */
-export interface MirroredLog extends HeldLog {
-  readonly view: HeldLog["view"] & Pick<View, "appliedIndex">;
+/** What the mirror reads from the metadata log. All of it is in memory. */
+export interface MirroredLog extends GcHoldSource {
+  readonly view: GcHoldSource["view"] & Pick<View, "appliedIndex">;
   readonly clusterIdentity: string;
   readonly isLeaseHeld: boolean;
   /** Index of the stored snapshot, as far as this node knows. */
@@ -45,15 +45,15 @@ export interface MirrorOptions {
   readonly clock: Clock;
   readonly log: Logger;
   readonly onFatal: (error: unknown) => void;
-  /** A snapshot is due once so much log is behind the last one, and more than half of that one's size. @default MIRROR_SNAPSHOT_LOG_BYTES */
+  /** Overrides `MIRROR_SNAPSHOT_LOG_BYTES`. */
   readonly snapshotLogBytes?: number;
 }
 
-/** For operators. */
-export interface MirrorFigures {
-  /** The log is in the bucket up to here, as far as this node knows; 0 before it asked. */
+/** Statistics about the mirror, for operators. */
+export interface MirrorStats {
+  /** The last index that this node knows to be in the bucket. 0 until the bucket has been listed. */
   readonly coveredIndex: number;
-  /** Rows that are applied here and not there. */
+  /** Rows applied on this node but not yet mirrored. */
   readonly behindRows: number;
   readonly snapshotIndex: number;
   readonly snapshotBytes: number;
@@ -64,11 +64,11 @@ export class Mirror {
   readonly #rows: LogMirror;
   readonly #snapshots: SnapshotMirror;
   readonly #loops: readonly BackgroundLoop[];
-  /** Rounds of deletes in a row of which some were refused, and the monotonic time before which there is no other. */
-  #refusals = 0;
+  /** Consecutive rounds in which a delete was rejected, and the monotonic time before which no delete is retried. */
+  #rejectedRounds = 0;
   #removeNotBeforeMs = 0;
   /** One snapshot at a time. */
-  #taking: Promise<boolean> | null = null;
+  #snapshotInProgress: Promise<boolean> | null = null;
 
   constructor(options: MirrorOptions) {
     const { store, sql, metadata, clusterId, clock, log, onFatal } = options;
@@ -88,7 +88,7 @@ export class Mirror {
     return this.#loops.map((loop) => loop.record);
   }
 
-  get figures(): MirrorFigures {
+  get figures(): MirrorStats {
     const { coveredIndex } = this.#rows;
     return {
       coveredIndex,
@@ -107,33 +107,31 @@ export class Mirror {
   }
 
   /**
-   * True once a restore would bring back the log up to `index`, which is in the database: copies what is missing.
-   * False where it cannot yet. Throws `corrupt` where the bucket has another log, and as database and store do.
+   * Copies whatever is missing so that a restore would recover the log up to `index`, which must be in the database. Returns
+   * false if that is not possible yet. Throws `corrupt` if the bucket holds a different log, and propagates database and store
+   * errors.
    */
   async cover(index: number): Promise<boolean> {
     if (!(await this.#copyUpTo(index))) return false;
-    if (this.#rows.unbrokenFrom === 1) return true;
+    if (this.#rows.contiguousFrom === 1) return true;
     await this.#snapshots.known();
     if (!this.#hasBase) await this.takeSnapshot();
     return this.#hasBase;
   }
 
-  /**
-   * For a start, before anything is written: throws `corrupt` where the bucket's mirror is not that of this database,
-   * or ahead of it.
-   */
+  /** Startup check, run before anything is written. Throws `corrupt` if the mirror is from another database or is ahead of this one. */
   async check(): Promise<void> {
     await this.#rows.find();
   }
 
-  /** Whether a snapshot stands for what came before the unbroken log. Its own row must be in that. */
+  /** Whether a snapshot covers everything before the contiguous log. The snapshot's own row must be in that log. */
   get #hasBase(): boolean {
-    const { unbrokenFrom } = this.#rows;
-    return unbrokenFrom === 1 || this.#snapshots.newestIndex >= unbrokenFrom;
+    const { contiguousFrom } = this.#rows;
+    return contiguousFrom === 1 || this.#snapshots.newestIndex >= contiguousFrom;
   }
 
   async #copyUpTo(index: number): Promise<boolean> {
-    // A copy that was under way may have read the log before the row was there.
+    // A copy already in progress may have read the log before the row existed, so a second one may be needed.
     for (let round = 0; round < 2 && this.#rows.coveredIndex < index; round++) await this.#rows.copy();
     return this.#rows.coveredIndex >= index;
   }
@@ -154,33 +152,30 @@ export class Mirror {
     await this.#removeOlder();
   }
 
-  /** A store that refuses is asked ever more slowly: each try walks over all that is left (FAULTS G4). */
+  /** Backs off if the store rejects deletes, because each attempt lists everything that remains. */
   async #removeOlder(): Promise<void> {
     const { metadata, clock, log } = this.#options;
     if (clock.monotonicMs() < this.#removeNotBeforeMs) return;
-    const refusal = await this.#snapshots.removeOlder(() => !metadata.isLeaseHeld || isRemovalHeld(metadata));
-    if (refusal !== null) {
-      this.#refusals += 1;
-      // One node asks, so that nothing is left to chance.
-      const waitMs = backOffMs({ fraction: () => 1 }, this.#refusals, REMOVAL_RETRY_MS_MIN, REMOVAL_RETRY_MS_MAX);
+    const rejection = await this.#snapshots.removeOlder(() => !metadata.isLeaseHeld || isRemovalHeld(metadata));
+    if (rejection !== null) {
+      this.#rejectedRounds += 1;
+      // Only one node retries, so no jitter is needed.
+      const waitMs = backOffMs({ fraction: () => 1 }, this.#rejectedRounds, REMOVAL_RETRY_MS_MIN, REMOVAL_RETRY_MS_MAX);
       this.#removeNotBeforeMs = clock.monotonicMs() + waitMs;
-      if (this.#refusals > 1) return;
-      const { key, code, message } = refusal;
-      log.warn(
-        "the store refuses to delete what the mirror needs no more, which stays and is tried again: check the right to delete objects",
-        {
-          key,
-          code,
-          reason: boundedText(message, PROBLEM_CHARACTERS_MAX),
-        },
-      );
-    } else if (this.#refusals > 0 && !this.#snapshots.hasOlder) {
-      this.#refusals = 0;
-      log.info("the store takes deletes of the mirror again");
+      if (this.#rejectedRounds > 1) return;
+      const { key, code, message } = rejection;
+      log.warn("failed to delete obsolete mirror objects; will retry. Check the permission to delete objects", {
+        key,
+        code,
+        reason: boundedText(message, PROBLEM_CHARACTERS_MAX),
+      });
+    } else if (this.#rejectedRounds > 0 && !this.#snapshots.hasOlder) {
+      this.#rejectedRounds = 0;
+      log.info("the store accepts deletes of mirror objects again");
     }
   }
 
-  /** Its cost follows what changed: only so much log makes a whole snapshot worth it. */
+  /** A mirrored snapshot is a full copy, so it is taken only after enough log has accumulated to justify the cost. */
   #isSnapshotDue(): boolean {
     const { snapshotIndex } = this.#options.metadata;
     if (snapshotIndex <= this.#snapshots.newestIndex) return false;
@@ -192,17 +187,17 @@ export class Mirror {
     );
   }
 
-  /** Mirrors the stored snapshot, whether it is due or not. False where that is mirrored already. */
+  /** Mirrors the stored snapshot even if none is due. Returns false if it is already mirrored. */
   takeSnapshot(): Promise<boolean> {
-    this.#taking ??= this.#snapshots
+    this.#snapshotInProgress ??= this.#snapshots
       .take()
       .then((isTaken) => {
         this.#rows.forgetUpTo(this.#snapshots.newestIndex);
         return isTaken;
       })
       .finally(() => {
-        this.#taking = null;
+        this.#snapshotInProgress = null;
       });
-    return this.#taking;
+    return this.#snapshotInProgress;
   }
 }

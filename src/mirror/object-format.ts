@@ -1,29 +1,28 @@
 /**
- * What all objects of the mirror begin with, and the keys that they have.
+ * The common header and the keys of mirror objects.
  *
- *     u64     checksum64 of everything behind it
+ *     u64     checksum64 of everything after it
  *     u32     magic "PICX"
  *     u16     version, 1
  *     u8      kind: 1 chunk of the log, 2 part of a snapshot, 3 manifest of a snapshot
  *     u8      0
- *     16      cluster identity, chosen when the database was made
+ *     16      cluster identity, chosen when the database was created
  *     text    cluster id
  *             the body, by kind (`chunk-format.ts`, `snapshot-format.ts`)
  *
- * | key | what |
+ * | key | content |
  * | --- | --- |
- * | `<cluster>/mirror/log/<first index>[.<n>]` | rows of the log; `.<n>` in place of one that reads back damaged |
+ * | `<cluster>/mirror/log/<first index>[.<n>]` | rows of the log; `.<n>` replaces a chunk that read back corrupt |
  * | `<cluster>/mirror/snapshot/<index>/<part>` | rows of a snapshot |
  * | `<cluster>/mirror/snapshot/<index>/manifest` | written last: the snapshot is complete |
  *
- * Indexes have 16 digits, so that the order of keys is that of the log. Each object is created once and never
- * written again.
+ * Indexes are padded to 16 digits, so keys sort in log order. Each object is created once and never overwritten.
  */
 import { ByteReader, ByteWriter } from "../lib/bytes.ts";
 import { CHECKSUM_BYTES, checksum64 } from "../lib/checksum.ts";
 import { PicoError } from "../lib/errors.ts";
 
-/** Whose log is mirrored. */
+/** Identifies the cluster whose log is mirrored. */
 export interface MirroredCluster {
   /** First segment of all keys. */
   readonly clusterId: string;
@@ -56,12 +55,12 @@ export function formatIndex(index: number): string {
   return String(index).padStart(INDEX_DIGITS, "0");
 }
 
-/** `repair`: 0 for the first object of these rows. */
+/** `repair` is 0 for the original chunk and counts up for each rewrite. */
 export function logKey(clusterId: string, first: number, repair = 0): string {
   return `${logPrefix(clusterId)}${formatIndex(first)}${repair === 0 ? "" : `.${repair}`}`;
 }
 
-/** Null for a key that is not ours. */
+/** Returns null if the key is not that of a log chunk. */
 export function parseLogKey(clusterId: string, key: string): { readonly first: number; readonly repair: number } | null {
   const match = /^(\d{16})(?:\.([1-9]))?$/.exec(key.slice(logPrefix(clusterId).length));
   return match === null ? null : { first: Number(match[1]), repair: Number(match[2] ?? 0) };
@@ -75,13 +74,13 @@ export function manifestKey(clusterId: string, index: number): string {
   return `${snapshotPrefix(clusterId)}${formatIndex(index)}/${MANIFEST_NAME}`;
 }
 
-/** Null for a key that is not ours. */
+/** Returns null if the key is not that of a snapshot part or manifest. */
 export function parseSnapshotKey(clusterId: string, key: string): { readonly index: number; readonly isManifest: boolean } | null {
   const match = /^(\d{16})\/(\d{6}|manifest)$/.exec(key.slice(snapshotPrefix(clusterId).length));
   return match === null ? null : { index: Number(match[1]), isManifest: match[2] === MANIFEST_NAME };
 }
 
-/** A writer behind the head; `sealMirrorObject` ends it. */
+/** Writes the header and returns the writer for the body. Finish with `sealMirrorObject`. */
 export function beginMirrorObject(kind: MirrorObjectKind, { clusterId, clusterIdentity }: MirroredCluster): ByteWriter {
   const out = new ByteWriter(4096);
   out.bigU64(0n);
@@ -99,14 +98,14 @@ export function sealMirrorObject(out: ByteWriter): Uint8Array {
   return out.copy();
 }
 
-/** The checksum that an object begins with. */
+/** Returns the checksum stored at the start of an object. */
 export function checksumOf(object: Uint8Array): bigint {
   return new ByteReader(object, 0, object.length, "mirror object").bigU64();
 }
 
 /**
- * The body of an object, and whose it is. Throws `corrupt` where a byte is wrong or it is of another kind or
- * cluster id, `incompatible` where a newer program wrote it. `key` is for messages.
+ * Verifies the header and returns a reader for the body, along with the cluster identity. Throws `corrupt` if the checksum,
+ * kind or cluster id is wrong, and `incompatible` if a newer build wrote the object. `key` is used in error messages.
  */
 export function openMirrorObject(
   bytes: Uint8Array,
@@ -116,18 +115,20 @@ export function openMirrorObject(
 ): { readonly reader: ByteReader; readonly clusterIdentity: string } {
   const reader = new ByteReader(bytes, 0, bytes.length, key);
   if (reader.bigU64() !== checksum64(bytes.subarray(CHECKSUM_BYTES))) throw damaged(key, "its checksum does not match");
-  if (reader.u32() !== MAGIC) throw damaged(key, "it is no object of a mirror");
+  if (reader.u32() !== MAGIC) throw damaged(key, "it is not a mirror object");
   const version = reader.u16();
   if (version !== VERSION) {
-    throw new PicoError("incompatible", `${key} has version ${version}, this program reads up to ${VERSION}; run a newer one`, { version });
+    throw new PicoError("incompatible", `${key} has unsupported version ${version} (this build reads up to ${VERSION}); upgrade PicoMQ`, {
+      version,
+    });
   }
-  if (reader.u8() !== KIND_NUMBERS[kind]) throw damaged(key, "it is of another kind");
+  if (reader.u8() !== KIND_NUMBERS[kind]) throw damaged(key, "it is the wrong kind of mirror object");
   reader.u8();
   const clusterIdentity = reader.bytes(16).toHex();
-  if (reader.text() !== clusterId) throw damaged(key, "it is of another cluster");
+  if (reader.text() !== clusterId) throw damaged(key, "it belongs to another cluster");
   return { reader, clusterIdentity };
 }
 
 export function damaged(key: string, what: string): PicoError {
-  return new PicoError("corrupt", `${key} is damaged: ${what}`, { where: key });
+  return new PicoError("corrupt", `${key} is corrupt: ${what}`, { where: key });
 }

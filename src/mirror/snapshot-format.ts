@@ -1,11 +1,11 @@
 /**
- * A snapshot in the mirror: parts with its rows, and a manifest, written last, that vouches for them. Behind the
- * head that all objects of the mirror have (`object-format.ts`):
+ * The format of a mirrored snapshot: parts that hold the rows, and a manifest, written last, that lists the parts with their
+ * checksums. After the common header (`object-format.ts`):
  *
  *     part      u64 index, varint number of the part from 0, varint count of rows, rows: text key, varint length
  *               and value
  *     manifest  u64 index, 16 row id at the index, varint count of rows, u64 their sum, varint count of parts,
- *               for each: varint bytes, u64 the checksum that it begins with
+ *               for each: varint bytes, u64 its checksum
  */
 import type { SnapshotHead, SnapshotRow } from "../sql/sql-store.ts";
 import {
@@ -35,13 +35,13 @@ export function encodeSnapshotPart(cluster: MirroredCluster, index: number, part
   return sealMirrorObject(out);
 }
 
-/** Errors as of `openMirrorObject`. */
+/** Throws the same errors as `openMirrorObject`. */
 export function decodeSnapshotPart(bytes: Uint8Array, clusterId: string, index: number, part: number): readonly SnapshotRow[] {
   const key = partKey(clusterId, index, part);
   const { reader } = openMirrorObject(bytes, "part", clusterId, key);
-  if (reader.u64() !== index || reader.varint() !== part) throw damaged(key, "it is another part");
+  if (reader.u64() !== index || reader.varint() !== part) throw damaged(key, "its index or part number does not match its key");
   const count = reader.varint();
-  if (count > reader.remaining) throw damaged(key, `it has ${count} rows`);
+  if (count > reader.remaining) throw damaged(key, `invalid row count ${count}`);
   const rows: SnapshotRow[] = [];
   for (let at = 0; at < count; at++) rows.push({ key: reader.text(), value: reader.lengthPrefixed().slice() });
   reader.expectEnd();
@@ -62,7 +62,7 @@ export function encodeSnapshotManifest(cluster: MirroredCluster, { head, parts }
   return sealMirrorObject(out);
 }
 
-/** Errors as of `openMirrorObject`. */
+/** Throws the same errors as `openMirrorObject`. */
 export function decodeSnapshotManifest(
   bytes: Uint8Array,
   clusterId: string,
@@ -70,10 +70,10 @@ export function decodeSnapshotManifest(
 ): SnapshotManifest & { readonly clusterIdentity: string } {
   const key = manifestKey(clusterId, index);
   const { reader, clusterIdentity } = openMirrorObject(bytes, "manifest", clusterId, key);
-  if (reader.u64() !== index) throw damaged(key, "it is of another index");
+  if (reader.u64() !== index) throw damaged(key, "its index does not match its key");
   const head = { index, rowId: reader.bytes(16).toHex(), rowCount: reader.varint(), rowSum: reader.bigU64() };
   const count = reader.varint();
-  if (count > reader.remaining) throw damaged(key, `it has ${count} parts`);
+  if (count > reader.remaining) throw damaged(key, `invalid part count ${count}`);
   const parts = Array.from({ length: count }, () => ({ bytes: reader.varint(), checksum: reader.bigU64() }));
   reader.expectEnd();
   return { head, parts, clusterIdentity };

@@ -1,13 +1,13 @@
 /**
- * Copies the stored snapshot into the bucket, so that a restore reads little log, and deletes what is no longer
- * needed for one.
+ * Copies the stored snapshot to the bucket, so that a restore has little log to replay, and deletes mirror objects that a
+ * restore no longer needs.
  *
  * Invariants:
- * - The parts come from one consistent read of the database; the manifest is created when all of them are
- *   stored, and only behind a log that is mirrored up to the snapshot's index.
- * - A snapshot counts as complete once manifest and parts were read back, and add up to its number and sum of rows.
- * - Nothing is deleted but what lies below the newest complete snapshot but one. A manifest goes before its parts.
- *   What the store refuses to delete is tried again.
+ * - The parts come from one consistent read of the database. The manifest is created only after all parts are stored and the
+ *   log is mirrored up to the snapshot's index.
+ * - A snapshot is complete once its manifest and parts have been read back and match its row count and sum.
+ * - Only objects older than the second-newest complete snapshot are deleted. A manifest is deleted before its parts. Rejected
+ *   deletes are retried.
  */
 import { equalBytes } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
@@ -28,7 +28,7 @@ import {
 import { encodeSnapshotManifest, encodeSnapshotPart, type SnapshotManifest } from "./snapshot-format.ts";
 import { readSnapshotManifest, verifyMirroredSnapshot } from "./snapshot-reader.ts";
 
-/** Bytes of one part of a snapshot, except that one row always fits. */
+/** Target size of a snapshot part. A part can exceed it by one row. */
 const MIRROR_PART_BYTES = 8 * MIB;
 
 export interface SnapshotMirrorOptions {
@@ -41,22 +41,22 @@ export interface SnapshotMirrorOptions {
 
 export class SnapshotMirror {
   readonly #options: SnapshotMirrorOptions;
-  /** Indexes of snapshots with a manifest, ascending, that of the newest readable; null until the bucket was asked. */
+  /** Indexes of the snapshots with a manifest, ascending; the newest is known to be readable. Null until the bucket has been listed. */
   #indexes: readonly number[] | null = null;
   #newestBytes = 0;
-  /** A snapshot was completed here, and lower objects may be left. */
+  /** True if this node completed a snapshot and older objects may remain. */
   #hasOlder = false;
 
   constructor(options: SnapshotMirrorOptions) {
     this.#options = options;
   }
 
-  /** Index of the newest snapshot with a readable manifest; 0 where none is known. */
+  /** Index of the newest snapshot with a readable manifest, or 0 if none is known. */
   get newestIndex(): number {
     return this.#indexes?.at(-1) ?? 0;
   }
 
-  /** Bytes of the newest one's parts; 0 until it was read. */
+  /** Total size of the newest snapshot's parts. 0 until its manifest has been read. */
   get newestBytes(): number {
     return this.#newestBytes;
   }
@@ -65,7 +65,7 @@ export class SnapshotMirror {
     return this.#hasOlder;
   }
 
-  /** Asks the bucket what is there. */
+  /** Lists the snapshots in the bucket. */
   async look(): Promise<void> {
     const { store, cluster } = this.#options;
     const indexes: number[] = [];
@@ -75,7 +75,7 @@ export class SnapshotMirror {
     }
     indexes.sort((left, right) => left - right);
     let newest: SnapshotManifest | null = null;
-    // One that cannot be read stands for nothing, so that no delete may rely on it.
+    // Ignore unreadable manifests, so that no delete relies on a snapshot that cannot be restored.
     for (let index = indexes.at(-1); index !== undefined && newest === null; index = indexes.at(-1)) {
       newest = await this.#readManifest(index);
       if (newest === null) indexes.pop();
@@ -84,14 +84,14 @@ export class SnapshotMirror {
     this.#newestBytes = newest === null ? 0 : bytesOf(newest);
   }
 
-  /** What `look` found, asked once. */
+  /** Lists the snapshots unless that has already been done. */
   async known(): Promise<void> {
     if (this.#indexes === null) await this.look();
   }
 
   /**
-   * Copies the stored snapshot. False where there is none above the newest mirrored one, or the log is not
-   * mirrored up to it. Throws `corrupt` where the database's snapshot is damaged.
+   * Copies the stored snapshot. Returns false if it is not newer than the newest mirrored one, or if the log is not mirrored up
+   * to it. Throws `corrupt` if the database's snapshot is corrupt.
    */
   async take(): Promise<boolean> {
     const { cluster, coversLog } = this.#options;
@@ -119,7 +119,7 @@ export class SnapshotMirror {
     if (sum.rowCount !== head.rowCount || sum.rowSum !== head.rowSum) {
       throw new PicoError(
         "corrupt",
-        `the metadata snapshot in ${this.#options.sql.description} is damaged; the mirror keeps the one before`,
+        `the metadata snapshot in ${this.#options.sql.description} is corrupt; the mirror keeps the previous snapshot`,
         {
           where: "metadata snapshot",
         },
@@ -136,7 +136,7 @@ export class SnapshotMirror {
     return true;
   }
 
-  /** Null where the stored snapshot is not above the newest mirrored one; then no row was handed over. */
+  /** Returns null, without delivering any rows, if the stored snapshot is not newer than the newest mirrored one. */
   async #readSnapshot(onRows: (rows: readonly SnapshotRow[], head: SnapshotHead) => Promise<void>): Promise<SnapshotHead | null> {
     const stale = new Error("nothing to copy");
     try {
@@ -151,7 +151,10 @@ export class SnapshotMirror {
     }
   }
 
-  /** Deletes what the newest complete snapshot but one makes needless. `isHeld`, asked before each delete: removal is held, or not this node's. Returns a key that the store refused, if any. */
+  /**
+   * Deletes the objects made obsolete by the second-newest complete snapshot. `isHeld` is checked before each delete, and
+   * returns true if GC is on hold or this node has lost the lease. Returns the first rejected delete, if any.
+   */
   async removeOlder(isHeld: () => boolean): Promise<DeleteRefusal | null> {
     const { store, cluster } = this.#options;
     const { clusterId } = cluster;
@@ -169,15 +172,15 @@ export class SnapshotMirror {
       (name.isManifest ? manifests : parts).push(key);
     }
     const chunks = await this.#chunksBelow(keep);
-    // Where a manifest stays, its parts do.
+    // If a manifest could not be deleted, keep the parts too.
     const first = await this.#delete(manifests, isHeld);
-    const { isDone, refusal } = first.isDone ? await this.#delete([...parts, ...chunks], isHeld) : first;
+    const { isDone, rejection } = first.isDone ? await this.#delete([...parts, ...chunks], isHeld) : first;
     this.#hasOlder = !isDone;
     if (isDone) this.#indexes = (this.#indexes ?? []).filter((index) => index >= keep);
-    return refusal;
+    return rejection;
   }
 
-  /** Keys of chunks whose last row is below `index`, whose own row a restore needs. */
+  /** Returns the keys of chunks that end before `index`. A restore needs the row at `index` itself. */
   async #chunksBelow(index: number): Promise<string[]> {
     const { store, cluster } = this.#options;
     const stored: { readonly key: string; readonly first: number }[] = [];
@@ -189,41 +192,46 @@ export class SnapshotMirror {
     return stored.filter(({ first }) => first < from).map(({ key }) => key);
   }
 
-  /** `isDone`: all of them are gone. `refusal`: the first of those that were refused. */
-  async #delete(keys: readonly string[], isHeld: () => boolean): Promise<{ isDone: boolean; refusal: DeleteRefusal | null }> {
-    let refusal: DeleteRefusal | null = null;
+  /** `isDone` is true if all keys were deleted. `rejection` is the first rejected delete. */
+  async #delete(keys: readonly string[], isHeld: () => boolean): Promise<{ isDone: boolean; rejection: DeleteRefusal | null }> {
+    let rejection: DeleteRefusal | null = null;
     for (let at = 0; at < keys.length; at += OBJECT_DELETE_KEYS_MAX) {
-      if (isHeld()) return { isDone: false, refusal };
+      if (isHeld()) return { isDone: false, rejection };
       const outcomes = await this.#options.store.delete(keys.slice(at, at + OBJECT_DELETE_KEYS_MAX));
-      for (const outcome of outcomes) if (!outcome.deleted) refusal ??= outcome;
+      for (const outcome of outcomes) if (!outcome.deleted) rejection ??= outcome;
     }
-    return { isDone: refusal === null, refusal };
+    return { isDone: rejection === null, rejection };
   }
 
-  /** Rows, their order and the size of parts decide the bytes: what another mirror wrote under the key is the same, or of another program. */
+  /** Encoding is deterministic, so an existing object written by another node has the same bytes unless its build differs. */
   async #create(key: string, bytes: Uint8Array): Promise<void> {
     const { store } = this.#options;
-    let doubt: unknown = null;
+    let cause: unknown = null;
     try {
       if ((await store.create(key, bytes)) === "created") return;
     } catch (error) {
       if (!isPicoError(error, "unknown_outcome")) throw error;
-      doubt = error;
+      cause = error;
     }
     const found = await store.read(key);
     if (found !== null && equalBytes(found, bytes)) return;
-    const what = found === null ? "may not have been stored" : "is there with other bytes";
-    throw new PicoError("storage_failed", `${key} ${what}; the mirror tries again`, { key }, doubt);
+    const what = found === null ? "may not have been stored" : "already exists with different content";
+    throw new PicoError("storage_failed", `${key} ${what}; the mirror will retry`, { key }, cause);
   }
 
-  /** What does not read back is no reason to stop the node: the next snapshot will do. */
+  /** A snapshot that fails verification does not stop the node, because the next one will replace it. */
   async #verify(manifest: SnapshotManifest): Promise<void> {
     const { store, cluster } = this.#options;
     try {
       await verifyMirroredSnapshot(store, cluster.clusterId, manifest);
     } catch (error) {
       if (!isPicoError(error, "corrupt")) throw error;
-      throw new PicoError("storage_failed", `the mirrored snapshot ${manifest.head.index} does not read back: ${error.message}`, {}, error);
+      throw new PicoError(
+        "storage_failed",
+        `the mirrored snapshot ${manifest.head.index} failed verification: ${error.message}`,
+        {},
+        error,
+      );
     }
   }
 

@@ -1,4 +1,4 @@
-/** Reading a snapshot out of the mirror, whole and verified. */
+/** Reads and verifies a mirrored snapshot. */
 import { PicoError } from "../lib/errors.ts";
 import { RowSum } from "../metadata/state/state-hash.ts";
 import type { SnapshotRow } from "../sql/sql-store.ts";
@@ -6,7 +6,7 @@ import type { ObjectStore } from "../storage/object-store.ts";
 import { checksumOf, damaged, manifestKey, partKey } from "./object-format.ts";
 import { decodeSnapshotManifest, decodeSnapshotPart, type SnapshotManifest } from "./snapshot-format.ts";
 
-/** Null where there is none. Throws `corrupt` or `incompatible`, and as the store does. */
+/** Returns null if there is no manifest. Throws `corrupt` or `incompatible`, and propagates store errors. */
 export async function readSnapshotManifest(
   store: ObjectStore,
   clusterId: string,
@@ -17,8 +17,8 @@ export async function readSnapshotManifest(
 }
 
 /**
- * The rows, a part at a time in memory. Throws `corrupt` where a part is missing or damaged, and behind the last
- * one where they do not add up to the manifest's number and sum: what was yielded must not be used then.
+ * Yields the rows, holding one part in memory at a time. Throws `corrupt` if a part is missing or corrupt, or, after the last
+ * part, if the rows do not match the manifest's count and sum. The caller must then discard everything yielded.
  */
 export async function* mirroredRows(
   store: ObjectStore,
@@ -30,17 +30,17 @@ export async function* mirroredRows(
   for (const [part, { bytes, checksum }] of parts.entries()) {
     const key = partKey(clusterId, head.index, part);
     const found = await store.read(key);
-    if (found === null) throw new PicoError("corrupt", `${key} is missing, and its manifest names it`, { where: key });
-    if (found.length !== bytes || checksumOf(found) !== checksum) throw damaged(key, "it is not the part that its manifest names");
+    if (found === null) throw new PicoError("corrupt", `${key} is listed in its manifest but missing`, { where: key });
+    if (found.length !== bytes || checksumOf(found) !== checksum) throw damaged(key, "it does not match its manifest");
     const rows = decodeSnapshotPart(found, clusterId, head.index, part);
     for (const row of rows) sum.add(row.key, row.value);
     yield rows;
   }
   if (sum.rowCount === head.rowCount && sum.rowSum === head.rowSum) return;
-  throw damaged(manifestKey(clusterId, head.index), `${head.rowCount} rows expected, ${sum.rowCount} with another sum found`);
+  throw damaged(manifestKey(clusterId, head.index), `expected ${head.rowCount} rows, found ${sum.rowCount} with a different sum`);
 }
 
-/** Reads everything back. Throws as `mirroredRows`, and where the manifest that is stored is another one. */
+/** Reads the whole snapshot back. Throws the same errors as `mirroredRows`, and `storage_failed` if the stored manifest differs. */
 export async function verifyMirroredSnapshot(store: ObjectStore, clusterId: string, manifest: SnapshotManifest): Promise<void> {
   const { index, rowId, rowSum } = manifest.head;
   const stored = await readSnapshotManifest(store, clusterId, index);
@@ -48,6 +48,6 @@ export async function verifyMirroredSnapshot(store: ObjectStore, clusterId: stri
     throw new PicoError("storage_failed", `${manifestKey(clusterId, index)} does not read back as it was written`, {});
   }
   for await (const _ of mirroredRows(store, clusterId, manifest)) {
-    // The walk itself is the check.
+    // Iterating performs the verification.
   }
 }

@@ -1,4 +1,4 @@
-/** The bytes that the objects of the mirror have for ever. */
+/** Golden tests for the stored formats of mirror objects. */
 import { expect, test } from "bun:test";
 import { decodeLogChunk, encodeLogChunk } from "../../src/mirror/chunk-format.ts";
 import { logKey, manifestKey, parseLogKey, parseSnapshotKey, partKey } from "../../src/mirror/object-format.ts";
@@ -19,7 +19,7 @@ const rows = [7, 8].map((index) => ({
   batch: index,
   payload: Uint8Array.of(1, 2, index),
 }));
-const chunk = { rows, unbrokenFrom: 5 };
+const chunk = { rows, contiguousFrom: 5 };
 const part = [{ key: "s1", value: Uint8Array.of(9) }];
 const manifest = {
   head: { index: 8, rowId: "cd".repeat(16), rowCount: 1, rowSum: 2n ** 64n - 1n },
@@ -46,7 +46,7 @@ const golden: readonly (readonly [string, Uint8Array, string, (bytes: Uint8Array
   ],
 ];
 
-test("objects of the mirror come back as they were", () => {
+test("mirror objects round-trip", () => {
   expect(decodeLogChunk(encodeLogChunk(cluster, chunk), "c", 7)).toEqual({ ...chunk, clusterIdentity: cluster.clusterIdentity });
   expect(decodeSnapshotPart(encodeSnapshotPart(cluster, 8, 3, part), "c", 8, 3)).toEqual(part);
   const decoded = decodeSnapshotManifest(encodeSnapshotManifest(cluster, manifest), "c", 8);
@@ -54,21 +54,21 @@ test("objects of the mirror come back as they were", () => {
 });
 
 for (const [what, bytes, hex, decode] of golden) {
-  test(`a ${what} has its permanent bytes`, () => {
+  test(`a ${what} matches its golden bytes`, () => {
     expect(bytes.toHex()).toBe(hex);
   });
 
-  test(`any flipped bit of a ${what}, and any cut, is corrupt`, async () => {
+  test(`a ${what} is corrupt if any bit is flipped or it is truncated`, async () => {
     for (let bit = 0; bit < bytes.length * 8; bit++) {
-      const damaged = bytes.slice();
-      damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      expect(await codeOf(() => decode(damaged))).toBe("corrupt");
+      const corrupted = bytes.slice();
+      corrupted[bit >> 3] = (corrupted[bit >> 3] ?? 0) ^ (1 << (bit & 7));
+      expect(await codeOf(() => decode(corrupted))).toBe("corrupt");
     }
     for (let length = 0; length < bytes.length; length++) expect(await codeOf(() => decode(bytes.slice(0, length)))).toBe("corrupt");
   });
 }
 
-test("an object under another key, of another kind or cluster is corrupt", async () => {
+test("an object with the wrong key, kind or cluster is corrupt", async () => {
   const bytes = encodeLogChunk(cluster, chunk);
   for (const first of [6, 8]) expect(await codeOf(() => decodeLogChunk(bytes, "c", first))).toBe("corrupt");
   expect(await codeOf(() => decodeLogChunk(bytes, "d", 7))).toBe("corrupt");
@@ -76,7 +76,7 @@ test("an object under another key, of another kind or cluster is corrupt", async
   expect(await codeOf(() => decodeSnapshotPart(encodeSnapshotPart(cluster, 8, 3, part), "c", 8, 2))).toBe("corrupt");
 });
 
-test("keys sort as indexes do, and only our own are read", () => {
+test("keys sort in index order, and unrecognized keys are ignored", () => {
   expect(logKey("c", 12)).toBe("c/mirror/log/0000000000000012");
   expect(logKey("c", 12, 2)).toBe("c/mirror/log/0000000000000012.2");
   expect(partKey("c", 12, 3)).toBe("c/mirror/snapshot/0000000000000012/000003");

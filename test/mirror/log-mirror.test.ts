@@ -21,11 +21,11 @@ async function chunk(first: number) {
   return decodeLogChunk((await f.store.inner.read(logKey(CLUSTER, first))) ?? new Uint8Array(), CLUSTER, first);
 }
 
-test("the log is in the bucket as it is in the database, and what is there already costs nothing", async () => {
+test("the mirrored log matches the database, and covering it again makes no requests", async () => {
   f.addStreams(4);
   const mirror = f.mirror();
   expect(await mirror.cover(5)).toBeTrue();
-  expect(await chunk(1)).toEqual({ rows: [...f.database.statements.readLog(0, 10).rows], unbrokenFrom: 1, clusterIdentity: IDENTITY });
+  expect(await chunk(1)).toEqual({ rows: [...f.database.statements.readLog(0, 10).rows], contiguousFrom: 1, clusterIdentity: IDENTITY });
   f.store.takeCalls();
   expect(await mirror.cover(5)).toBeTrue();
   expect(f.store.takeCalls()).toEqual([]);
@@ -35,7 +35,7 @@ test("the log is in the bucket as it is in the database, and what is there alrea
   expect((await chunk(6)).rows.map(({ index }) => index)).toEqual([6, 7]);
 });
 
-test("a row that fills a page of the log by itself is copied behind a small one", async () => {
+test("a row that fills a whole log page is copied after a small one", async () => {
   const mirror = new LogMirror({ store: f.store, sql: f.sql, cluster: { clusterId: CLUSTER, clusterIdentity: IDENTITY }, log: silentLog });
   await mirror.copy();
   const payload = new Uint8Array(LOG_PAGE_BYTES);
@@ -48,7 +48,7 @@ test("an index that is not in the log is not covered", async () => {
   expect(await f.mirror().cover(2)).toBeFalse();
 });
 
-test("two mirrors of one log take each other's chunks and go on behind them", async () => {
+test("two mirrors of one log accept each other's chunks and continue after them", async () => {
   const [a, b] = [f.mirror(), f.mirror()];
   for (let round = 0; round < 5; round++) {
     f.addStreams(3);
@@ -73,10 +73,10 @@ test("a mirror that was idle skips what another has copied meanwhile", async () 
   f.store.takeCalls();
   expect(await idle.cover(f.head)).toBeTrue();
   expect(f.store.takeCalls().length).toBeLessThan(20);
-  expect((await chunk(f.head)).unbrokenFrom).toBe(1);
+  expect((await chunk(f.head)).contiguousFrom).toBe(1);
 });
 
-test("a create whose answer was lost is settled by reading back", async () => {
+test("a create whose response was lost is resolved by reading the chunk back", async () => {
   f.addStreams(1);
   let lost = 0;
   f.store.onDone = () => {
@@ -87,7 +87,7 @@ test("a create whose answer was lost is settled by reading back", async () => {
   expect(lost).toBe(1);
 });
 
-test("a store that is away covers nothing, and the next round makes up for it", async () => {
+test("cover fails while the store is down and succeeds once it is back", async () => {
   f.addStreams(1);
   const mirror = f.mirror();
   f.store.onCreate = () => {
@@ -99,31 +99,31 @@ test("a store that is away covers nothing, and the next round makes up for it", 
 });
 
 for (const [what, change] of [
-  ["was set back", () => f.loseRows(2)],
-  ["was set back by one row", () => f.loseRows(1)],
+  ["was rolled back", () => f.loseRows(2)],
+  ["was rolled back by one row", () => f.loseRows(1)],
   [
-    "was set back and went on",
+    "was rolled back and grew again",
     () => {
       f.loseRows(2);
       f.addStreams(5);
     },
   ],
-  ["was lost and made anew", () => f.loseDatabase()],
+  ["was lost and recreated", () => f.loseDatabase()],
 ] as const) {
-  test(`a database that ${what} is told from the right one by the mirror, before anything is written`, async () => {
+  test(`the mirror detects a database that ${what} before anything is written`, async () => {
     f.addStreams(4);
     const old = f.mirror();
     expect(await old.cover(5)).toBeTrue();
     change();
     f.store.takeCalls();
-    const identity = what.includes("anew") ? { clusterIdentity: "f".repeat(32) } : {};
+    const identity = what.includes("recreated") ? { clusterIdentity: "f".repeat(32) } : {};
     expect(await codeOf(() => f.mirror(identity).check())).toBe("corrupt");
-    if (!what.includes("anew")) expect(await codeOf(() => old.cover(8))).toBe("corrupt");
+    if (!what.includes("recreated")) expect(await codeOf(() => old.cover(8))).toBe("corrupt");
     expect(f.store.takeCalls().filter((call) => call === "create" || call === "delete")).toEqual([]);
   });
 }
 
-test("who goes on with a database that another one replaced meets its rows and stops", async () => {
+test("a node still using a replaced database fails when it meets the new database's rows", async () => {
   f.addStreams(2);
   const zombie = f.mirror();
   expect(await zombie.cover(3)).toBeTrue();
@@ -135,11 +135,11 @@ test("who goes on with a database that another one replaced meets its rows and s
   expect(await restored.mirror().cover(4)).toBeTrue();
   f.addStreams(1);
   expect(await codeOf(() => zombie.cover(4))).toBe("corrupt");
-  // What waits for the log to be covered must not go on meanwhile.
+  // The covered index must not advance, because garbage collection depends on it.
   expect(zombie.figures.coveredIndex).toBe(3);
 });
 
-test("a longer chunk of a database that went on is not taken for ours because it begins with our rows", async () => {
+test("a longer chunk from a diverged database is not accepted just because it starts with our rows", async () => {
   f.addStreams(2);
   const zombie = f.mirror();
   expect(await zombie.cover(3)).toBeTrue();
@@ -154,7 +154,7 @@ test("a longer chunk of a database that went on is not taken for ours because it
   expect(zombie.figures.coveredIndex).toBe(3);
 });
 
-test("behind a shorter chunk of another mirror the rest is still copied", async () => {
+test("the remaining rows are copied after another mirror's shorter chunk", async () => {
   f.addStreams(2);
   const [a, b] = [f.mirror(), f.mirror()];
   expect([await a.cover(3), await b.cover(3)]).toEqual([true, true]);
@@ -165,7 +165,7 @@ test("behind a shorter chunk of another mirror the rest is still copied", async 
   expect((await chunk(5)).rows.map(({ index }) => index)).toEqual([5, 6]);
 });
 
-test("another database below the same cluster id is told also where no row is left to compare", async () => {
+test("a different database with the same cluster id is detected even if no row is left to compare", async () => {
   f.addStreams(2);
   expect(await f.mirror().cover(3)).toBeTrue();
   f.loseDatabase();
@@ -176,7 +176,7 @@ test("another database below the same cluster id is told also where no row is le
   expect(await codeOf(() => f.mirror({ clusterIdentity: "f".repeat(32) }).check())).toBe("corrupt");
 });
 
-test("what a snapshot stands for is the chunks up to its index, also of chunks that another life wrote", async () => {
+test("weightUpTo counts the chunks up to an index, including those written by a previous incarnation", async () => {
   const rows = () => {
     const cluster = { clusterId: CLUSTER, clusterIdentity: IDENTITY };
     return new LogMirror({ store: f.store, sql: f.sql, cluster, log: silentLog });
@@ -195,7 +195,7 @@ test("what a snapshot stands for is the chunks up to its index, also of chunks t
   }
 });
 
-test("a mirror whose snapshots another node takes remembers a bounded number of chunks, and enough to make one due that is not up to date", async () => {
+test("the chunk list stays bounded while another node takes the snapshots, yet long enough to make one due", async () => {
   const mirror = new LogMirror({ store: f.store, sql: f.sql, cluster: { clusterId: CLUSTER, clusterIdentity: IDENTITY }, log: silentLog });
   for (let chunks = 0; chunks < 2 * MIRROR_CHUNKS_MAX + 20; chunks++) {
     f.addStreams(1);
@@ -207,7 +207,7 @@ test("a mirror whose snapshots another node takes remembers a bounded number of 
   expect(mirror.weightUpTo(f.head)).toEqual({ bytes, chunks: 2 * MIRROR_CHUNKS_MAX });
 }, 60_000);
 
-test("a last chunk that reads back damaged is written again under another key", async () => {
+test("a corrupt last chunk is rewritten under a new key", async () => {
   f.addStreams(2);
   expect(await f.mirror().cover(3)).toBeTrue();
   f.addStreams(2);
@@ -216,7 +216,7 @@ test("a last chunk that reads back damaged is written again under another key", 
   const mirror = f.mirror();
   expect(await mirror.cover(5)).toBeTrue();
   const repaired = (await f.store.inner.read(logKey(CLUSTER, 4, 1))) ?? new Uint8Array();
-  expect(decodeLogChunk(repaired, CLUSTER, 4)).toMatchObject({ unbrokenFrom: 1, rows: [{ index: 4 }, { index: 5 }] });
+  expect(decodeLogChunk(repaired, CLUSTER, 4)).toMatchObject({ contiguousFrom: 1, rows: [{ index: 4 }, { index: 5 }] });
   f.store.takeCalls();
   expect(await f.mirror().cover(5)).toBeTrue();
   expect(f.store.takeCalls()).not.toContain("create");
@@ -224,7 +224,7 @@ test("a last chunk that reads back damaged is written again under another key", 
   expect(await f.mirror().cover(6)).toBeTrue();
 });
 
-test("a last chunk that reads back damaged hides no database that was set back", async () => {
+test("a corrupt last chunk does not hide a rolled-back database", async () => {
   f.addStreams(2);
   expect(await f.mirror().cover(3)).toBeTrue();
   f.addStreams(2);
@@ -235,7 +235,7 @@ test("a last chunk that reads back damaged hides no database that was set back",
   expect(await codeOf(() => f.mirror().check())).toBe("corrupt");
 });
 
-test("where the log was truncated beyond the mirror, nothing is covered before a snapshot stands for it", async () => {
+test("if the log was truncated past the mirror, nothing is covered until a snapshot fills the gap", async () => {
   f.addStreams(3);
   expect(await f.mirror().cover(4)).toBeTrue();
   f.addStreams(5);
@@ -249,17 +249,17 @@ test("where the log was truncated beyond the mirror, nothing is covered before a
   expect(await codeOf(() => mirror.cover(f.head))).toBe("storage_failed");
   f.store.onCreate = () => {};
   expect(await mirror.cover(f.head)).toBeTrue();
-  expect((await chunk(index)).unbrokenFrom).toBe(index);
-  // Another life knows it too.
+  expect((await chunk(index)).contiguousFrom).toBe(index);
+  // A later incarnation reaches the same result.
   expect(await f.mirror().cover(f.head)).toBeTrue();
-  // Also one that finds the chunk damaged, and writes its rows again.
+  // So does one that finds the chunk corrupt and rewrites it.
   await f.damage(logKey(CLUSTER, index));
   expect(await f.mirror().cover(f.head)).toBeTrue();
   const repaired = (await f.store.inner.read(logKey(CLUSTER, index, 1))) ?? new Uint8Array();
-  expect(decodeLogChunk(repaired, CLUSTER, index).unbrokenFrom).toBe(index);
+  expect(decodeLogChunk(repaired, CLUSTER, index).contiguousFrom).toBe(index);
 });
 
-test("one row that is missing between mirror and log breaks it", async () => {
+test("a single row missing between the mirror and the log counts as a gap", async () => {
   f.addStreams(3);
   expect(await f.mirror().cover(4)).toBeTrue();
   f.addStreams(2);
@@ -268,10 +268,10 @@ test("one row that is missing between mirror and log breaks it", async () => {
   f.database.statements.truncateLog(index - 1, 0);
   f.addStreams(1);
   expect(await f.mirror().cover(7)).toBeTrue();
-  expect((await chunk(index)).unbrokenFrom).toBe(index);
+  expect((await chunk(index)).contiguousFrom).toBe(index);
 });
 
-test("where another mirror copied what was truncated meanwhile, the log goes on unbroken behind it", async () => {
+test("there is no gap if another mirror copied the rows before they were truncated", async () => {
   f.addStreams(3);
   const mirror = f.mirror();
   expect(await mirror.cover(4)).toBeTrue();
@@ -281,15 +281,15 @@ test("where another mirror copied what was truncated meanwhile, the log goes on 
   f.database.statements.truncateLog(index - 1, 0);
   f.addStreams(1);
   expect(await mirror.cover(10)).toBeTrue();
-  expect(await chunk(10)).toMatchObject({ unbrokenFrom: 1, rows: [{ index: 10 }] });
+  expect(await chunk(10)).toMatchObject({ contiguousFrom: 1, rows: [{ index: 10 }] });
 });
 
-test("a copy ends at the head that it found, however many rows come meanwhile", async () => {
+test("a copy stops at the head it first saw, however many rows arrive meanwhile", async () => {
   f.addStreams(1);
   const { create } = f.store;
   let creates = 0;
   f.store.create = (key, bytes) => {
-    // Bounded, so that a copy that goes on for ever fails here instead of hanging.
+    // Bounded, so that an endless copy fails the test instead of hanging it.
     if (++creates < 100) f.addStreams(1);
     return create.call(f.store, key, bytes);
   };
@@ -297,31 +297,31 @@ test("a copy ends at the head that it found, however many rows come meanwhile", 
   expect(creates).toBe(1);
 });
 
-test("a row that came behind the look of a copy under way is covered by another copy", async () => {
+test("a row inserted after a running copy has read the log is covered by a second copy", async () => {
   f.addStreams(1);
   const mirror = f.mirror();
-  const looked = Promise.withResolvers<void>();
-  const goOn = Promise.withResolvers<void>();
+  const firstRead = Promise.withResolvers<void>();
+  const resume = Promise.withResolvers<void>();
   const readLog = f.sql.readLog.bind(f.sql);
-  let looks = 0;
-  f.sql.readLog = async (...words) => {
-    const page = await readLog(...words);
-    looks += 1;
-    if (looks === 1) {
-      looked.resolve();
-      await goOn.promise;
+  let reads = 0;
+  f.sql.readLog = async (...args) => {
+    const page = await readLog(...args);
+    reads += 1;
+    if (reads === 1) {
+      firstRead.resolve();
+      await resume.promise;
     }
     return page;
   };
   const first = mirror.cover(2);
-  await looked.promise;
+  await firstRead.promise;
   f.addStreams(1);
   const second = mirror.cover(3);
-  goOn.resolve();
+  resume.resolve();
   expect(await Promise.all([first, second])).toEqual([true, true]);
 });
 
-test("a snapshot stands for what came before the unbroken log only if that has its own row", async () => {
+test("a snapshot fills a gap only if the contiguous log contains the snapshot's own row", async () => {
   f.addStreams(3);
   expect(await f.snapshot()).toBe(4);
   const before = f.mirror();

@@ -1,4 +1,4 @@
-/** A database with a log, a store, and mirrors between them. */
+/** A database with a command log, an object store, and a factory for mirrors between them. */
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import type { Command } from "../../src/metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
@@ -25,7 +25,7 @@ export class MirrorFixture {
   readonly fatal: unknown[] = [];
   database = new MemoryDatabase(this.clock);
   sql = new MemorySqlStore(this.database);
-  /** So that no two databases have a row in common by chance. */
+  /** Starts from a different value in each fixture, so that no two databases share a row id. */
   #rows = ++fixtures * 1_000_000;
   #batches = new Map<string, number>();
   #streams = 0;
@@ -46,7 +46,7 @@ export class MirrorFixture {
     this.database.statements.insertBatch({ rowId, proposer, batch, payload: encodeBatch(commands.map(encodeCommand)), fences: [] });
   }
 
-  /** Adds rows, each with a stream. */
+  /** Adds `count` rows that each create a stream. */
   addStreams(count: number): void {
     for (let i = 0; i < count; i++) {
       this.#streams += 1;
@@ -82,7 +82,7 @@ export class MirrorFixture {
     const written = new Snapshotter({ store: this.sql, state, clock: this.clock }, before).write().then((is) => {
       isWritten = is;
     });
-    // Between two slices of many rows it lets others run.
+    // The snapshotter yields between slices of rows, so the clock must advance.
     while (isWritten === null) await Promise.race([written, this.clock.advance(0)]);
     if (!isWritten) throw new Error("no snapshot");
     return state.appliedIndex;
@@ -103,19 +103,19 @@ export class MirrorFixture {
         return database.statements.readSnapshot(() => undefined).index;
       },
     };
-    // Getters stay such: what a test says may change under the mirror.
+    // Copy property descriptors so that getters stay live and a test can change their values later.
     Object.defineProperties(metadata, Object.getOwnPropertyDescriptors(log));
     return new Mirror({ store, sql, metadata, clusterId: CLUSTER, clock, log: logger, onFatal: (error) => fatal.push(error) });
   }
 
-  /** The database as it was `rows` log rows ago. */
+  /** Rolls the log back by `rows` rows. */
   loseRows(rows: number): void {
     const head = this.head - rows;
     this.database.database.run(`DELETE FROM log WHERE log_index > ${head}`);
     this.database.database.run(`UPDATE log_head SET head = ${head}`);
   }
 
-  /** Another database, empty. */
+  /** Replaces the database with an empty one. */
   loseDatabase(identity = "f".repeat(32)): void {
     this.database = new MemoryDatabase(this.clock);
     this.sql = new MemorySqlStore(this.database);

@@ -13,7 +13,7 @@ beforeEach(() => {
 /** Stores the rows from `first` up to `last` as one chunk. */
 async function store(first: number, last: number, repair = 0): Promise<void> {
   const rows = f.database.statements.readLog(first - 1, last - first + 1).rows;
-  const bytes = encodeLogChunk({ clusterId: CLUSTER, clusterIdentity: IDENTITY }, { rows, unbrokenFrom: 1 });
+  const bytes = encodeLogChunk({ clusterId: CLUSTER, clusterIdentity: IDENTITY }, { rows, contiguousFrom: 1 });
   await f.store.inner.create(logKey(CLUSTER, first, repair), bytes);
 }
 
@@ -26,7 +26,7 @@ async function readFrom(from: number): Promise<MirroredLogEnd & { readonly rows:
   return { ...end, rows };
 }
 
-test("of chunks that overlap each row is handed over once", async () => {
+test("each row is delivered once even if chunks overlap", async () => {
   await store(1, 4);
   await store(3, 6);
   await store(5, 5);
@@ -34,13 +34,13 @@ test("of chunks that overlap each row is handed over once", async () => {
   expect(await readFrom(2)).toEqual({ rows: [2, 3, 4, 5, 6, 7, 8], lastIndex: 8, damage: [], resumesAt: null });
 });
 
-test("a hole ends the log, and where it goes on is told", async () => {
+test("reading stops at a gap and reports where the log resumes", async () => {
   await store(1, 3);
   await store(5, 6);
   expect(await readFrom(1)).toEqual({ rows: [1, 2, 3], lastIndex: 3, damage: [], resumesAt: 5 });
 });
 
-test("a chunk that is damaged, or listed and missing, is named, and what it held may be in others", async () => {
+test("corrupt and missing chunks are reported, and their rows are read from other chunks if possible", async () => {
   await store(1, 3);
   await store(4, 6);
   await store(4, 6, 1);
@@ -52,7 +52,7 @@ test("a chunk that is damaged, or listed and missing, is named, and what it held
   expect(damage.map(({ first }) => first)).toEqual([4, 7]);
 });
 
-test("of the chunks before the first row that is asked for none is read", async () => {
+test("chunks before the first requested row are not read", async () => {
   await store(1, 3);
   await store(4, 6);
   await store(7, 8);
@@ -67,7 +67,7 @@ test("of the chunks before the first row that is asked for none is read", async 
   }
 });
 
-test("a snapshot counts by its manifest, and the newest comes first", async () => {
+test("only snapshots with a manifest are listed, newest first", async () => {
   for (const index of [3, 7]) await f.store.inner.create(manifestKey(CLUSTER, index), new Uint8Array(1));
   for (const index of [3, 9]) await f.store.inner.create(partKey(CLUSTER, index, 0), new Uint8Array(1));
   expect((await findMirror(f.store, CLUSTER)).snapshots).toEqual([7, 3]);

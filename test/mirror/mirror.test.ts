@@ -8,7 +8,7 @@ import { quiet } from "../support/manual-clock.ts";
 import { noted } from "../support/noted-log.ts";
 import { CLUSTER, IDENTITY, MirrorFixture } from "./mirror-fixture.ts";
 
-test("older snapshots stay while removal is held, and while a clock that jumps makes the hold seem over", async () => {
+test("old snapshots are retained during a GC hold, even if a clock jump makes it look expired", async () => {
   const f = new MirrorFixture();
   const view = { appliedIndex: 0, removalHeldUntilMs: f.clock.nowMs() + 3_600_000 };
   let isSteady = true;
@@ -46,7 +46,7 @@ test("older snapshots stay while removal is held, and while a clock that jumps m
   expect(f.fatal).toEqual([]);
 });
 
-test("a store that refuses deletes is told of once, and asked ever more slowly until it takes them", async () => {
+test("rejected deletes are logged once and retried with backoff until they succeed", async () => {
   const f = new MirrorFixture();
   const { log, lines } = noted();
   const mirror = f.mirror({}, log);
@@ -66,22 +66,22 @@ test("a store that refuses deletes is told of once, and asked ever more slowly u
   f.store.refusal = () => null;
   await f.clock.advance(REMOVAL_RETRY_MS_MAX);
   expect((await f.store.keys()).filter((key) => key.endsWith("manifest"))).toHaveLength(2);
-  expect(lines.at(-1)?.text).toBe("info: the store takes deletes of the mirror again");
+  expect(lines.at(-1)?.text).toBe("info: the store accepts deletes of mirror objects again");
   const stopped = mirror.stop();
   await f.clock.advance(1);
   await stopped;
   expect(f.fatal).toEqual([]);
 });
 
-test("very many chunks are worth a snapshot, however small they are: a restore reads each of them", async () => {
+test("a large number of chunks triggers a snapshot however small they are", async () => {
   const f = new MirrorFixture();
   f.addStreams(MIRROR_CHUNKS_MAX);
   const index = await f.snapshot();
   const { rows } = await f.sql.readLog(index - 1, 1);
   const cluster = { clusterId: CLUSTER, clusterIdentity: IDENTITY };
-  await f.store.inner.create(logKey(CLUSTER, index), encodeLogChunk(cluster, { rows, unbrokenFrom: 1 }));
-  /** Index of the snapshot that is mirrored where the log lies in so many chunks, of which only the last one is read. */
-  const snapshotBehind = async (chunks: number) => {
+  await f.store.inner.create(logKey(CLUSTER, index), encodeLogChunk(cluster, { rows, contiguousFrom: 1 }));
+  /** Returns the mirrored snapshot's index given a log of this many chunks. Only the last chunk is read, so the others are stubs. */
+  const snapshotIndexWith = async (chunks: number) => {
     for (let at = 1; at < chunks; at++) await f.store.inner.create(logKey(CLUSTER, index - at), new Uint8Array(1));
     const mirror = f.mirror();
     mirror.start();
@@ -91,7 +91,7 @@ test("very many chunks are worth a snapshot, however small they are: a restore r
     await stopped;
     return mirror.figures.snapshotIndex;
   };
-  expect(await snapshotBehind(MIRROR_CHUNKS_MAX - 1)).toBe(0);
-  expect(await snapshotBehind(MIRROR_CHUNKS_MAX)).toBe(index);
+  expect(await snapshotIndexWith(MIRROR_CHUNKS_MAX - 1)).toBe(0);
+  expect(await snapshotIndexWith(MIRROR_CHUNKS_MAX)).toBe(index);
   expect(f.fatal).toEqual([]);
 }, 30_000);

@@ -21,7 +21,7 @@ function snapshots(): SnapshotMirror {
   return new SnapshotMirror({ store: f.store, sql: f.sql, cluster, coversLog: (index) => mirror.cover(index) });
 }
 
-const held = () => false;
+const notHeld = () => false;
 
 test("a mirrored snapshot has the rows of the stored one, and the log is mirrored up to it", async () => {
   f.addStreams(20);
@@ -54,7 +54,7 @@ test("without a newer stored snapshot nothing is written", async () => {
   expect(f.store.takeCalls()).toEqual([]);
 });
 
-test("what lies below the newest complete snapshot but one goes, and what is refused is tried again", async () => {
+test("objects older than the second-newest snapshot are deleted, and rejected deletes are retried", async () => {
   const mirror = snapshots();
   const indexes: number[] = [];
   for (let round = 0; round < 3; round++) {
@@ -62,29 +62,29 @@ test("what lies below the newest complete snapshot but one goes, and what is ref
     indexes.push(await f.snapshot());
     expect(await mirror.take()).toBeTrue();
     if (round === 2) break;
-    await mirror.removeOlder(held);
+    await mirror.removeOlder(notHeld);
     expect((await f.store.keys()).filter((key) => key.endsWith("manifest")).length).toBe(round + 1);
   }
   const [first = 0, second = 0, third = 0] = indexes;
   await mirror.removeOlder(() => true);
   f.store.refusal = (key) => (key === manifestKey(CLUSTER, first) ? "AccessDenied" : null);
-  await mirror.removeOlder(held);
+  await mirror.removeOlder(notHeld);
   expect(mirror.hasOlder).toBeTrue();
   expect(await f.store.keys()).toContain(partKey(CLUSTER, first, 0));
   f.store.refusal = () => null;
-  await mirror.removeOlder(held);
+  await mirror.removeOlder(notHeld);
   expect(mirror.hasOlder).toBeFalse();
   expect((await f.store.keys(`${CLUSTER}/mirror/snapshot/`)).sort()).toEqual(
     [second, third].flatMap((index) => [partKey(CLUSTER, index, 0), manifestKey(CLUSTER, index)]).sort(),
   );
-  // The row at the snapshot's own index proves that log and snapshot belong together.
+  // The row at the snapshot's index is retained to verify that the log matches the snapshot.
   expect(await f.store.keys(`${CLUSTER}/mirror/log/`)).toEqual([logKey(CLUSTER, first + 1), logKey(CLUSTER, second + 1)]);
   f.store.takeCalls();
-  await mirror.removeOlder(held);
+  await mirror.removeOlder(notHeld);
   expect(f.store.takeCalls()).toEqual([]);
 });
 
-test("a hold that comes while keys are listed keeps every one of them", async () => {
+test("a GC hold placed while keys are being listed prevents every delete", async () => {
   const mirror = snapshots();
   for (let round = 0; round < 3; round++) {
     f.addStreams(3);
@@ -100,11 +100,11 @@ test("a hold that comes while keys are listed keeps every one of them", async ()
   expect(f.store.takeCalls()).not.toContain("delete");
   isHeld = false;
   f.store.onList = () => {};
-  await mirror.removeOlder(held);
+  await mirror.removeOlder(notHeld);
   expect(mirror.hasOlder).toBeFalse();
 });
 
-test("a snapshot whose manifest is damaged or missing stands for nothing", async () => {
+test("a snapshot with a corrupt or missing manifest is ignored", async () => {
   const mirror = snapshots();
   const indexes: number[] = [];
   for (let round = 0; round < 2; round++) {
@@ -123,7 +123,7 @@ test("a snapshot whose manifest is damaged or missing stands for nothing", async
   expect(other.newestIndex).toBe(first);
 });
 
-test("a snapshot that does not read back is not complete, and nothing older is deleted for it", async () => {
+test("a snapshot that fails verification is incomplete and causes no deletes", async () => {
   const mirror = snapshots();
   f.addStreams(3);
   await f.snapshot();
@@ -132,11 +132,11 @@ test("a snapshot that does not read back is not complete, and nothing older is d
   const index = await f.snapshot();
   f.store.hides = (key) => key === partKey(CLUSTER, index, 0);
   expect(await codeOf(() => mirror.take())).toBe("storage_failed");
-  await mirror.removeOlder(held);
+  await mirror.removeOlder(notHeld);
   expect(f.store.takeCalls()).not.toContain("delete");
 });
 
-test("a stored snapshot that is damaged is not mirrored", async () => {
+test("a corrupt stored snapshot is not mirrored", async () => {
   f.addStreams(3);
   await f.snapshot();
   f.database.database.run("UPDATE snapshot_rows SET value = CAST(value || x'00' AS BLOB) WHERE key = (SELECT min(key) FROM snapshot_rows)");
@@ -153,7 +153,7 @@ test("no manifest is written before the log is mirrored up to it", async () => {
   expect((await f.store.keys()).filter((key) => key.endsWith("manifest"))).toEqual([]);
 });
 
-test("a part that is there with other bytes is not taken for ours", async () => {
+test("an existing part with different content fails the snapshot", async () => {
   f.addStreams(3);
   const index = await f.snapshot();
   await f.store.inner.create(partKey(CLUSTER, index, 0), new Uint8Array(9));
@@ -161,7 +161,7 @@ test("a part that is there with other bytes is not taken for ours", async () => 
   expect((await f.store.keys()).filter((key) => key.endsWith("manifest"))).toEqual([]);
 });
 
-test("parts that are whole and not those of the manifest, or do not add up to it, are corrupt", async () => {
+test("well-formed parts are corrupt if they do not match the manifest's checksums or row sum", async () => {
   f.addStreams(3);
   const index = await f.snapshot();
   await snapshots().take();
@@ -181,7 +181,7 @@ test("parts that are whole and not those of the manifest, or do not add up to it
   expect(await codeOf(() => read(manifest))).toBe("corrupt");
 });
 
-test("a snapshot that is asked for twice at once is taken once", async () => {
+test("concurrent requests for a snapshot take it once", async () => {
   f.addStreams(3);
   await f.snapshot();
   const mirror = f.mirror();
@@ -190,7 +190,7 @@ test("a snapshot that is asked for twice at once is taken once", async () => {
   expect(f.store.takeCalls().filter((call) => call === "create")).toHaveLength(3);
 });
 
-test("more old objects than one request takes all go, in requests of that size", async () => {
+test("more obsolete objects than fit in one delete request are deleted in batches", async () => {
   const mirror = snapshots();
   for (let part = 1; part <= 2 * OBJECT_DELETE_KEYS_MAX; part++) await f.store.inner.create(partKey(CLUSTER, 1, part), new Uint8Array(1));
   const indexes: number[] = [];
@@ -200,13 +200,13 @@ test("more old objects than one request takes all go, in requests of that size",
     await mirror.take();
   }
   f.store.onDelete = (keys) => expect(keys.length).toBeLessThanOrEqual(OBJECT_DELETE_KEYS_MAX);
-  await mirror.removeOlder(held);
+  await mirror.removeOlder(notHeld);
   expect(await f.store.keys(`${CLUSTER}/mirror/snapshot/`)).toEqual(
     indexes.flatMap((index) => [partKey(CLUSTER, index, 0), manifestKey(CLUSTER, index)]),
   );
 });
 
-test("behind a log that broke off a snapshot is due at once", async () => {
+test("a snapshot is due immediately after a gap in the log", async () => {
   f.addStreams(3);
   expect(await f.mirror().cover(4)).toBeTrue();
   f.addStreams(5);
@@ -223,7 +223,7 @@ test("behind a log that broke off a snapshot is due at once", async () => {
   await stopped;
 });
 
-test("the lease holder mirrors while there is something new, and a node at rest asks nothing", async () => {
+test("the lease holder mirrors new rows, and makes no requests while idle", async () => {
   f.addStreams(5);
   const mirror = f.mirror();
   mirror.start();
@@ -243,7 +243,7 @@ test("the lease holder mirrors while there is something new, and a node at rest 
   expect(f.fatal).toEqual([]);
 });
 
-test("a node without the lease mirrors nothing by itself", async () => {
+test("a node without the lease does not mirror in the background", async () => {
   f.addStreams(5);
   const mirror = f.mirror({ isLeaseHeld: false });
   mirror.start();
