@@ -1,31 +1,31 @@
 /**
- * How many streams move from which node to which: a pure decision. Streams go where they weigh least, by the number of
- * streams a slot.
+ * Decides how many streams to move between which nodes. Pure. A node's load is its number of streams per slot, and streams go
+ * to the least loaded node.
  *
- * - Streams go only to nodes with all listeners of the one that they leave: their clients could not follow elsewhere.
- * - A node with 0 slots gives all of its streams and takes none.
- * - Among the others a node gives nothing until one of those it can give to, or it, is off its share by more than the slack.
- *   Then streams move until no move makes the heavier of two nodes lighter than it was, so that the same streams never go back.
+ * - The target must have every listener that the source has, or the stream's clients could not follow it.
+ * - A node with 0 slots gives up all of its streams and receives none.
+ * - Any other node gives up streams only if it, or one of its possible targets, deviates from its share by more than the slack.
+ *   Streams then move only while a move lowers the higher load of the two nodes, so they never move back.
  *
- * Each move lowers the load of a node without raising another one's to it, so the moves come to an end whatever the
- * counts; behind them each node is within its slack, and the plan is empty.
+ * Each move lowers one node's load without raising another's to that level, so the process always terminates. Afterwards every
+ * node is within its slack and the plan is empty.
  */
 import type { ListenerKind } from "./router.ts";
 
-/** A node with so many streams more or less than its share, or with this part of the share, is left alone. */
+/** The slack: a node is left alone if it is within this many streams of its share, or within this fraction of it. */
 export const BALANCE_SLACK_STREAMS = 2;
 export const BALANCE_SLACK_SHARE = 0.1;
 
-/** A node of the cluster. Streams on their way count where they go. */
+/** A node as the planner sees it. Streams being transferred count towards their target. */
 export interface BalanceNode {
   readonly nodeId: number;
   readonly slots: number;
   readonly streamCount: number;
-  /** For clients. */
+  /** The client protocols that the node serves. */
   readonly listeners: readonly ListenerKind[];
-  /** It is there, live and heard of, and serves: it lets go of streams when it is told to. */
+  /** The node is live, responsive and serving, so it will release streams on request. */
   readonly canGive: boolean;
-  /** It serves, and can write. */
+  /** The node is serving and can write. */
   readonly canTake: boolean;
 }
 
@@ -36,13 +36,13 @@ export interface Move {
 }
 
 export interface BalanceBounds {
-  /** Streams that may leave nodes with 0 slots. */
+  /** Maximum number of streams to move off nodes with 0 slots. */
   readonly drainMax: number;
-  /** Streams that may move for the sake of balance; 0: it is not the time. */
+  /** Maximum number of streams to move for balance. 0 pauses balancing. */
   readonly moveMax: number;
 }
 
-/** A node as the plan goes on. */
+/** A node and its stream count after the moves planned so far. */
 interface Load {
   readonly node: BalanceNode;
   count: number;
@@ -68,21 +68,21 @@ export function planMoves(nodes: readonly BalanceNode[], { drainMax, moveMax }: 
 function drain(loads: readonly Load[], takers: readonly Load[], drainMax: number, move: (from: Load, to: Load) => void): void {
   let left = drainMax;
   for (const from of loads) {
-    const open = takers.filter((to) => servesClientsOf(from, to));
-    if (from.node.slots > 0 || !from.node.canGive || open.length === 0) continue;
-    for (; from.count > 0 && left > 0; left--) move(from, lightest(open));
+    const eligible = takers.filter((to) => servesClientsOf(from, to));
+    if (from.node.slots > 0 || !from.node.canGive || eligible.length === 0) continue;
+    for (; from.count > 0 && left > 0; left--) move(from, lightest(eligible));
   }
 }
 
 function level(loads: readonly Load[], takers: readonly Load[], moveMax: number, move: (from: Load, to: Load) => void): void {
-  const isGiver = (from: Load) => from.node.canGive && from.node.slots > 0 && isOff(loads.filter((to) => servesClientsOf(from, to)));
+  const isGiver = (from: Load) => from.node.canGive && from.node.slots > 0 && isImbalanced(loads.filter((to) => servesClientsOf(from, to)));
   const givers = new Map(loads.filter(isGiver).map((from) => [from, takers.filter((to) => servesClientsOf(from, to))]));
   for (let left = moveMax; left > 0; ) {
     const from = heaviest([...givers.keys()]);
     if (from === null) return;
-    const open = givers.get(from) ?? [];
-    const to = open.length === 0 ? null : lightest(open);
-    if (to !== null && isLighterBehindMove(from, to)) {
+    const eligible = givers.get(from) ?? [];
+    const to = eligible.length === 0 ? null : lightest(eligible);
+    if (to !== null && improvesBalance(from, to)) {
       move(from, to);
       left -= 1;
     } else givers.delete(from);
@@ -93,8 +93,8 @@ function servesClientsOf(from: Load, to: Load): boolean {
   return from.node.listeners.every((listener) => to.node.listeners.includes(listener));
 }
 
-/** Whether any node has so many more or less than its share that it is worth moving streams. */
-function isOff(loads: readonly Load[]): boolean {
+/** Whether any node deviates from its share by more than the slack. */
+function isImbalanced(loads: readonly Load[]): boolean {
   const members = loads.filter(({ node }) => node.slots > 0 && (node.canGive || node.canTake));
   const slots = members.reduce((sum, { node }) => sum + node.slots, 0);
   const streams = members.reduce((sum, { count }) => sum + count, 0);
@@ -105,11 +105,11 @@ function isOff(loads: readonly Load[]): boolean {
 }
 
 /** (to + 1) / slots < from / slots, without a division. */
-function isLighterBehindMove(from: Load, to: Load): boolean {
+function improvesBalance(from: Load, to: Load): boolean {
   return (to.count + 1) * from.node.slots < from.count * to.node.slots;
 }
 
-/** The one that weighs least with one stream more; of equal ones that with the lowest id. */
+/** Returns the node with the lowest load after adding one stream. Ties go to the lowest node id. */
 function lightest(takers: readonly Load[]): Load {
   return takers.reduce((best, load) => ((load.count + 1) * best.node.slots < (best.count + 1) * load.node.slots ? load : best));
 }

@@ -1,10 +1,10 @@
 /**
- * Moves streams towards the slots' shares, by transfers that the holder of the lease proposes, and takes transfers out of
- * the state that are over and that no owner is there to finish. A holder that is late, or not the only one, changes nothing
- * for the worse: apply refuses a second transfer of a stream, and a move too many is within the slack.
+ * Balances streams across nodes in proportion to their slots. The lease holder proposes the transfers, and also clears stale
+ * transfers that have no owner to finish them. A stale or duplicate lease holder is harmless: `apply` rejects a second transfer
+ * of the same stream, and an extra move stays within the slack.
  *
- * A node that finishes a transfer without letting go (its store does not take the upload) is left alone for a while:
- * clients wait at the target of a transfer for as long as it is pending.
+ * If a node finishes a transfer without releasing the stream (because its upload fails), the balancer backs off from that node,
+ * since clients wait at the target for as long as a transfer is pending.
  */
 
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
@@ -24,27 +24,27 @@ import { LISTENER_KINDS } from "./router.ts";
 
 /** Time between two rounds of the balancer. */
 const BALANCE_INTERVAL_MS = 1000;
-/** Streams being moved at once for balance. */
+/** Maximum number of concurrent transfers for balancing. */
 const BALANCE_MOVES_MAX = 256;
-/** After a node has come or gone nothing is balanced for this long: a restart is no reason to move streams twice. */
+/** Balancing pauses for this long after a node joins or leaves, so that a restart does not move streams twice. */
 const BALANCE_SETTLE_MS = 10_000;
-/** A node that could not let go of a stream is left alone for this long, twice as long after each further time. */
-const BALANCE_REST_MS_MIN = 30_000;
-const BALANCE_REST_MS_MAX = 10 * 60_000;
-/** Streams looked at in one turn of the event loop for those that may move. */
+/** Backoff for a node that failed to release a stream. It doubles with each further failure. */
+const BALANCE_BACKOFF_MS_MIN = 30_000;
+const BALANCE_BACKOFF_MS_MAX = 10 * 60_000;
+/** Streams scanned per turn of the event loop when searching for streams to move. */
 const BALANCE_STREAMS_PER_TURN = 4096;
 
 export interface BalancerOptions {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata;
-  /** The lease is held, and this node serves. */
+  /** Whether this node holds the lease and is serving. */
   readonly isAllowed: () => boolean;
   readonly liveness: OwnerLiveness;
   readonly onFatal: (error: unknown) => void;
 }
 
-interface Rest {
+interface Backoff {
   readonly untilMs: number;
   readonly lengthMs: number;
 }
@@ -52,14 +52,11 @@ interface Rest {
 export class Balancer {
   readonly loop: BackgroundLoop;
   readonly #options: BalancerOptions;
-  /** Nodes that could not let go of streams, by id; monotonic times. */
-  readonly #rests = new Map<number, Rest>();
-  /**
-   * Walks over all streams, a piece a turn, and goes on where it stood; null between two walks. One that is left standing keeps whatever
-   * was in the map since.
-   */
-  #walk: Iterator<StreamEntry> | null = null;
-  /** Nodes that serve as last seen, and the monotonic time since when it is these. */
+  /** Backoffs of the nodes that failed to release streams, by node id. Times are monotonic. */
+  readonly #backoffs = new Map<number, Backoff>();
+  /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
+  #scan: Iterator<StreamEntry> | null = null;
+  /** The serving nodes as last seen, and the monotonic time at which that set last changed. */
   #members = "";
   #membersSinceMs = 0;
 
@@ -82,47 +79,47 @@ export class Balancer {
     for (const [at, command] of commands.entries()) {
       if (outcomes[at]?.applied !== true) continue;
       if (command.type === "release_stream" || command.type === "hand_over_stream" || command.type === "register")
-        this.#rests.delete(nodeId);
-      // Its owner's word; for streams without an owner any node may finish it.
-      else if (command.type === "finish_transfer" && this.#ownerIdOf(command.streamId) === nodeId) this.#letRest(nodeId);
+        this.#backoffs.delete(nodeId);
+      // Only a cancellation by the owner counts as a failure. Any node may finish the transfer of an unowned stream.
+      else if (command.type === "finish_transfer" && this.#ownerIdOf(command.streamId) === nodeId) this.#backOff(nodeId);
     }
   }
 
-  /** Many transfers that end together are one failure. */
-  #letRest(nodeId: number): void {
+  /** Transfers that fail together count as one failure. */
+  #backOff(nodeId: number): void {
     const nowMs = this.#options.clock.monotonicMs();
-    const before = this.#rests.get(nodeId);
+    const before = this.#backoffs.get(nodeId);
     if (before !== undefined && nowMs < before.untilMs) return;
-    const lengthMs = before === undefined ? BALANCE_REST_MS_MIN : Math.min(before.lengthMs * 2, BALANCE_REST_MS_MAX);
-    this.#rests.set(nodeId, { untilMs: nowMs + lengthMs, lengthMs });
+    const lengthMs = before === undefined ? BALANCE_BACKOFF_MS_MIN : Math.min(before.lengthMs * 2, BALANCE_BACKOFF_MS_MAX);
+    this.#backoffs.set(nodeId, { untilMs: nowMs + lengthMs, lengthMs });
   }
 
   async #round(): Promise<void> {
-    if (!(await this.#move())) this.#walk = null;
+    if (!(await this.#move())) this.#scan = null;
   }
 
-  /** Returns whether more may be to move. */
+  /** Returns whether more streams may need to move. */
   async #move(): Promise<boolean> {
     const { isAllowed, metadata, log } = this.#options;
-    // A backup under a hold has the database of its beginning: a stream that moves under it would be its former owner's again.
-    const isTime = this.#lookAtMembers() && !isRemovalHeld(metadata);
+    // Do not balance during a GC hold. A backup uses the database as of its start, so a moved stream would revert to its previous owner.
+    const mayBalance = this.#checkMembersStable() && !isRemovalHeld(metadata);
     if (!isAllowed() || !metadata.isDatabaseClockSteady) return false;
-    const { pending, over } = this.#transfers();
-    await this.#propose(over);
+    const { pending, stale } = this.#transfers();
+    await this.#propose(stale);
     const bounds: BalanceBounds = {
       drainMax: Math.max(0, DRAIN_MOVES_MAX - pending.length),
-      moveMax: isTime ? Math.max(0, BALANCE_MOVES_MAX - pending.length) : 0,
+      moveMax: mayBalance ? Math.max(0, BALANCE_MOVES_MAX - pending.length) : 0,
     };
     const moves = planMoves(this.#nodes(pending), bounds);
     if (moves.length === 0) return false;
     const starts = await this.#findStreams(moves);
-    for (const move of moves) log.info("streams move to another node", { ...move });
+    for (const move of moves) log.info("moving streams to another node", { ...move });
     await this.#propose(starts);
     return true;
   }
 
-  /** True once the nodes that serve have been the same for a while, and none is being recovered. */
-  #lookAtMembers(): boolean {
+  /** True once the set of serving nodes has been stable for a while and no node is being recovered. */
+  #checkMembersStable(): boolean {
     const { metadata, clock, liveness } = this.#options;
     const nowMs = clock.monotonicMs();
     let isRecovering = false;
@@ -139,19 +136,19 @@ export class Balancer {
     return !isRecovering && nowMs - this.#membersSinceMs >= BALANCE_SETTLE_MS;
   }
 
-  /** What is on its way, and what is over with nobody there who would say so. */
-  #transfers(): { readonly pending: readonly StreamEntry[]; readonly over: readonly Command[] } {
+  /** Returns the pending transfers, and commands to finish the stale ones that have no serving owner. */
+  #transfers(): { readonly pending: readonly StreamEntry[]; readonly stale: readonly Command[] } {
     const { metadata, liveness } = this.#options;
     const { view } = metadata;
     const nowMs = metadata.databaseNowMs();
-    const isThere = (owner: RegistrationEntry | undefined) => owner !== undefined && liveness.isServing(owner.name);
+    const isServing = (owner: RegistrationEntry | undefined) => owner !== undefined && liveness.isServing(owner.name);
     const pending: StreamEntry[] = [];
-    const over: Command[] = [];
+    const stale: Command[] = [];
     for (const entry of view.transferringStreams()) {
       if (isTransferPending(view, entry, nowMs)) pending.push(entry);
-      else if (!isThere(view.ownerOf(entry)?.owner)) over.push({ type: "finish_transfer", streamId: entry.streamId });
+      else if (!isServing(view.ownerOf(entry)?.owner)) stale.push({ type: "finish_transfer", streamId: entry.streamId });
     }
-    return { pending, over: over.slice(0, TRANSFERS_PROPOSED_MAX) };
+    return { pending, stale: stale.slice(0, TRANSFERS_PROPOSED_MAX) };
   }
 
   #nodes(pending: readonly StreamEntry[]): BalanceNode[] {
@@ -169,8 +166,8 @@ export class Balancer {
     for (const { nodeId, slots } of view.nodes()) {
       const registration = view.currentRegistration(nodeId);
       if (registration === null || registration.state !== "live") continue;
-      const isResting = clock.monotonicMs() < (this.#rests.get(nodeId)?.untilMs ?? 0);
-      const canGive = liveness.isServing(registration.name) && !isResting;
+      const isBackingOff = clock.monotonicMs() < (this.#backoffs.get(nodeId)?.untilMs ?? 0);
+      const canGive = liveness.isServing(registration.name) && !isBackingOff;
       const canTake = liveness.takesStreams(registration.name);
       const listeners = LISTENER_KINDS.filter((kind) => registration.addresses[kind] !== null);
       nodes.push({ nodeId, slots, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake });
@@ -179,8 +176,8 @@ export class Balancer {
   }
 
   /**
-   * Streams for the moves, from where the last walk over all of them stood; at most once around. A cluster may have a
-   * million of them, of which a node that is drained has a few.
+   * Picks streams for the moves, resuming the previous scan and making at most one full pass. A cluster may have a million
+   * streams, only a few of which are on a draining node.
    */
   async #findStreams(moves: readonly Move[]): Promise<Command[]> {
     const { metadata, clock, isAllowed } = this.#options;
@@ -211,16 +208,16 @@ export class Balancer {
     return found;
   }
 
-  /** The iterator survives changes of the state. Null where a walk is over. */
+  /** Returns null at the end of a scan. The iterator stays valid across state changes. */
   #nextStream(): StreamEntry | null {
-    this.#walk ??= this.#options.metadata.view.streams()[Symbol.iterator]();
-    const step = this.#walk.next();
+    this.#scan ??= this.#options.metadata.view.streams()[Symbol.iterator]();
+    const step = this.#scan.next();
     if (step.done !== true) return step.value;
-    this.#walk = null;
+    this.#scan = null;
     return null;
   }
 
-  /** The node that owns the stream, unless it is on its way already, or gone. */
+  /** Returns the owner's node id, or null if the stream is deleted or already being transferred. */
   #movableFrom(entry: StreamEntry): number | null {
     if (entry.isDeleted || entry.transfer !== null) return null;
     return this.#ownerIdOf(entry.streamId);

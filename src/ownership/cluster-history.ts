@@ -1,6 +1,6 @@
 /**
- * The last failovers and moves of streams, for operators: read from the applied commands, so that every node tells the same of the
- * time since its start. Streams that move between the same two nodes within a while are one move.
+ * Recent failovers and stream moves, for operators. They are derived from the applied commands, so every node reports the same
+ * events for the time since it started. Moves between the same two nodes in quick succession are merged into one event.
  */
 
 import { RecentMap } from "../lib/collections/lru-map.ts";
@@ -9,21 +9,21 @@ import { HISTORY_EVENTS_MAX } from "../lib/limits.ts";
 import type { Command, Outcome } from "../metadata/commands/command.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 
-/** Moves within this time count as one. */
+/** Moves this close together are merged into one event. */
 const MOVE_GROUP_MS = 60_000;
-/** Streams remembered as released and not yet acquired. */
+/** Maximum number of streams tracked as released but not yet acquired. */
 const RELEASES_SEEN_MAX = 10_000;
 
-/** Times are the database's. */
+/** Times are database times. */
 export interface FailoverEvent {
   readonly victim: RegistrationName;
-  /** Streams that it owned. */
+  /** Number of streams that the victim owned. */
   readonly streamCount: number;
   readonly fencedByNodeId: number;
   readonly fencedAtMs: number;
-  /** Null: its log is still being recovered. */
+  /** Null while the victim's WAL is still being recovered. */
   readonly endedAtMs: number | null;
-  /** Who serves its streams since; null: nobody yet. */
+  /** The node that took over its streams, or null if none has. */
   readonly heirNodeId: number | null;
 }
 
@@ -37,15 +37,15 @@ export interface MoveEvent {
 
 export class ClusterHistory {
   readonly #view: Metadata["view"];
-  /** Newest first, both. */
+  /** Both lists are newest first. */
   #failovers: readonly FailoverEvent[] = [];
   #moves: readonly MoveEvent[] = [];
-  /** Who let go of a stream that nobody has acquired since. */
+  /** Stream id → the node that released it, until the stream is acquired again. */
   readonly #releasedBy = new RecentMap<number, number>(RELEASES_SEEN_MAX);
 
   constructor(metadata: Pick<Metadata, "view" | "onApplied">) {
     this.#view = metadata.view;
-    metadata.onApplied((commands, outcomes, proposer) => this.#take(commands, outcomes, proposer));
+    metadata.onApplied((commands, outcomes, proposer) => this.#record(commands, outcomes, proposer));
   }
 
   get failovers(): readonly FailoverEvent[] {
@@ -56,7 +56,7 @@ export class ClusterHistory {
     return this.#moves;
   }
 
-  #take(commands: readonly Command[], outcomes: readonly Outcome[], { nodeId }: RegistrationName): void {
+  #record(commands: readonly Command[], outcomes: readonly Outcome[], { nodeId }: RegistrationName): void {
     for (const [at, command] of commands.entries()) {
       if (outcomes[at]?.applied !== true) continue;
       if (command.type === "fence") this.#fenced(command.victim, nodeId);
@@ -68,7 +68,7 @@ export class ClusterHistory {
     }
   }
 
-  /** A later life of the node fences one that had not ended. */
+  /** A new incarnation fences its predecessor if that had not ended. */
   #replaced(predecessor: RegistrationName): void {
     if (this.#view.registration(predecessor)?.state === "fenced" && !this.#isKnown(predecessor))
       this.#fenced(predecessor, predecessor.nodeId);
@@ -80,7 +80,7 @@ export class ClusterHistory {
 
   #fenced(victim: RegistrationName, fencedByNodeId: number): void {
     const owned = [...this.#view.ownedCounts()].find(([{ name }]) => sameRegistration(name, victim));
-    const event = {
+    const event: FailoverEvent = {
       victim,
       streamCount: owned?.[1] ?? 0,
       fencedByNodeId,
@@ -91,9 +91,11 @@ export class ClusterHistory {
     this.#failovers = [event, ...this.#failovers].slice(0, HISTORY_EVENTS_MAX);
   }
 
-  #ended(victim: RegistrationName, heir: RegistrationName | null): void {
+  #ended(victim: RegistrationName, successor: RegistrationName | null): void {
     this.#failovers = this.#failovers.map((event) =>
-      sameRegistration(event.victim, victim) ? { ...event, endedAtMs: this.#view.appliedAtMs, heirNodeId: heir?.nodeId ?? null } : event,
+      sameRegistration(event.victim, victim)
+        ? { ...event, endedAtMs: this.#view.appliedAtMs, heirNodeId: successor?.nodeId ?? null }
+        : event,
     );
   }
 

@@ -1,34 +1,34 @@
 /**
- * What to do about nodes that are silent: whom to fence, and which of the fenced ones to recover. Pure; each node decides
- * by itself, and two that decide alike do no harm: a fence is applied once, and of two recoverers one gives way.
+ * Decides which silent nodes to fence and which fenced nodes to recover. Pure. Each node decides independently, and it is safe
+ * for two to decide the same: a fence is applied once, and one of two recovering nodes yields.
  */
 
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { isSameWal } from "../lib/identity/wal-identity.ts";
 import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
-import { isSilent, type Sighting } from "../metadata/membership/failure-detector.ts";
-import type { RecoveryNews } from "../metadata/membership/heartbeat-monitor.ts";
+import { type HeartbeatObservation, isSilent } from "../metadata/membership/failure-detector.ts";
+import type { RecoveryReport } from "../metadata/membership/heartbeat-monitor.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import { LISTENER_KINDS } from "./router.ts";
 
-/** So long before a silent node may be fenced, its heir begins to read its WAL. */
+/** The likely successor starts prefetching a silent node's WAL this long before the node can be fenced. */
 export const RECOVERY_LEAD_MS = 2000;
-/** Fenced, and none of its WAL committed for this long, it is recovered by whoever comes, though another says that it is at it. */
+/** If none of a fenced node's WAL is committed for this long, any node may recover it, even if another reports doing so. */
 export const RECOVERY_STUCK_MS = 60_000;
-/** Failed nodes that one node recovers at once. */
+/** Maximum number of failed nodes that one node recovers concurrently. */
 export const RECOVERIES_MAX = 2;
 
-/** What is known of a registration beside its entry; times are monotonic. */
+/** What this node has observed about a registration, in addition to its entry. Times are monotonic. */
 export interface FailoverKnowledge {
-  /** Null for one that was not looked at. */
-  sighting(name: RegistrationName): Sighting | null;
-  /** When this node first saw that it is fenced, or last that more of its WAL was committed since. */
+  /** Returns null if the registration has not been polled. */
+  observation(name: RegistrationName): HeartbeatObservation | null;
+  /** When this node first saw the fence, or last saw more of the victim's WAL committed. */
   progressMs(victim: RegistrationName): number;
-  /** When and by whom another node's heartbeat last said that it is recovered; null: none did. */
-  recovery(victim: RegistrationName): RecoveryNews | null;
-  /** When this node last failed to recover it; null: it did not. */
+  /** The latest heartbeat report that another node is recovering the victim, or null if there is none. */
+  recovery(victim: RegistrationName): RecoveryReport | null;
+  /** When this node last failed to recover the victim, or null if it has not failed. */
   failedMs(victim: RegistrationName): number | null;
-  /** This node is at it; null: it is not. */
+  /** This node's running recovery of the victim, or null if there is none. */
   running(victim: RegistrationName): RunningRecovery | null;
 }
 
@@ -40,37 +40,37 @@ export interface RunningRecovery {
 export interface PlannedRecovery {
   readonly victim: RegistrationName;
   /**
-   * It is begun in place of another node's, which was not heard of any more, and left to that one if it was only slow. Not where nothing came
-   * of the other's for long: that one may never get on, and goes on to say that it is at it.
+   * True if this recovery replaces one that another node stopped reporting. It yields if that node turns out to be merely slow.
+   * False if the other recovery is stuck, because that node may keep reporting it without ever making progress.
    */
   readonly isReplacement: boolean;
 }
 
-export interface FailoverFacts {
+export interface FailoverInput {
   readonly nowMs: number;
   readonly self: RegistrationEntry;
-  /** Of the view; those that have ended count for nothing. */
+  /** The registrations in the view. Ended ones are ignored. */
   readonly registrations: readonly RegistrationEntry[];
-  /** Of a node, as it has them now; 0: it is to have no streams. */
+  /** Returns a node's current slots. 0 means that it should own no streams. */
   readonly slotsOf: (nodeId: number) => number;
   readonly knowledge: FailoverKnowledge;
 }
 
 export interface FailoverPlan {
-  /** Silent ones whose WAL can be taken over, with the counter that stood still. */
+  /** Silent nodes whose WAL this node can take over, each with its stalled heartbeat counter. */
   readonly fence: readonly { readonly victim: RegistrationName; readonly counter: number }[];
-  /** Fenced ones whose recovery is to begin now. */
+  /** Fenced nodes to start recovering now. */
   readonly recover: readonly PlannedRecovery[];
-  /** Those that this node began to recover in place of another one, which was only slow: each would make the other slower. */
+  /** Replacement recoveries to abandon because the original node was merely slow. Running both would slow both down. */
   readonly leave: readonly RegistrationName[];
-  /** Silent ones whose WAL is out of reach: their streams wait for them. */
+  /** Silent nodes whose WAL this node cannot reach. Their streams are unavailable until they return. */
   readonly stranded: readonly RegistrationEntry[];
-  /** A live one that is fenced soon if it stays silent, and whose recovery this node would begin at once. */
+  /** A live node that will soon be fenced if it stays silent, and that this node would be first to recover. */
   readonly suspect: RegistrationEntry | null;
 }
 
-export function planFailover(facts: FailoverFacts): FailoverPlan {
-  const { self, registrations, knowledge } = facts;
+export function planFailover(input: FailoverInput): FailoverPlan {
+  const { self, registrations, knowledge } = input;
   const plan = {
     fence: [] as { victim: RegistrationName; counter: number }[],
     recover: [] as PlannedRecovery[],
@@ -83,63 +83,63 @@ export function planFailover(facts: FailoverFacts): FailoverPlan {
     const { name, state } = entry;
     if (state === "ended" || sameRegistration(name, self.name)) continue;
     if (state === "live") {
-      const sighting = knowledge.sighting(name);
-      if (sighting === null || !isSilent(sighting)) continue;
-      if (canTakeOver(self, entry)) plan.fence.push({ victim: name, counter: sighting.counter });
+      const observation = knowledge.observation(name);
+      if (observation === null || !isSilent(observation)) continue;
+      if (canTakeOver(self, entry)) plan.fence.push({ victim: name, counter: observation.counter });
       else plan.stranded.push(entry);
     } else if (knowledge.running(name) !== null) {
-      if (isAnothersTurn(entry, facts)) plan.leave.push(name);
-    } else if (running < RECOVERIES_MAX && isOurTurn(entry, facts)) {
-      plan.recover.push({ victim: name, isReplacement: knowledge.recovery(name) !== null && !isStuck(name, facts) });
+      if (shouldYield(entry, input)) plan.leave.push(name);
+    } else if (running < RECOVERIES_MAX && isOurTurn(entry, input)) {
+      plan.recover.push({ victim: name, isReplacement: knowledge.recovery(name) !== null && !isStuck(name, input) });
       running += 1;
     }
   }
-  return { ...plan, suspect: running < RECOVERIES_MAX ? firstSuspect(facts) : null };
+  return { ...plan, suspect: running < RECOVERIES_MAX ? firstSuspect(input) : null };
 }
 
-function firstSuspect(facts: FailoverFacts): RegistrationEntry | null {
-  const { self, registrations, knowledge } = facts;
+function firstSuspect(input: FailoverInput): RegistrationEntry | null {
+  const { self, registrations, knowledge } = input;
   const suspects = registrations.filter(({ name, state }) => {
-    const sighting = state === "live" && !sameRegistration(name, self.name) ? knowledge.sighting(name) : null;
-    return sighting !== null && sighting.stillMs >= Math.max(OWNER_SILENCE_MS, sighting.neededMs - RECOVERY_LEAD_MS);
+    const observation = state === "live" && !sameRegistration(name, self.name) ? knowledge.observation(name) : null;
+    return observation !== null && observation.stillMs >= Math.max(OWNER_SILENCE_MS, observation.neededMs - RECOVERY_LEAD_MS);
   });
-  return suspects.sort(byName).find((suspect) => rankOf(self.name, candidatesFor(suspect, facts)) === 0) ?? null;
+  return suspects.sort(byName).find((suspect) => rankOf(self.name, candidatesFor(suspect, input)) === 0) ?? null;
 }
 
-/** Whether `taker` reaches the WAL, and may take it: one on a local disk is its lock's holder's alone, whatever the heartbeats say. */
+/** Whether `taker` can reach and take over the WAL. A local WAL belongs only to the holder of its lock, regardless of heartbeats. */
 export function canTakeOver(taker: RegistrationEntry, { wal }: RegistrationEntry): boolean {
   return wal.kind !== "local" && wal.kind === taker.wal.kind && isSameWal(wal.description, taker.wal.description);
 }
 
-/** The candidates come one after the other, each if nobody has been at it for long enough. */
-function isOurTurn(victim: RegistrationEntry, facts: FailoverFacts): boolean {
-  const { nowMs, self, knowledge } = facts;
+/** Candidates take turns by rank. Each starts once no node has reported the recovery for long enough. */
+function isOurTurn(victim: RegistrationEntry, input: FailoverInput): boolean {
+  const { nowMs, self, knowledge } = input;
   const { name } = victim;
   if (!canTakeOver(self, victim)) return false;
   const failedMs = knowledge.failedMs(name);
   if (failedMs !== null && nowMs - failedMs < RECOVERY_RETRY_MS) return false;
-  if (isStuck(name, facts)) return true;
+  if (isStuck(name, input)) return true;
   const progressMs = knowledge.progressMs(name);
-  const rank = rankOf(self.name, candidatesFor(victim, facts));
-  const news = knowledge.recovery(name);
-  if (news === null) return nowMs - progressMs >= rank * RECOVERY_UNNAMED_MS;
-  return nowMs - Math.max(progressMs, news.seenMs) >= Math.max(1, rank) * RECOVERY_UNNAMED_MS;
+  const rank = rankOf(self.name, candidatesFor(victim, input));
+  const report = knowledge.recovery(name);
+  if (report === null) return nowMs - progressMs >= rank * RECOVERY_UNNAMED_MS;
+  return nowMs - Math.max(progressMs, report.seenMs) >= Math.max(1, rank) * RECOVERY_UNNAMED_MS;
 }
 
-/** Nothing was committed for long, whoever is at it. */
-function isStuck(victim: RegistrationName, { nowMs, knowledge }: FailoverFacts): boolean {
+/** Whether none of the victim's WAL has been committed for a long time, by any node. */
+function isStuck(victim: RegistrationName, { nowMs, knowledge }: FailoverInput): boolean {
   return nowMs - knowledge.progressMs(victim) >= RECOVERY_STUCK_MS;
 }
 
-/** The one in whose place this node began is heard of again, and comes before it. */
-function isAnothersTurn(victim: RegistrationEntry, facts: FailoverFacts): boolean {
-  const { self, knowledge } = facts;
+/** Whether the node that this one replaced is reporting the recovery again and ranks higher. */
+function shouldYield(victim: RegistrationEntry, input: FailoverInput): boolean {
+  const { self, knowledge } = input;
   const running = knowledge.running(victim.name);
-  const news = knowledge.recovery(victim.name);
-  if (running?.isReplacement !== true || news === null || news.seenMs <= running.startedMs) return false;
-  if (isStuck(victim.name, facts)) return false;
-  const candidates = candidatesFor(victim, facts);
-  const rank = rankOf(news.by, candidates);
+  const report = knowledge.recovery(victim.name);
+  if (running?.isReplacement !== true || report === null || report.seenMs <= running.startedMs) return false;
+  if (isStuck(victim.name, input)) return false;
+  const candidates = candidatesFor(victim, input);
+  const rank = rankOf(report.by, candidates);
   return rank >= 0 && rank < rankOf(self.name, candidates);
 }
 
@@ -148,23 +148,24 @@ function rankOf(name: RegistrationName, candidates: readonly RegistrationEntry[]
 }
 
 /**
- * Live nodes that are heard of and reach its WAL, of which one gets its streams: a later life of its own node, which is at it anyway; then those
- * that are to have streams and serve all its clients, and the others behind them; of equals the one with the lowest id.
+ * Ranks the live, responsive nodes that can reach the victim's WAL. First comes a later incarnation of the victim's node, which
+ * recovers it anyway; then nodes that have slots and serve all of the victim's protocols; then the rest. Ties go to the lowest
+ * node id.
  */
-function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, knowledge }: FailoverFacts): RegistrationEntry[] {
-  const worth = (entry: RegistrationEntry) => {
+function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, knowledge }: FailoverInput): RegistrationEntry[] {
+  const priority = (entry: RegistrationEntry) => {
     if (entry.name.nodeId === victim.name.nodeId) return 2;
     return slotsOf(entry.name.nodeId) > 0 && servesClientsOf(victim, entry) ? 1 : 0;
   };
   return registrations
     .filter((entry) => entry.state === "live" && canTakeOver(entry, victim))
-    .filter(({ name }) => (knowledge.sighting(name)?.stillMs ?? 0) < OWNER_SILENCE_MS)
-    .sort((left, right) => worth(right) - worth(left) || byName(left, right));
+    .filter(({ name }) => (knowledge.observation(name)?.stillMs ?? 0) < OWNER_SILENCE_MS)
+    .sort((left, right) => priority(right) - priority(left) || byName(left, right));
 }
 
-/** Whether `heir` has a listener for each protocol that the other one serves. */
-export function servesClientsOf({ addresses }: RegistrationEntry, heir: RegistrationEntry): boolean {
-  return LISTENER_KINDS.every((kind) => addresses[kind] === null || heir.addresses[kind] !== null);
+/** Whether `successor` has a listener for every protocol that the first registration serves. */
+export function servesClientsOf({ addresses }: RegistrationEntry, successor: RegistrationEntry): boolean {
+  return LISTENER_KINDS.every((kind) => addresses[kind] === null || successor.addresses[kind] !== null);
 }
 
 function byName({ name: left }: RegistrationEntry, { name: right }: RegistrationEntry): number {

@@ -1,11 +1,11 @@
 /**
- * Failover: behind each look at the heartbeats of others, and each fence that is applied, this node fences those that are silent, and
- * recovers the fenced ones that it is its turn to recover; its own heartbeats name them meanwhile. No lease and no operator is needed.
+ * Drives failover. After each heartbeat poll and each applied fence, this node fences silent nodes and recovers the fenced ones
+ * whose turn has come, reporting them in its own heartbeats. No lease or operator is needed.
  *
- * A fence names the counter that stood still, and SQL refuses it where that has moved since. So it is not withdrawn
- * where the database fails on the way and takes it only when it is back: whom it ends then had been silent for its limit, and
- * was not heard of since, though it may have woken up meanwhile. What is fenced is over for good, so a recovery may be tried
- * again, here or elsewhere, until the registration has ended.
+ * A fence carries the stalled heartbeat counter, and the database rejects it if the counter has changed. A fence delayed by a
+ * database outage is therefore not withdrawn: if it is applied later, the victim was silent for its whole timeout and has sent
+ * no heartbeat since, even if it has woken up. Fencing is permanent, so any node can retry the recovery until the registration
+ * has ended.
  */
 import { InvariantError } from "../lib/assert.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
@@ -29,33 +29,33 @@ export interface FailoverOptions {
   /** Null before this node is registered. */
   readonly self: () => RegistrationName | null;
   readonly watch: () => Pick<HeartbeatWatch, "node" | "recovery"> | null;
-  /** Brings what others have done into the view. */
+  /** Applies other nodes' latest commands to the view. */
   readonly catchUp: () => Promise<void>;
   readonly fence: (victim: RegistrationName, counter: number) => Promise<Outcome>;
-  /** Told again and again whom this node is likely to recover in a moment; null: nobody. */
+  /** Called repeatedly with the node that this one will probably recover soon, or null if there is none. */
   readonly prepareFor: (suspect: RegistrationEntry | null) => void;
   /**
-   * Resolves when the fenced registration has ended, with figures for the log. May be tried again. It says when it has got
-   * on: one that does not for long is broken off.
+   * Recovers a fenced registration, and resolves with stats for the log line once it has ended. Safe to retry. It must call
+   * `onProgress` as it advances, or the attempt is aborted after a timeout.
    */
   readonly recover: (
     victim: RegistrationName,
     self: RegistrationName,
     attempt: { readonly signal: AbortSignal; readonly onProgress: () => void },
   ) => Promise<Readonly<Record<string, number>>>;
-  /** Whom this node recovers, from now on. */
+  /** Reports the registrations that this node is now recovering. */
   readonly tell: (victims: readonly RegistrationName[]) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
 interface Recovery extends RunningRecovery {
   readonly victim: RegistrationName;
-  /** Of its WAL, when the attempt began. */
+  /** The victim's committed WAL position when the attempt started. */
   readonly committedNumber: number | undefined;
-  /** Ends the attempt. */
+  /** Aborts the attempt. */
   readonly attempt: AbortController;
-  /** Another node is at it. */
-  isLeft: boolean;
+  /** True if the recovery was left to another node. */
+  hasYielded: boolean;
 }
 
 interface Progress {
@@ -67,14 +67,14 @@ export class Failover {
   readonly #options: FailoverOptions;
   readonly #loop: BackgroundLoop;
   readonly #stopping = new AbortController();
-  /** By `formatRegistration`, like all below. */
+  /** This and the following collections are keyed by `formatRegistration`. */
   readonly #fencing = new Set<string>();
   readonly #running = new Map<string, Recovery>();
-  /** Of registrations that are fenced and not ended. */
+  /** Recovery progress of each fenced registration. */
   #progress = new Map<string, Progress>();
   readonly #failedMs = new Map<string, number>();
-  /** Failures of which the log has told. */
-  readonly #toldFailures = new Map<string, string>();
+  /** The error code last logged for each registration, to avoid repeating it. */
+  readonly #loggedFailures = new Map<string, string>();
   #stranded: ReadonlyMap<string, RegistrationEntry> = new Map();
 
   constructor(options: FailoverOptions) {
@@ -97,12 +97,12 @@ export class Failover {
     this.#loop.start();
   }
 
-  /** There is something new to look at: heartbeats, or a fence, whoever proposed it. */
+  /** Triggers a round. Call after a heartbeat poll or when any node's fence is applied. */
   wake(): void {
     this.#loop.wake();
   }
 
-  /** Begins nothing more, and breaks off what is under way: others go on with it. */
+  /** Starts no new work and aborts the running recoveries. Other nodes will continue them. */
   async stop(): Promise<void> {
     this.#stopping.abort();
     this.#options.prepareFor(null);
@@ -123,7 +123,7 @@ export class Failover {
       registrations,
       slotsOf: (nodeId) => view.node(nodeId)?.slots ?? 0,
       knowledge: {
-        sighting: (name) => watch?.node(name) ?? null,
+        observation: (name) => watch?.node(name) ?? null,
         recovery: (victim) => watch?.recovery(victim) ?? null,
         progressMs: (victim) => this.#progress.get(formatRegistration(victim))?.seenMs ?? clock.monotonicMs(),
         failedMs: (victim) => this.#failedMs.get(formatRegistration(victim)) ?? null,
@@ -133,11 +133,11 @@ export class Failover {
     for (const { victim, counter } of plan.fence) void this.#fence(victim, counter);
     for (const victim of plan.leave) this.#leave(victim);
     for (const planned of plan.recover) void this.#recover(planned, self.name);
-    // Behind the recoveries, which take what was prepared for them.
+    // This must follow the start of the recoveries, which consume the prefetched data.
     this.#options.prepareFor(plan.suspect);
     this.#noteStranded(plan.stranded);
-    // Each heartbeat names one of them.
-    if (this.#running.size > 1) this.#tell();
+    // Each heartbeat reports only one recovery, so trigger extra heartbeats.
+    if (this.#running.size > 1) this.#reportRecovering();
   }
 
   #noteFenced(registrations: readonly RegistrationEntry[]): void {
@@ -153,7 +153,7 @@ export class Failover {
     for (const key of this.#failedMs.keys()) {
       if (progress.has(key)) continue;
       this.#failedMs.delete(key);
-      this.#toldFailures.delete(key);
+      this.#loggedFailures.delete(key);
     }
   }
 
@@ -163,7 +163,7 @@ export class Failover {
     this.#stranded = new Map(stranded.map((entry) => [formatRegistration(entry.name), entry]));
     for (const [registration, { wal }] of this.#stranded) {
       if (before.has(registration)) continue;
-      log.warn("a node is silent, and this one cannot take its WAL over: its streams are unavailable until it is back", {
+      log.warn("cannot take over the WAL of a silent node; its streams are unavailable until it returns", {
         registration,
         wal: wal.description,
       });
@@ -171,7 +171,7 @@ export class Failover {
     for (const [registration, { name }] of before) {
       if (this.#stranded.has(registration)) continue;
       const isBack = view.registration(name)?.state === "live";
-      log.info(isBack ? "a node that was silent is heard of again" : "a node that was silent is over", { registration });
+      log.info(isBack ? "silent node is sending heartbeats again" : "silent node was fenced or has ended", { registration });
     }
   }
 
@@ -186,10 +186,10 @@ export class Failover {
     try {
       const outcome = await fence(victim, counter);
       const durationMs = Math.round(clock.monotonicMs() - startedMs);
-      if (outcome.applied) log.warn("a node was silent and is fenced: its streams are recovered", { registration, stillMs, durationMs });
-      else log.info("a node that was silent was not fenced", { registration, stillMs, reason: outcome.code });
+      if (outcome.applied) log.warn("fenced a silent node; its streams will be recovered", { registration, stillMs, durationMs });
+      else log.info("fence of a silent node was rejected", { registration, stillMs, reason: outcome.code });
     } catch (error) {
-      log.warn("a node that is silent could not be fenced yet", { registration, stillMs, error });
+      log.warn("failed to fence a silent node; will retry", { registration, stillMs, error });
     } finally {
       this.#fencing.delete(registration);
     }
@@ -202,58 +202,58 @@ export class Failover {
     const attempt = new AbortController();
     const startedMs = clock.monotonicMs();
     const committedNumber = view.registration(victim)?.committedNumber;
-    const recovery: Recovery = { victim, committedNumber, startedMs, isReplacement, attempt, isLeft: false };
+    const recovery: Recovery = { victim, committedNumber, startedMs, isReplacement, attempt, hasYielded: false };
     this.#running.set(registration, recovery);
-    this.#tell();
+    this.#reportRecovering();
     log.info("recovering a fenced node", { registration });
     try {
-      const figures = await whileGettingOn(clock, this.#stopping.signal, attempt, (attempt) => recover(victim, self, attempt));
-      log.info("recovered a fenced node: its streams are served here", {
+      const stats = await whileGettingOn(clock, this.#stopping.signal, attempt, (attempt) => recover(victim, self, attempt));
+      log.info("recovered a fenced node; now serving its streams", {
         registration,
-        ...figures,
+        ...stats,
         durationMs: Math.round(clock.monotonicMs() - startedMs),
       });
     } catch (error) {
       await this.#recoveryFailed(recovery, error);
     } finally {
       this.#running.delete(registration);
-      this.#tell();
+      this.#reportRecovering();
       this.#loop.wake();
     }
   }
 
   #leave(victim: RegistrationName): void {
     const recovery = this.#running.get(formatRegistration(victim));
-    if (recovery === undefined || recovery.isLeft) return;
-    recovery.isLeft = true;
+    if (recovery === undefined || recovery.hasYielded) return;
+    recovery.hasYielded = true;
     recovery.attempt.abort();
   }
 
-  /** Another node that was faster makes every step fail in its way: its commit and its end come first, and then it trims. */
-  async #recoveryFailed({ victim, isLeft, committedNumber }: Recovery, error: unknown): Promise<void> {
+  /** A faster node can make any step fail: it commits first, ends the registration first, and then trims the WAL. */
+  async #recoveryFailed({ victim, hasYielded, committedNumber }: Recovery, error: unknown): Promise<void> {
     const { view, log, clock, catchUp, onFatal } = this.#options;
     if (this.#stopping.signal.aborted) return;
     if (error instanceof InvariantError) return onFatal(error);
-    await catchUp().catch((failure) => log.debug("the view could not be brought to the head", { error: failure }));
+    await catchUp().catch((failure) => log.debug("failed to catch up with the command log", { error: failure }));
     const registration = formatRegistration(victim);
     if (view.registration(victim)?.state === "ended") {
       log.info("another node has recovered a fenced node", { registration });
       return;
     }
-    // No pause as behind a failure: should the other one die, its heartbeats say so sooner.
+    // Skip the retry delay: if the other node dies, its missing heartbeats will show that sooner.
     const isOvertaken = isPicoError(error, "fenced_node") && view.registration(victim)?.committedNumber !== committedNumber;
-    if (isLeft || isOvertaken) {
-      log.info("another node is at the recovery of a fenced node, which is left to it", { registration });
+    if (hasYielded || isOvertaken) {
+      log.info("skipping recovery: another node is already recovering the fenced node", { registration });
       return;
     }
     this.#failedMs.set(registration, clock.monotonicMs());
-    const what = isPicoError(error) ? error.code : "internal";
-    if (this.#toldFailures.get(registration) === what) return;
-    this.#toldFailures.set(registration, what);
-    log.warn("a fenced node could not be recovered here yet; this node tries again, if no other does", { registration, error });
+    const code = isPicoError(error) ? error.code : "internal";
+    if (this.#loggedFailures.get(registration) === code) return;
+    this.#loggedFailures.set(registration, code);
+    log.warn("failed to recover a fenced node; will retry unless another node recovers it", { registration, error });
   }
 
-  #tell(): void {
+  #reportRecovering(): void {
     this.#options.tell(this.recovering);
   }
 }

@@ -1,14 +1,14 @@
-/** What a node knows of the lives of the others: enough to send nobody into the void. */
+/** What a node knows about the health of its peers, so that it does not send clients or streams to a dead node. */
 import type { RegistrationName } from "../lib/identity/registration.ts";
 
 export interface OwnerLiveness {
   /**
-   * For how long the registration's heartbeats have stood still, by monotonic time, as far as this node's own
-   * succeeded throughout; 0 where that is not known: a node that cannot see the database accuses nobody.
+   * How long the registration's heartbeat has been stalled, in monotonic time, while this node's own heartbeats succeeded.
+   * Returns 0 if unknown: a node that cannot reach the database suspects no peer.
    */
   silentForMs(registration: RegistrationName): number;
-  /** Whether a live node is heard of, and serves: it lets go of streams when it is told to. */
+  /** Whether a live node is responsive and serving, so that it will release streams on request. */
   isServing(registration: RegistrationName): boolean;
-  /** Whether streams may go to a live node: it serves, and can write. One that does not take them leaves them to nobody. */
+  /** Whether a live node can accept streams: it is serving and can write. If not, streams released to it stay unowned. */
   takesStreams(registration: RegistrationName): boolean;
 }

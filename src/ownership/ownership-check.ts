@@ -1,14 +1,18 @@
 /**
- * The proof that this node was not fenced a moment ago, before an answer leaves that tells what it knows as an owner.
+ * Verifies that this node has not been fenced before it sends a response that depends on owning a stream. Either of two kinds
+ * of evidence is enough:
  *
- * A heartbeat that was taken is one until the failover limit less a second has passed since before it was sent: nobody
- * fences sooner. Beyond that, with the database away or this process just woken, a segment of the own WAL is one that was sent
- * less than a second ago and is durable with all below: a tombstone would have refused it, and whoever put one there ends
- * this registration only 1.5 s later. So a dead database stops no reads. Ages go by whichever clock moved more.
+ * - An accepted heartbeat. It is valid from when it was sent until one second before the failover timeout, since no peer fences
+ *   sooner.
+ * - A WAL segment that was sent less than a second ago and is durable along with all earlier ones. A tombstone would have
+ *   rejected it, and a peer that writes a tombstone waits 1.5 s before ending this registration. This covers a process that has
+ *   just resumed, and keeps reads available during a database outage.
  *
- * Two nodes so never tell different things at one time, with two exceptions: the time between the last look at the clocks and
- * the write to the socket, and a virtual machine that was paused with both its clocks standing still. That one takes its last
- * proof for as young as it was before the pause, until the rest of its time has passed or the next heartbeat is refused.
+ * Ages are measured by whichever local clock advanced more.
+ *
+ * Two nodes therefore never give conflicting responses at the same time, with two exceptions. One is the interval between the
+ * last clock check and the socket write. The other is a virtual machine paused with both clocks frozen: it trusts its last
+ * evidence until the remaining validity runs out or its next heartbeat is rejected.
  */
 import { type Clock, settlesWithin } from "../lib/clock.ts";
 import { ageMs, type SentAt } from "../lib/clock-reading.ts";
@@ -16,37 +20,37 @@ import { messageOf, type PicoError, unavailable } from "../lib/errors.ts";
 import { ANSWER_PROOF_MS, FENCE_DOUBT_MARGIN_MS } from "../lib/limits.ts";
 import type { AnswerGate } from "../streams/ownership-gate.ts";
 
-/** How long a response waits for proof that this node is not fenced. */
+/** How long a response waits for evidence that this node is not fenced. */
 export const ANSWER_PROOF_WAIT_MS = 5000;
 
-export interface AnswerProofOptions {
+export interface OwnershipCheckOptions {
   readonly clock: Clock;
-  /** Of this registration: others fence it no sooner after its last heartbeat. */
+  /** This registration's failover timeout. Peers wait at least this long after its last heartbeat before fencing it. */
   readonly failoverTimeoutMs: number;
-  /** When the last heartbeat that was taken had been sent; null before the first. */
+  /** When the last accepted heartbeat was sent, or null before the first. */
   readonly lastHeartbeat: () => SentAt | null;
-  /** When the newest durable segment of the own WAL had been sent. */
+  /** When the newest durable segment of this node's WAL was sent. */
   readonly provenAt: () => SentAt;
-  /** Sends a segment, shared by all who ask meanwhile; resolves when it is durable. */
+  /** Writes a WAL segment, shared by concurrent callers, and resolves when it is durable. */
   readonly prove: () => Promise<void>;
 }
 
-/** A heartbeat that comes first is as good: how often it is looked for. */
-const LOOK_MS = 100;
+/** Interval at which to check for a new heartbeat while waiting for the WAL segment. */
+const POLL_MS = 100;
 
 export class AnswerProof implements AnswerGate {
-  readonly #options: AnswerProofOptions;
-  readonly #heartbeatGoodMs: number;
+  readonly #options: OwnershipCheckOptions;
+  readonly #heartbeatValidMs: number;
 
-  constructor(options: AnswerProofOptions) {
+  constructor(options: OwnershipCheckOptions) {
     this.#options = options;
-    this.#heartbeatGoodMs = options.failoverTimeoutMs - FENCE_DOUBT_MARGIN_MS;
+    this.#heartbeatValidMs = options.failoverTimeoutMs - FENCE_DOUBT_MARGIN_MS;
   }
 
   get isOpen(): boolean {
     const { clock, lastHeartbeat, provenAt } = this.#options;
     const heartbeat = lastHeartbeat();
-    if (heartbeat !== null && ageMs(heartbeat, clock) < this.#heartbeatGoodMs) return true;
+    if (heartbeat !== null && ageMs(heartbeat, clock) < this.#heartbeatValidMs) return true;
     return ageMs(provenAt(), clock) < ANSWER_PROOF_MS;
   }
 
@@ -55,23 +59,23 @@ export class AnswerProof implements AnswerGate {
     const giveUpAtMs = clock.monotonicMs() + ANSWER_PROOF_WAIT_MS;
     while (!this.isOpen) {
       const leftMs = giveUpAtMs - clock.monotonicMs();
-      if (leftMs <= 0) throw unproven("neither the database nor the write-ahead log answers in time");
-      await this.#proveFor(Math.min(leftMs, LOOK_MS));
+      if (leftMs <= 0) throw unverifiedError("neither the database nor the write-ahead log responded in time");
+      await this.#probeWal(Math.min(leftMs, POLL_MS));
     }
   }
 
-  /** Returns when a proof has come, or after `waitMs`. */
-  async #proveFor(waitMs: number): Promise<void> {
+  /** Resolves when the WAL segment is durable, or after `waitMs`. */
+  async #probeWal(waitMs: number): Promise<void> {
     const { clock, prove } = this.#options;
     try {
-      const proof = prove();
-      if (await settlesWithin(clock, proof, waitMs)) await proof;
+      const write = prove();
+      if (await settlesWithin(clock, write, waitMs)) await write;
     } catch (error) {
-      throw unproven(messageOf(error), error);
+      throw unverifiedError(messageOf(error), error);
     }
   }
 }
 
-function unproven(reason: string, cause?: unknown): PicoError {
-  return unavailable(`whether this node still owns the stream cannot be shown now: ${reason}`, { cause });
+function unverifiedError(reason: string, cause?: unknown): PicoError {
+  return unavailable(`cannot verify that this node still owns the stream: ${reason}`, { cause });
 }

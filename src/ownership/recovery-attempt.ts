@@ -1,11 +1,11 @@
-/** One try of recovering another node, which may take as long as it gets on. */
+/** A progress-based timeout for one attempt to recover another node. */
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { RECOVERY_ATTEMPT_MS } from "./limits.ts";
 
 /**
- * Runs `work`, whose signal aborts with `attempt`, with `stopping`, once the work has not said for long that it got on, and behind its end:
- * reads may still be under way then.
+ * Runs `work` with a signal that aborts if `attempt` or `stopping` aborts, or if the work reports no progress for too long. The
+ * signal also aborts when the work finishes, to cancel any reads still in flight.
  */
 export async function whileGettingOn<T>(
   clock: Clock,
@@ -13,13 +13,13 @@ export async function whileGettingOn<T>(
   attempt: AbortController,
   work: (attempt: { readonly signal: AbortSignal; readonly onProgress: () => void }) => Promise<T>,
 ): Promise<T> {
-  const why = `nothing more of its write-ahead log was read or uploaded for ${RECOVERY_ATTEMPT_MS / 1000} s`;
-  const giveUp = () => attempt.abort(new PicoError("unavailable", why, { retryAfterSeconds: 1 }));
-  let timer = clock.schedule(RECOVERY_ATTEMPT_MS, giveUp);
+  const message = `recovery timed out: no part of the write-ahead log was read or uploaded for ${RECOVERY_ATTEMPT_MS / 1000} s`;
+  const timeOut = () => attempt.abort(new PicoError("unavailable", message, { retryAfterSeconds: 1 }));
+  let timer = clock.schedule(RECOVERY_ATTEMPT_MS, timeOut);
   const onProgress = () => {
     if (attempt.signal.aborted) return;
     timer.cancel();
-    timer = clock.schedule(RECOVERY_ATTEMPT_MS, giveUp);
+    timer = clock.schedule(RECOVERY_ATTEMPT_MS, timeOut);
   };
   const end = () => attempt.abort();
   stopping.addEventListener("abort", end, { once: true });
@@ -27,7 +27,7 @@ export async function whileGettingOn<T>(
     return await work({ signal: attempt.signal, onProgress });
   } catch (error) {
     const { reason } = attempt.signal;
-    // The work knows only that it is to end, and takes that for the end of the node.
+    // The work reports any abort as a node shutdown, so substitute the real reason.
     throw isPicoError(reason) && isPicoError(error, "unavailable") ? reason : error;
   } finally {
     stopping.removeEventListener("abort", end);

@@ -1,27 +1,25 @@
-/**
- * Which node serves a request: asked before the body is read and before the method is looked at.
- */
+/** Decides which node serves a request. Routing happens before the body is read or the method is checked. */
 import type { RegistrationName } from "../lib/identity/registration.ts";
 
-/** The listener a request came in by; a redirect leads to the owner's listener of the same protocol. */
+/** The listener that received a request. A redirect points to the owner's listener for the same protocol. */
 export type ListenerKind = "pico" | "durableStreams";
 export const LISTENER_KINDS: readonly ListenerKind[] = ["pico", "durableStreams"];
 
 /**
- * What a node does with a request for a stream that another node owns: it sends the client there, fetches the answer
- * there itself, or (`local`, for a node that is alone) refuses it with `unavailable`.
+ * How a node handles a request for a stream that another node owns: redirect the client, proxy the request, or reject it with
+ * `unavailable` (`local`, intended for a single node).
  */
 export type RoutingMode = "redirect" | "proxy" | "local";
 export const ROUTING_MODES: readonly RoutingMode[] = ["redirect", "proxy", "local"];
 
 export type Route =
-  /** Owned here, by nobody, or unknown: this node serves it. */
+  /** This node serves the request: the stream is owned here, unowned or unknown. */
   | { readonly kind: "here" }
   | RouteElsewhere
-  /** Nobody can serve it now: in recovery, or its owner is not heard of. */
+  /** No node can serve the request now, for example because the stream is in recovery or its owner is unresponsive. */
   | { readonly kind: "unavailable"; readonly retryAfterSeconds: number; readonly reason: string };
 
-/** Another node serves it, at an address without a trailing slash. */
+/** Another node serves the request. The address has no trailing slash. */
 export interface RouteElsewhere {
   readonly kind: "elsewhere";
   readonly address: string;
@@ -29,8 +27,8 @@ export interface RouteElsewhere {
 }
 
 export interface Router {
-  /** A promise while the stream is on its way to this node: bounded in time. */
+  /** Returns a promise if the request must wait for a transfer or a fresher view. The wait is bounded. */
   route(name: string, listener: ListenerKind): Route | Promise<Route>;
-  /** Whether that life of a node was fenced, or is not heard of, so that nothing is to be expected of it. */
+  /** Whether the registration was fenced or is unresponsive, so that no response can be expected from it. */
   isLost(node: RegistrationName): boolean;
 }

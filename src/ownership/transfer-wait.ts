@@ -1,13 +1,13 @@
 /**
- * Requests for streams that are on their way to this node, held until that is settled: until the stream's entry has
- * changed, or a bounded time has passed. What holds then, the view says.
+ * Holds requests for streams that are being transferred, until the stream's entry changes or a timeout passes. The caller then
+ * checks the view again.
  */
 import { type Clock, settlesWithin } from "../lib/clock.ts";
 import type { Command } from "../metadata/commands/command.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 
-/** A transfer ends with either side. */
-const ENDS_LIVES: ReadonlySet<Command["type"]> = new Set(["register", "fence", "end", "remove_node"]);
+/** Commands that can end a registration, and with it any transfer to or from that node. */
+const MEMBERSHIP_COMMANDS: ReadonlySet<Command["type"]> = new Set(["register", "fence", "end", "remove_node"]);
 
 interface Wait {
   readonly changed: Promise<void>;
@@ -23,12 +23,12 @@ export class TransferWait {
     private readonly clock: Clock,
   ) {}
 
-  /** Resolves when the stream's entry is another than now, or after `timeoutMs`. */
+  /** Resolves when the stream's entry may have changed, or after `timeoutMs`. */
   async changed(streamId: number, timeoutMs: number): Promise<void> {
     await settlesWithin(this.clock, this.#waitFor(streamId).changed, timeoutMs);
   }
 
-  /** One for all requests that wait for the stream. */
+  /** All requests for the same stream share one wait. */
   #waitFor(streamId: number): Wait {
     this.#listen();
     let wait = this.#waits.get(streamId);
@@ -40,7 +40,7 @@ export class TransferWait {
     return wait;
   }
 
-  /** From the first transfer on; a node that sees none pays nothing. */
+  /** Subscribes on first use, so a node that sees no transfers pays nothing. */
   #listen(): void {
     if (this.#isListening) return;
     this.#isListening = true;
@@ -48,7 +48,7 @@ export class TransferWait {
       if (this.#waits.size === 0) return;
       for (const command of commands) {
         if ("streamId" in command) this.#wake(command.streamId);
-        else if (ENDS_LIVES.has(command.type)) for (const streamId of [...this.#waits.keys()]) this.#wake(streamId);
+        else if (MEMBERSHIP_COMMANDS.has(command.type)) for (const streamId of [...this.#waits.keys()]) this.#wake(streamId);
       }
     });
   }

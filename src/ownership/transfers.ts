@@ -1,12 +1,12 @@
 /**
- * The two ends of transfers at this node: streams of its own that are on their way elsewhere are released, and what was
- * released to it is acquired at once. What is pending, the view says; a start or a release in the log wakes the loops, and
- * a slow look is the safety net.
+ * Runs this node's side of transfers: it releases its own streams that are moving away, and immediately acquires streams
+ * released to it. The view determines what is pending. A start or release in the log wakes the loops, with a slow poll as a
+ * fallback.
  *
  * Invariants:
- * - A stream is released only to a node that takes it: until it does the stream is served where it is.
- * - A transfer that cannot happen any more (its deadline has passed, or its target is gone) is finished by the owner, and the
- *   stream stays.
+ * - A stream is released only to a node that accepts streams. Until then the current owner keeps serving it.
+ * - If a transfer can no longer complete (its deadline passed or its target is gone), the owner finishes it and keeps the
+ *   stream.
  */
 
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
@@ -21,15 +21,15 @@ import type { StreamEntry } from "../metadata/state/entries.ts";
 import { TRANSFERS_PER_CUT_MAX } from "./limits.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 
-/** Between two looks for transfers, beside those that the log itself calls for. */
-const TRANSFER_LOOK_MS = 1000;
+/** Interval of the fallback poll for transfers. */
+const TRANSFER_POLL_MS = 1000;
 
 export interface TransfersOptions {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly liveness: Pick<OwnerLiveness, "takesStreams">;
-  /** Gives up streams of this node, as far as they can be within a bounded time. */
+  /** Releases as many of the streams as possible within a bounded time. */
   readonly release: (streamIds: readonly number[]) => Promise<void>;
   readonly onFatal: (error: unknown) => void;
 }
@@ -43,7 +43,7 @@ export class Transfers {
   constructor(options: TransfersOptions) {
     this.#options = options;
     const { clock, log: logger, metadata, onFatal } = options;
-    const common = { intervalMs: TRANSFER_LOOK_MS, clock, logger, onFatal };
+    const common = { intervalMs: TRANSFER_POLL_MS, clock, logger, onFatal };
     this.#releasing = new BackgroundLoop({
       ...common,
       name: "transfer_release",
@@ -53,7 +53,7 @@ export class Transfers {
     this.#acquiring = new BackgroundLoop({
       ...common,
       name: "transfer_acquire",
-      task: "acquiring streams of other nodes",
+      task: "acquiring streams from other nodes",
       round: () => this.#acquireRound(),
     });
     this.loops = [this.#releasing, this.#acquiring];
@@ -82,25 +82,28 @@ export class Transfers {
     const self = metadata.registration;
     if (self === null) return;
     const pending: number[] = [];
-    const over: Command[] = [];
+    const stale: Command[] = [];
     for (const entry of metadata.view.transferringStreams()) {
       const { streamId } = entry;
       if (!this.#isOwn(entry, self)) continue;
       const isWanted = entry.transfer?.toNodeId !== self.nodeId && isTransferPending(metadata.view, entry, metadata.databaseNowMs());
-      if (!isWanted) over.push({ type: "finish_transfer", streamId });
-      else if (pending.length < TRANSFERS_PER_CUT_MAX && this.#isTaken(entry)) pending.push(streamId);
+      if (!isWanted) stale.push({ type: "finish_transfer", streamId });
+      else if (pending.length < TRANSFERS_PER_CUT_MAX && this.#targetAcceptsStreams(entry)) pending.push(streamId);
     }
-    if (over.length > 0) await this.#propose(over);
+    if (stale.length > 0) await this.#propose(stale);
     if (pending.length > 0) await release(pending);
   }
 
-  #isTaken({ transfer }: StreamEntry): boolean {
+  #targetAcceptsStreams({ transfer }: StreamEntry): boolean {
     const { metadata, liveness } = this.#options;
     const target = transfer === null ? null : metadata.view.currentRegistration(transfer.toNodeId);
     return target !== null && liveness.takesStreams(target.name);
   }
 
-  /** Also those of a node that ended before it had released them. Where this one takes none they are nobody's, for whoever is asked next. */
+  /**
+   * Also acquires streams whose owner ended before releasing them. If this node cannot accept streams, it cancels the
+   * transfers, and the streams stay unowned until a node receives a request for them.
+   */
   async #acquireRound(): Promise<void> {
     const { metadata } = this.#options;
     const self = metadata.registration;
@@ -115,7 +118,7 @@ export class Transfers {
     await this.#propose(released);
   }
 
-  /** In bounded batches. A refusal says that it was settled otherwise. Rejects as a proposal does. */
+  /** Proposes in bounded batches. A rejected outcome means that the transfer was settled some other way. Throws like a proposal. */
   async #propose(commands: readonly Command[]): Promise<void> {
     const { metadata } = this.#options;
     for (let at = 0; at < commands.length; at += TRANSFERS_PROPOSED_MAX) {

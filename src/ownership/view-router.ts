@@ -1,12 +1,12 @@
 /**
- * Routes by the metadata view: to the owner that it names, here where nobody owns the stream (it is
- * acquired then) or where the name is unknown (it is looked up again then). A stream on its way to another
- * node is that node's to answer, and it holds what comes early.
+ * Routes requests by the metadata view. A request goes to the stream's owner. It is served here if the stream is unowned (it is
+ * then acquired) or unknown (it is then looked up again). Requests for a stream being transferred go to the target, which holds
+ * them until it owns the stream.
  *
- * - Nobody is sent to a node that is not heard of: a `503` says more than an address that does not answer.
- * - Nobody is sent in a circle. The view of the target of a transfer may be behind this one, and it would send a client
- *   back: so the client waits here for a moment, and the target reads the log before it sends anybody away on the word of a
- *   view that is older than that moment.
+ * - Clients are never sent to an unresponsive node: a `503` is more useful than a dead address.
+ * - Clients are never sent in a loop. The target's view may lag behind this node's, in which case it would send the client
+ *   back. The client therefore waits here briefly, and the target reads the log before redirecting if its view is older than
+ *   that wait.
  */
 import type { Clock } from "../lib/clock.ts";
 import { RecentMap } from "../lib/collections/lru-map.ts";
@@ -22,37 +22,37 @@ import type { ListenerKind, Route, Router, RoutingMode } from "./router.ts";
 import { TransferWait } from "./transfer-wait.ts";
 import { ViewFreshness } from "./view-freshness.ts";
 
-/** The target of a transfer holds requests for the stream this long. */
+/** How long the target of a transfer holds requests for the stream. */
 export const TRANSFER_HOLD_MS = 10_000;
-/** Transfers that a node remembers the first sight of. */
+/** Maximum number of transfers whose first-seen time is tracked. */
 const TRANSFERS_SEEN_MAX = 10_000;
 
 const HERE: Route = { kind: "here" };
 const RETRY_SECONDS = 1;
 
-export interface ViewRouterParts {
+export interface ViewRouterDeps {
   readonly metadata: Pick<Metadata, "view" | "viewAgeMs" | "catchUp" | "registration" | "databaseNowMs" | "onApplied">;
   readonly clock: Clock;
   readonly nodeId: number;
   readonly mode: RoutingMode;
   /** Whether streams of this registration are served here. */
   readonly isOwn: (registration: RegistrationName) => boolean;
-  /** A stream in use here needs no look at the view, unless some stream is on its way to another node. */
+  /** Whether the stream is in use on this node. If so, the view is consulted only while some transfer is pending. */
   readonly isInUse: (name: string) => boolean;
   readonly liveness: Pick<OwnerLiveness, "silentForMs" | "takesStreams">;
 }
 
 export class ViewRouter implements Router {
-  readonly #parts: ViewRouterParts;
+  readonly #deps: ViewRouterDeps;
   readonly #transferWait: TransferWait;
   readonly #freshness: ViewFreshness;
-  /** Monotonic time by which the target of a transfer has heard of it, by stream, target and deadline: a stream may go there again. */
+  /** Monotonic time by which each transfer's target knows of it. Keyed by stream, target and deadline, since a move can be repeated. */
   readonly #noticedAtMs = new RecentMap<string, number>(TRANSFERS_SEEN_MAX);
 
-  constructor(parts: ViewRouterParts) {
-    this.#parts = parts;
-    this.#transferWait = new TransferWait(parts.metadata, parts.clock);
-    this.#freshness = new ViewFreshness(parts.metadata, parts.clock);
+  constructor(deps: ViewRouterDeps) {
+    this.#deps = deps;
+    this.#transferWait = new TransferWait(deps.metadata, deps.clock);
+    this.#freshness = new ViewFreshness(deps.metadata, deps.clock);
   }
 
   route(name: string, listener: ListenerKind): Route | Promise<Route> {
@@ -62,7 +62,7 @@ export class ViewRouter implements Router {
   }
 
   #routeByView(name: string, listener: ListenerKind): Route | Promise<Route> {
-    const { metadata, isInUse } = this.#parts;
+    const { metadata, isInUse } = this.#deps;
     const { view } = metadata;
     if (view.transferringCount === 0 && isInUse(name)) return HERE;
     const entry = view.streamByName(name);
@@ -73,38 +73,38 @@ export class ViewRouter implements Router {
   }
 
   isLost(node: RegistrationName): boolean {
-    const registration = this.#parts.metadata.view.registration(node);
-    // One that stopped by itself answers what it was asked, and closes its connections behind that.
+    const registration = this.#deps.metadata.view.registration(node);
+    // A node that shut down gracefully finishes its in-flight requests before it closes its connections.
     if (registration?.state === "ended" && registration.fencedNumber === null) return false;
     return registration?.state !== "live" || this.#isSilent(node);
   }
 
   #isSilent(node: RegistrationName): boolean {
-    return this.#parts.liveness.silentForMs(node) >= OWNER_SILENCE_MS;
+    return this.#deps.liveness.silentForMs(node) >= OWNER_SILENCE_MS;
   }
 
-  /** The node that the stream is on its way to; null where it is on none, or to one that takes none while the owner has it yet. */
+  /** Returns the transfer's target. Null if no transfer is pending, or if the stream is still owned and the target cannot accept it. */
   #transferTarget(entry: StreamEntry): RegistrationEntry | null {
     if (entry.transfer === null) return null;
-    const { metadata, isOwn, liveness } = this.#parts;
+    const { metadata, isOwn, liveness } = this.#deps;
     const { view } = metadata;
     const owner = view.ownerOf(entry)?.owner.name ?? null;
-    // Its end is the owner's word: who took it for over sooner would send clients there, and the owner send them back.
-    const doubtMs = owner !== null && isOwn(owner) ? 0 : DATABASE_CLOCK_JUMP_MS;
-    if (!isTransferPending(view, entry, metadata.databaseNowMs() - doubtMs)) return null;
+    // The owner decides when a transfer has expired. Other nodes allow a margin, or the owner would send their clients back.
+    const marginMs = owner !== null && isOwn(owner) ? 0 : DATABASE_CLOCK_JUMP_MS;
+    if (!isTransferPending(view, entry, metadata.databaseNowMs() - marginMs)) return null;
     const target = view.currentRegistration(entry.transfer.toNodeId);
-    // A target that stops knows it before the owner, which would send back whom it sends there.
-    const isTaker = target !== null && (isOwn(target.name) || liveness.takesStreams(target.name));
-    if (entry.owner !== null && !isTaker) return null;
+    // A target that is shutting down knows it before the owner does. If it redirected to the owner, clients would be sent back.
+    const acceptsStreams = target !== null && (isOwn(target.name) || liveness.takesStreams(target.name));
+    if (entry.owner !== null && !acceptsStreams) return null;
     return target;
   }
 
   #routeTransfer(entry: StreamEntry, target: RegistrationEntry, listener: ListenerKind): Route | Promise<Route> {
-    const { clock, isOwn, metadata } = this.#parts;
+    const { clock, isOwn, metadata } = this.#deps;
     const nowMs = clock.monotonicMs();
     if (isOwn(target.name)) {
       if (metadata.view.ownerOf(entry) === null) return HERE;
-      return this.#held(entry, listener, nowMs + TRANSFER_HOLD_MS);
+      return this.#hold(entry, listener, nowMs + TRANSFER_HOLD_MS);
     }
     const route = this.#routeTo(entry, target, listener);
     if (route.kind !== "elsewhere") return route;
@@ -115,13 +115,13 @@ export class ViewRouter implements Router {
     return this.#transferWait.changed(entry.streamId, noticedAtMs - nowMs).then(() => this.route(entry.name, listener));
   }
 
-  /** Until the stream is this node's, or is not on its way here any more. */
-  async #held(entry: StreamEntry, listener: ListenerKind, untilMs: number): Promise<Route> {
-    const { clock, isOwn, metadata } = this.#parts;
+  /** Holds the request until this node owns the stream or the transfer to this node is no longer pending. */
+  async #hold(entry: StreamEntry, listener: ListenerKind, untilMs: number): Promise<Route> {
+    const { clock, isOwn, metadata } = this.#deps;
     for (;;) {
       const leftMs = untilMs - clock.monotonicMs();
-      // Less than a timer can wait is nothing.
-      if (leftMs < 1) return unavailable(`stream ${entry.name} is on its way here from another node`);
+      // Timers cannot wait for less than a millisecond.
+      if (leftMs < 1) return unavailable(`stream ${entry.name} is still being transferred to this node`);
       await this.#transferWait.changed(entry.streamId, leftMs);
       const current = metadata.view.streamByName(entry.name);
       const target = current === null ? null : this.#transferTarget(current);
@@ -131,17 +131,18 @@ export class ViewRouter implements Router {
   }
 
   #routeToOwner(entry: StreamEntry, listener: ListenerKind): Route {
-    const ownership = this.#parts.metadata.view.ownerOf(entry);
+    const ownership = this.#deps.metadata.view.ownerOf(entry);
     if (ownership === null) return this.#routeUnowned(entry, listener);
-    return this.#parts.isOwn(ownership.owner.name) ? HERE : this.#routeTo(entry, ownership.owner, listener);
+    return this.#deps.isOwn(ownership.owner.name) ? HERE : this.#routeTo(entry, ownership.owner, listener);
   }
 
   /**
-   * Here, unless this node lacks a listener that the last owner had and another node has: its clients could not follow the stream here.
-   * The last owner of a released stream is unknown, so its clients may use any listener.
+   * Serves an unowned stream here, unless this node lacks a listener that the last owner had and another node has it; the
+   * stream's clients could not follow it here. The last owner of a released stream is unknown, so its clients may use any
+   * listener.
    */
   #routeUnowned(entry: StreamEntry, listener: ListenerKind): Route {
-    const { view, registration } = this.#parts.metadata;
+    const { view, registration } = this.#deps.metadata;
     const self = registration === null ? null : view.registration(registration);
     if (self === null) return HERE;
     const last = view.lastOwnerOf(entry);
@@ -150,7 +151,7 @@ export class ViewRouter implements Router {
         last === null
           ? servesClientsOf(self, other) && !servesClientsOf(other, self)
           : servesClientsOf(last, other) && !servesClientsOf(last, self);
-      if (!isBetter || !this.#parts.liveness.takesStreams(other.name)) continue;
+      if (!isBetter || !this.#deps.liveness.takesStreams(other.name)) continue;
       const route = this.#routeTo(entry, other, listener);
       if (route.kind === "elsewhere") return route;
     }
@@ -159,19 +160,19 @@ export class ViewRouter implements Router {
 
   #routeTo({ name }: StreamEntry, owner: RegistrationEntry, listener: ListenerKind): Route {
     const { nodeId } = owner.name;
-    // Another life of this very node is over, or not begun: a redirect would lead back here.
-    if (owner.state !== "live" || nodeId === this.#parts.nodeId) return unavailable(`stream ${name} is in recovery`);
-    if (this.#isSilent(owner.name)) return unavailable(`stream ${name} is owned by node ${nodeId}, which is not heard of`);
-    const isOwned = `stream ${name} is owned by node ${nodeId}`;
-    if (this.#parts.mode === "local") return unavailable(`${isOwned}, and this node neither redirects nor forwards (--routing local)`);
+    // The owner is in recovery or is another incarnation of this node, in which case a redirect would lead back here.
+    if (owner.state !== "live" || nodeId === this.#deps.nodeId) return unavailable(`stream ${name} is in recovery`);
+    if (this.#isSilent(owner.name)) return unavailable(`stream ${name} is owned by node ${nodeId}, which is not responding`);
+    const ownedBy = `stream ${name} is owned by node ${nodeId}`;
+    if (this.#deps.mode === "local") return unavailable(`${ownedBy}, and this node neither redirects nor forwards (--routing local)`);
     const address = owner.addresses[listener];
-    if (address === null) return unavailable(`${isOwned}, which has no listener of this protocol`);
-    if (address === this.#ownAddress(listener)) return unavailable(`${isOwned}, which is advertised under this node's own address`);
+    if (address === null) return unavailable(`${ownedBy}, which has no listener for this protocol`);
+    if (address === this.#ownAddress(listener)) return unavailable(`${ownedBy}, which is advertised under this node's own address`);
     return { kind: "elsewhere", address, node: owner.name };
   }
 
   #ownAddress(listener: ListenerKind): string | null {
-    const { registration, view } = this.#parts.metadata;
+    const { registration, view } = this.#deps.metadata;
     return registration === null ? null : (view.registration(registration)?.addresses[listener] ?? null);
   }
 }

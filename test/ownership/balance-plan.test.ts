@@ -25,18 +25,18 @@ test("a new node gets its share, and then nothing moves", () => {
   expect(planMoves(carryOut(nodes, moves), BOUNDS)).toEqual([]);
 });
 
-test("shares follow the slots", () => {
+test("shares are proportional to slots", () => {
   const nodes = [node(1, 120, 1), node(2, 0, 3)];
   expect(planMoves(nodes, BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 2, count: 90 }]);
 });
 
-test("a few streams too many are left alone", () => {
+test("an imbalance within the slack moves nothing", () => {
   expect(planMoves([node(1, 105), node(2, 95)], BOUNDS)).toEqual([]);
   expect(planMoves([node(1, 2), node(2, 0)], BOUNDS)).toEqual([]);
   expect(planMoves([node(1, 5), node(2, 0)], BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 2, count: 2 }]);
 });
 
-test("a node with 0 slots gives all it has, also where it is the only one out of balance and the time is not for balancing", () => {
+test("a node with 0 slots is drained even while balancing is paused, if any node can take its streams", () => {
   expect(planMoves([node(1, 3, 0), node(2, 100), node(3, 100)], { ...BOUNDS, moveMax: 0 })).toEqual([
     { fromNodeId: 1, toNodeId: 2, count: 2 },
     { fromNodeId: 1, toNodeId: 3, count: 1 },
@@ -45,25 +45,25 @@ test("a node with 0 slots gives all it has, also where it is the only one out of
   expect(planMoves([node(1, 3, 0), node(2, 0, 0)], BOUNDS)).toEqual([]);
 });
 
-test("nobody gives who does not let go, and nobody takes who is not heard of", () => {
+test("no streams move from a node that cannot release them or to one that cannot accept them", () => {
   expect(planMoves([node(1, 100, 0, { canGive: false }), node(2, 0)], BOUNDS)).toEqual([]);
   expect(planMoves([node(1, 100, 1, { canGive: false }), node(2, 0)], BOUNDS)).toEqual([]);
   expect(planMoves([node(1, 100), node(2, 0, 1, { canTake: false })], BOUNDS)).toEqual([]);
 });
 
-test("streams go only where all clients of their node are served, and the others are shared all the same", () => {
+test("streams move only to nodes with all of the source's listeners, and compatible nodes are still balanced", () => {
   const pico = { listeners: ["pico"] } as const;
   expect(planMoves([node(1, 100), node(2, 0, 1, pico)], BOUNDS)).toEqual([]);
   expect(planMoves([node(1, 100, 0), node(2, 0, 1, pico)], BOUNDS)).toEqual([]);
   expect(planMoves([node(1, 0), node(2, 100, 1, pico)], BOUNDS)).toEqual([{ fromNodeId: 2, toNodeId: 1, count: 50 }]);
   expect(planMoves([node(1, 100), node(2, 0, 1, pico), node(3, 0)], BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 3, count: 50 }]);
-  // The heaviest one has nowhere to go.
+  // The most loaded node has no eligible target.
   expect(planMoves([node(1, 100), node(2, 0, 1, pico), node(3, 50, 1, pico)], BOUNDS)).toEqual([{ fromNodeId: 3, toNodeId: 2, count: 25 }]);
-  // Within their slack, whatever a node has that they cannot give to.
+  // Nodes 1 and 3 are within their slack; the node that they cannot move streams to does not count.
   expect(planMoves([node(1, 105), node(2, 0, 1, pico), node(3, 95)], BOUNDS)).toEqual([]);
 });
 
-test("random clusters settle within as many rounds as their streams take, drain 0 slots wholly, and stay as they are", () => {
+test("random clusters converge in a bounded number of rounds and fully drain nodes with 0 slots", () => {
   for (let seed = 1; seed <= 200; seed++) {
     const random = new SeededRandom(seed);
     const isMixed = random.below(3) === 0;
@@ -90,7 +90,7 @@ test("random clusters settle within as many rounds as their streams take, drain 
       }
       nodes = carryOut(nodes, moves);
       if (moved > bounds.drainMax + bounds.moveMax) throw new Error(`seed ${seed} moves ${moved} at once`);
-      if (nodes.some(({ streamCount }) => streamCount < 0)) throw new Error(`seed ${seed} moves what is not there`);
+      if (nodes.some(({ streamCount }) => streamCount < 0)) throw new Error(`seed ${seed} moves more streams than a node has`);
       rounds += 1;
       if (rounds > roundsMax) throw new Error(`seed ${seed} does not settle`);
     }
@@ -104,7 +104,7 @@ function fits(from: BalanceNode, to: BalanceNode): boolean {
   return from.listeners.every((listener) => to.listeners.includes(listener));
 }
 
-/** Where everybody gives and takes, each has its share, but for the slack and what does not divide. */
+/** If every node can give and take streams, checks that each has its share, within the slack and rounding. */
 function expectLevel(seed: number, nodes: readonly BalanceNode[]): void {
   const members = nodes.filter(({ slots }) => slots > 0);
   if (nodes.some(({ canGive, canTake }) => !canGive || !canTake)) return;

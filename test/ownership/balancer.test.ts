@@ -17,11 +17,11 @@ import { record } from "../support/test-node.ts";
 import { append, bodies, create, entryOf, NodeGroup, nameOf, ownerOf, propose, startTransfer } from "./node-group.ts";
 
 const TEST_MS = 60_000;
-/** On a disk without room for its first files. */
+/** A WAL on a disk with no space for its first files. */
 class FullWal extends ObjectWal {
   isFull = true;
   override async begin(): Promise<void> {
-    if (this.isFull) throw new PicoError("storage_full", "no room for the first files of the WAL");
+    if (this.isFull) throw new PicoError("storage_full", "no space for the first files of the WAL");
   }
 }
 
@@ -38,7 +38,7 @@ function counts(node: NodeCore): Record<number, number> {
 }
 
 test(
-  "streams of a lone node are shared with the next one, once it has been there for a while; then nothing moves",
+  "a single node's streams are shared with a new node after the settle period, and then nothing moves",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -50,14 +50,14 @@ test(
     const settledIndex = first.metadata.view.appliedIndex;
     await group.clock.advance(10_000);
     expect(first.metadata.view.appliedIndex).toBe(settledIndex);
-    await group.until("the second knows it too", () => counts(second)[2] === 10);
+    await group.until("node 2 sees its share", () => counts(second)[2] === 10);
     for (const name of NAMES) expect(await bodies(ownerOf(first, name) === 1 ? first : second, name)).toEqual([name]);
   },
   TEST_MS,
 );
 
 test(
-  "a settled cluster keeps nothing of streams that have gone",
+  "a balanced cluster retains no stream iterator",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -75,14 +75,14 @@ test(
     await group.clock.advance(10_000);
     await Bun.sleep(0);
     Bun.gc(true);
-    // One that stands somewhere in the map keeps whatever was in it since.
+    // An unfinished iterator would retain old map contents.
     expect(walks.filter((walk) => walk.deref() !== undefined)).toEqual([]);
   },
   TEST_MS,
 );
 
 test(
-  "nothing moves for the sake of balance while removal is held, as under a backup",
+  "no streams move for balance during a GC hold",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -97,7 +97,7 @@ test(
 );
 
 test(
-  "a node whose slots are set to 0 gives all its streams away, at once, whoever holds the lease",
+  "a node whose slots are set to 0 is drained immediately, whichever node holds the lease",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -105,53 +105,53 @@ test(
     await Promise.all(NAMES.map((name) => create(first, name, [name])));
     expect([first.metadata.isLeaseHeld, second.metadata.isLeaseHeld]).toEqual([true, false]);
     await propose(second, { type: "resize", nodeId: 1, slots: 0 });
-    await group.until("all are the second's", () => counts(second)[2] === 20, 10_000);
+    await group.until("node 2 owns every stream", () => counts(second)[2] === 20, 10_000);
     await propose(second, { type: "resize", nodeId: 1, slots: 1 });
     await propose(second, { type: "resize", nodeId: 2, slots: 0 });
-    await group.until("all are back", () => counts(first)[1] === 20, 10_000);
+    await group.until("node 1 owns every stream again", () => counts(first)[1] === 20, 10_000);
     for (const name of NAMES) expect(await bodies(first, name)).toEqual([name]);
   },
   TEST_MS,
 );
 
 test(
-  "a node that recovers its last life takes no streams before it serves",
+  "a node recovering its previous incarnation gets no streams until it is serving",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
     const second = await group.start(2);
     await group.start(3);
     await Promise.all(NAMES.map((name) => create(first, name)));
-    const former = second.metadata.registration;
-    if (former === null) throw new Error("the second node is registered");
+    const previous = second.metadata.registration;
+    if (previous === null) throw new Error("the second node is registered");
     second.abandon();
-    const next = { nodeId: 2, nodeEpoch: former.nodeEpoch + 1 };
-    const wal = first.metadata.view.registration(former)?.wal;
+    const next = { nodeId: 2, nodeEpoch: previous.nodeEpoch + 1 };
+    const wal = first.metadata.view.registration(previous)?.wal;
     if (wal === undefined) throw new Error("the others know the second node");
     const { statements } = group.database;
-    const payload = encodeBatch([encodeCommand({ ...registerCommand(next, former.nodeEpoch), wal })]);
-    statements.insertBatch({ rowId: "2".repeat(32), proposer: next, batch: 0, payload, fences: [{ victim: former, counter: null }] });
+    const payload = encodeBatch([encodeCommand({ ...registerCommand(next, previous.nodeEpoch), wal })]);
+    statements.insertBatch({ rowId: "2".repeat(32), proposer: next, batch: 0, payload, fences: [{ victim: previous, counter: null }] });
     let counter = 0;
     const load = encodeLoad({ isServing: false, takesStreams: false, openStreams: 0, backlogBytes: 0, durableNumber: 0 }, null);
-    const recovers = () => statements.heartbeat({ registration: next, counter: ++counter, appliedIndex: 1, recovering: former, load });
+    const recovers = () => statements.heartbeat({ registration: next, counter: ++counter, appliedIndex: 1, recovering: previous, load });
     recovers();
     await group.clock.advance(1000);
     await propose(first, { type: "resize", nodeId: 1, slots: 0 });
     await group.until(
-      "all are the third's",
+      "node 3 owns every stream",
       () => {
         recovers();
         return counts(first)[3] === 20;
       },
       10_000,
     );
-    expect(first.metadata.view.registration(former)?.state).toBe("fenced");
+    expect(first.metadata.view.registration(previous)?.state).toBe("fenced");
   },
   TEST_MS,
 );
 
 test(
-  "a node that is registered and cannot start yet takes no streams before it serves, nor by an operator's order",
+  "a registered node that cannot finish starting gets no streams, even on an operator's request",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -167,14 +167,14 @@ test(
     await group.clock.advance(3000);
     expect(await settled(code)).toBe("unavailable");
     wal.isFull = false;
-    await group.until("all are the second's", () => counts(first)[2] === 20);
+    await group.until("node 2 owns every stream", () => counts(first)[2] === 20);
     await settled(starting);
   },
   TEST_MS,
 );
 
 test(
-  "a node without a listener that the others have gets none of their streams, also of one that is drained",
+  "a node that lacks a listener gets no streams from nodes that have it, even during a drain",
   async () => {
     using group = new NodeGroup();
     const start = async (nodeId: number, durableStreams: string | null) => {
@@ -190,13 +190,13 @@ test(
     await group.clock.advance(5000);
     expect(counts(first)).toEqual({ 1: 20 });
     await start(3, "http://127.0.0.1:13");
-    await group.until("all are the third's", () => counts(first)[3] === 20);
+    await group.until("node 3 owns every stream", () => counts(first)[3] === 20);
   },
   TEST_MS,
 );
 
 test(
-  "a deleted stream that a fork keeps weighs nothing: a node that has such ones only is drained, and nothing is looked for",
+  "a deleted stream retained for a fork is not counted or moved, so its node can be fully drained",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -207,7 +207,7 @@ test(
     await settled(first.streams.create({ ...request, name: "/fork", fork }));
     await settled(first.streams.delete("/source"));
     await propose(second, { type: "resize", nodeId: 1, slots: 0 });
-    await group.until("the fork is the second's", () => ownerOf(first, "/fork") === 2, 10_000);
+    await group.until("node 2 owns the fork", () => ownerOf(first, "/fork") === 2, 10_000);
     expect(first.metadata.view.streamByName("/source")).toMatchObject({ isDeleted: true, owner: { nodeId: 1 } });
     expect([...first.metadata.view.ownedCounts()].map(([{ name }, count]) => [name.nodeId, count])).toEqual([[2, 1]]);
   },
@@ -215,7 +215,7 @@ test(
 );
 
 test(
-  "a transfer that nobody is left to finish is taken out of the state",
+  "a stale transfer with no owner to finish it is cleared",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -224,21 +224,21 @@ test(
     const { streamId } = first.metadata.view.streamByName("/a") ?? { streamId: 0 };
     second.abandon();
     const deadlineMs = first.metadata.databaseNowMs() + 3000;
-    // Both in one batch: the owner has no time to release it by itself.
+    // Proposed in one batch, so that the owner cannot react to the transfer first.
     await Promise.all([
       propose(first, { type: "start_transfer", streamId, toNodeId: 2, deadlineMs: Math.ceil(deadlineMs) }),
       propose(first, { type: "release_stream", streamId, deadlineMs: null, walNumber: 0 }),
     ]);
     expect(first.metadata.view.streamById(streamId)).toMatchObject({ owner: null, transfer: { toNodeId: 2 } });
-    await group.until("it is over", () => first.metadata.view.streamById(streamId)?.transfer === null, 10_000);
+    await group.until("the transfer is cleared", () => first.metadata.view.streamById(streamId)?.transfer === null, 10_000);
     expect(await bodies(first, "/a")).toEqual([]);
     expect(ownerOf(first, "/a")).toBe(1);
   },
   TEST_MS,
 );
 
-test.each(["a node whose write-ahead log takes no writes", "a node whose uploads fail"])(
-  "%s gets no streams, nor takes any that are nobody's, unless no other can",
+test.each(["a node whose write-ahead log rejects writes", "a node whose uploads fail"])(
+  "%s gets no streams and acquires no unowned ones, unless no other node can",
   async (fault) => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -249,34 +249,34 @@ test.each(["a node whose write-ahead log takes no writes", "a node whose uploads
     await settled(second.start(NO_ADDRESSES));
     const third = await group.start(3);
     await create(second, "/own");
-    await group.until("the first hears that it serves", () => first.liveness.takesStreams(nameOf(second)));
+    await group.until("node 1 sees that node 2 accepts streams", () => first.liveness.takesStreams(nameOf(second)));
     if (fault === "a node whose uploads fail") bucket.onCreate = () => Promise.reject(failure());
     else wal.failure = failure();
     const request = { name: "/own", close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
     const appended = Promise.resolve(second.streams.append({ ...request, records: [record("x")] }));
     appended.catch(() => {});
-    await group.until("the first hears that", () => !first.liveness.takesStreams(nameOf(second)));
+    await group.until("node 1 sees that node 2 no longer accepts streams", () => !first.liveness.takesStreams(nameOf(second)));
     expect(first.liveness.isServing(nameOf(second))).toBe(true);
 
     await propose(first, { type: "resize", nodeId: 1, slots: 0 });
-    await group.until("all are the third's", () => counts(third)[3] === 20, 10_000);
+    await group.until("node 3 owns every stream", () => counts(third)[3] === 20, 10_000);
     const { streamId } = entryOf(third, "/s0");
     await propose(third, { type: "release_stream", streamId, deadlineMs: null, walNumber: third.engine.committedNumber });
-    await group.until("it is nobody's", () => ownerOf(second, "/s0") === null);
+    await group.until("the stream is unowned", () => ownerOf(second, "/s0") === null);
     expect(await codeOf(() => bodies(second, "/s0"))).toBe("unavailable");
     expect(await codeOf(() => create(second, "/new"))).toBe("unavailable");
     expect(await create(second, "/own")).toMatchObject({ isNew: false });
     expect(await bodies(third, "/s0")).toEqual(["/s0"]);
 
     await settled(Promise.all([first.stop(), third.stop()]));
-    await group.until("the second is alone", () => !second.hasPeers);
+    await group.until("node 2 has no peers", () => !second.hasPeers);
     expect(await bodies(second, "/s0")).toEqual(["/s0"]);
   },
   TEST_MS,
 );
 
 test(
-  "a settled cluster moves nothing while a node cannot write for a while",
+  "a balanced cluster moves nothing while one node is temporarily unable to write",
   async () => {
     using group = new NodeGroup();
     const wal = new GatedWal(new ObjectWal(group.store, "c"));
@@ -284,7 +284,7 @@ test(
     const [first, , , last] = nodes;
     if (first === undefined || last === undefined) throw new Error("there are four nodes");
     await settled(last.start(NO_ADDRESSES));
-    // Each within the slack of two, which three of them alone would not be.
+    // All four are within the slack of two streams, but the first three alone would not be.
     for (const [at, count] of [12, 8, 8, 12].entries()) {
       const node = nodes[at];
       for (let stream = 0; node !== undefined && stream < count; stream++) await create(node, `/n${at}/${stream}`);
@@ -294,7 +294,7 @@ test(
     wal.failure = failure();
     const appended = append(last, "/n3/0", "x");
     appended.catch(() => {});
-    await group.until("the first hears it", () => !first.liveness.takesStreams(nameOf(last)));
+    await group.until("node 1 sees that node 4 no longer accepts streams", () => !first.liveness.takesStreams(nameOf(last)));
     await group.clock.advance(15_000);
     wal.failure = null;
     await group.clock.advance(15_000);
@@ -305,16 +305,16 @@ test(
 );
 
 test(
-  "from a node that stops no streams are ordered away: it serves them until all is uploaded",
+  "no streams are moved off a stopping node, which serves them until its upload finishes",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
     const second = await group.start(2);
     await Promise.all(NAMES.map((name) => create(second, name, [name])));
-    await group.until("the first hears that it serves", () => first.liveness.isServing(nameOf(second)));
+    await group.until("node 1 sees that node 2 is serving", () => first.liveness.isServing(nameOf(second)));
     const upload = holdUpload(group.store);
     const stopped = second.stop();
-    await group.until("the first hears that it stops", () => !first.liveness.isServing(nameOf(second)));
+    await group.until("node 1 sees that node 2 is stopping", () => !first.liveness.isServing(nameOf(second)));
     await propose(first, { type: "resize", nodeId: 2, slots: 0 });
     await group.clock.advance(15_000);
     expect([counts(first), first.metadata.view.transferringCount]).toEqual([{ 2: 20 }, 0]);
@@ -322,26 +322,26 @@ test(
     upload.letGo();
     await quiet();
     await settled(stopped);
-    await group.until("all are nobody's", () => counts(first)[0] === 20);
+    await group.until("every stream is unowned", () => counts(first)[0] === 20);
     expect(await bodies(first, "/s0")).toEqual(["/s0"]);
   },
   TEST_MS,
 );
 
 test(
-  "a transfer away from a node that died with its log is taken out of the state once its time is over",
+  "a transfer from a dead node with a local WAL is cleared after its deadline",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
     const second = await group.open(2, {}, Object.assign(new MemoryWal(), { kind: "local" as const }));
     await settled(second.start(NO_ADDRESSES));
     await create(second, "/a");
-    await group.until("the first knows it", () => ownerOf(first, "/a") === 2);
+    await group.until("node 1 sees the stream", () => ownerOf(first, "/a") === 2);
     second.abandon();
     await startTransfer(first, "/a", 1, 5000);
     await group.clock.advance(4000);
     expect(entryOf(first, "/a").transfer).toMatchObject({ toNodeId: 1 });
-    await group.until("it is over", () => entryOf(first, "/a").transfer === null, 5000);
+    await group.until("the transfer is cleared", () => entryOf(first, "/a").transfer === null, 5000);
     expect(ownerOf(first, "/a")).toBe(2);
   },
   TEST_MS,

@@ -4,7 +4,7 @@ import { append, create, NodeGroup, ownerOf, propose, startTransfer } from "./no
 const TEST_MS = 60_000;
 
 test(
-  "every node tells who was silent, who recovered it, and when",
+  "every node records which node failed, which one recovered it, and when",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -13,7 +13,7 @@ test(
     await create(second, "/a", ["0"]);
     const victim = second.metadata.registration;
     second.abandon();
-    await group.until("the silent one is fenced", () => first.history.failovers.length === 1);
+    await group.until("the silent node is fenced", () => first.history.failovers.length === 1);
     expect(first.history.failovers[0]).toMatchObject({ victim, streamCount: 1, endedAtMs: null, heirNodeId: null });
     await group.until("it is recovered", () => ownerOf(third, "/a") === 1);
     const [failover] = third.history.failovers;
@@ -25,7 +25,7 @@ test(
 );
 
 test(
-  "a crash and restart is a failover by the node itself, and a graceful end is none",
+  "a crash and restart is recorded as a failover to the same node, and a graceful stop is not recorded",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -33,7 +33,7 @@ test(
     await append(second, "/none", "x").catch(() => undefined);
     second.abandon();
     const again = await group.start(2);
-    await group.until("the first knows", () => first.history.failovers[0]?.heirNodeId === 2);
+    await group.until("node 1 records the recovery", () => first.history.failovers[0]?.heirNodeId === 2);
     expect(first.history.failovers).toMatchObject([{ victim: { nodeId: 2 }, fencedByNodeId: 2 }]);
     await again.stop();
     await group.clock.advance(2000);
@@ -43,7 +43,7 @@ test(
 );
 
 test(
-  "streams that move between the same nodes are one move, which grows",
+  "moves between the same two nodes are merged into one event",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -52,10 +52,10 @@ test(
     for (const name of names) await create(first, name);
     for (const [at, name] of names.entries()) {
       await startTransfer(first, name, 2);
-      await group.until(`${name} is there`, () => ownerOf(second, name) === 2);
+      await group.until(`${name} is on node 2`, () => ownerOf(second, name) === 2);
       expect(second.history.moves).toMatchObject([{ fromNodeId: 1, toNodeId: 2, streamCount: at + 1 }]);
     }
-    // Somebody who takes what nobody owns has moved nothing.
+    // An acquire without a preceding release is not a move.
     await propose(second, { type: "acquire_stream", streamId: second.metadata.view.streamByName("/a")?.streamId ?? 0 });
     expect(second.history.moves).toHaveLength(1);
   },

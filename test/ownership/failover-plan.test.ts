@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
 import type { WalLocation } from "../../src/metadata/commands/command.ts";
-import type { Sighting } from "../../src/metadata/membership/failure-detector.ts";
+import type { HeartbeatObservation } from "../../src/metadata/membership/failure-detector.ts";
 import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
 import { type FailoverPlan, planFailover, RECOVERIES_MAX, RECOVERY_LEAD_MS, RECOVERY_STUCK_MS } from "../../src/ownership/failover-plan.ts";
 import { nodeName, registerCommand, StateFixture } from "../metadata/state-fixture.ts";
@@ -22,14 +22,14 @@ function entry(nodeId: number, state: State = "live", wal: WalLocation = SHARED,
 }
 
 interface Situation {
-  /** Milliseconds of silence, by node; of the live ones that are looked at. @default 0 */
+  /** Milliseconds of silence of each live node, by node id. @default 0 */
   readonly stillMs?: Readonly<Record<number, number>>;
   readonly neededMs?: number;
-  /** Ages, by node. */
+  /** This and the other `Ago` fields are ages in milliseconds, by node id. */
   readonly fencedAgo?: Readonly<Record<number, number>>;
-  readonly namedAgo?: Readonly<Record<number, number>>;
-  /** Whose heartbeat named them. @default 1 */
-  readonly namedBy?: number;
+  readonly reportedAgo?: Readonly<Record<number, number>>;
+  /** The node whose heartbeat reported the recoveries. @default 1 */
+  readonly reportedBy?: number;
   readonly failedAgo?: Readonly<Record<number, number>>;
   readonly runningFor?: Readonly<Record<number, number>>;
   readonly isReplacement?: boolean;
@@ -42,15 +42,15 @@ function planOf(selfId: number, registrations: readonly RegistrationEntry[], sit
     stillMs = {},
     neededMs = 5000,
     fencedAgo = {},
-    namedAgo = {},
-    namedBy = 1,
+    reportedAgo = {},
+    reportedBy = 1,
     failedAgo = {},
     runningFor = {},
     isReplacement = true,
     drained = [],
   } = situation;
   const self = registrations.find(({ name, state }) => name.nodeId === selfId && state === "live");
-  if (self === undefined) throw new Error("this node lives");
+  if (self === undefined) throw new Error("the planning node must be live");
   const at = (ages: Readonly<Record<number, number>>, { nodeId }: RegistrationName) => {
     const age = ages[nodeId];
     return age === undefined ? null : NOW_MS - age;
@@ -61,11 +61,17 @@ function planOf(selfId: number, registrations: readonly RegistrationEntry[], sit
     registrations,
     slotsOf: (nodeId) => (drained.includes(nodeId) ? 0 : 1),
     knowledge: {
-      sighting: ({ nodeId }): Sighting => ({ counter: nodeId * 10, movedMs: 0, sinceMs: 0, stillMs: stillMs[nodeId] ?? 0, neededMs }),
+      observation: ({ nodeId }): HeartbeatObservation => ({
+        counter: nodeId * 10,
+        movedMs: 0,
+        sinceMs: 0,
+        stillMs: stillMs[nodeId] ?? 0,
+        neededMs,
+      }),
       progressMs: (victim) => at(fencedAgo, victim) ?? NOW_MS,
       recovery: (victim) => {
-        const seenMs = at(namedAgo, victim);
-        return seenMs === null ? null : { seenMs, by: nodeName(namedBy) };
+        const seenMs = at(reportedAgo, victim);
+        return seenMs === null ? null : { seenMs, by: nodeName(reportedBy) };
       },
       failedMs: (victim) => at(failedAgo, victim),
       running: (victim) => {
@@ -89,27 +95,27 @@ function plan(selfId: number, registrations: readonly RegistrationEntry[], situa
 
 const NOTHING = { fence: [], recover: [], leave: [], stranded: [] };
 
-describe("whom to fence", () => {
-  test("nobody who is not silent for all of the time that is needed, and never oneself", () => {
+describe("fencing", () => {
+  test("skips this node and nodes that have not been silent for the required time", () => {
     const nodes = [entry(1), entry(2), entry(3)];
     expect(plan(1, nodes, { stillMs: { 1: 99_999, 2: 4999 } })).toEqual(NOTHING);
     expect(plan(1, nodes, { stillMs: { 2: 9000 }, neededMs: 9001 })).toEqual(NOTHING);
   });
 
-  test("everybody who is, by each node that sees it, with the counter that stood still", () => {
+  test("any node fences every silent peer, using its stalled counter", () => {
     const nodes = [entry(3), entry(1), entry(2)];
     const situation = { stillMs: { 2: 5000, 3: 7000 } };
     expect(plan(1, nodes, situation)).toEqual({ ...NOTHING, fence: ["2@1 20", "3@1 30"] });
     expect(plan(3, [entry(1), entry(2), entry(3)], { stillMs: { 2: 5000 } })).toEqual({ ...NOTHING, fence: ["2@1 20"] });
   });
 
-  test("nobody who is fenced or has ended already", () => {
+  test("skips nodes that are already fenced or ended", () => {
     const nodes = [entry(1), entry(2, "ended")];
     expect(plan(1, nodes, { stillMs: { 2: 99_999 } })).toEqual(NOTHING);
     expect(plan(1, [entry(1), entry(2, "fenced")], { stillMs: { 2: 99_999 } }).fence).toEqual([]);
   });
 
-  test("never the owner of a WAL on a local disk, nor of one that this node does not reach: its streams wait", () => {
+  test("skips a node whose WAL is local or unreachable, and reports it as stranded", () => {
     const locals: WalLocation = { kind: "local", description: "disk" };
     for (const [mine, theirs] of [
       [SHARED, locals],
@@ -126,19 +132,19 @@ describe("whom to fence", () => {
   });
 });
 
-describe("whom to recover", () => {
+describe("recovery", () => {
   const nodes = [entry(1), entry(2), entry(3), entry(4, "fenced")];
   const turns = (situation: Situation, registrations: readonly RegistrationEntry[] = nodes) =>
     [1, 2, 3].filter((nodeId) => plan(nodeId, registrations, situation).recover.includes(4));
 
-  test("the live node with the lowest id at once, each next one when nobody was at it for two seconds more", () => {
+  test("starts immediately on the lowest node id, and two seconds later on each next node", () => {
     expect(turns({ fencedAgo: { 4: 0 } })).toEqual([1]);
     expect(turns({ fencedAgo: { 4: RECOVERY_UNNAMED_MS - 1 } })).toEqual([1]);
     expect(turns({ fencedAgo: { 4: RECOVERY_UNNAMED_MS } })).toEqual([1, 2]);
     expect(turns({ fencedAgo: { 4: 2 * RECOVERY_UNNAMED_MS } })).toEqual([1, 2, 3]);
   });
 
-  test("those that are to have no streams, or lack a listener that its clients use, behind the others", () => {
+  test("ranks last the nodes that have 0 slots or lack one of the victim's listeners", () => {
     const withoutPico = { ...entry(1), addresses: { pico: null, durableStreams: "http://127.0.0.1:2", admin: null } };
     for (const [situation, registrations] of [
       [{ drained: [1] }, nodes],
@@ -150,64 +156,64 @@ describe("whom to recover", () => {
     }
   });
 
-  test("who is silent, fenced or over is nobody's predecessor in the row", () => {
+  test("does not wait for silent, fenced or ended candidates", () => {
     const without = [entry(1, "fenced"), entry(2, "ended"), entry(3), entry(4, "fenced")];
     expect(plan(3, without, { fencedAgo: { 4: 0, 1: 0 } }).recover).toEqual([1, 4]);
     expect(plan(2, nodes, { fencedAgo: { 4: 0 }, stillMs: { 1: OWNER_SILENCE_MS - 1 } }).recover).toEqual([]);
     expect(plan(2, nodes, { fencedAgo: { 4: 0 }, stillMs: { 1: OWNER_SILENCE_MS } }).recover).toEqual([4]);
   });
 
-  test("nobody while another node's heartbeat names it, and for two seconds behind the last one", () => {
-    for (const ago of [0, RECOVERY_UNNAMED_MS - 1]) expect(turns({ fencedAgo: { 4: 10_000 }, namedAgo: { 4: ago } })).toEqual([]);
-    expect(turns({ fencedAgo: { 4: 10_000 }, namedAgo: { 4: RECOVERY_UNNAMED_MS } })).toEqual([1, 2]);
-    expect(turns({ fencedAgo: { 4: 10_000 }, namedAgo: { 4: 2 * RECOVERY_UNNAMED_MS } })).toEqual([1, 2, 3]);
+  test("does not start until two seconds after a peer last reported the recovery", () => {
+    for (const ago of [0, RECOVERY_UNNAMED_MS - 1]) expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: ago } })).toEqual([]);
+    expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: RECOVERY_UNNAMED_MS } })).toEqual([1, 2]);
+    expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: 2 * RECOVERY_UNNAMED_MS } })).toEqual([1, 2, 3]);
   });
 
-  test("what was named before this node knew of the fence counts from the fence on", () => {
-    expect(turns({ fencedAgo: { 4: 0 }, namedAgo: { 4: 9000 } })).toEqual([]);
+  test("measures the wait from the fence if a peer's report came before it", () => {
+    expect(turns({ fencedAgo: { 4: 0 }, reportedAgo: { 4: 9000 } })).toEqual([]);
   });
 
-  test("one that is said to be under way for a minute is recovered by whoever comes", () => {
-    expect(turns({ fencedAgo: { 4: RECOVERY_STUCK_MS - 1 }, namedAgo: { 4: 100 } })).toEqual([]);
-    expect(turns({ fencedAgo: { 4: RECOVERY_STUCK_MS }, namedAgo: { 4: 100 } })).toEqual([1, 2, 3]);
+  test("starts on every node if a reported recovery makes no progress for a minute", () => {
+    expect(turns({ fencedAgo: { 4: RECOVERY_STUCK_MS - 1 }, reportedAgo: { 4: 100 } })).toEqual([]);
+    expect(turns({ fencedAgo: { 4: RECOVERY_STUCK_MS }, reportedAgo: { 4: 100 } })).toEqual([1, 2, 3]);
   });
 
-  test("a later life of the same node comes first, for it is at it by itself", () => {
+  test("ranks a later incarnation of the victim's node first", () => {
     const back = [entry(1), entry(2), entry(4, "fenced"), entry(4, "live", SHARED, 2)];
     const due = (nodeId: number, situation: Situation) => plan(nodeId, back, situation).recover.includes(4);
     expect([1, 2].map((nodeId) => due(nodeId, { fencedAgo: { 4: 0 } }))).toEqual([false, false]);
     expect([1, 2].map((nodeId) => due(nodeId, { fencedAgo: { 4: RECOVERY_UNNAMED_MS } }))).toEqual([true, false]);
   });
 
-  test("one that failed here is left to others for a while", () => {
+  test("is left to other nodes for a while after it fails on this one", () => {
     const fencedAgo = { 4: 10_000 };
     expect(plan(1, nodes, { fencedAgo, failedAgo: { 4: RECOVERY_RETRY_MS - 1 } }).recover).toEqual([]);
     expect(plan(1, nodes, { fencedAgo, failedAgo: { 4: RECOVERY_RETRY_MS } }).recover).toEqual([4]);
     expect(plan(2, nodes, { fencedAgo }).recover).toEqual([4]);
   });
 
-  test("several victims at once, as many as one node may recover, and none twice", () => {
+  test("runs for several victims concurrently, up to the limit, and once per victim", () => {
     const many = [entry(9), ...[1, 2, 3, 4].map((nodeId) => entry(nodeId, "fenced"))];
     expect(plan(9, many).recover).toEqual([1, 2].slice(0, RECOVERIES_MAX));
     expect(plan(9, many, { runningFor: { 1: 0 } }).recover).toEqual([2]);
     expect(plan(9, many, { runningFor: { 1: 0, 2: 0 } }).recover).toEqual([]);
   });
 
-  test("one that was begun in place of another node's is left to that one when it is heard of again", () => {
-    const situation: Situation = { fencedAgo: { 4: 9000 }, runningFor: { 4: 3000 }, namedAgo: { 4: 100 } };
+  test("is abandoned if the node that this one replaced reports it again", () => {
+    const situation: Situation = { fencedAgo: { 4: 9000 }, runningFor: { 4: 3000 }, reportedAgo: { 4: 100 } };
     const leaving = (changes: Situation) =>
       [1, 2, 3].filter((nodeId) => plan(nodeId, nodes, { ...situation, ...changes }).leave.includes(4));
-    expect(leaving({ namedBy: 1 })).toEqual([2, 3]);
-    expect(leaving({ namedBy: 2 })).toEqual([3]);
-    // Whoever was first and is not in doubt goes on, beside a later life of the victim.
+    expect(leaving({ reportedBy: 1 })).toEqual([2, 3]);
+    expect(leaving({ reportedBy: 2 })).toEqual([3]);
+    // A recovery that is not a replacement continues, even alongside a later incarnation of the victim.
     expect(leaving({ isReplacement: false })).toEqual([]);
-    // That is from before this node began.
-    expect(leaving({ namedAgo: { 4: 3000 } })).toEqual([]);
-    // Nothing came of it for a minute.
+    // The report predates this node's attempt.
+    expect(leaving({ reportedAgo: { 4: 3000 } })).toEqual([]);
+    // The other recovery has made no progress for a minute.
     expect(leaving({ fencedAgo: { 4: RECOVERY_STUCK_MS } })).toEqual([]);
   });
 
-  test("of those who reach its WAL only", () => {
+  test("considers only nodes that can reach the victim's WAL", () => {
     const apart: WalLocation = { kind: "object", description: "another bucket" };
     const mixed = [entry(1, "live", apart), entry(2), entry(4, "fenced")];
     expect(plan(1, mixed, { fencedAgo: { 4: 999_999 } }).recover).toEqual([]);
@@ -215,22 +221,22 @@ describe("whom to recover", () => {
   });
 });
 
-describe("whose WAL to read ahead", () => {
+describe("WAL prefetch", () => {
   const SOON_MS = 5000 - RECOVERY_LEAD_MS;
   const suspectOf = (...given: Parameters<typeof planOf>) => planOf(...given).suspect?.name.nodeId ?? null;
 
-  test("that of a node which is fenced soon, by its heir alone", () => {
+  test("starts shortly before a node is fenced, and only on its likely successor", () => {
     const nodes = [entry(1), entry(2), entry(3)];
     expect(suspectOf(1, nodes, { stillMs: { 3: SOON_MS - 1 } })).toBeNull();
     expect(suspectOf(1, nodes, { stillMs: { 3: SOON_MS } })).toBe(3);
     expect(suspectOf(2, nodes, { stillMs: { 3: SOON_MS } })).toBeNull();
   });
 
-  test("a node that is as silent is nobody's heir", () => {
+  test("does not count an equally silent node as a successor", () => {
     expect(suspectOf(3, [entry(1), entry(2), entry(3)], { stillMs: { 1: SOON_MS, 2: SOON_MS } })).toBe(1);
   });
 
-  test("nobody's while no further recovery could begin", () => {
+  test("does not start while the recovery limit is reached", () => {
     const fenced = Array.from({ length: RECOVERIES_MAX }, (_, at) => entry(10 + at, "fenced"));
     const runningFor = Object.fromEntries(fenced.map(({ name }) => [name.nodeId, 100]));
     expect(suspectOf(1, [entry(1), entry(2), ...fenced], { stillMs: { 2: SOON_MS }, runningFor })).toBeNull();

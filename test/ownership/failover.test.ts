@@ -3,7 +3,7 @@ import { PicoError } from "../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../src/lib/identity/registration.ts";
 import { HEARTBEAT_LOOK_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
 import type { Outcome } from "../../src/metadata/commands/command.ts";
-import type { RecoveryNews } from "../../src/metadata/membership/heartbeat-monitor.ts";
+import type { RecoveryReport } from "../../src/metadata/membership/heartbeat-monitor.ts";
 import { Failover } from "../../src/ownership/failover.ts";
 import { RECOVERY_STUCK_MS } from "../../src/ownership/failover-plan.ts";
 import { RECOVERY_ATTEMPT_MS } from "../../src/ownership/limits.ts";
@@ -15,7 +15,7 @@ const SELF = nodeName(1);
 const SECOND = nodeName(2);
 const THIRD = nodeName(3);
 
-/** A failover whose fences and recoveries are the test's to settle. */
+/** Creates a `Failover` whose fences and recoveries are settled by the test. */
 function setUp(self = SELF) {
   const clock = new ManualClock();
   const fixture = new StateFixture();
@@ -29,13 +29,13 @@ function setUp(self = SELF) {
     readonly end: () => void;
     readonly fail: (error: Error) => void;
   }[] = [];
-  const told: string[][] = [];
+  const reported: string[][] = [];
   const fatal: unknown[] = [];
   const noted = noteLog();
   const state = {
-    /** What the database makes of a fence. */
+    /** The database's result for a fence. */
     fence: (victim: RegistrationName): Promise<Outcome> => Promise.resolve(fixture.batch(SELF, [{ type: "fence", victim }])[0] as Outcome),
-    news: null as RecoveryNews | null,
+    report: null as RecoveryReport | null,
   };
   const failover = new Failover({
     clock,
@@ -57,14 +57,14 @@ function setUp(self = SELF) {
           load: "",
         };
       },
-      recovery: () => state.news,
+      recovery: () => state.report,
     }),
     catchUp: async () => {},
     prepareFor: () => {},
     fence: async (victim, counter) => {
       fences.push({ victim, counter });
       const outcome = await state.fence(victim);
-      // As the node does for each fence that is applied.
+      // The node does the same for each applied fence.
       if (outcome.applied) failover.wake();
       return outcome;
     },
@@ -74,18 +74,18 @@ function setUp(self = SELF) {
         fixture.batch(self, [{ type: "end", victim, lastNumber: 0, heir: self }]);
         resolve({ segments: 3 });
       };
-      signal.addEventListener("abort", () => reject(new PicoError("unavailable", "broken off")));
+      signal.addEventListener("abort", () => reject(new PicoError("unavailable", "aborted")));
       recoveries.push({ victim: formatRegistration(victim), signal, onProgress, end, fail: reject });
       return promise;
     },
-    tell: (victims) => told.push(victims.map(formatRegistration)),
+    tell: (victims) => reported.push(victims.map(formatRegistration)),
     onFatal: (error) => fatal.push(error),
   });
-  return { clock, fixture, silent, fences, recoveries, told, fatal, noted, state, failover };
+  return { clock, fixture, silent, fences, recoveries, reported, fatal, noted, state, failover };
 }
 
-test("a silent node is fenced once, by its counter, recovered, and named meanwhile", async () => {
-  const { clock, silent, fences, recoveries, told, failover, fixture } = setUp();
+test("a silent node is fenced once with its counter, recovered, and reported during the recovery", async () => {
+  const { clock, silent, fences, recoveries, reported, failover, fixture } = setUp();
   failover.start();
   await clock.advance(HEARTBEAT_LOOK_MS);
   expect(fences).toEqual([]);
@@ -94,26 +94,26 @@ test("a silent node is fenced once, by its counter, recovered, and named meanwhi
   await clock.advance(0);
   expect(fences).toEqual([{ victim: SECOND, counter: 7 }]);
   expect(recoveries.map(({ victim }) => victim)).toEqual(["2@1"]);
-  expect([told.at(-1), failover.recovering]).toEqual([["2@1"], [SECOND]]);
+  expect([reported.at(-1), failover.recovering]).toEqual([["2@1"], [SECOND]]);
   await clock.advance(10_000);
   expect([fences.length, recoveries.length]).toEqual([1, 1]);
   recoveries[0]?.end();
   await clock.advance(0);
-  expect([told.at(-1), fixture.state.registration(SECOND)?.state]).toEqual([[], "ended"]);
+  expect([reported.at(-1), fixture.state.registration(SECOND)?.state]).toEqual([[], "ended"]);
   await clock.advance(10_000);
   expect([fences.length, recoveries.length]).toEqual([1, 1]);
   await failover.stop();
 });
 
-test("a fence whose answer is awaited is not proposed again; one that was refused is, for as long as the node is silent", async () => {
+test("a pending fence is not proposed again, and a rejected one is retried while the node stays silent", async () => {
   const { clock, silent, fences, recoveries, state, failover } = setUp();
-  const answer = Promise.withResolvers<Outcome>();
-  state.fence = () => answer.promise;
+  const result = Promise.withResolvers<Outcome>();
+  state.fence = () => result.promise;
   silent.push(SECOND);
   failover.start();
   await clock.advance(5000);
   expect(fences).toHaveLength(1);
-  answer.resolve({ applied: false, code: "node_alive", facts: {} });
+  result.resolve({ applied: false, code: "node_alive", facts: {} });
   await clock.advance(HEARTBEAT_LOOK_MS);
   expect(fences.length).toBeGreaterThan(1);
   expect(recoveries).toEqual([]);
@@ -125,41 +125,41 @@ test("a fence whose answer is awaited is not proposed again; one that was refuse
   await failover.stop();
 });
 
-test("several victims are fenced at once, and recovered beside each other", async () => {
-  const { clock, silent, fences, recoveries, told, failover } = setUp();
+test("several victims are fenced together and recovered concurrently", async () => {
+  const { clock, silent, fences, recoveries, reported, failover } = setUp();
   silent.push(SECOND, THIRD);
   failover.start();
   await clock.advance(0);
   expect(fences.map(({ victim }) => victim)).toEqual([SECOND, THIRD]);
   expect(recoveries.map(({ victim }) => victim)).toEqual(["2@1", "3@1"]);
-  const before = told.length;
+  const before = reported.length;
   await clock.advance(2000);
-  // So that heartbeats, which name one each, come often enough for both.
-  expect(told.length).toBeGreaterThan(before + 2);
+  // Each heartbeat reports one recovery, so extra heartbeats are needed to cover both.
+  expect(reported.length).toBeGreaterThan(before + 2);
   for (const { end } of recoveries) end();
   await clock.advance(0);
   expect(failover.recovering).toEqual([]);
   await failover.stop();
 });
 
-test("a recovery that fails is tried again after a while, and the log tells it once", async () => {
+test("a failed recovery is retried after a delay and logged once", async () => {
   const { clock, silent, recoveries, noted, failover } = setUp();
   silent.push(SECOND);
   failover.start();
   await clock.advance(0);
   for (let attempt = 1; attempt <= 3; attempt++) {
     expect(recoveries).toHaveLength(attempt);
-    recoveries.at(-1)?.fail(new PicoError("storage_failed", "the bucket is away"));
+    recoveries.at(-1)?.fail(new PicoError("storage_failed", "the bucket is down"));
     await clock.advance(RECOVERY_RETRY_MS - 1000);
     expect(recoveries).toHaveLength(attempt);
     await clock.advance(2000);
   }
-  const told = noted.lines.filter(({ text }) => text.includes("could not be recovered"));
-  expect(told).toHaveLength(1);
+  const reported = noted.lines.filter(({ text }) => text.includes("failed to recover"));
+  expect(reported).toHaveLength(1);
   await failover.stop();
 });
 
-test("what a failed recovery has still under way ends with it, and sets no timer any more", async () => {
+test("a failed recovery aborts its in-flight work and sets no further timers", async () => {
   const { clock, silent, recoveries, failover } = setUp();
   silent.push(SECOND);
   failover.start();
@@ -174,7 +174,7 @@ test("what a failed recovery has still under way ends with it, and sets no timer
   await failover.stop();
 });
 
-test("one that gets on is not broken off, however long it takes", async () => {
+test("a recovery that makes progress is not aborted, however long it takes", async () => {
   const { clock, silent, recoveries, failover } = setUp();
   silent.push(SECOND);
   failover.start();
@@ -186,49 +186,49 @@ test("one that gets on is not broken off, however long it takes", async () => {
   await failover.stop();
 });
 
-test("one that a slow node goes on with is left to it, and begun again when that is not heard of any more", async () => {
+test("a recovery yields to a slow peer that reports it again, and restarts if the reports stop", async () => {
   const { clock, silent, recoveries, noted, state, failover } = setUp(THIRD);
   silent.push(SECOND);
   failover.start();
   await clock.advance(HEARTBEAT_LOOK_MS);
-  state.news = { seenMs: clock.monotonicMs(), by: SELF };
+  state.report = { seenMs: clock.monotonicMs(), by: SELF };
   await clock.advance(RECOVERY_UNNAMED_MS);
   expect(recoveries).toHaveLength(1);
   await clock.advance(HEARTBEAT_LOOK_MS);
-  state.news = { seenMs: clock.monotonicMs(), by: SELF };
+  state.report = { seenMs: clock.monotonicMs(), by: SELF };
   await clock.advance(HEARTBEAT_LOOK_MS);
   expect([recoveries[0]?.signal.aborted, failover.recovering]).toEqual([true, []]);
-  expect(noted.lines.map(({ text }) => text)).toContain("info: another node is at the recovery of a fenced node, which is left to it");
+  expect(noted.lines.map(({ text }) => text)).toContain("info: skipping recovery: another node is already recovering the fenced node");
   expect(recoveries).toHaveLength(1);
   await clock.advance(RECOVERY_UNNAMED_MS);
   expect(recoveries).toHaveLength(2);
   await failover.stop();
 });
 
-test("one that another node goes on with is stuck only when nothing of it was committed for a minute", async () => {
+test("a peer's recovery counts as stuck only after a minute without a commit", async () => {
   const { clock, fixture, silent, recoveries, state, failover } = setUp(THIRD);
-  const goOn = async (ms: number) => {
+  const keepReporting = async (ms: number) => {
     for (let passedMs = 0; passedMs < ms; passedMs += 1000) {
-      state.news = { seenMs: clock.monotonicMs(), by: SELF };
+      state.report = { seenMs: clock.monotonicMs(), by: SELF };
       await clock.advance(1000);
     }
   };
   silent.push(SECOND);
   failover.start();
-  await goOn(RECOVERY_STUCK_MS - 2000);
+  await keepReporting(RECOVERY_STUCK_MS - 2000);
   fixture.batch(SELF, [{ type: "commit", wal: SECOND, from: 0, to: 5, objects: [], closedStreams: [] }]);
-  await goOn(RECOVERY_STUCK_MS - 2000);
+  await keepReporting(RECOVERY_STUCK_MS - 2000);
   expect(recoveries).toHaveLength(0);
-  await goOn(4000);
+  await keepReporting(4000);
   expect(recoveries).toHaveLength(1);
-  // It has got further than the other one, which still says that it is at it: it does not give way.
+  // This node has overtaken the peer, so it does not yield although the peer still reports the recovery.
   fixture.batch(THIRD, [{ type: "commit", wal: SECOND, from: 5, to: 6, objects: [], closedStreams: [] }]);
-  await goOn(4000);
+  await keepReporting(4000);
   expect(recoveries[0]?.signal.aborted).toBe(false);
   await failover.stop();
 });
 
-test("one that takes too long without getting on is broken off, so that others have their turn, and the log says why", async () => {
+test("a recovery that makes no progress for too long is aborted, and the reason is logged", async () => {
   const { clock, silent, recoveries, noted, failover } = setUp();
   silent.push(SECOND);
   failover.start();
@@ -236,13 +236,11 @@ test("one that takes too long without getting on is broken off, so that others h
   expect(recoveries[0]?.signal.aborted).toBe(false);
   await clock.advance(1000);
   expect([recoveries[0]?.signal.aborted, failover.recovering]).toEqual([true, []]);
-  expect(noted.lines.at(-1)?.text).toContain(
-    `nothing more of its write-ahead log was read or uploaded for ${RECOVERY_ATTEMPT_MS / 1000} s`,
-  );
+  expect(noted.lines.at(-1)?.text).toContain(`no part of the write-ahead log was read or uploaded for ${RECOVERY_ATTEMPT_MS / 1000} s`);
   await failover.stop();
 });
 
-test("where another node was faster nothing has failed", async () => {
+test("losing the race to another recovering node is not logged as a failure", async () => {
   const { clock, fixture, silent, recoveries, noted, fatal, failover } = setUp();
   silent.push(SECOND);
   failover.start();
@@ -252,33 +250,33 @@ test("where another node was faster nothing has failed", async () => {
   await clock.advance(60_000);
   expect(recoveries).toHaveLength(1);
   expect(noted.lines.map(({ text }) => text).filter((text) => text.startsWith("warn"))).toEqual([
-    "warn: a node was silent and is fenced: its streams are recovered",
+    "warn: fenced a silent node; its streams will be recovered",
   ]);
   expect(noted.lines.map(({ text }) => text)).toContain("info: another node has recovered a fenced node");
   expect(fatal).toEqual([]);
   await failover.stop();
 });
 
-test("a recovery whose commit came second begins again as soon as the faster node is not heard of", async () => {
+test("a recovery that lost a commit race restarts as soon as the faster node stops reporting", async () => {
   const { clock, fixture, silent, recoveries, state, failover } = setUp();
   silent.push(SECOND);
   failover.start();
   await clock.advance(0);
   fixture.batch(THIRD, [{ type: "commit", wal: SECOND, from: 0, to: 5, objects: [], closedStreams: [] }]);
-  state.news = { seenMs: clock.monotonicMs(), by: THIRD };
-  recoveries[0]?.fail(new PicoError("fenced_node", "the commit was refused"));
+  state.report = { seenMs: clock.monotonicMs(), by: THIRD };
+  recoveries[0]?.fail(new PicoError("fenced_node", "the commit was rejected"));
   await clock.advance(RECOVERY_UNNAMED_MS - 1);
   expect(recoveries).toHaveLength(1);
   await clock.advance(HEARTBEAT_LOOK_MS + 1);
   expect(recoveries).toHaveLength(2);
-  // Refused although nobody has got on: a failure like any other.
-  recoveries[1]?.fail(new PicoError("fenced_node", "the commit was refused"));
+  // A rejection without progress by another node is an ordinary failure.
+  recoveries[1]?.fail(new PicoError("fenced_node", "the commit was rejected"));
   await clock.advance(RECOVERY_RETRY_MS - 1000);
   expect(recoveries).toHaveLength(2);
   await failover.stop();
 });
 
-test("a stop breaks off what is under way, and begins nothing more", async () => {
+test("stopping aborts running recoveries and starts nothing new", async () => {
   const { clock, silent, recoveries, fences, failover } = setUp();
   silent.push(SECOND);
   failover.start();
@@ -291,7 +289,7 @@ test("a stop breaks off what is under way, and begins nothing more", async () =>
   expect([fences.length, recoveries.length, clock.timerCount]).toEqual([1, 1, 0]);
 });
 
-test("lives that have ended are not looked at again, however many there were", async () => {
+test("failover does not iterate over ended registrations", async () => {
   const { clock, fixture, silent, fences, failover } = setUp();
   const walks = spyOn(fixture.state, "registrations");
   silent.push(SECOND);
@@ -302,7 +300,7 @@ test("lives that have ended are not looked at again, however many there were", a
   await failover.stop();
 });
 
-test("a silent node whose WAL is out of reach is told of once, and once when it is heard of again", async () => {
+test("a silent node with an unreachable WAL is logged once, and again when it returns", async () => {
   const { clock, fixture, silent, fences, noted, failover } = setUp();
   const local = nodeName(4);
   fixture.batch(local, [{ ...registerCommand(local), wal: { kind: "local", description: "disk" } }]);
@@ -313,8 +311,8 @@ test("a silent node whose WAL is out of reach is told of once, and once when it 
   await clock.advance(5000);
   expect(fences).toEqual([]);
   expect(noted.lines.map(({ text }) => text)).toEqual([
-    "warn: a node is silent, and this one cannot take its WAL over: its streams are unavailable until it is back",
-    "info: a node that was silent is heard of again",
+    "warn: cannot take over the WAL of a silent node; its streams are unavailable until it returns",
+    "info: silent node is sending heartbeats again",
   ]);
   await failover.stop();
 });

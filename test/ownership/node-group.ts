@@ -1,4 +1,4 @@
-/** Nodes without sockets on one database and one bucket, in simulated time. */
+/** Nodes that share a database and a bucket, with simulated time and no sockets. */
 
 import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
@@ -36,7 +36,7 @@ export class NodeGroup {
     return core;
   }
 
-  /** Starts a node that registers as a program which reads commands only up to `commandVersion`. */
+  /** Starts a node that registers as a build supporting commands only up to `commandVersion`. */
   async startWithVersion(nodeId: number, commandVersion: number): Promise<NodeCore> {
     const core = await this.open(nodeId);
     const register = core.metadata.register.bind(core.metadata);
@@ -45,7 +45,7 @@ export class NodeGroup {
     return core;
   }
 
-  /** One that is not started yet. */
+  /** Opens a node without starting it. */
   async open(
     nodeId: number,
     changes: Partial<NodeCoreSettings> = {},
@@ -69,10 +69,10 @@ export class NodeGroup {
     return core;
   }
 
-  /** Moves time on until `condition` holds. */
+  /** Advances time until `condition` holds. */
   async until(what: string, condition: () => boolean, limitMs = 60_000): Promise<void> {
     for (let waitedMs = 0; !condition(); waitedMs += STEP_MS) {
-      if (waitedMs >= limitMs) throw new Error(`waited ${limitMs} ms in vain: ${what}`);
+      if (waitedMs >= limitMs) throw new Error(`timed out after ${limitMs} ms waiting until ${what}`);
       await this.clock.advance(STEP_MS);
     }
   }
@@ -108,7 +108,7 @@ export function nameOf({ metadata }: NodeCore): RegistrationName {
   return metadata.registration;
 }
 
-/** Node id of the owner as the node sees it; null: nobody, or it does not know the stream yet. */
+/** Returns the owner's node id in this node's view, or null if the stream is unowned or not known yet. */
 export function ownerOf(node: NodeCore, name: string): number | null {
   const entry = node.metadata.view.streamByName(name);
   return entry === null ? null : (node.metadata.view.ownerOf(entry)?.owner.name.nodeId ?? null);
@@ -118,7 +118,7 @@ export function propose(node: NodeCore, command: Command): Promise<Outcome> {
   return settled(node.metadata.propose(command).outcome);
 }
 
-/** By `node`, so that a test says who speaks. */
+/** Proposes a transfer from `node`, which need not be the owner or the target. */
 export async function startTransfer(node: NodeCore, name: string, toNodeId: number, forMs = 30_000): Promise<Outcome> {
   const deadlineMs = Math.ceil(node.metadata.databaseNowMs() + forMs);
   return propose(node, { type: "start_transfer", streamId: entryOf(node, name).streamId, toNodeId, deadlineMs });

@@ -7,7 +7,7 @@ import { codeOf } from "../support/code-of.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 
 const LIMIT_MS = 5000;
-const GOOD_MS = LIMIT_MS - FENCE_DOUBT_MARGIN_MS;
+const VALID_MS = LIMIT_MS - FENCE_DOUBT_MARGIN_MS;
 
 function setUp() {
   const clock = new ManualClock();
@@ -15,13 +15,13 @@ function setUp() {
     heartbeat: null as SentAt | null,
     provenAt: NEVER_SENT,
     proofs: 0,
-    /** How long the store takes for a segment; null: for ever. */
+    /** How long the store takes to write a segment. Null means that it never finishes. */
     createMs: 50 as number | null,
-    /** What `prove` returns, where a test gives it. */
+    /** Overrides the promise that `prove` returns. */
     shared: null as Promise<void> | null,
     failure: null as PicoError | null,
   };
-  const proof = new AnswerProof({
+  const check = new AnswerProof({
     clock,
     failoverTimeoutMs: LIMIT_MS,
     lastHeartbeat: () => state.heartbeat,
@@ -41,102 +41,102 @@ function setUp() {
       });
     },
   });
-  return { clock, state, proof };
+  return { clock, state, check };
 }
 
-test("a heartbeat that was taken is good for the failover limit less a second, from before it was sent", async () => {
-  const { clock, state, proof } = setUp();
-  expect(proof.isOpen).toBe(false);
+test("an accepted heartbeat is valid from when it was sent until a second before the failover timeout", async () => {
+  const { clock, state, check } = setUp();
+  expect(check.isOpen).toBe(false);
   state.heartbeat = sentNow(clock);
-  await clock.advance(GOOD_MS - 1);
-  expect(proof.isOpen).toBe(true);
-  await settled(proof.whenOpen());
+  await clock.advance(VALID_MS - 1);
+  expect(check.isOpen).toBe(true);
+  await settled(check.whenOpen());
   await clock.advance(1);
-  expect(proof.isOpen).toBe(false);
+  expect(check.isOpen).toBe(false);
   expect(state.proofs).toBe(0);
 });
 
-test("a segment of the own WAL is good for a second, from before it was sent", async () => {
-  const { clock, state, proof } = setUp();
+test("a durable WAL segment is valid for a second from when it was sent", async () => {
+  const { clock, state, check } = setUp();
   state.provenAt = sentNow(clock);
   await clock.advance(ANSWER_PROOF_MS - 1);
-  expect(proof.isOpen).toBe(true);
+  expect(check.isOpen).toBe(true);
   await clock.advance(1);
-  expect(proof.isOpen).toBe(false);
+  expect(check.isOpen).toBe(false);
 });
 
-test("what counts is the clock that moved more: a machine that slept does not know for how long by its monotonic one", () => {
-  const { clock, state, proof } = setUp();
+test("age is measured by whichever clock advanced more, so a suspend is detected", () => {
+  const { clock, state, check } = setUp();
   state.heartbeat = sentNow(clock);
   state.provenAt = sentNow(clock);
-  clock.stepWall(GOOD_MS);
-  expect(proof.isOpen).toBe(false);
+  clock.stepWall(VALID_MS);
+  expect(check.isOpen).toBe(false);
   state.heartbeat = sentNow(clock);
   clock.stepWall(-3_600_000);
-  expect(proof.isOpen).toBe(true);
-  clock.stall(GOOD_MS);
-  expect(proof.isOpen).toBe(false);
+  expect(check.isOpen).toBe(true);
+  clock.stall(VALID_MS);
+  expect(check.isOpen).toBe(false);
 });
 
-test("without either a segment is sent, and who asks waits for it", async () => {
-  const { clock, state, proof } = setUp();
+test("without valid evidence, a segment is written and the caller waits for it", async () => {
+  const { clock, state, check } = setUp();
   let isOpen = false;
-  const asking = proof.whenOpen().then(() => {
+  const waiting = check.whenOpen().then(() => {
     isOpen = true;
   });
   await clock.advance(49);
   expect(isOpen).toBe(false);
   await clock.advance(1);
-  await asking;
+  await waiting;
   expect([isOpen, state.proofs]).toEqual([true, 1]);
 });
 
-test("a heartbeat that comes while a segment is on its way is as good", async () => {
-  const { clock, state, proof } = setUp();
+test("a heartbeat that succeeds while the segment is in flight ends the wait", async () => {
+  const { clock, state, check } = setUp();
   state.createMs = null;
-  const asking = proof.whenOpen();
+  const waiting = check.whenOpen();
   await clock.advance(1000);
   state.heartbeat = sentNow(clock);
   await clock.advance(200);
-  await settled(asking);
+  await settled(waiting);
 });
 
-test("a store that takes longer than a proof is good for gives none, and none at all ends the wait", async () => {
+test("the wait times out if segment writes are slower than their validity or never finish", async () => {
   for (const createMs of [ANSWER_PROOF_MS, null]) {
-    const { clock, state, proof } = setUp();
+    const { clock, state, check } = setUp();
     state.createMs = createMs;
-    const refusal = codeOf(() => proof.whenOpen());
+    const code = codeOf(() => check.whenOpen());
     let isOver = false;
-    void refusal.then(() => {
+    void code.then(() => {
       isOver = true;
     });
     await clock.advance(ANSWER_PROOF_WAIT_MS - 1);
     expect(isOver).toBe(false);
     await clock.advance(200);
-    expect(await settled(refusal)).toBe("unavailable");
+    expect(await settled(code)).toBe("unavailable");
   }
 });
 
-test("a WAL that refuses ends the wait at once", async () => {
-  const { state, proof } = setUp();
+test("a rejected WAL write ends the wait immediately", async () => {
+  const { state, check } = setUp();
   state.failure = new PicoError("fenced_node", "number 7 is a tombstone");
-  expect(await settled(codeOf(() => proof.whenOpen()))).toBe("unavailable");
+  expect(await settled(codeOf(() => check.whenOpen()))).toBe("unavailable");
   expect(state.proofs).toBe(1);
 });
 
-test("reads that wait while nothing answers leave nothing on the proof that they share", async () => {
-  const { clock, state, proof } = setUp();
+test("waiting reads do not accumulate callbacks on the shared pending write", async () => {
+  const { clock, state, check } = setUp();
   const pending = new Promise<void>(() => {});
   const reactions = spyOn(pending, "then");
   state.shared = pending;
-  const codes = Array.from({ length: 100 }, () => codeOf(() => proof.whenOpen()));
+  const codes = Array.from({ length: 100 }, () => codeOf(() => check.whenOpen()));
   await clock.advance(ANSWER_PROOF_WAIT_MS + 200);
   expect(new Set(await settled(Promise.all(codes)))).toEqual(new Set(["unavailable"]));
   expect(reactions).toHaveBeenCalledTimes(1);
 });
 
-test("a refusal that quotes another one says only once what to do", async () => {
-  const { state, proof } = setUp();
+test("an error that wraps another states the remedy only once", async () => {
+  const { state, check } = setUp();
   state.failure = unavailable("the node cannot take appends");
-  await expect(proof.whenOpen()).rejects.toThrow(/: the node cannot take appends; try again$/);
+  await expect(check.whenOpen()).rejects.toThrow(/: the node cannot take appends; try again$/);
 });

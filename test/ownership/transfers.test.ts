@@ -13,26 +13,26 @@ import { append, bodies, create, entryOf, NodeGroup, nameOf, ownerOf, propose, s
 
 const TEST_MS = 60_000;
 
-/** Refuses data objects while it is told to; the WAL goes on. */
+/** Rejects data objects while `isFull` is set. WAL writes still succeed. */
 class FullStore extends MemoryObjectStore {
   isFull = false;
   override create(...parameters: Parameters<MemoryObjectStore["create"]>): ReturnType<MemoryObjectStore["create"]> {
-    if (this.isFull && parameters[0].includes("/data/")) return Promise.reject(new PicoError("storage_failed", "no answer"));
+    if (this.isFull && parameters[0].includes("/data/")) return Promise.reject(new PicoError("storage_failed", "no response"));
     return super.create(...parameters);
   }
 }
 
 test(
-  "a transferred stream goes on at its target with all its records, and none of it is left at its former owner",
+  "a transferred stream continues at its target with all its records, and leaves no session at the previous owner",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
     const second = await group.start(2);
     await create(first, "/a", ["a0"]);
     await append(first, "/a", "a1");
-    await group.until("the second sees it", () => second.metadata.view.streamByName("/a") !== null);
+    await group.until("node 2 sees the stream", () => second.metadata.view.streamByName("/a") !== null);
     expect((await startTransfer(second, "/a", 2)).applied).toBe(true);
-    await group.until("it is the second's", () => ownerOf(first, "/a") === 2);
+    await group.until("node 2 owns the stream", () => ownerOf(first, "/a") === 2);
     expect(entryOf(first, "/a")).toMatchObject({ transfer: null, streamEpoch: 2 });
     expect(first.streams.sessionCount).toBe(0);
     expect(await codeOf(() => append(first, "/a", "x"))).toBe("unavailable");
@@ -43,7 +43,7 @@ test(
 );
 
 test(
-  "a stream that comes back has what was appended elsewhere, though its former records are cached still",
+  "a stream that moves back includes the records appended elsewhere, although older ones are still cached",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -71,7 +71,7 @@ test(
 );
 
 test(
-  "one cut serves all transfers that wait, in use or not",
+  "one WAL cut serves all pending transfers, whether or not the streams are in use",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -81,7 +81,7 @@ test(
     await Promise.all(names.filter((_, at) => at % 3 === 1).map((name) => append(first, name, "more")));
     const before = first.engine.figures.uploads.uploadCount;
     await Promise.all(names.map((name) => startTransfer(first, name, 2)));
-    await group.until("all are the second's", () => names.every((name) => ownerOf(first, name) === 2));
+    await group.until("node 2 owns every stream", () => names.every((name) => ownerOf(first, name) === 2));
     expect(first.engine.figures.uploads.uploadCount - before).toBe(1);
     expect(await bodies(second, "/s1")).toEqual(["/s1", "more"]);
     expect(await bodies(second, "/s299")).toEqual(["/s299"]);
@@ -91,7 +91,7 @@ test(
 );
 
 test(
-  "a stream that is written to without a break leaves all the same, and each acknowledged record is there once and in order",
+  "a continuously written stream is transferred with each acknowledged record stored once and in order",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -105,14 +105,14 @@ test(
         const producer = { producerId: "p", producerEpoch: 0n, seq: BigInt(at) };
         const request = { name: "/a", close: false, producer, matchTail: null, streamSeq: null, mimeType: null };
         const records = [{ key: null, headers: [], body: new TextEncoder().encode(body) }];
-        for (let node = first, isTaken = false; !isTaken; node = node === first ? second : first) {
-          isTaken = await Promise.resolve()
+        for (let node = first, isAccepted = false; !isAccepted; node = node === first ? second : first) {
+          isAccepted = await Promise.resolve()
             .then(() => node.streams.append({ ...request, records }))
             .then(
               () => true,
               () => false,
             );
-          if (!isTaken) await new Promise<void>((resolve) => group.clock.schedule(20, resolve));
+          if (!isAccepted) await new Promise<void>((resolve) => group.clock.schedule(20, resolve));
         }
         acknowledged.push(body);
         await new Promise<void>((resolve) => group.clock.schedule(1, resolve));
@@ -120,9 +120,9 @@ test(
     })();
     await group.clock.advance(500);
     await startTransfer(first, "/a", 2);
-    await group.until("it is the second's", () => ownerOf(second, "/a") === 2);
+    await group.until("node 2 owns the stream", () => ownerOf(second, "/a") === 2);
     const atMove = acknowledged.length;
-    await group.until("the writer goes on", () => acknowledged.length > atMove + 20);
+    await group.until("the writer continues", () => acknowledged.length > atMove + 20);
     isOver = true;
     await group.until("the writer ends", () => true);
     await group.clock.advance(200);
@@ -133,7 +133,7 @@ test(
 );
 
 test(
-  "a fork does not leave before what it shares is in data objects, nor does its source",
+  "a fork or its source is transferred only after their shared records are uploaded",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -143,20 +143,20 @@ test(
     const request = { name: "/fork", contentType: null, ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork };
     await settled(first.streams.create(request));
     await startTransfer(first, "/fork", 2);
-    await group.until("the fork is the second's", () => ownerOf(second, "/fork") === 2);
+    await group.until("node 2 owns the fork", () => ownerOf(second, "/fork") === 2);
     expect(await bodies(second, "/fork")).toEqual(["s0", "s1"]);
     await append(second, "/fork", "f2");
     expect(await bodies(second, "/fork")).toEqual(["s0", "s1", "f2"]);
     await append(first, "/source", "s3");
     await startTransfer(first, "/source", 2);
-    await group.until("the source is the second's", () => ownerOf(second, "/source") === 2);
+    await group.until("node 2 owns the source", () => ownerOf(second, "/source") === 2);
     expect(await bodies(second, "/source")).toEqual(["s0", "s1", "s2", "s3"]);
   },
   TEST_MS,
 );
 
 test(
-  "while the store takes no upload the stream is served where it is; past its deadline the transfer ends and the stream stays",
+  "if uploads fail, the owner keeps serving the stream and the transfer ends at its deadline",
   async () => {
     let store: FullStore | undefined;
     using group = new NodeGroup((clock) => {
@@ -182,7 +182,7 @@ test(
 );
 
 test(
-  "a move carries the deadline, and live readers are told that the stream moved",
+  "a transfer preserves the deadline and notifies live readers that the stream moved",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -194,7 +194,7 @@ test(
     const deadlineMs = first.streams.inspect(streamId)?.deadlineMs ?? 0;
     const waiting = first.streams.wait(streamId, 2, 60_000, null);
     await startTransfer(first, "/a", 2);
-    await group.until("it is the second's", () => ownerOf(second, "/a") === 2);
+    await group.until("node 2 owns the stream", () => ownerOf(second, "/a") === 2);
     expect(await settled(waiting)).toBe("moved");
     // Live readers renew a sliding deadline for as long as they wait.
     expect(entryOf(second, "/a").deadlineMs).toBeGreaterThanOrEqual(deadlineMs);
@@ -205,7 +205,7 @@ test(
 );
 
 test(
-  "a producer is known at the target: a repeat is recognised",
+  "producer state moves with the stream, so the target detects a duplicate",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -214,7 +214,7 @@ test(
     const producer = { producerId: "p", producerEpoch: 0n, seq: 0n };
     await append(first, "/a", "a0", { producer });
     await startTransfer(first, "/a", 2);
-    await group.until("it is the second's", () => ownerOf(second, "/a") === 2);
+    await group.until("node 2 owns the stream", () => ownerOf(second, "/a") === 2);
     expect(await append(second, "/a", "a0", { producer })).toMatchObject({ kind: "duplicate", nextOffset: 1 });
     expect(await bodies(second, "/a")).toEqual(["a0"]);
   },
@@ -222,7 +222,7 @@ test(
 );
 
 test(
-  "what is on its way to a node that ends goes on where it is",
+  "a stream stays with its owner if the transfer's target is fenced",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -239,7 +239,7 @@ test(
 );
 
 test.each(["moves in the end", "stays where it is"])(
-  "a stream with a TTL outlives a transfer that takes longer, as requests for it wait at the target meanwhile, and %s",
+  "a stream does not expire during a transfer that outlasts its TTL, and %s",
   async (end) => {
     let store: FullStore | undefined;
     using group = new NodeGroup((clock) => {
@@ -255,7 +255,7 @@ test.each(["moves in the end", "stays where it is"])(
     if (end === "moves in the end") {
       await group.clock.advance(12_000);
       if (store !== undefined) store.isFull = false;
-      await group.until("it is the second's", () => ownerOf(first, "/a") === 2 && ownerOf(second, "/a") === 2);
+      await group.until("node 2 owns the stream", () => ownerOf(first, "/a") === 2 && ownerOf(second, "/a") === 2);
     } else await group.until("the transfer is over", () => entryOf(first, "/a").transfer === null);
     // A move keeps the 2 s that were left; a failed transfer renews the TTL.
     await group.clock.advance(end === "moves in the end" ? 1500 : 4500);
@@ -278,30 +278,30 @@ test(
     await group.clock.advance(SESSION_IDLE_MS);
     await group.until("it is not in use", () => first.streams.sessionCount === 0);
     await startTransfer(first, "/a", 2);
-    await group.until("it is the second's", () => ownerOf(second, "/a") === 2);
+    await group.until("node 2 owns the stream", () => ownerOf(second, "/a") === 2);
     expect(entryOf(second, "/a").deadlineMs).toBe(entryOf(second, "/a").createdAtMs + ttlMs);
   },
   TEST_MS,
 );
 
 test(
-  "a stream with a TTL that was released to an older node which died goes on where clients ask for it, once the transfer is over",
+  "a TTL stream released to an older node that died is acquired by the next request after the transfer ends",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
     const second = await group.startWithVersion(2, 2);
-    await group.until("the first hears that it serves", () => first.liveness.takesStreams(nameOf(second)));
+    await group.until("node 1 sees that node 2 accepts streams", () => first.liveness.takesStreams(nameOf(second)));
     await create(first, "/a", ["a0"], 3n);
     second.abandon();
     await startTransfer(first, "/a", 2);
     await group.until("it is released", () => entryOf(first, "/a").owner === null);
-    const isTaken = () =>
+    const isAccepted = () =>
       append(first, "/a", "a1").then(
         () => true,
         () => false,
       );
-    for (let tries = 0; !(await isTaken()); tries++) {
-      if (tries > 60) throw new Error("no append is taken any more");
+    for (let tries = 0; !(await isAccepted()); tries++) {
+      if (tries > 60) throw new Error("appends are still being rejected");
       await group.clock.advance(500);
     }
     expect(await bodies(first, "/a")).toEqual(["a0", "a1"]);
@@ -310,33 +310,33 @@ test(
 );
 
 test(
-  "a stream with a TTL is there when its target, an older node, acquires it late",
+  "a TTL stream survives if its target, an older node, acquires it late",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
     const second = await group.startWithVersion(2, 2);
-    await group.until("the first hears that it serves", () => first.liveness.takesStreams(nameOf(second)));
+    await group.until("node 1 sees that node 2 accepts streams", () => first.liveness.takesStreams(nameOf(second)));
     await create(first, "/a", ["a0"], 5n);
     const propose = second.metadata.propose.bind(second.metadata);
-    const refused = Promise.reject(new PicoError("unavailable", "the database does not answer"));
-    refused.catch(() => {});
-    Object.assign(second.metadata, { propose: () => ({ outcome: refused }) });
+    const rejected = Promise.reject(new PicoError("unavailable", "the database is not responding"));
+    rejected.catch(() => {});
+    Object.assign(second.metadata, { propose: () => ({ outcome: rejected }) });
     await startTransfer(first, "/a", 2);
     await group.until("it is released", () => entryOf(first, "/a").owner === null);
     await group.clock.advance(6000);
     Object.assign(second.metadata, { propose });
-    await group.until("it is the second's", () => ownerOf(second, "/a") === 2);
+    await group.until("node 2 owns the stream", () => ownerOf(second, "/a") === 2);
     expect(await bodies(second, "/a")).toEqual(["a0"]);
   },
   TEST_MS,
 );
 
 test(
-  "a stream does not leave for a node that is not heard of: it is served where it is, and the transfer ends by its deadline",
+  "a stream is not released to an unresponsive node, and is served by its owner until the transfer expires",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
-    // Nobody takes it for dead meanwhile, as where its WAL is on its own disk.
+    // A long timeout prevents a fence during the test, as a local WAL would.
     const second = await group.start(2, { failoverTimeoutMs: 60_000 });
     await create(first, "/a", ["a0"], 3n);
     second.abandon();
@@ -356,7 +356,7 @@ test(
 );
 
 test(
-  "a stream that was released to a node which cannot write is nobody's at once, and goes on where clients ask for it",
+  "a stream released to a node that cannot write becomes unowned immediately and is acquired by the next request",
   async () => {
     using group = new NodeGroup();
     const wal = new GatedWal(new ObjectWal(group.store, "c"));
@@ -365,13 +365,13 @@ test(
     await settled(second.start(NO_ADDRESSES));
     await create(first, "/a");
     await create(second, "/own");
-    await group.until("the second hears that the first serves", () => second.liveness.takesStreams(nameOf(first)));
+    await group.until("node 2 sees that node 1 accepts streams", () => second.liveness.takesStreams(nameOf(first)));
     wal.failure = failure();
     const appended = append(second, "/own", "x");
     appended.catch(() => {});
     await quiet();
     const { streamId } = entryOf(first, "/a");
-    // Both in one batch: its owner has no time to look at who takes it.
+    // Proposed in one batch, so that the owner cannot check the target first.
     await Promise.all([
       startTransfer(first, "/a", 2),
       propose(first, { type: "release_stream", streamId, deadlineMs: null, walNumber: 0 }),
@@ -384,7 +384,7 @@ test(
 );
 
 test(
-  "streams on their way leave a node that stops while it uploads, and it takes none",
+  "a stopping node completes outgoing transfers during its final upload and accepts no incoming ones",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
@@ -392,7 +392,7 @@ test(
     await create(second, "/quiet");
     await create(second, "/busy", ["b0"]);
     await create(first, "/late");
-    await group.until("each hears that the other serves", () =>
+    await group.until("each node sees that the other accepts streams", () =>
       [first, second].every((node) => [first, second].every((other) => node.liveness.takesStreams(nameOf(other)))),
     );
     const upload = holdUpload(group.store);
@@ -403,15 +403,15 @@ test(
       startTransfer(first, "/late", 2),
       propose(first, { type: "release_stream", streamId, deadlineMs: null, walNumber: 0 }),
     ]);
-    await group.until("the first has it", () => ownerOf(first, "/quiet") === 1, 3000);
-    await group.until("the other way is over", () => entryOf(first, "/late").transfer === null, 3000);
+    await group.until("node 1 owns the stream", () => ownerOf(first, "/quiet") === 1, 3000);
+    await group.until("the incoming transfer is over", () => entryOf(first, "/late").transfer === null, 3000);
     expect([ownerOf(first, "/busy"), ownerOf(first, "/late"), second.phase]).toEqual([2, null, "stopping"]);
     upload.letGo();
     await quiet();
     await settled(stopped);
     expect(await codeOf(() => append(second, "/quiet", "x"))).toBe("unavailable");
     await append(first, "/quiet", "q0");
-    await group.until("the end is known", () => ownerOf(first, "/busy") === null);
+    await group.until("node 1 sees that node 2 has ended", () => ownerOf(first, "/busy") === null);
     expect([await bodies(first, "/quiet"), await bodies(first, "/busy")]).toEqual([["q0"], ["b0"]]);
   },
   TEST_MS,

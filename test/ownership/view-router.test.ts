@@ -17,7 +17,7 @@ interface RouterOptions {
   readonly mode?: RoutingMode;
   readonly isInUse?: boolean;
   readonly silentForMs?: (name: RegistrationName) => number;
-  /** How old the view is, and what a look at the log's head brings. */
+  /** The view's age, and what a catch-up does. */
   readonly viewAgeMs?: number;
   readonly catchUp?: () => Promise<void>;
 }
@@ -59,7 +59,7 @@ async function setUp() {
   return { clock, metadata, propose, routerOf, release, startTransfer, streamId };
 }
 
-test("a stream of ours, one that nobody owns, and an unknown name are served here", async () => {
+test("streams that are owned here, unowned or unknown are served here", async () => {
   const { routerOf, release } = await setUp();
   expect(await routerOf(OWNER).route("/a", "pico")).toEqual({ kind: "here" });
   expect(await routerOf(OTHER).route("/unknown", "pico")).toEqual({ kind: "here" });
@@ -67,7 +67,7 @@ test("a stream of ours, one that nobody owns, and an unknown name are served her
   expect(await routerOf(OTHER).route("/a", "pico")).toEqual({ kind: "here" });
 });
 
-test("what a stopped node left goes to a node with all of its listeners, where there is one to send a client to", async () => {
+test("a stopped node's stream is routed to a node with all of its listeners, if one is available", async () => {
   const { metadata, propose, routerOf } = await setUp();
   expect(await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null })).toMatchObject({ applied: true });
   const picoOnly = { nodeId: 4, nodeEpoch: 1 };
@@ -90,7 +90,7 @@ test("a released stream goes to a node with more listeners, because its clients 
   expect(await routerOf(THIRD).route("/a", "pico")).toEqual({ kind: "here" });
 });
 
-test("nodes that lack the same listener do not send each other what a stopped node left", async () => {
+test("nodes that lack the same listener do not redirect a stopped node's stream to each other", async () => {
   const { metadata, propose, routerOf } = await setUp();
   await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null });
   for (const nodeId of [4, 5]) {
@@ -101,19 +101,19 @@ test("nodes that lack the same listener do not send each other what a stopped no
   expect(await routerOf({ nodeId: 4, nodeEpoch: 1 }, { silentForMs }).route("/a", "pico")).toEqual({ kind: "here" });
 });
 
-test("a stream of another node is there, at its listener of the same protocol", async () => {
+test("a peer's stream is routed to its listener for the same protocol", async () => {
   const { routerOf } = await setUp();
   expect(await routerOf(OTHER).route("/a", "pico")).toEqual({ kind: "elsewhere", address: "http://n1:1", node: OWNER });
   expect(await routerOf(OTHER).route("/a", "durableStreams")).toEqual({ kind: "elsewhere", address: "http://n1:2", node: OWNER });
 });
 
-test("a local router refuses a stream of another node, and says whose it is", async () => {
+test("local mode rejects a request for a peer's stream and names the owner", async () => {
   const { routerOf } = await setUp();
   const route = await routerOf(OTHER, { mode: "local" }).route("/a", "pico");
   expect(route).toMatchObject({ kind: "unavailable", retryAfterSeconds: 1, reason: expect.stringContaining("node 1") });
 });
 
-test("a stream of a node that is fenced and not recovered cannot be served by anybody", async () => {
+test("a stream whose owner is fenced but not yet recovered is unavailable on every node", async () => {
   const { metadata, routerOf } = await setUp();
   metadata.register({ nodeId: 1, nodeEpoch: 2 });
   for (const self of [{ nodeId: 1, nodeEpoch: 2 }, OTHER]) {
@@ -122,7 +122,7 @@ test("a stream of a node that is fenced and not recovered cannot be served by an
   expect(routerOf(OTHER).isLost(OWNER)).toBe(true);
 });
 
-test("a node that has ended by itself still answers what it was asked; one that was fenced before may never", async () => {
+test("a node that ended gracefully is not lost, but a fenced or unknown one is", async () => {
   const { metadata, propose, routerOf } = await setUp();
   const router = routerOf(OTHER);
   expect(await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null })).toMatchObject({ applied: true });
@@ -134,7 +134,7 @@ test("a node that has ended by itself still answers what it was asked; one that 
   expect(router.isLost({ nodeId: 9, nodeEpoch: 1 })).toBe(true);
 });
 
-test("a stream of another life of this node is not redirected, for that would lead back here", async () => {
+test("a stream owned by another incarnation of this node is unavailable instead of redirected", async () => {
   const { routerOf } = await setUp();
   expect((await routerOf({ nodeId: 1, nodeEpoch: 0 }).route("/a", "pico")).kind).toBe("unavailable");
 });
@@ -145,7 +145,7 @@ test("a stream in use here is served here, whatever the view says", async () => 
   expect(await routerOf(OTHER, { isInUse: true }).route("/a", "pico")).toEqual({ kind: "here" });
 });
 
-test("nobody is sent to an owner that is not heard of, and to one that is a moment late they are", async () => {
+test("clients are sent to an owner whose heartbeat is slightly late, but not to a silent one", async () => {
   const { routerOf } = await setUp();
   let silentMs = OWNER_SILENCE_MS - 1;
   const router = routerOf(OTHER, { silentForMs: (name) => (sameRegistration(name, OWNER) ? silentMs : 0) });
@@ -156,7 +156,7 @@ test("nobody is sent to an owner that is not heard of, and to one that is a mome
   expect(router.isLost(OWNER)).toBe(true);
 });
 
-test("an owner without a listener of the protocol, or at this node's own address, is nowhere to be sent to", async () => {
+test("a stream is unavailable if its owner lacks the protocol's listener or has this node's address", async () => {
   const { metadata, routerOf } = await setUp();
   metadata.addresses = { pico: "http://n1:1", durableStreams: null, admin: null };
   metadata.register({ nodeId: 4, nodeEpoch: 1 });
@@ -167,8 +167,8 @@ test("an owner without a listener of the protocol, or at this node's own address
   expect((await routerOf(OTHER).route("/b", "durableStreams")).kind).toBe("unavailable");
 });
 
-describe("a view that lags", () => {
-  test("is brought to the log's head before anybody is sent away: the stream may be on its way here", async () => {
+describe("a lagging view", () => {
+  test("is refreshed before a redirect, because the stream may be moving to this node", async () => {
     const { routerOf, startTransfer, release } = await setUp();
     const catchUp = async () => void (await startTransfer(2));
     const route = routerOf(OTHER, { viewAgeMs: TRANSFER_NOTICE_MS + 1, catchUp }).route("/a", "pico");
@@ -177,14 +177,14 @@ describe("a view that lags", () => {
     expect(await route).toEqual({ kind: "here" });
   });
 
-  test("is asked for nothing where the stream is served here, and trusted while it is younger than what others wait", async () => {
+  test("is not refreshed if the stream is served here or the view is within the notice period", async () => {
     const { routerOf } = await setUp();
     const catchUp = () => Promise.reject(new Error("the database was asked"));
     expect(routerOf(OWNER, { viewAgeMs: TRANSFER_NOTICE_MS + 1, catchUp }).route("/a", "pico")).toEqual({ kind: "here" });
     expect(routerOf(OTHER, { viewAgeMs: TRANSFER_NOTICE_MS, catchUp }).route("/a", "pico")).toMatchObject({ node: OWNER });
   });
 
-  test("routes all the same where the database does not answer, and for a while without asking it", async () => {
+  test("is used anyway if the refresh times out, and is not refreshed again for a while", async () => {
     const { clock, routerOf } = await setUp();
     let asked = 0;
     const catchUp = () => {
@@ -202,8 +202,8 @@ describe("a view that lags", () => {
   });
 });
 
-describe("a stream on its way to another node", () => {
-  test("is the owner's again by its word: others hold its deadline for later, so that nobody is sent in a circle", async () => {
+describe("a stream being transferred", () => {
+  test("reverts to its owner at the deadline, while other nodes allow a margin to avoid a redirect loop", async () => {
     const { clock, metadata, propose, routerOf, streamId } = await setUp();
     await propose({ type: "start_transfer", streamId, toNodeId: 2, deadlineMs: metadata.databaseNowMs() + 1000 });
     await clock.advance(1000);
@@ -214,7 +214,7 @@ describe("a stream on its way to another node", () => {
     expect(await route).toMatchObject({ kind: "elsewhere", node: OWNER });
   });
 
-  test("is that node's to answer, for its owner and for others, once the target has had time to hear of it", async () => {
+  test("is routed to the target by the owner and other nodes after the notice period", async () => {
     const { clock, routerOf, startTransfer } = await setUp();
     expect(await startTransfer(2)).toMatchObject({ applied: true });
     for (const self of [OWNER, THIRD]) {
@@ -223,12 +223,12 @@ describe("a stream on its way to another node", () => {
       expect(route).toBeInstanceOf(Promise);
       await clock.advance(TRANSFER_NOTICE_MS);
       expect(await route).toEqual({ kind: "elsewhere", address: "http://n2:1", node: OTHER });
-      // Known since: not held again.
+      // The notice period has passed, so later requests are not held.
       expect(router.route("/a", "pico")).toEqual({ kind: "elsewhere", address: "http://n2:1", node: OTHER });
     }
   });
 
-  test("has the target told of each transfer anew, also where the stream went there before", async () => {
+  test("gets a new notice period for each transfer, even to the same target", async () => {
     const { clock, metadata, propose, routerOf, startTransfer, streamId } = await setUp();
     const router = routerOf(OWNER);
     for (let times = 0; times < 2; times++) {
@@ -251,7 +251,7 @@ describe("a stream on its way to another node", () => {
     expect(await route).toEqual({ kind: "here" });
   });
 
-  test("is held by a target that takes none any more, as its owner may not have heard of that and would send clients back", async () => {
+  test("is held by a target that no longer accepts streams, because the owner may still send clients there", async () => {
     const { routerOf, startTransfer, release } = await setUp();
     await startTransfer(2);
     const silentForMs = (name: RegistrationName) => (sameRegistration(name, OTHER) ? OWNER_SILENCE_MS : 0);
@@ -261,7 +261,7 @@ describe("a stream on its way to another node", () => {
     expect(await route).toEqual({ kind: "here" });
   });
 
-  test("is held by its target no longer than a bound", async () => {
+  test("is held by its target only until a timeout", async () => {
     const { clock, routerOf, startTransfer } = await setUp();
     await startTransfer(2);
     const route = routerOf(OTHER).route("/a", "pico");
@@ -269,7 +269,7 @@ describe("a stream on its way to another node", () => {
     expect(await route).toMatchObject({ kind: "unavailable", retryAfterSeconds: 1 });
   });
 
-  test("is its owner's again when the transfer ends without a move", async () => {
+  test("is routed to its owner again if the transfer is cancelled", async () => {
     const { propose, routerOf, startTransfer, streamId } = await setUp();
     await startTransfer(2);
     const route = routerOf(OTHER).route("/a", "pico");
@@ -277,7 +277,7 @@ describe("a stream on its way to another node", () => {
     expect(await route).toEqual({ kind: "elsewhere", address: "http://n1:1", node: OWNER });
   });
 
-  test("stays its owner's to answer while nobody hears of the target", async () => {
+  test("is still routed to its owner while the target is silent", async () => {
     const { routerOf, startTransfer } = await setUp();
     await startTransfer(2);
     const silentForMs = (name: RegistrationName) => (sameRegistration(name, OTHER) ? OWNER_SILENCE_MS : 0);
