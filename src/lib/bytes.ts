@@ -1,17 +1,17 @@
 /**
- * Reading and writing of binary layouts: big-endian, no padding. The writer grows; the reader never
- * reads past its end, and throws `corrupt` instead.
+ * Readers and writers for binary formats: big-endian, no padding. The writer grows as needed. The reader throws `corrupt`
+ * instead of reading past its end.
  */
 import { assert } from "./assert.ts";
 import { PicoError } from "./errors.ts";
 
 export const utf8Encoder = new TextEncoder();
-/** Strict: a byte sequence that is not UTF-8 throws; a BOM is kept. */
+/** Throws on invalid UTF-8 and preserves a BOM. */
 export const utf8Decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 export const EMPTY_BYTES = new Uint8Array(0);
 
-/** The text, or null where the bytes are not UTF-8. */
+/** Returns null if the bytes are not valid UTF-8. */
 export function decodeUtf8(bytes: Uint8Array): string | null {
   try {
     return utf8Decoder.decode(bytes);
@@ -23,13 +23,13 @@ export function decodeUtf8(bytes: Uint8Array): string | null {
 export function concatBytes(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   let size = 0;
   for (const part of parts) size += part.length;
-  const whole = new Uint8Array(size);
+  const result = new Uint8Array(size);
   let at = 0;
   for (const part of parts) {
-    whole.set(part, at);
+    result.set(part, at);
     at += part.length;
   }
-  return whole;
+  return result;
 }
 
 /** Byte-wise equality. */
@@ -39,27 +39,27 @@ export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   return true;
 }
 
-/** Whether each character is its own byte in UTF-8. */
+/** Whether every character encodes as one byte in UTF-8. */
 export function isAscii(text: string): boolean {
   for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) > 0x7f) return false;
   return true;
 }
 
-/** Up to here a loop over the characters is faster than a call of the encoder. */
+/** Up to this length, a loop over the characters is faster than calling the encoder. */
 const SHORT_TEXT_LENGTH = 64;
 
 export class ByteWriter {
   /** Bytes written so far; only `[0, length)` of `buffer` is meaningful. */
   length = 0;
   buffer: Uint8Array;
-  /** Made when first needed: asking a small array for its memory costs ten times its making. */
+  /** Created lazily, because accessing `.buffer` of a small array costs ten times as much as allocating the array. */
   #view: DataView | null = null;
 
   constructor(capacity = 256) {
     this.buffer = new Uint8Array(capacity);
   }
 
-  /** Makes room for `count` more bytes; `buffer` may be another array afterwards. */
+  /** Ensures capacity for `count` more bytes. May replace `buffer`. */
   reserve(count: number): void {
     const needed = this.length + count;
     if (needed <= this.buffer.length) return;
@@ -90,7 +90,7 @@ export class ByteWriter {
     this.u32(value);
   }
 
-  /** A whole number in [0, 2^53). */
+  /** Writes an integer in [0, 2^53). */
   u64(value: number): void {
     this.reserve(8);
     this.patchU32(this.length, Math.floor(value / 2 ** 32));
@@ -104,7 +104,7 @@ export class ByteWriter {
     this.length += 8;
   }
 
-  /** LEB128, for a whole number in [0, 2^53). */
+  /** Writes an integer in [0, 2^53) as LEB128. */
   varint(value: number): void {
     this.reserve(8);
     let rest = value;
@@ -156,13 +156,13 @@ export class ByteWriter {
     return this.buffer.subarray(0, this.length);
   }
 
-  /** A copy of what was written, exactly as long. */
+  /** Returns a copy of the written bytes, without spare capacity. */
   copy(): Uint8Array {
     return this.buffer.slice(0, this.length);
   }
 }
 
-/** Where two halves become a bigint. A view of each reader's own bytes would cost more than all that most of them read. */
+/** Shared scratch space for building a bigint from two halves. A `DataView` per reader would cost more than most readers' entire work. */
 const HALVES = new DataView(new ArrayBuffer(8));
 
 export class ByteReader {
@@ -170,7 +170,7 @@ export class ByteReader {
     readonly buffer: Uint8Array,
     public at = 0,
     readonly end = buffer.length,
-    /** Names the bytes in errors. */
+    /** Describes the input in error messages. */
     readonly what = "bytes",
   ) {}
 
@@ -181,7 +181,7 @@ export class ByteReader {
   #take(count: number): number {
     const at = this.at;
     if (count > this.end - at) {
-      throw new PicoError("corrupt", `${this.what}: cut short at byte ${at}, ${count} more expected`, { where: this.what });
+      throw new PicoError("corrupt", `${this.what}: truncated at byte ${at}, expected ${count} more bytes`, { where: this.what });
     }
     this.at = at + count;
     return at;
@@ -190,7 +190,7 @@ export class ByteReader {
   #u16At(at: number): number {
     const high = this.buffer[at];
     const low = this.buffer[at + 1];
-    assert(high !== undefined && low !== undefined, "a reader ends within its bytes");
+    assert(high !== undefined && low !== undefined, "the reader's end is within its buffer");
     return (high << 8) | low;
   }
 
@@ -200,7 +200,7 @@ export class ByteReader {
 
   u8(): number {
     const byte = this.buffer[this.#take(1)];
-    assert(byte !== undefined, "a reader ends within its bytes");
+    assert(byte !== undefined, "the reader's end is within its buffer");
     return byte;
   }
 
@@ -220,7 +220,7 @@ export class ByteReader {
     const at = this.#take(8);
     const value = this.#u32At(at) * 2 ** 32 + this.#u32At(at + 4);
     if (value > Number.MAX_SAFE_INTEGER) {
-      throw new PicoError("corrupt", `${this.what}: number beyond 2^53 at byte ${at}`, { where: this.what });
+      throw new PicoError("corrupt", `${this.what}: number exceeds 2^53 at byte ${at}`, { where: this.what });
     }
     return value;
   }
@@ -244,7 +244,7 @@ export class ByteReader {
       }
       scale *= 0x80;
     }
-    throw new PicoError("corrupt", `${this.what}: varint beyond 2^53 at byte ${this.at}`, { where: this.what });
+    throw new PicoError("corrupt", `${this.what}: varint exceeds 2^53 at byte ${this.at}`, { where: this.what });
   }
 
   /** A view of the next `count` bytes; copy it before keeping it. */
@@ -260,14 +260,16 @@ export class ByteReader {
   text(): string {
     const at = this.at;
     const text = decodeUtf8(this.lengthPrefixed());
-    if (text === null) throw new PicoError("corrupt", `${this.what}: not UTF-8 at byte ${at}`, { where: this.what });
+    if (text === null) throw new PicoError("corrupt", `${this.what}: invalid UTF-8 at byte ${at}`, { where: this.what });
     return text;
   }
 
   /** Throws unless every byte was read. */
   expectEnd(): void {
     if (this.at !== this.end) {
-      throw new PicoError("corrupt", `${this.what}: ${this.end - this.at} bytes too many at byte ${this.at}`, { where: this.what });
+      throw new PicoError("corrupt", `${this.what}: ${this.end - this.at} unexpected trailing bytes at byte ${this.at}`, {
+        where: this.what,
+      });
     }
   }
 }

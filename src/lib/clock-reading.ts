@@ -1,20 +1,23 @@
-/** A moment on both clocks: only together do they tell how long a node may have stood still. */
+/** A reading of both clocks. Neither clock alone bounds how long a node may have been paused. */
 import type { Clock } from "./clock.ts";
 
-/** Taken just before a call that proves something to or of this node. */
+/** Taken just before a request that shows this node is alive, or confirms that it is not fenced. */
 export interface SentAt {
   readonly monotonicMs: number;
   readonly wallMs: number;
 }
 
-/** Of what was not sent yet: older than anything. */
+/** Stands for a request that has not been sent yet. Older than any real reading. */
 export const NEVER_SENT: SentAt = { monotonicMs: Number.NEGATIVE_INFINITY, wallMs: Number.NEGATIVE_INFINITY };
 
 export function sentNow(clock: Clock): SentAt {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.nowMs() };
 }
 
-/** Milliseconds since then, by whichever clock moved more: the monotonic one may stand while the machine sleeps, the other may be set back. */
-export function ageMs(sentAt: SentAt, clock: Clock): number {
-  return Math.max(clock.monotonicMs() - sentAt.monotonicMs, clock.nowMs() - sentAt.wallMs);
+/**
+ * Returns the elapsed time on whichever clock advanced more. The monotonic clock may stop while the machine sleeps, and the
+ * wall clock may be set back.
+ */
+export function ageMs(reading: SentAt, clock: Clock): number {
+  return Math.max(clock.monotonicMs() - reading.monotonicMs, clock.nowMs() - reading.wallMs);
 }

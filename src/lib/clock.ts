@@ -1,9 +1,9 @@
 /**
- * Time, as the rest of the server sees it. No other module reads a clock or starts a timer, so that
- * a whole cluster can run on a simulated one.
+ * The server's only source of time. No other module reads a clock or starts a timer, so a whole cluster can run on a simulated
+ * clock.
  *
- * Two readings, never mixed: the wall clock says *when* (it may step in either direction), the
- * monotonic clock says *how long* (it never falls). Time-outs and ages use the monotonic one only.
+ * The two readings are never mixed. The wall clock gives timestamps and may step in either direction. The monotonic clock
+ * measures durations and never decreases. Timeouts and ages use only the monotonic clock.
  */
 
 /** A scheduled call. */
@@ -15,15 +15,15 @@ export interface Timer {
 export interface Clock {
   /** Wall clock: whole milliseconds since 1970. May step backwards. */
   nowMs(): number;
-  /** Monotonic clock: milliseconds, with a fraction, since an arbitrary origin. Never falls. */
+  /** Monotonic clock: fractional milliseconds since an arbitrary origin. Never decreases. */
   monotonicMs(): number;
-  /** Calls `run` once, no sooner than `delayMs` from now. Delays beyond 24 days are cut to that. */
+  /** Calls `run` once, no sooner than `delayMs` from now. The delay is capped at about 24 days. */
   schedule(delayMs: number, run: () => void): Timer;
-  /** Calls `run` once, at the end of this turn of the event loop: behind the input that is already there. */
+  /** Calls `run` once, at the end of this event loop turn, after pending I/O has been handled. */
   soon(run: () => void): void;
 }
 
-/** `setTimeout` fires at once beyond this. */
+/** `setTimeout` fires immediately for longer delays. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
 export const systemClock: Clock = {
@@ -52,34 +52,34 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
   });
 }
 
-/** Who waits for a promise at the moment. Its own list of reactions forgets nobody before it settles, and it may never. */
-const waiting = new WeakMap<Promise<unknown>, Set<() => void>>();
+/** The current waiters for each promise. A `then` callback cannot be removed, so it would leak on a promise that never settles. */
+const waitersByPromise = new WeakMap<Promise<unknown>, Set<() => void>>();
 
-/** Whether `promise` settles, in whichever way, within `delayMs`. Unlike `Promise.race` it leaves nothing on one that does not. */
+/** Returns whether `promise` resolves or rejects within `delayMs`. Unlike `Promise.race`, repeated calls do not leak callbacks. */
 export function settlesWithin(clock: Clock, promise: Promise<unknown>, delayMs: number): Promise<boolean> {
   return new Promise((resolve) => {
-    const wakes = wakesOf(promise);
+    const waiters = waitersOf(promise);
     const wake = () => {
       timer.cancel();
       resolve(true);
     };
     const timer = clock.schedule(delayMs, () => {
-      wakes.delete(wake);
+      waiters.delete(wake);
       resolve(false);
     });
-    wakes.add(wake);
+    waiters.add(wake);
   });
 }
 
-function wakesOf(promise: Promise<unknown>): Set<() => void> {
-  const known = waiting.get(promise);
+function waitersOf(promise: Promise<unknown>): Set<() => void> {
+  const known = waitersByPromise.get(promise);
   if (known !== undefined) return known;
-  const wakes = new Set<() => void>();
+  const waiters = new Set<() => void>();
   const wakeAll = () => {
-    waiting.delete(promise);
-    for (const wake of wakes) wake();
+    waitersByPromise.delete(promise);
+    for (const wake of waiters) wake();
   };
   promise.then(wakeAll, wakeAll);
-  waiting.set(promise, wakes);
-  return wakes;
+  waitersByPromise.set(promise, waiters);
+  return waiters;
 }

@@ -1,6 +1,6 @@
 /**
- * Whether a directory can be synced on a platform. Windows rejects that with EPERM and offers no equivalent, so there the
- * durability of a new or removed directory entry rests on the file system's own journal.
+ * Whether the platform can fsync a directory. Windows fails with EPERM and has no equivalent, so there the durability of a new
+ * or removed directory entry depends on the file system's journal.
  */
 export function canSyncDirectories(platform: string): boolean {
   return platform !== "win32";

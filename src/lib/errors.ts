@@ -1,41 +1,40 @@
 /**
- * Every error that crosses a module border. Three sorts: an expected refusal (the caller asked for
- * something that cannot be), a failed dependency (with `cause`), and a broken invariant, which is not
- * here but in `assert.ts` and stops the node.
+ * The errors that cross module boundaries. There are three kinds: an expected rejection of a request, a failed dependency
+ * (with a `cause`), and a broken invariant. The last is defined in `assert.ts` and stops the node.
  *
- * Codes are never renamed; `docs/errors.md` has an entry a code. Facts travel as fields, so no layer
- * parses a message. A new code only where a caller would act differently.
+ * Codes are never renamed, and each has an entry in `docs/errors.md`. Details travel as fields, so no layer parses a message.
+ * Add a code only if a caller would handle it differently.
  */
 
 export type ErrorCode =
-  // Refusals of a request.
-  | "bad_request" // malformed, or impossible for this stream: fact `what` names the offending part
+  // The request is rejected.
+  | "bad_request" // malformed, or invalid for this stream; detail `what` names the offending part
   | "not_found" // no such stream
-  | "gone" // a deleted stream that living forks still need
-  | "conflict" // exists with other settings
-  | "closed" // append to a closed stream: fact `tail`
-  | "sequence_gap" // producer sequence ahead: facts `expected`, `received`; `closedAt`, the tail, where the stream is closed
-  | "fenced" // producer epoch older than the recorded one: fact `producerEpoch`
-  | "match_failed" // conditional append: fact `tail`
-  | "stream_seq_conflict" // Durable Streams `Stream-Seq` did not rise
-  | "content_type_mismatch" // Durable Streams append of another type
-  | "offset_gone" // read below the trim point: facts `start`, `tail`
+  | "gone" // a deleted stream that forks still reference
+  | "conflict" // the stream exists with different settings
+  | "closed" // append to a closed stream; detail `tail`
+  | "sequence_gap" // producer sequence skips ahead; details `expected`, `received`, and `closedAt` (the tail) if the stream is closed
+  | "fenced" // producer epoch older than the recorded one; detail `producerEpoch`
+  | "match_failed" // the condition of an append does not hold; detail `tail`
+  | "stream_seq_conflict" // Durable Streams `Stream-Seq` did not increase
+  | "content_type_mismatch" // Durable Streams append with a different content type
+  | "offset_gone" // read below the trim point; details `start`, `tail`
   | "capacity_exceeded" // a documented limit of the stream is reached
-  | "payload_too_large" // request body over the limit: facts `limit`, `size`
+  | "payload_too_large" // request body over the limit; details `limit`, `size`
   | "method_not_allowed"
-  | "forbidden_origin" // a foreign web page, or a host that is not ours
-  // The server cannot answer now; the same request may succeed later.
-  | "unavailable" // overloaded, in recovery, frozen, stopping: fact `retryAfterSeconds`; `ownedElsewhere` names a stream that another node owns
-  // The outcome is bad or not known.
+  | "forbidden_origin" // a cross-origin page, or an unknown host
+  // The server cannot serve the request now, but a retry may succeed.
+  | "unavailable" // overloaded, recovering, frozen or stopping; detail `retryAfterSeconds`; `ownedElsewhere` names a stream that another node owns
+  // The operation failed, or its outcome is unknown.
   | "durability" // a write could not be made durable
-  | "unknown_outcome" // an answer was lost: neither success nor failure
+  | "unknown_outcome" // the response was lost, so the operation may or may not have happened
   | "internal"
-  // Failures of what we stand on, or of what is stored.
-  | "storage_failed" // the store or file system refused: the operation did not happen
-  | "storage_full" // the same, for lack of space
-  | "database_failed" // SQL refused: the operation did not happen
-  | "corrupt" // stored bytes are damaged: fact `where` names them
-  | "incompatible" // stored by a version that this program does not read
+  // A dependency failed, or stored data or settings are unusable.
+  | "storage_failed" // object store or file system error; the operation did not happen
+  | "storage_full" // the same, caused by lack of space
+  | "database_failed" // SQL error; the operation did not happen
+  | "corrupt" // stored bytes are corrupt; detail `where` identifies them
+  | "incompatible" // stored in a format version that this program cannot read
   | "fenced_node" // this registration is fenced or ended: the node must stop
   | "locked" // another process holds the directory
   | "settings"; // a setting or flag is wrong: exit code 2
@@ -47,7 +46,7 @@ export class PicoError extends Error {
 
   constructor(
     readonly code: ErrorCode,
-    /** What happened, which value, what to do. One sentence or two, for a person. */
+    /** One or two sentences for a person: what failed, the value, and the remedy. */
     message: string,
     readonly facts: Facts = {},
     cause?: unknown,
@@ -56,27 +55,32 @@ export class PicoError extends Error {
   }
 }
 
-/** Nothing was done, and the same request may succeed in a moment. `cause` is for the log. */
-export function unavailable(reason: string, { facts = {}, cause }: { readonly facts?: Facts; readonly cause?: unknown } = {}): PicoError {
+interface UnavailableOptions {
+  readonly facts?: Facts;
+  readonly cause?: unknown;
+}
+
+/** Builds the error for a request that had no effect and may succeed on retry. `cause` is only logged. */
+export function unavailable(reason: string, { facts = {}, cause }: UnavailableOptions = {}): PicoError {
   const remedy = "; try again";
-  // The reason may quote another refusal.
+  // The reason may quote another `unavailable` error, which already ends with the remedy.
   return new PicoError("unavailable", reason.endsWith(remedy) ? reason : reason + remedy, { retryAfterSeconds: 1, ...facts }, cause);
 }
 
-/** An append to a stream that ends at `tail`. */
+/** Builds the error for an append to a stream that was closed at `tail`. */
 export function closedAt(tail: number): PicoError {
-  return new PicoError("closed", `the stream is closed at ${tail}: it takes no more records`, { tail });
+  return new PicoError("closed", `the stream is closed at ${tail} and accepts no more records`, { tail });
 }
 
 export function isPicoError(error: unknown, code?: ErrorCode): error is PicoError {
   return error instanceof PicoError && (code === undefined || error.code === code);
 }
 
-/** The message of anything that was thrown; whoever asks is in the middle of handling it, so this throws nothing. */
+/** Returns the message of any thrown value. Never throws, because the caller is already handling an error. */
 export function messageOf(error: unknown): string {
   try {
     return String(error instanceof Error ? error.message : error);
   } catch {
-    return "something was thrown that has no text";
+    return "the thrown value cannot be converted to a string";
   }
 }

@@ -1,4 +1,4 @@
-/** Counts as people read them. */
+/** Human-readable counts and sizes. */
 import { KIB } from "./limits.ts";
 
 /** `1 record`, `2 records`. */

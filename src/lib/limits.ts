@@ -6,75 +6,81 @@
 export const KIB = 1024;
 export const MIB = 1024 * KIB;
 
-// Names and records (contract README, "limits").
+// Names and records.
 /** Stream name, in bytes of its decoded UTF-8. */
 export const STREAM_NAME_BYTES_MAX = 1024;
 /** Content type as stored, in bytes. */
 export const CONTENT_TYPE_BYTES_MAX = 1024;
-/** Records of one Pico batch. A Durable Streams array is limited only by the request size. */
+/** Records per Pico batch. A Durable Streams array is limited only by the request size. */
 export const BATCH_RECORDS_MAX = 10_000;
 export const RECORD_HEADERS_MAX = 256;
-/** Headers of all records of one append: each costs half a microsecond, in which the node does nothing else. */
+/** Total record headers per append. Each blocks the event loop for about half a microsecond. */
 export const BATCH_HEADERS_MAX = 131_072;
-/** Request body; hence also one record and one batch. Can be set (`--max-request-size`). */
+/** Request body size (`--max-request-size`), which also bounds a record and a batch. */
 export const REQUEST_BYTES_DEFAULT = 32 * MIB;
 export const REQUEST_BYTES_MAX = 64 * MIB;
-/** Request bodies, from their first byte until the answer, all together. */
+/** Total size of all request bodies in flight. A body counts from its first byte until the response is sent. */
 export const REQUEST_BODIES_BYTES_MAX = 256 * MIB;
 /** Producer id, in bytes of UTF-8. */
 export const PRODUCER_ID_BYTES_MAX = 1024;
 /** `Stream-Seq`, in bytes of UTF-8. */
 export const STREAM_SEQ_BYTES_MAX = 1024;
-/** Producers that a stream remembers (DESIGN 5), each with a place for every so many bytes of its id: beyond, those that were idle for so long give their places to another. */
+/**
+ * Producer slots per stream. A producer uses one slot per `PRODUCER_SLOT_BYTES` of its id. When no slot is free, producers
+ * that have been idle for `PRODUCER_IDLE_MS` are evicted.
+ */
 export const PRODUCERS_MAX = 10_000;
 export const PRODUCER_PLACE_BYTES = 64;
 export const PRODUCER_IDLE_MS = 7 * 24 * 3600 * 1000;
-/** Offsets, ids and indexes are whole numbers that a double holds exactly. */
+/** Offsets, ids and indexes are integers that a double represents exactly. */
 export const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
 
 // Reads.
 /** Default page and SSE chunk (`--max-chunk-size`). */
 export const PAGE_BYTES_DEFAULT = 64 * KIB;
-/** What one read may collect in memory, whatever the client asks for. */
+/** Memory limit of one read, regardless of the page size that the client requests. */
 export const PAGE_BYTES_MAX = 4 * MIB;
-/** Of a page, what is stored beside names, values and bodies: at least two bytes a record, so 65,536 records at most. */
+/**
+ * Framing bytes per page: everything except header names, values and bodies. At two bytes or more per record, this allows at
+ * most 65,536 records.
+ */
 export const PAGE_FRAMING_BYTES_MAX = 128 * KIB;
-/** Streams in one page of a list. */
+/** Streams per list page. */
 export const LIST_LIMIT_DEFAULT = 1000;
 export const LIST_LIMIT_MAX = 10_000;
-/** Live reads (long polls and SSE) of one node. */
+/** Concurrent live reads (long polls and SSE) per node. */
 export const WAITERS_MAX = 100_000;
 
 // WAL.
-/** Entry bytes not yet uploaded; beyond, appends answer `unavailable`. */
+/** Entry bytes not yet uploaded. Above this, appends fail with `unavailable`. */
 export const BACKLOG_BYTES_DEFAULT = 256 * MIB;
-/** A batch seals at this size (`maxBytesInBatch`), except that one entry always fits. */
+/** A WAL segment is sealed at this size (`maxBytesInBatch`). A single entry always fits. */
 export const SEGMENT_BYTES_DEFAULT = 8 * MIB;
 /** Largest stored WAL segment: one maximal entry with its tail state, and the header. */
 export const SEGMENT_BYTES_MAX = 128 * MIB;
-/** Segments being written at once: object stores, and the two files of the local disk. */
+/** Concurrent segment writes, for an object store and for a local disk (which writes to two files). */
 export const SEGMENTS_IN_FLIGHT_OBJECT = 16;
 export const SEGMENTS_IN_FLIGHT_LOCAL = 2;
-/** Size of the files of a local WAL after the first ones; they are prepared while those fill. */
+/** Size of local WAL files after the initial ones. They are preallocated while the earlier files fill. */
 export const WAL_FILE_BYTES = 64 * MIB;
 
-/** Reads of a store that have failed must work for this long before the log says that they do. */
+/** After a store outage, reads must succeed for this long before the recovery is logged. */
 export const STORE_CALM_MS = 5_000;
 
-// Upload and data objects (DESIGN 6).
+// Upload and data objects.
 /** Target size of a data object. */
 export const OBJECT_BYTES_TARGET = 64 * MIB;
-/** The longest that one create of an object may be under way, whatever the store: none is begun so shortly before the expiry. */
+/** Maximum duration of an object create on any store. No create starts with less than this left before the object expires. */
 export const OBJECT_CREATE_MS_MAX = 7 * 60_000;
 
-/** Long work gives way to other work after this much: a millisecond or two. */
+/** Long-running work yields to the event loop after this many bytes or steps, which take a millisecond or two. */
 export const WORK_SLICE_BYTES = 1 * MIB;
 export const WORK_SLICE_STEPS = 512;
-/** And after this much time, where single steps are long, as a walk over thousands of forks is. */
+/** It also yields after this much time, because one step can be slow (walking thousands of forks, for example). */
 export const WORK_SLICE_MS = 10;
 
-// Scrub: store and metadata compared.
-/** Age that an orphan needs before it is deleted: as asked for by default, and at least. */
+// Scrub, which compares the store with the metadata.
+/** How old an orphaned object must be before it is deleted: default, minimum and maximum. */
 export const SCRUB_AGE_SECONDS_DEFAULT = 24 * 3600;
 export const SCRUB_AGE_SECONDS_MIN = 30 * 60;
 export const SCRUB_AGE_SECONDS_MAX = 3650 * 24 * 3600;
@@ -82,70 +88,70 @@ export const SCRUB_AGE_SECONDS_MAX = 3650 * 24 * 3600;
 // Metadata.
 /** Commands in one batch of the command log. */
 export const COMMANDS_PER_BATCH_MAX = 256;
-/** Rows of one read of the log. */
+/** Rows per read of the command log. */
 export const LOG_PAGE_ROWS = 256;
-/** Back-off of a batch whose insert failed or whose answer was lost. */
+/** Backoff for a batch whose insert failed or whose result was lost. */
 export const PROPOSAL_RETRY_MIN_MS = 50;
 export const PROPOSAL_RETRY_MAX_MS = 2000;
 /** A jump of the database's clock against the monotonic clock that is large enough to pause expiry. */
 export const DATABASE_CLOCK_JUMP_MS = 1000;
 /** Stream ids reserved at a time (`reserve_ids`). */
 export const STREAM_IDS_PER_RESERVATION = 1 << 20;
-/** How long a node may be silent before others fence it. */
+/** How long a node may miss heartbeats before others fence it. */
 export const FAILOVER_TIMEOUT_MS_DEFAULT = 5000;
-/** A node takes itself for fenced, until it has proof, this long before others may fence it. */
+/** This long before others may fence it, a node assumes that it is fenced until it verifies otherwise. */
 export const FENCE_DOUBT_MARGIN_MS = 1000;
-/** Nobody is sent to a node that is not heard of for this long: two heartbeats. */
+/** No request is routed to a node that has sent no heartbeat for this long (two heartbeat intervals). */
 export const OWNER_SILENCE_MS = 2000;
-/** Between two looks at the heartbeats of others, while there are any. */
+/** Interval between polls of peer heartbeats, while there are peers. */
 export const HEARTBEAT_LOOK_MS = 500;
-/** A fenced node that no heartbeat named for this long is the next candidate's to recover. */
+/** If no heartbeat has claimed the recovery of a fenced node for this long, the next candidate recovers it. */
 export const RECOVERY_UNNAMED_MS = 2000;
-/** An attempt of a recovery that failed leaves the victim to others for this long. */
+/** After a failed recovery attempt, a node leaves the recovery to others for this long. */
 export const RECOVERY_RETRY_MS = 5000;
-/** A recovered registration ends no sooner than this behind its tombstone: what its owner still answers was proven before. */
+/** A recovered registration ends no sooner than this after its tombstone, so that its last ownership check has expired by then. */
 export const RECOVERY_END_MS = 1500;
-/** Proof that this node is not fenced is valid for this long, counted from before it was requested. */
+/** A check that this node is not fenced stays valid for this long, measured from just before it was requested. */
 export const ANSWER_PROOF_MS = 1000;
-// Transfers and balancing (DESIGN 4).
-/** Chosen by operators; 32-bit signed. */
+// Transfers and balancing.
+/** Node ids are chosen by operators and are signed 32-bit integers. */
 export const NODE_ID_MIN = -(2 ** 31);
 export const NODE_ID_MAX = 2 ** 31 - 1;
 /** Capacity weight of a node. */
 export const SLOTS_MAX = 1_000_000;
-/** A transfer that has not happened by then ends, and the stream stays: clients wait at its target meanwhile. */
+/** A transfer that has not completed by then is cancelled, and the stream keeps its owner. Until then, clients wait at the target. */
 export const TRANSFER_TIMEOUT_MS = 30_000;
-/** Commands of a kind that a transfer or a move has proposed at once. */
+/** Commands of one kind that a transfer or move may have in flight. */
 export const TRANSFERS_PROPOSED_MAX = 256;
-/** Failovers and moves that a node remembers for operators. */
+/** Failovers and moves that a node keeps in its history for operators. */
 export const HISTORY_EVENTS_MAX = 20;
-/** A create, delete, acquire or trim waits this long for its outcome before it is answered without. */
+/** How long a create, delete, acquire or trim waits for its result before the server responds without it. */
 export const PROPOSAL_WAIT_MS = 10_000;
 
-// Holding removal back during a backup.
+// Pausing garbage collection during a backup.
 export const REMOVAL_HOLD_SECONDS_MAX = 7 * 24 * 3600;
 
 // Object stores and files.
-/** Keys of one list page, and of one delete. */
+/** Keys per list page and per delete call. */
 export const OBJECT_LIST_LIMIT_MAX = 1000;
 export const OBJECT_DELETE_KEYS_MAX = 1000;
-/** Pace of the repeats of a delete that the store refused; their number has no bound. */
+/** Backoff for deletes that the store rejected. They are retried indefinitely. */
 export const REMOVAL_RETRY_MS_MIN = 10_000;
 export const REMOVAL_RETRY_MS_MAX = 10 * 60_000;
 
-/** Between two tries of a start that cannot write. */
+/** Backoff between startup attempts while the node cannot write. */
 export const START_RETRY_MS_MIN = 100;
 export const START_RETRY_MS_MAX = 2_000;
 
-// Figures for operators.
-/** Characters kept of each recent warning or error, and of a loop's last error. */
+// Stats for operators.
+/** Maximum length of each recorded warning or error, and of a loop's last error. */
 export const PROBLEM_CHARACTERS_MAX = 500;
 
-// Edges.
+// HTTP protocols.
 export const LONG_POLL_SECONDS_DEFAULT = 25;
 export const SSE_SECONDS_DEFAULT = 55;
 export const SSE_HEARTBEAT_MS = 15_000;
 
 // The admin API.
-/** Items of each list of one answer: nodes, forks, producers, data objects, transfers. */
+/** Items per list in a response: nodes, forks, producers, data objects, transfers. */
 export const ADMIN_ITEMS_MAX = 100;

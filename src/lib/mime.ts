@@ -1,12 +1,12 @@
-/** Media types (RFC 9110, 8.3.1), as far as streams care: type and subtype, case-folded, parameters ignored. */
+/** Media types (RFC 9110, section 8.3.1). Streams compare only the type and subtype, case-insensitively, and ignore parameters. */
 
-/** `text/plain` of `Text/Plain; charset=utf-8`. */
+/** Returns `text/plain` for `Text/Plain; charset=utf-8`. */
 export function mimeOf(contentType: string): string {
   const semicolon = contentType.indexOf(";");
   return (semicolon < 0 ? contentType : contentType.slice(0, semicolon)).trim().toLowerCase();
 }
 
-/** Whether streams of this MIME type hold one JSON value a record (contract: `application/json` or `+json`). */
+/** Whether streams of this MIME type hold one JSON value per record. */
 export function isJsonMime(mime: string): boolean {
   return mime === "application/json" || mime.endsWith("+json");
 }

@@ -1,21 +1,21 @@
-/** Text of anybody's choice, such as a stream's name in a message, fit to be shown. */
+/** Makes untrusted text, such as a stream name, safe to display in a message. */
 
-/** Nothing in it moves a cursor, starts a line of its own, or turns the direction of what follows. */
+/** Escapes characters that could move the cursor, start a new line or change the text direction. */
 export function escapeControls(text: string): string {
   return text.replace(/\p{C}/gu, escapeCharacter);
 }
 
-/** As JSON and programs write it. */
+/** Returns the character as a `\uXXXX` escape. */
 export function escapeCharacter(character: string): string {
   return `\\u${(character.codePointAt(0) ?? 0).toString(16).padStart(4, "0")}`;
 }
 
-/** The same, cut to so many characters. */
+/** Like `escapeControls`, but truncates the result to `charactersMax`. */
 export function boundedText(text: string, charactersMax: number): string {
   return escapeControls(text.slice(0, charactersMax)).slice(0, charactersMax);
 }
 
-/** The address of a server as messages show it: what stands before its host may be a password, and its query may have a token. */
+/** Redacts a server URL for display. The part before the host may hold a password, and the query may hold a token. */
 export function hideSecretsOfAddress(text: string): string {
   return text.replace(/^([a-z][a-z0-9+.-]*:\/\/)?.*@/is, "$1***@").replace(/\?.+$/s, "?***");
 }

@@ -1,7 +1,4 @@
-/**
- * Randomness, as the rest of the server sees it. No other module asks for it elsewhere, so that a
- * simulated run can be repeated from its seed.
- */
+/** The server's only source of randomness, so that a simulated run can be repeated from its seed. */
 export interface Random {
   /** A fresh array of `length` uniformly random bytes. */
   bytes(length: number): Uint8Array;
@@ -19,7 +16,7 @@ export function randomHex(random: Random, byteCount: number): string {
   return random.bytes(byteCount).toHex();
 }
 
-/** Uniform whole number in [0, bound). */
+/** Returns a uniform integer in [0, bound). */
 export function randomBelow(random: Random, bound: number): number {
   return Math.floor(random.fraction() * bound);
 }

@@ -1,6 +1,6 @@
 import { KIB } from "./limits.ts";
 
-/** What a call is given for its bytes: a connection of a megabyte a second is not given up. */
+/** Extra time allowed for transferring `bytes`, so that a connection as slow as 1 MB/s does not time out. */
 export function transferMs(bytes: number): number {
   return bytes / KIB;
 }

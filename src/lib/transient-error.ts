@@ -1,7 +1,7 @@
-/** Errors of a start that may pass by themselves. */
+/** Classifies startup errors. */
 import { isPicoError } from "./errors.ts";
 
-/** Worth another try of the start. */
+/** Whether the error may clear by itself, so that startup should be retried. */
 export function isPassing(error: unknown): boolean {
   return (
     isPicoError(error, "unavailable") ||

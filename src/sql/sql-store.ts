@@ -1,28 +1,28 @@
 /**
- * The SQL seam: the rows that nodes share. Implementations: SQLite (in a worker thread) and Postgres;
- * one contract suite in `test/sql` runs against each, and the simulator runs the SQLite statements on
- * an in-memory database under its own clock.
+ * The interface to the SQL database that nodes share. It is implemented on SQLite (in a worker thread) and on Postgres, and
+ * `test/sql/sql-store-contract.ts` runs against both. The simulator runs the SQLite statements on an in-memory database with
+ * its own clock.
  *
  * Contract:
- * - Log indexes are dense from 1 and totally ordered: once `readLog` returned a row, no row with a lower
- *   index will ever appear.
- * - Every method is one transaction. It resolves only when its effect would survive a power cut.
- * - `database_failed` (or `storage_full`) means that nothing happened; `unknown_outcome` that it may
- *   have. `insertBatch` is safe to repeat, so its unknown outcome is settled by repeating it.
- * - All times are the database's own clock, ms since 1970.
+ * - Log indexes start at 1, have no gaps and are totally ordered. Once `readLog` has returned a row, no row with a lower index
+ *   will appear.
+ * - Every method is one transaction, and resolves only once its effect would survive a power failure.
+ * - `database_failed` and `storage_full` mean that nothing happened. `unknown_outcome` means that the call may have taken
+ *   effect. `insertBatch` is idempotent, so retrying it resolves an unknown outcome.
+ * - All times come from the database's clock, in ms since 1970.
  */
 import type { RegistrationName } from "../lib/identity/registration.ts";
 
 /** One row of the command log: a batch of commands of one registration. */
 export interface LogRow {
-  /** Place in the log, from 1. */
+  /** Position in the log, starting at 1. */
   readonly index: number;
-  /** The database's time in the insert. May fall between rows if that clock steps. */
+  /** The database's time at insert. It can decrease between rows if that clock steps back. */
   readonly atMs: number;
-  /** 32 hex digits chosen by the proposer; tells two batches with the same number apart. */
+  /** 32 hex digits chosen by the proposer, to distinguish two batches with the same number. */
   readonly rowId: string;
   readonly proposer: RegistrationName;
-  /** Number of the batch in its registration, from 0 (the registration's own `register`). */
+  /** Sequence number within the registration. Batch 0 holds its `register` command. */
   readonly batch: number;
   /** Encoded commands (`metadata/commands/command-format.ts`). */
   readonly payload: Uint8Array;
@@ -34,51 +34,50 @@ export interface BatchInsert {
   readonly batch: number;
   readonly payload: Uint8Array;
   /**
-   * Registrations that this batch fences: in the same transaction their heartbeat rows are marked,
-   * so that their next heartbeat is refused. `counter` is the one last seen, 0 where no row was seen (an
-   * absent row counts as 0); null marks whatever it is (only for a proposer that holds a lock which
-   * proves the death).
+   * The registrations that this batch fences. Their heartbeat rows are marked in the same transaction, so their next heartbeat
+   * is rejected. `counter` is the last observed heartbeat counter, or 0 if there was no row. Null marks the row
+   * unconditionally, which is allowed only if the proposer holds a lock that shows the victim is dead.
    */
   readonly fences: readonly { readonly victim: RegistrationName; readonly counter: number | null }[];
 }
 
 export type BatchOutcome =
-  /** `previousRowId`: of the row right before it; empty for the first. */
+  /** `previousRowId` is the id of the preceding row, or empty for the first row. */
   | { readonly inserted: true; readonly index: number; readonly atMs: number; readonly previousRowId: string }
-  /** (proposer, batch) is taken: by this very row (`rowId` equal: an earlier try), or by another process. */
+  /** A row with this (proposer, batch) exists. It is from an earlier attempt if `rowId` matches, otherwise from another process. */
   | { readonly inserted: false; readonly reason: "exists"; readonly index: number; readonly rowId: string }
-  /** A victim's heartbeat moved, so the fence is not due; nothing was inserted. */
+  /** A victim's heartbeat counter changed, so it must not be fenced. Nothing was inserted. */
   | { readonly inserted: false; readonly reason: "victim_alive"; readonly victim: RegistrationName };
 
-/** All of one state of the log. */
+/** A page of the log. All fields come from one consistent read. */
 export interface LogPage {
   readonly rows: readonly LogRow[];
-  /** Row id at the index that the rows are asked above; null where that row is truncated or does not exist. */
+  /** The row id at index `after`, or null if that row is truncated or does not exist. */
   readonly previousRowId: string | null;
-  /** Lowest index still in the log, or head + 1 where it is empty. A reader below `first` - 1 must reload a snapshot. */
+  /** The lowest index still in the log, or head + 1 if the log is empty. A reader below `first` - 1 must reload a snapshot. */
   readonly first: number;
   /** Highest index ever inserted; 0 for an empty log. */
   readonly head: number;
 }
 
-/** Rows of the state, as stored: key and value are opaque here. Keys are unique. */
+/** One stored row of the metadata state. Key and value are opaque to the store, and keys are unique. */
 export interface SnapshotRow {
   readonly key: string;
   readonly value: Uint8Array;
 }
 
 export interface SnapshotHead {
-  /** Applied index that the rows stand for; 0 before the first snapshot. */
+  /** The applied index that the snapshot represents, or 0 before the first snapshot. */
   readonly index: number;
   /** Row id of the log row at `index`; empty for 0. */
   readonly rowId: string;
   readonly rowCount: number;
-  /** Order-free sum of the rows' checksums, modulo 2^64 (`metadata/state/state-hash.ts`). */
+  /** Order-independent sum of the row checksums, modulo 2^64 (`metadata/state/state-hash.ts`). */
   readonly rowSum: bigint;
 }
 
 export interface SnapshotWrite {
-  /** Index of the snapshot that this one follows: compare-and-set. */
+  /** The index of the snapshot being replaced, for compare-and-set. */
   readonly expectedIndex: number;
   readonly head: SnapshotHead;
   readonly upserts: readonly SnapshotRow[];
@@ -86,11 +85,11 @@ export interface SnapshotWrite {
 }
 
 export interface ImportPart {
-  /** Keys not imported before. */
+  /** Rows whose keys have not been imported yet. */
   readonly snapshotRows: readonly SnapshotRow[];
-  /** With the last of the snapshot's rows; else null. */
+  /** Set in the part that holds the last snapshot rows, otherwise null. */
   readonly snapshotHead: SnapshotHead | null;
-  /** Ascending; the first of all may have any index. */
+  /** In ascending order. The first imported row may have any index. */
   readonly logRows: readonly LogRow[];
 }
 
@@ -98,25 +97,25 @@ export interface Lease {
   /** Whether the caller holds it until `expiresAtMs` (database time). */
   readonly held: boolean;
   readonly holder: RegistrationName | null;
-  /** Rises with each change of holder. */
+  /** Increases whenever the holder changes. */
   readonly term: number;
   readonly expiresAtMs: number;
 }
 
 export interface Heartbeat {
   readonly registration: RegistrationName;
-  /** Rises with each heartbeat of the registration, from 1; 0 in the row of one that was fenced before its first. */
+  /** Increases with each heartbeat, starting at 1. It is 0 if the registration was fenced before its first heartbeat. */
   readonly counter: number;
   readonly appliedIndex: number;
-  /** Whom this node is recovering, if anybody. */
+  /** The registration that this node is recovering, if any. */
   readonly recovering: RegistrationName | null;
-  /** Opaque figures for operators and the balancer, JSON, at most 4 KiB. */
+  /** Load stats for operators and the balancer: opaque JSON of at most 4 KiB. */
   readonly load: string;
-  /** A fence marked the row: its owner's next heartbeat is refused. */
+  /** Whether a fence has marked the row, so that further heartbeats are rejected. */
   readonly isMarked: boolean;
 }
 
-/** The part of a store from which the state is loaded. It writes nothing. */
+/** The read-only subset of the store that is needed to load the metadata state. */
 export type MetadataReader = Pick<SqlStore, "description" | "readLog" | "readSnapshot">;
 
 export interface SqlStore {
@@ -124,71 +123,73 @@ export interface SqlStore {
   readonly description: string;
 
   /**
-   * Creates or upgrades the schema. A fresh database gets `clusterIdentity` (32 hex digits); an older
-   * one keeps its own, which is returned. Throws `incompatible` for a schema newer than this program's.
+   * Creates or upgrades the schema and returns the database's cluster identity. A new database gets `clusterIdentity` (32 hex
+   * digits); an existing one keeps its own. Throws `incompatible` if the schema is newer than this program's.
    */
   open(clusterIdentity: string): Promise<{ readonly clusterIdentity: string }>;
 
   /**
-   * The secret by which the nodes of the cluster know each other: `fresh` where there is none yet, else the one that is
-   * stored. No part of the log or of snapshots, and so of no mirror.
+   * Returns the secret that nodes use to authenticate each other, storing `fresh` if there is none yet. The secret is not in
+   * the log or in snapshots, so it is never mirrored.
    */
   clusterSecret(fresh: string): Promise<string>;
 
   /** The database's clock. */
   nowMs(): Promise<number>;
 
-  /** Writes what is there already: tells a database that takes writes from one that only answers reads. */
+  /** Performs a no-op update to check that the database accepts writes. */
   checkWrites(): Promise<void>;
 
   insertBatch(insert: BatchInsert): Promise<BatchOutcome>;
 
-  /** Rows above `after`, ascending, at most `limit` rows and about 8 MiB. */
+  /** Returns rows with an index above `after`, in order: at most `limit` rows and about `LOG_PAGE_BYTES`. */
   readLog(after: number, limit: number): Promise<LogPage>;
 
-  /** The row id at `index`, or null where the row is truncated or does not exist. */
+  /** Returns the row id at `index`, or null if the row is truncated or does not exist. */
   rowIdAt(index: number): Promise<string | null>;
 
-  /** Head and every row, from one consistent read, in pages so that memory stays bounded: each is awaited before the next. */
+  /** Reads the head and all rows consistently. To bound memory, rows arrive in pages and `onRows` is awaited for each. */
   readSnapshot(onRows: (rows: readonly SnapshotRow[], head: SnapshotHead) => void | Promise<void>): Promise<SnapshotHead>;
 
-  /** False where another snapshot came first (compare-and-set); nothing is written then. */
+  /** Returns false and writes nothing if another snapshot was written first (compare-and-set). */
   writeSnapshot(write: SnapshotWrite): Promise<boolean>;
 
   /**
-   * Puts a part of a restored log and snapshot into a database that no node has used: rows keep their indexes,
-   * times and row ids, and follow what was imported before without a gap. Throws `corrupt` otherwise. Not atomic
-   * over several parts: a database that is half imported is to be thrown away.
+   * Imports part of a restored log and snapshot. Rows keep their indexes, times and row ids. Throws `corrupt` if a node has
+   * used the database or the rows do not directly follow those already imported. An import of several parts is not atomic, so
+   * a partially imported database must be discarded.
    */
   importPart(part: ImportPart): Promise<void>;
 
   /**
-   * Removes log rows with an index up to `upTo`, and below that of the stored snapshot, that are older than `olderThanMs` (age), or
-   * further ahead of the clock than that, which ran ahead then. Returns how many.
+   * Deletes log rows up to index `upTo` that are below the stored snapshot's index and older than `olderThanMs`. Rows more
+   * than `olderThanMs` in the future count as old, because the clock was wrong when they were written. Returns the number
+   * deleted.
    */
   truncateLog(upTo: number, olderThanMs: number): Promise<number>;
 
   /**
-   * Takes or renews the lease if it is free, expired, already the caller's, or held by a registration that is over: its row
-   * is marked by a fence, or a later life of its node has one. One that ends later than two `ttlMs` from now is of a clock that ran
-   * ahead, and counts as expired. A caller that is over gets none.
+   * Acquires or renews the lease if it is free, expired, already the caller's, or held by a defunct registration. A
+   * registration is defunct if a fence has marked its heartbeat row or a later incarnation of its node has a row; a defunct
+   * caller never gets the lease. A lease that expires more than two `ttlMs` from now was written while the clock was ahead,
+   * and counts as expired.
    */
   acquireLease(holder: RegistrationName, ttlMs: number): Promise<Lease>;
-  /** Gives the lease up if the caller holds it. */
+  /** Releases the lease if the caller holds it. */
   releaseLease(holder: RegistrationName): Promise<void>;
 
   /**
-   * Stores the heartbeat. `refused`: the row is marked by a fence or was removed, or a later life of the
-   * node has a row; nothing was stored.
+   * Stores the heartbeat. It is rejected and not stored if the row was marked by a fence or removed, or if a later incarnation
+   * of the node has a row.
    */
   heartbeat(beat: Omit<Heartbeat, "isMarked">): Promise<{ readonly refused: boolean; readonly nowMs: number }>;
   readHeartbeats(): Promise<readonly Heartbeat[]>;
-  /** Removes the heartbeat row of a registration that has ended. A late heartbeat of it is refused for ever. */
+  /** Removes the heartbeat row of an ended registration. Its late heartbeats are permanently rejected. */
   removeHeartbeat(registration: RegistrationName): Promise<void>;
 
   /**
-   * Calls `wake` when rows may have been added by others; a hint that may be missing or spurious.
-   * Returns a function that ends it.
+   * Calls `wake` when rows may have been appended. This is only a hint: calls may be missed or spurious. Returns a function
+   * that unsubscribes.
    */
   onAppended(wake: () => void): () => void;
 

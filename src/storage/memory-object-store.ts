@@ -1,7 +1,4 @@
-/**
- * The object store in memory: for tests, simulations and servers whose data may go with the process.
- * Everything it holds is a copy, and so is everything it gives away.
- */
+/** An in-memory object store for tests, simulations and servers that need no persistence. Bytes are copied on both write and read. */
 
 import type { Clock } from "../lib/clock.ts";
 import { SortedMap } from "../lib/collections/sorted-map.ts";
@@ -74,7 +71,7 @@ export class MemoryObjectStore implements ObjectStore {
   }
 
   #checkOpen(operation: string): void {
-    if (this.#isClosed) throw new PicoError("storage_failed", `${operation} refused: the store is closed`, { operation });
+    if (this.#isClosed) throw new PicoError("storage_failed", `${operation} rejected: the store is closed`, { operation });
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * An object store whose calls are counted: each is a request that somebody pays for, and waits for. The log is told
- * when it cannot be read; of creates and deletes that fail those tell who repeat them.
+ * Wraps an object store to record the count, latency and size of its calls, since each one costs money and time. It also logs
+ * read outages. Failed creates and deletes are logged by the callers that retry them.
  */
 import type { Clock } from "../lib/clock.ts";
 import { STORE_CALM_MS } from "../lib/limits.ts";
@@ -13,31 +13,31 @@ export const STORE_OPERATIONS = ["create", "read", "size", "list", "delete"] as 
 export type StoreOperation = (typeof STORE_OPERATIONS)[number];
 
 export interface StoreCallFigures {
-  /** Calls that are answered, failed ones included. */
+  /** Durations of completed calls, including failed ones. */
   readonly durations: DurationHistogram;
-  /** Calls that failed; of deletes also those in which a key was refused. */
+  /** Failed calls. A delete counts as failed if any key was rejected. */
   readonly failureCount: number;
-  /** Of objects that were created, or read. */
+  /** Bytes created or read. */
   readonly bytes: number;
 }
 
 export type StoreFigures = Readonly<Record<StoreOperation, StoreCallFigures>>;
 
-interface CallCount {
+interface CallCounters {
   readonly durations: DurationHistogram;
   failureCount: number;
   bytes: number;
 }
 
-/** What a node asked of its stores, data and WAL together. */
+/** Call metrics for all of a node's stores, data and WAL combined. */
 export class StoreCounts {
   readonly clock: Clock;
-  readonly #counts: Readonly<Record<StoreOperation, CallCount>> = {
-    create: newCount(),
-    read: newCount(),
-    size: newCount(),
-    list: newCount(),
-    delete: newCount(),
+  readonly #metrics: Readonly<Record<StoreOperation, CallCounters>> = {
+    create: newCounters(),
+    read: newCounters(),
+    size: newCounters(),
+    list: newCounters(),
+    delete: newCounters(),
   };
 
   constructor(clock: Clock) {
@@ -45,43 +45,43 @@ export class StoreCounts {
   }
 
   get figures(): StoreFigures {
-    return this.#counts;
+    return this.#metrics;
   }
 
-  async timed<T>(operation: StoreOperation, answer: Promise<T>): Promise<T> {
+  async timed<T>(operation: StoreOperation, call: Promise<T>): Promise<T> {
     const startedMs = this.clock.monotonicMs();
     try {
-      return await answer;
+      return await call;
     } catch (error) {
       this.failed(operation);
       throw error;
     } finally {
-      this.#counts[operation].durations.record(this.clock.monotonicMs() - startedMs);
+      this.#metrics[operation].durations.record(this.clock.monotonicMs() - startedMs);
     }
   }
 
-  moved(operation: "create" | "read", bytes: number): void {
-    this.#counts[operation].bytes += bytes;
+  addBytes(operation: "create" | "read", bytes: number): void {
+    this.#metrics[operation].bytes += bytes;
   }
 
   failed(operation: StoreOperation): void {
-    this.#counts[operation].failureCount += 1;
+    this.#metrics[operation].failureCount += 1;
   }
 }
 
 export class CountedObjectStore implements ObjectStore {
   readonly #store: ObjectStore;
-  readonly #counts: StoreCounts;
+  readonly #metrics: StoreCounts;
   readonly #outage: OutageLog;
 
-  constructor(store: ObjectStore, counts: StoreCounts, log: Logger) {
+  constructor(store: ObjectStore, metrics: StoreCounts, log: Logger) {
     this.#store = store;
-    this.#counts = counts;
+    this.#metrics = metrics;
     this.#outage = new OutageLog({
-      clock: counts.clock,
+      clock: metrics.clock,
       log,
-      begun: "the store cannot be read: what needs it fails until it can, what is in memory is served",
-      over: "the store can be read again",
+      begun: "object store reads are failing; only data in memory can be served until they recover",
+      over: "object store reads recovered",
       fields: { store: store.description },
       calmMs: STORE_CALM_MS,
     });
@@ -92,28 +92,28 @@ export class CountedObjectStore implements ObjectStore {
   }
 
   async create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
-    const outcome = await this.#counts.timed("create", this.#store.create(key, bytes));
-    if (outcome === "created") this.#counts.moved("create", bytes.length);
+    const outcome = await this.#metrics.timed("create", this.#store.create(key, bytes));
+    if (outcome === "created") this.#metrics.addBytes("create", bytes.length);
     return outcome;
   }
 
   async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
-    const bytes = await this.#counts.timed("read", this.#watched(this.#store.read(key, range)));
-    this.#counts.moved("read", bytes?.length ?? 0);
+    const bytes = await this.#metrics.timed("read", this.#trackOutage(this.#store.read(key, range)));
+    this.#metrics.addBytes("read", bytes?.length ?? 0);
     return bytes;
   }
 
   size(key: string): Promise<number | null> {
-    return this.#counts.timed("size", this.#watched(this.#store.size(key)));
+    return this.#metrics.timed("size", this.#trackOutage(this.#store.size(key)));
   }
 
   list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
-    return this.#counts.timed("list", this.#watched(this.#store.list(prefix, options)));
+    return this.#metrics.timed("list", this.#trackOutage(this.#store.list(prefix, options)));
   }
 
   async delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
-    const outcomes = await this.#counts.timed("delete", this.#store.delete(keys));
-    if (outcomes.some(({ deleted }) => !deleted)) this.#counts.failed("delete");
+    const outcomes = await this.#metrics.timed("delete", this.#store.delete(keys));
+    if (outcomes.some(({ deleted }) => !deleted)) this.#metrics.failed("delete");
     return outcomes;
   }
 
@@ -122,10 +122,10 @@ export class CountedObjectStore implements ObjectStore {
     return this.#store.close();
   }
 
-  async #watched<T>(answer: Promise<T>): Promise<T> {
+  async #trackOutage<T>(call: Promise<T>): Promise<T> {
     const { failures } = this.#outage;
     try {
-      const result = await answer;
+      const result = await call;
       if (failures === this.#outage.failures) this.#outage.succeeded();
       return result;
     } catch (error) {
@@ -135,6 +135,6 @@ export class CountedObjectStore implements ObjectStore {
   }
 }
 
-function newCount(): CallCount {
+function newCounters(): CallCounters {
   return { durations: new DurationHistogram(), failureCount: 0, bytes: 0 };
 }

@@ -1,6 +1,6 @@
 /**
- * The rule for object keys: `/`-separated segments of `[A-Za-z0-9._-]`, at most 512 bytes in all, no
- * segment `.` or `..`. All of it is ASCII, so that a comparison of strings is a comparison of bytes.
+ * Validation of object keys. A key has at most 512 bytes and consists of `/`-separated segments of `[A-Za-z0-9._-]`, none of
+ * which is `.` or `..`. Keys are ASCII, so string order equals byte order.
  */
 import { PicoError } from "../lib/errors.ts";
 import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX } from "../lib/limits.ts";
@@ -10,7 +10,7 @@ const OBJECT_KEY_BYTES_MAX = 512;
 const SEGMENT = /^[A-Za-z0-9._-]+$/;
 const PREFIX = /^[A-Za-z0-9._/-]*$/;
 
-/** Whether `text` may stand between two slashes of a key. */
+/** Whether `text` is a valid segment of a key. */
 export function isKeySegment(text: string): boolean {
   return text !== "." && text !== ".." && SEGMENT.test(text);
 }
@@ -19,32 +19,32 @@ export function isObjectKey(key: string): boolean {
   return key.length <= OBJECT_KEY_BYTES_MAX && key.split("/").every(isKeySegment);
 }
 
-/** Throws `storage_failed` unless `key` obeys the rule; nothing has happened then. */
+/** Throws `storage_failed` if `key` is invalid. */
 export function checkObjectKey(operation: string, key: string): void {
   if (isObjectKey(key)) return;
   throw new PicoError(
     "storage_failed",
-    `${operation} refused: ${JSON.stringify(key)} is not an object key (segments of A-Z a-z 0-9 . _ - with / between, at most ${OBJECT_KEY_BYTES_MAX} bytes)`,
+    `${operation} rejected: ${JSON.stringify(key)} is not an object key (segments of A-Z a-z 0-9 . _ - separated by /, at most ${OBJECT_KEY_BYTES_MAX} bytes)`,
     { operation, key },
   );
 }
 
-/** Throws `storage_failed` unless the arguments of a list are within the contract. */
+/** Throws `storage_failed` if the prefix or limit of a list is invalid. */
 export function checkListArguments(prefix: string, limit: number): void {
   const isValid =
     PREFIX.test(prefix) && prefix.length <= OBJECT_KEY_BYTES_MAX && Number.isInteger(limit) && limit >= 1 && limit <= OBJECT_LIST_LIMIT_MAX;
   if (isValid) return;
   throw new PicoError(
     "storage_failed",
-    `list refused: prefix ${JSON.stringify(prefix)} or limit ${limit} is out of bounds (1 to ${OBJECT_LIST_LIMIT_MAX} keys a page)`,
+    `list rejected: prefix ${JSON.stringify(prefix)} or limit ${limit} is out of bounds (1 to ${OBJECT_LIST_LIMIT_MAX} keys per page)`,
     { operation: "list", key: prefix },
   );
 }
 
-/** Throws `storage_failed` unless every key obeys the rule and there are not too many of them. */
+/** Throws `storage_failed` if any key is invalid or there are too many. */
 export function checkDeleteKeys(keys: readonly string[]): void {
   if (keys.length > OBJECT_DELETE_KEYS_MAX) {
-    throw new PicoError("storage_failed", `delete refused: ${keys.length} keys, the limit is ${OBJECT_DELETE_KEYS_MAX}`, {
+    throw new PicoError("storage_failed", `delete rejected: ${keys.length} keys, the limit is ${OBJECT_DELETE_KEYS_MAX}`, {
       operation: "delete",
       key: null,
     });
@@ -52,7 +52,7 @@ export function checkDeleteKeys(keys: readonly string[]): void {
   for (const key of keys) checkObjectKey("delete", key);
 }
 
-/** The part of `[start, end)` that lies inside an object of `sizeBytes`; empty where none does. */
+/** Clips `[start, end)` to an object of `sizeBytes`. The result is empty if the range lies outside the object. */
 export function clipRange(
   range: { readonly start: number; readonly end: number } | undefined,
   sizeBytes: number,

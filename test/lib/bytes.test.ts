@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { ByteReader, ByteWriter } from "../../src/lib/bytes.ts";
 
-test("numbers are written big-endian and read back, at their edges and over each growth of the buffer", () => {
+test("boundary values round-trip in big-endian order as the buffer grows", () => {
   const writer = new ByteWriter(1);
   writer.u8(0xff);
   writer.u16(0x0102);
@@ -22,7 +22,7 @@ test("numbers are written big-endian and read back, at their edges and over each
   reader.expectEnd();
 });
 
-test("what is patched stands in the place of what was written, also behind a growth of the buffer", () => {
+test("a patch overwrites earlier bytes, even after the buffer has grown", () => {
   const writer = new ByteWriter(12);
   writer.u32(0);
   writer.bigU64(1n);

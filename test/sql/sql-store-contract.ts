@@ -1,6 +1,6 @@
 /**
- * What every SQL store must do, as test cases. Each implementation registers them with a factory that
- * makes a fresh, opened database; `twin` is a second client of it, as another node would be.
+ * The contract tests for every SQL store. Each implementation registers them with a factory that creates a new, open database.
+ * `twin` is a second client of that database and stands for another node.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { isPicoError } from "../../src/lib/errors.ts";
@@ -12,7 +12,7 @@ export const CONTRACT_IDENTITY = "0123456789abcdef0123456789abcdef";
 export interface SqlStoreFixture {
   /** Opened with `CONTRACT_IDENTITY`. */
   readonly store: SqlStore;
-  /** Another client of the same database, opened; the store itself where there can be only one. */
+  /** A second open client of the same database, or the store itself if it allows only one. */
   readonly twin: SqlStore;
   readonly dispose: () => Promise<void>;
 }
@@ -65,19 +65,19 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
       return rowIds;
     }
 
-    /** The log can be truncated below `index` only. */
+    /** Stores a snapshot at `index`, which allows truncating the log below it. */
     async function storeSnapshot(index: number): Promise<void> {
       const head = { index, rowId: "ab".repeat(16), rowCount: 0, rowSum: 0n };
       expect(await store.writeSnapshot({ expectedIndex: 0, head, upserts: [], deletes: [] })).toBe(true);
     }
 
     describe("open", () => {
-      test("a database keeps the identity that it was made with", async () => {
+      test("a database keeps the identity that it was created with", async () => {
         expect(await store.open("f".repeat(32))).toEqual({ clusterIdentity: CONTRACT_IDENTITY });
         expect(await twin.open("e".repeat(32))).toEqual({ clusterIdentity: CONTRACT_IDENTITY });
       });
 
-      test("the cluster's secret is the first that anybody gave, for all, and needs no other schema", async () => {
+      test("all clients get the first cluster secret that was stored, without a schema change", async () => {
         const secrets = await Promise.all([store.clusterSecret("a".repeat(64)), twin.clusterSecret("b".repeat(64))]);
         expect(secrets[1]).toBe(secrets[0]);
         expect(["a".repeat(64), "b".repeat(64)]).toContain(secrets[0]);
@@ -86,7 +86,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await store.clusterSecret("d".repeat(64))).toBe(secrets[0]);
       });
 
-      test("the clock gives whole milliseconds", async () => {
+      test("the clock returns integer milliseconds", async () => {
         const first = await store.nowMs();
         expect(Number.isInteger(first)).toBe(true);
         expect(first).toBeGreaterThan(1_600_000_000_000);
@@ -99,7 +99,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await store.rowIdAt(1)).toBeNull();
       });
 
-      test("an insert tells which row is right before it, also while others insert", async () => {
+      test("an insert returns the previous row's id, even with concurrent inserts", async () => {
         const inserts = Array.from({ length: 40 }, (_, i) => batchOf(i % 2 === 0 ? node1 : node2, i));
         const outcomes = await Promise.all(inserts.map((insert, i) => (i % 2 === 0 ? store : twin).insertBatch(insert)));
         const { rows } = await store.readLog(0, 100);
@@ -131,7 +131,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await twin.rowIdAt(1)).toBe(insert.rowId);
       });
 
-      test("a payload that is a view, and an empty one, are stored exactly", async () => {
+      test("stores empty payloads and buffer views exactly", async () => {
         const whole = Uint8Array.from({ length: 100 }, (_, i) => i);
         await store.insertBatch(batchOf(node1, 0, { payload: whole.subarray(10, 20) }));
         await store.insertBatch(batchOf(node1, 1, { payload: new Uint8Array(0) }));
@@ -139,7 +139,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(rows.map((row) => new Uint8Array(row.payload))).toEqual([whole.slice(10, 20), new Uint8Array(0)]);
       });
 
-      test("indexes of two racing clients are dense, each once, in the order that readers see", async () => {
+      test("racing clients get unique, gapless indexes in the order that readers see", async () => {
         const seen: number[] = [];
         let isDone = false;
         const tail = (async () => {
@@ -158,7 +158,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(seen).toEqual(indexes);
       }, 30_000);
 
-      test("a repeated batch is found by its number, with the row id that came first", async () => {
+      test("a repeated batch number returns the first row's id", async () => {
         const insert = batchOf(node1, 7);
         await store.insertBatch(batchOf(node2, 7));
         expect((await store.insertBatch(insert)).inserted).toBe(true);
@@ -168,7 +168,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect((await store.readLog(0, 10)).head).toBe(2);
       });
 
-      test("of racing inserts of one batch number one is inserted, the others name its row", async () => {
+      test("one of several racing inserts of a batch number wins, and the others return its row", async () => {
         const inserts = Array.from({ length: 8 }, () => batchOf(node1, 0));
         const outcomes = await Promise.all(inserts.map((insert, i) => (i % 2 === 0 ? store : twin).insertBatch(insert)));
         const winners = outcomes.flatMap((outcome, i) => (outcome.inserted ? [i] : []));
@@ -179,7 +179,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect((await store.readLog(0, 10)).rows).toHaveLength(1);
       });
 
-      test("pages go on behind `after` and hold at most `limit` rows", async () => {
+      test("pages start after `after` and hold at most `limit` rows", async () => {
         const rowIds = await fillLog(10);
         expect((await store.readLog(0, 4)).rows.map((row) => row.index)).toEqual([1, 2, 3, 4]);
         expect((await store.readLog(4, 4)).rows.map((row) => row.index)).toEqual([5, 6, 7, 8]);
@@ -188,7 +188,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await store.readLog(99, 4)).toEqual({ rows: [], previousRowId: null, first: 1, head: 10 });
       });
 
-      test("a page of large rows ends at about 8 MiB, and one row always comes", async () => {
+      test("pages are limited by size but always hold at least one row", async () => {
         const payload = new Uint8Array(3 * 1024 * 1024);
         for (let batch = 0; batch < 4; batch++) await store.insertBatch(batchOf(node1, batch, { payload }));
         await store.insertBatch(batchOf(node1, 4, { payload: new Uint8Array(9 * 1024 * 1024) }));
@@ -198,7 +198,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect((await store.readLog(4, 100)).rows.map((row) => row.index)).toEqual([5]);
       }, 30_000);
 
-      test("truncation removes a prefix, keeps the head, and no index comes twice", async () => {
+      test("truncation removes a prefix, keeps the head and never reuses an index", async () => {
         const rowIds = await fillLog(6);
         await storeSnapshot(6);
         expect(await store.truncateLog(4, -60_000)).toBe(4);
@@ -216,7 +216,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(next.inserted && next.index).toBe(7);
       });
 
-      test("truncation keeps the row of the stored snapshot and all behind it, whatever is asked", async () => {
+      test("truncation never removes the snapshot's row or later rows", async () => {
         await fillLog(6);
         expect(await store.truncateLog(6, -60_000)).toBe(0);
         await storeSnapshot(4);
@@ -224,14 +224,14 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect((await store.readLog(0, 10)).first).toBe(4);
       });
 
-      test("truncation keeps rows younger than the age", async () => {
+      test("truncation keeps rows younger than the given age", async () => {
         await fillLog(3);
         await storeSnapshot(4);
         expect(await store.truncateLog(3, 3_600_000)).toBe(0);
         expect((await store.readLog(0, 10)).rows).toHaveLength(3);
       });
 
-      test("truncation keeps no row of a clock that ran ahead", async () => {
+      test("truncation removes rows with timestamps far in the future", async () => {
         const nowMs = await store.nowMs();
         const logRows = [nowMs + 86_400_000, nowMs + 86_400_000, nowMs].map((atMs, batch) => {
           const { rowId, proposer, payload } = batchOf(node1, batch);
@@ -243,7 +243,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await store.truncateLog(3, 3_600_000)).toBe(0);
       });
 
-      test("a listener is woken by an insert, and no more once it ended", async () => {
+      test("an insert wakes a subscriber until it unsubscribes", async () => {
         let wakes = 0;
         let onWake = () => {};
         const woken = new Promise<void>((resolve) => {
@@ -264,7 +264,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
     });
 
     describe("heartbeats and fences", () => {
-      test("heartbeats read back, the last of each registration", async () => {
+      test("readHeartbeats returns the latest heartbeat of each registration", async () => {
         expect(await store.readHeartbeats()).toEqual([]);
         await store.heartbeat(beatOf(node1, 1));
         const beat = beatOf(node1, 2, { appliedIndex: 77, recovering: node2, load: `{"a":"ä"}` });
@@ -278,7 +278,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         ]);
       });
 
-      test("a fence with the counter last seen marks the row and refuses later heartbeats", async () => {
+      test("a fence with the current counter marks the row and rejects later heartbeats", async () => {
         await twin.heartbeat(beatOf(node2, 4, { appliedIndex: 3 }));
         const outcome = await store.insertBatch(batchOf(node1, 0, { fences: [{ victim: node2, counter: 4 }] }));
         expect(outcome.inserted).toBe(true);
@@ -286,7 +286,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await store.readHeartbeats()).toEqual([{ ...beatOf(node2, 4, { appliedIndex: 3 }), isMarked: true }]);
       });
 
-      test("a fence whose victim moved inserts nothing and marks nobody", async () => {
+      test("a fence with a stale counter inserts nothing and marks no row", async () => {
         await twin.heartbeat(beatOf(node2, 5));
         await twin.heartbeat(beatOf(node3, 1));
         const fences = [
@@ -301,29 +301,29 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(next.inserted && next.index).toBe(1);
       });
 
-      test("a fence with no counter marks whatever is there", async () => {
+      test("a fence with a null counter marks the row unconditionally", async () => {
         await twin.heartbeat(beatOf(node2, 9));
         expect((await store.insertBatch(batchOf(node1, 0, { fences: [{ victim: node2, counter: null }] }))).inserted).toBe(true);
         expect((await twin.heartbeat(beatOf(node2, 10))).refused).toBe(true);
       });
 
-      test("a victim that never had a heartbeat counts as 0, and its first one is refused", async () => {
-        const refused = await store.insertBatch(batchOf(node1, 0, { fences: [{ victim: node2, counter: 3 }] }));
-        expect(refused.inserted).toBe(false);
+      test("a victim without a heartbeat has counter 0, and its first heartbeat is rejected", async () => {
+        const staleFence = await store.insertBatch(batchOf(node1, 0, { fences: [{ victim: node2, counter: 3 }] }));
+        expect(staleFence.inserted).toBe(false);
         expect((await store.insertBatch(batchOf(node1, 0, { fences: [{ victim: node2, counter: 0 }] }))).inserted).toBe(true);
         expect((await twin.heartbeat(beatOf(node2, 1))).refused).toBe(true);
         expect((await store.insertBatch(batchOf(node1, 1, { fences: [{ victim: node3, counter: null }] }))).inserted).toBe(true);
         expect((await twin.heartbeat(beatOf(node3, 1))).refused).toBe(true);
       });
 
-      test("a repeated fence batch is found, though the victim is marked by then", async () => {
+      test("a repeated fence batch returns exists even though the victim is already marked", async () => {
         await twin.heartbeat(beatOf(node2, 4));
         const insert = batchOf(node1, 0, { fences: [{ victim: node2, counter: 4 }] });
         await store.insertBatch(insert);
         expect(await store.insertBatch(insert)).toEqual({ inserted: false, reason: "exists", index: 1, rowId: insert.rowId });
       });
 
-      test("a heartbeat and a fence that race exclude each other", async () => {
+      test("only one of a racing heartbeat and fence succeeds", async () => {
         for (let round = 0; round < 20; round++) {
           const victim = { nodeId: 50, nodeEpoch: round + 1 };
           await twin.heartbeat(beatOf(victim, 1));
@@ -335,7 +335,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         }
       });
 
-      test("a removed row is gone from the list, and a late heartbeat is refused", async () => {
+      test("a removed row is not listed, and a late heartbeat is rejected", async () => {
         await store.heartbeat(beatOf(node1, 1));
         await store.heartbeat(beatOf(node3, 1));
         await store.removeHeartbeat(node1);
@@ -344,28 +344,28 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect((await twin.readHeartbeats()).map((beat) => beat.registration)).toEqual([node3]);
       });
 
-      test("a registration whose row was removed is fenced as one without a row: a database that was set back may have it live", async () => {
+      test("a registration whose row was removed can be fenced with counter 0, as is needed after a database rollback", async () => {
         await store.heartbeat(beatOf(node1, 7));
         await store.removeHeartbeat(node1);
         expect((await twin.insertBatch(batchOf(node3, 1, { fences: [{ victim: node1, counter: 0 }] }))).inserted).toBe(true);
       });
 
-      test("the next life of a node beats, and its former ones are refused, removed or not", async () => {
-        const lives = [1, 2, 3].map((nodeEpoch) => ({ nodeId: 8, nodeEpoch }));
-        const [first, second, third] = lives as [RegistrationName, RegistrationName, RegistrationName];
+      test("once a new incarnation has a heartbeat, those of previous ones are rejected, removed or not", async () => {
+        const incarnations = [1, 2, 3].map((nodeEpoch) => ({ nodeId: 8, nodeEpoch }));
+        const [first, second, third] = incarnations as [RegistrationName, RegistrationName, RegistrationName];
         await store.heartbeat(beatOf(first, 1));
         await store.removeHeartbeat(first);
         expect((await store.heartbeat(beatOf(second, 1))).refused).toBe(false);
         expect((await store.heartbeat(beatOf(third, 1))).refused).toBe(false);
         await store.removeHeartbeat(second);
-        for (const life of [first, second]) expect((await twin.heartbeat(beatOf(life, 9))).refused).toBe(true);
+        for (const incarnation of [first, second]) expect((await twin.heartbeat(beatOf(incarnation, 9))).refused).toBe(true);
         expect((await twin.heartbeat(beatOf(third, 2))).refused).toBe(false);
         expect((await store.readHeartbeats()).map((beat) => beat.registration)).toEqual([third]);
       });
     });
 
     describe("lease", () => {
-      test("one holds it, renews it without a new term, and gives it up", async () => {
+      test("the holder renews the lease in the same term and can release it", async () => {
         const first = await store.acquireLease(node1, 60_000);
         expect(first).toMatchObject({ held: true, holder: node1, term: 1 });
         expect(first.expiresAtMs - (await store.nowMs())).toBeGreaterThan(50_000);
@@ -377,20 +377,20 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await twin.acquireLease(node2, 60_000)).toMatchObject({ held: true, holder: node2, term: 2 });
       });
 
-      test("an expired lease goes to whoever asks, under a new term", async () => {
+      test("any caller can take an expired lease, in a new term", async () => {
         const first = await store.acquireLease(node1, 0);
         expect(first.held).toBe(true);
         expect(await twin.acquireLease(node2, 60_000)).toMatchObject({ held: true, holder: node2, term: first.term + 1 });
         expect((await store.acquireLease(node1, 60_000)).held).toBe(false);
       });
 
-      test("a lease that a clock ahead of the present one has made does not outlive two of the asker's", async () => {
+      test("a lease that ends more than two TTLs in the future counts as expired", async () => {
         const ahead = await store.acquireLease(node1, 60_000 + 3_600_000);
         expect(await twin.acquireLease(node2, 60_000)).toMatchObject({ held: true, holder: node2, term: ahead.term + 1 });
         expect(await store.acquireLease(node1, 31_000)).toMatchObject({ held: false, holder: node2 });
       });
 
-      test("a check of writes leaves it as it is, and is no use of the database", async () => {
+      test("checkWrites leaves the lease unchanged and does not mark the database as used", async () => {
         await store.checkWrites();
         await twin.importPart({ snapshotRows: [], snapshotHead: null, logRows: [] });
         const lease = await store.acquireLease(node1, 60_000);
@@ -398,7 +398,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await store.acquireLease(node2, 60_000)).toEqual({ ...lease, held: false });
       });
 
-      test("a holder that is over loses it at once, and gets it no more", async () => {
+      test("a defunct holder loses the lease immediately and cannot reacquire it", async () => {
         const [fenced, outlived, successor] = [5, 6, 6].map((nodeId, at) => ({ nodeId, nodeEpoch: at + 1 })) as [
           RegistrationName,
           RegistrationName,
@@ -414,7 +414,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await twin.acquireLease(successor, 60_000)).toMatchObject({ held: true, holder: successor, term: 3 });
       });
 
-      test("of racing nodes one holds it", async () => {
+      test("only one of several racing nodes gets the lease", async () => {
         const nodes = Array.from({ length: 8 }, (_, i) => ({ nodeId: i, nodeEpoch: 1 }));
         const leases = await Promise.all(nodes.map((node, i) => (i % 2 === 0 ? store : twin).acquireLease(node, 60_000)));
         expect(leases.filter((lease) => lease.held)).toHaveLength(1);
@@ -439,7 +439,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         return { head, rows: rows.map((row) => ({ key: row.key, value: new Uint8Array(row.value) })) };
       }
 
-      test("before the first one the head is at 0, with no rows", async () => {
+      test("a new database has snapshot head 0 and no rows", async () => {
         expect(await readAll(store)).toEqual({ head: headOf(0, 0), rows: [] });
       });
 
@@ -462,7 +462,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await readAll(store)).toEqual({ head: second.head, rows: [rowOf("b", 9, 9), rowOf("d", 4)] });
       });
 
-      test("one that follows another index than the present one writes nothing", async () => {
+      test("a write with the wrong expected index changes nothing", async () => {
         await store.writeSnapshot({ expectedIndex: 0, head: headOf(10, 1), upserts: [rowOf("a", 1)], deletes: [] });
         for (const expectedIndex of [0, 9, 11]) {
           const late = { expectedIndex, head: headOf(30, 1), upserts: [rowOf("z", 1)], deletes: ["a"] };
@@ -471,7 +471,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await readAll(store)).toEqual({ head: headOf(10, 1), rows: [rowOf("a", 1)] });
       });
 
-      test("of two that follow one index, one is written whole", async () => {
+      test("of two writes that expect the same index, exactly one is applied in full", async () => {
         const writes = [1, 2].map((n) => ({ expectedIndex: 0, head: headOf(n, 1), upserts: [rowOf(`from ${n}`, n)], deletes: [] }));
         const done = await Promise.all(writes.map((write, i) => (i === 0 ? store : twin).writeSnapshot(write)));
         expect(done.filter((isWritten) => isWritten)).toHaveLength(1);
@@ -479,7 +479,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await readAll(store)).toEqual({ head: headOf(winner, 1), rows: [rowOf(`from ${winner}`, winner)] });
       });
 
-      test("2,500 rows come in pages, each once", async () => {
+      test("reads 2,500 rows in pages, each row once", async () => {
         const upserts = Array.from({ length: 2500 }, (_, i) => rowOf(String(i).padStart(6, "0"), i % 256));
         await store.writeSnapshot({ expectedIndex: 0, head: headOf(1, 2500), upserts, deletes: [] });
         let pages = 0;
@@ -490,7 +490,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await readAll(twin)).toEqual({ head: headOf(1, 2500), rows: upserts });
       }, 30_000);
 
-      test("a snapshot written while another client reads does not mix into what it reads", async () => {
+      test("a read is not affected by a concurrent snapshot write", async () => {
         const upserts = Array.from({ length: 2500 }, (_, i) => rowOf(String(i).padStart(6, "0"), 1));
         await store.writeSnapshot({ expectedIndex: 0, head: headOf(1, 2500), upserts, deletes: [] });
         let writing: Promise<boolean> | null = null;
@@ -510,7 +510,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect((await readAll(twin)).head.index).toBe(2);
       }, 30_000);
 
-      test("calls go on while a snapshot is read", async () => {
+      test("other calls proceed during a snapshot read", async () => {
         const upserts = Array.from({ length: 2500 }, (_, i) => rowOf(String(i).padStart(6, "0"), 1));
         await store.writeSnapshot({ expectedIndex: 0, head: headOf(1, 2500), upserts, deletes: [] });
         const calls: Promise<unknown>[] = [];
@@ -525,7 +525,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect((await store.readLog(0, 10)).head).toBeGreaterThan(1);
       }, 30_000);
 
-      test("a reader that throws ends the read, and the next one works", async () => {
+      test("a callback that throws ends the read, and the next read works", async () => {
         await store.writeSnapshot({ expectedIndex: 0, head: headOf(1, 1), upserts: [rowOf("a", 1)], deletes: [] });
         const failure = store.readSnapshot(() => {
           throw new Error("reader failed");
@@ -547,7 +547,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
       });
       const head = { index: 7, rowId: "7".padStart(32, "0"), rowCount: 2, rowSum: 2n ** 64n - 2n };
 
-      test("rows keep their indexes, times and row ids, and the log goes on behind them", async () => {
+      test("rows keep their indexes, times and row ids, and the log continues after them", async () => {
         const rows = [
           { key: "a", value: Uint8Array.of(1) },
           { key: "b", value: Uint8Array.of(2) },
@@ -569,7 +569,7 @@ export function describeSqlStore(name: string, makeFixture: () => Promise<SqlSto
         expect(await store.insertBatch(batchOf(node1, 6))).toMatchObject({ inserted: true, index: 10 });
       });
 
-      test("a gap is refused, and so is a database that a node has used", async () => {
+      test("rejects a gap, and a database that a node has used", async () => {
         await store.importPart({ snapshotRows: [], snapshotHead: null, logRows: [rowAt(1, 0)] });
         const gap = { snapshotRows: [], snapshotHead: null, logRows: [rowAt(2, 1), rowAt(4, 2)] };
         expect(await codeOf(store.importPart(gap))).toBe("corrupt");

@@ -11,15 +11,15 @@ import { noted } from "../support/noted-log.ts";
 import { silentLog } from "../support/silent-log.ts";
 import { describeObjectStore } from "./object-store-contract.ts";
 
-describeObjectStore("counted", async () => {
+describeObjectStore("metered", async () => {
   const store = new CountedObjectStore(new MemoryObjectStore(systemClock), new StoreCounts(systemClock), silentLog);
   return { store, twin: store, dispose: () => store.close() };
 });
 
-test("each call counts, with its bytes, and what failed or was refused besides", async () => {
+test("metrics calls, bytes, failures and rejected deletes", async () => {
   const faulty = new FaultyStore();
-  const counts = new StoreCounts(systemClock);
-  const store = new CountedObjectStore(faulty, counts, silentLog);
+  const metrics = new StoreCounts(systemClock);
+  const store = new CountedObjectStore(faulty, metrics, silentLog);
   await store.create("c/a", new Uint8Array(10));
   await store.create("c/a", new Uint8Array(10));
   await store.read("c/a");
@@ -34,38 +34,38 @@ test("each call counts, with its bytes, and what failed or was refused besides",
   faulty.refusal = () => "AccessDenied";
   await store.delete(["c/a"]);
 
-  const { create, read, size, list, delete: deletes } = counts.figures;
+  const { create, read, size, list, delete: deletes } = metrics.figures;
   expect([create.durations.count, create.failureCount, create.bytes]).toEqual([3, 1, 10]);
   expect([read.durations.count, read.failureCount, read.bytes]).toEqual([3, 0, 13]);
   expect([size.durations.count, list.durations.count]).toEqual([1, 1]);
   expect([deletes.durations.count, deletes.failureCount]).toEqual([1, 1]);
 });
 
-test("the log is told once that the store cannot be read, and once that it can, not for each request nor while some still fail", async () => {
+test("logs one line when a read outage starts, and one after failures have stopped", async () => {
   const clock = new ManualClock();
   const faulty = new FaultyStore(clock);
   const { log, lines } = noted();
   const store = new CountedObjectStore(faulty, new StoreCounts(clock), log);
   await store.create("c/a", new Uint8Array(10));
-  const away = () => {
+  const fail = () => {
     throw failure();
   };
-  faulty.onRead = away;
-  faulty.onList = away;
+  faulty.onRead = fail;
+  faulty.onList = fail;
   for (let i = 0; i < 3; i++) expect(await codeOf(() => store.read("c/a"))).toBe("storage_failed");
   expect(await codeOf(() => store.list("c/", { after: null, limit: 10 }))).toBe("storage_failed");
-  const begun = "warn: the store cannot be read: what needs it fails until it can, what is in memory is served: the store is away";
-  expect(lines.map(({ text }) => text)).toEqual([begun]);
+  const startLine = "warn: object store reads are failing; only data in memory can be served until they recover: the store is away";
+  expect(lines.map(({ text }) => text)).toEqual([startLine]);
   expect(lines[0]?.fields.store).toBe("faulty:");
 
-  // One of two goes through: it is not well yet.
+  // Only some calls succeed, so the outage continues.
   faulty.onRead = () => {};
   for (let i = 0; i < 5; i++) {
     await store.read("c/a");
     await clock.advance(STORE_CALM_MS - 1);
     expect(await codeOf(() => store.list("c/", { after: null, limit: 10 }))).toBe("storage_failed");
   }
-  // A read that was under way when another failed says nothing.
+  // A read that was in flight during a failure does not show recovery.
   const { promise: held, resolve: release } = Promise.withResolvers<void>();
   faulty.onRead = () => held;
   const slow = store.read("c/a");
@@ -78,12 +78,12 @@ test("the log is told once that the store cannot be read, and once that it can, 
   faulty.onList = () => {};
   await store.read("c/a");
   await clock.advance(STORE_CALM_MS);
-  expect(lines.slice(1)).toEqual([{ text: "info: the store can be read again", fields: { store: "faulty:", failures: 10 } }]);
-  faulty.onRead = away;
+  expect(lines.slice(1)).toEqual([{ text: "info: object store reads recovered", fields: { store: "faulty:", failures: 10 } }]);
+  faulty.onRead = fail;
   expect(await codeOf(() => store.read("c/a"))).toBe("storage_failed");
-  expect(lines.slice(2).map(({ text }) => text)).toEqual([begun]);
+  expect(lines.slice(2).map(({ text }) => text)).toEqual([startLine]);
 
-  // At its end nothing is told, and no timer is left.
+  // Closing the store cancels the timer.
   faulty.onRead = () => {};
   await store.read("c/a");
   await store.close();

@@ -1,7 +1,4 @@
-/**
- * What every object store must do, as test cases. Each implementation registers them with a factory that
- * makes an empty store.
- */
+/** The contract tests for every object store. Each implementation registers them with a factory that creates an empty store. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { MIB } from "../../src/lib/limits.ts";
@@ -9,14 +6,14 @@ import { listAll, type ObjectStore } from "../../src/storage/object-store.ts";
 
 export interface ObjectStoreFixture {
   readonly store: ObjectStore;
-  /** A second client of the same objects, where the store has such a thing; else the store itself. */
+  /** A second client for the same objects, or the store itself if it cannot have one. */
   readonly twin: ObjectStore;
   readonly dispose: () => Promise<void>;
 }
 
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-/** Bytes in which every value and every alignment occurs. */
+/** Returns bytes that contain every value at every alignment. */
 function patternBytes(size: number): Uint8Array {
   const bytes = new Uint8Array(size);
   let state = 12345;
@@ -50,34 +47,34 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
       fixture = await makeFixture();
       store = fixture.store;
     }, 60_000);
-    // Thousands of objects go.
+    // Cleanup deletes thousands of objects.
     afterAll(async () => {
       await fixture.dispose();
     }, 60_000);
 
     describe("create and read", () => {
-      test("an object reads back as created, also by another client", async () => {
+      test("an object reads back unchanged, including from another client", async () => {
         expect(await store.create("create/one", bytesOf("one"))).toBe("created");
         expect(await store.read("create/one")).toEqual(bytesOf("one"));
         expect(await fixture.twin.read("create/one")).toEqual(bytesOf("one"));
         expect(await store.size("create/one")).toBe(3);
       });
 
-      test("a second create of a key is refused and leaves the first bytes", async () => {
+      test("a second create returns exists and keeps the original bytes", async () => {
         await store.create("create/two", bytesOf("first"));
         expect(await store.create("create/two", bytesOf("other"))).toBe("exists");
         expect(await fixture.twin.create("create/two", bytesOf("third"))).toBe("exists");
         expect(await store.read("create/two")).toEqual(bytesOf("first"));
       });
 
-      test("an empty object exists", async () => {
+      test("stores an empty object", async () => {
         expect(await store.create("create/empty", new Uint8Array(0))).toBe("created");
         expect(await store.create("create/empty", bytesOf("x"))).toBe("exists");
         expect(await store.read("create/empty")).toEqual(new Uint8Array(0));
         expect(await store.size("create/empty")).toBe(0);
       });
 
-      test("an absent key has no bytes and no size", async () => {
+      test("read and size return null for an absent key", async () => {
         expect(await store.read("absent/key")).toBeNull();
         expect(await store.read("absent/key", { start: 0, end: 10 })).toBeNull();
         expect(await store.size("absent/key")).toBeNull();
@@ -85,20 +82,20 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(await store.read("create")).toBeNull();
       });
 
-      test("a large object keeps every byte", async () => {
+      test("a large object round-trips", async () => {
         const large = patternBytes(9 * MIB + 17);
         expect(await store.create("create/large", large)).toBe("created");
         expect(Buffer.compare((await store.read("create/large")) ?? new Uint8Array(0), large)).toBe(0);
         expect(await store.read("create/large", { start: 5 * MIB - 3, end: 5 * MIB + 70 })).toEqual(large.slice(5 * MIB - 3, 5 * MIB + 70));
       });
 
-      test("a view of a larger buffer is stored without its surroundings", async () => {
+      test("stores only the viewed bytes of a larger buffer", async () => {
         const around = patternBytes(300);
         await store.create("create/view", around.subarray(100, 200));
         expect(await store.read("create/view")).toEqual(around.slice(100, 200));
       });
 
-      test("what the caller does with its buffers afterwards changes nothing", async () => {
+      test("modifying the caller's buffers does not change the object", async () => {
         const own = bytesOf("stable");
         await store.create("create/owned", own);
         own.fill(0);
@@ -108,7 +105,7 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(taken?.byteLength).toBe(6);
       });
 
-      test("of 16 racing creates of one key exactly one is created, and its bytes stand", async () => {
+      test("exactly one of 16 racing creates wins, and its bytes are stored", async () => {
         for (let round = 0; round < 5; round++) {
           const key = `race/${round}/contended`;
           const outcomes = await Promise.all(
@@ -154,26 +151,26 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         }
       }, 120_000);
 
-      // A request a page: one for each of 2,500 keys would take a slow store half a minute.
+      // Each page is a request, and 2,500 single-key pages would take half a minute on a slow store.
       test.each([
         ["many/3/", 1],
         ["many/", 7],
         ["many/", 1000],
       ])(
-        "the keys of %s come complete, once and in order with pages of %d",
+        "lists each key under %s once and in order with page size %d",
         async (prefix, pageSize) => {
           expect(await keysOf(store, prefix, pageSize)).toEqual(many.filter((key) => key.startsWith(prefix)));
         },
         120_000,
       );
 
-      test("a page that ends with the last key says that it is the last", async () => {
+      test("a page that ends with the last key has no next cursor", async () => {
         const page = await store.list("many/0/", { after: null, limit: 358 });
         expect(page.objects).toHaveLength(358);
         expect(page.next).toBeNull();
       });
 
-      test("a full page that is not the last names where to go on", async () => {
+      test("a full page with more keys after it has a next cursor", async () => {
         const page = await store.list("many/0/", { after: null, limit: 357 });
         expect(page.objects).toHaveLength(357);
         expect(page.next).toBe(page.objects.at(-1)?.key ?? "");
@@ -182,7 +179,7 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(rest.next).toBeNull();
       });
 
-      test("a listed object has its size and a time", async () => {
+      test("a listed object has its size and modification time", async () => {
         const page = await store.list("many/1/000001", { after: null, limit: 10 });
         expect(page.objects).toHaveLength(1);
         expect(page.objects[0]?.sizeBytes).toBe("many/1/000001".length);
@@ -190,9 +187,9 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(page.objects[0]?.modifiedMs).toBeGreaterThan(0);
       });
 
-      test("keys are in byte order, whatever stands beside a slash", async () => {
+      test("keys are in byte order, including characters that sort next to the slash", async () => {
         const keys = ["o/a-b", "o/a.b", "o/a/b", "o/a/b-c/d", "o/a/b.c", "o/a0", "o/aA/x", "o/a_b", "o/A/z", "o/10", "o/2"];
-        // `o/a/b` and `o/a/b-c/d` share a beginning, yet neither is a folder of the other.
+        // `o/a/b` and `o/a/b-c/d` share a prefix, but neither is a directory of the other.
         for (const key of keys) expect(await store.create(key, bytesOf(key))).toBe("created");
         const sorted = [...keys].sort();
         expect(sorted.indexOf("o/a.b")).toBeLessThan(sorted.indexOf("o/a/b"));
@@ -202,7 +199,7 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         }
       });
 
-      test("a page goes on behind `after`, whether or not that key exists", async () => {
+      test("a page starts after `after`, whether or not that key exists", async () => {
         for (const key of ["after/b", "after/d/e", "after/d/g", "after/f"]) await store.create(key, bytesOf(key));
         const from = async (after: string) => (await store.list("after/", { after, limit: 10 })).objects.map((o) => o.key);
         expect(await from("after/a")).toEqual(["after/b", "after/d/e", "after/d/g", "after/f"]);
@@ -215,12 +212,12 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(await from("a")).toEqual(["after/b", "after/d/e", "after/d/g", "after/f"]);
       });
 
-      test("a prefix that nothing has lists nothing", async () => {
+      test("an unused prefix lists nothing", async () => {
         expect(await store.list("nothing/here/", { after: null, limit: 10 })).toEqual({ objects: [], next: null });
         expect(await store.list("many/0/000000/", { after: null, limit: 10 })).toEqual({ objects: [], next: null });
       });
 
-      test("a create is listed as soon as it is answered, by every client", async () => {
+      test("every client lists an object as soon as its create resolves", async () => {
         for (let i = 0; i < 20; i++) {
           await store.create(`fresh/${i}`, bytesOf("x"));
           expect(await keysOf(fixture.twin, "fresh/", 1000)).toHaveLength(i + 1);
@@ -238,7 +235,7 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(await store.create("delete/one", bytesOf("y"))).toBe("created");
       });
 
-      test("one outcome a key, in the order given, absent ones included", async () => {
+      test("returns one outcome per key in request order, including absent keys", async () => {
         await store.create("delete/b", bytesOf("x"));
         await store.create("delete/a", bytesOf("x"));
         const keys = ["delete/b", "delete/absent", "nowhere/at/all", "delete/a", "delete/b"];
@@ -246,7 +243,7 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(await store.delete([])).toEqual([]);
       });
 
-      test("1,000 keys go in one call, and their neighbours stay", async () => {
+      test("deletes 1,000 keys in one call and keeps the adjacent keys", async () => {
         const keys = Array.from({ length: 1000 }, (_, i) => `bulk/${String(i).padStart(4, "0")}`);
         for (let at = 0; at < keys.length; at += 50) {
           await Promise.all(keys.slice(at, at + 50).map((key) => store.create(key, bytesOf("x"))));
@@ -257,16 +254,16 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(await keysOf(store, "bulk/", 1000)).toEqual(["bulk/neighbour"]);
       }, 60_000);
 
-      test("deleting what begins like another key leaves the other", async () => {
+      test("deleting a prefix of another key keeps that key", async () => {
         await store.create("delete/folder/inner", bytesOf("x"));
         expect(await store.delete(["delete/folder"])).toEqual([{ key: "delete/folder", deleted: true }]);
         expect(await store.read("delete/folder/inner")).toEqual(bytesOf("x"));
       });
     });
 
-    describe("refusals", () => {
+    describe("invalid calls", () => {
       const badKeys = ["", "/", "a//b", "/a", "a/", ".", "..", "a/../b", "a/./b", "a b", "ä", "a\0b", "a\\b", "~a", "a".repeat(513)];
-      test.each(badKeys)("the key %j is refused by every call", async (key) => {
+      test.each(badKeys)("every call rejects the key %j", async (key) => {
         expect(await codeOf(store.create(key, bytesOf("x")))).toBe("storage_failed");
         expect(await codeOf(store.read(key))).toBe("storage_failed");
         expect(await codeOf(store.size(key))).toBe("storage_failed");
@@ -280,7 +277,7 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
         expect(await keysOf(store, "kkk", 10)).toEqual([key]);
       });
 
-      test("limits out of bounds are refused", async () => {
+      test("rejects out-of-range limits", async () => {
         for (const limit of [0, -1, 1001, 1.5, Number.NaN]) {
           expect(await codeOf(store.list("many/", { after: null, limit }))).toBe("storage_failed");
         }

@@ -1,6 +1,6 @@
 /**
- * Rounds of background work, one behind the other, with a pause between. An error ends its round and
- * never the loop (FAULTS G7); a broken invariant or damage is fatal. Whoever watches it reads `record`.
+ * Runs rounds of background work one after another, with a pause in between. An error ends the round but never the loop. A
+ * broken invariant, corruption or a durability failure is also reported to `onFatal`. `stats` exposes the loop's health.
  */
 import { InvariantError } from "../assert.ts";
 import type { Clock } from "../clock.ts";
@@ -9,9 +9,9 @@ import type { Logger } from "../telemetry/log.ts";
 import { type LoopFigures, LoopRecord } from "../telemetry/loop-stats.ts";
 
 export interface BackgroundLoopOptions {
-  /** For operators: lower case with underscores. */
+  /** The name shown to operators, in lower case with underscores. */
   readonly name: string;
-  /** For the log: what a round does. */
+  /** Describes a round in log messages. */
   readonly task: string;
   readonly intervalMs: number;
   readonly clock: Clock;
@@ -26,36 +26,36 @@ export class BackgroundLoop {
   #isStopped = false;
   #isWoken = false;
   #endPause: () => void = () => {};
-  /** Of rounds in a row. */
+  /** Consecutive failed rounds. */
   #failures = 0;
-  readonly #record: LoopRecord;
+  readonly #stats: LoopRecord;
 
   constructor(options: BackgroundLoopOptions) {
     this.#options = options;
-    this.#record = new LoopRecord(options.name, options.intervalMs, options.clock);
+    this.#stats = new LoopRecord(options.name, options.intervalMs, options.clock);
   }
 
   get record(): LoopFigures {
-    return this.#record;
+    return this.#stats;
   }
 
-  /** The last round ended by an error. */
+  /** Whether the last round failed. */
   get isFailing(): boolean {
     return this.#failures > 0;
   }
 
-  /** Begins with a round at once. Calling it again does nothing. */
+  /** Starts the first round immediately. Further calls do nothing. */
   start(): void {
     this.#running ??= this.#run();
   }
 
-  /** Ends the pause; a round under way is followed by another at once. */
+  /** Ends the current pause. If a round is in progress, the next one starts immediately after it. */
   wake(): void {
     this.#isWoken = true;
     this.#endPause();
   }
 
-  /** Starts no further round, and resolves when the one under way is over. */
+  /** Stops the loop. Resolves when the round in progress has finished. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#endPause();
@@ -72,7 +72,7 @@ export class BackgroundLoop {
     }
   }
 
-  /** A timer and no `AbortController`: there are many loops, they pause all the time, and an abort costs thirty times as much. */
+  /** Uses a timer instead of an `AbortController`. Many loops pause frequently, and an abort costs thirty times as much. */
   #pause(): Promise<void> {
     const { clock, intervalMs } = this.#options;
     return new Promise((resolve) => {
@@ -88,15 +88,15 @@ export class BackgroundLoop {
     const { task, logger, round, onFatal } = this.#options;
     try {
       await round();
-      this.#record.succeeded();
-      if (this.#failures > 0) logger.info(`${task} works again`, { failures: this.#failures });
+      this.#stats.succeeded();
+      if (this.#failures > 0) logger.info(`${task} recovered`, { failures: this.#failures });
       this.#failures = 0;
     } catch (error) {
-      // The first of a row only: a database that is away would fill the log.
-      if (this.#failures === 0) logger.warn(`${task} failed and will be tried again`, { error });
+      // Log only the first of consecutive failures, or a database outage would flood the log.
+      if (this.#failures === 0) logger.warn(`${task} failed; retrying`, { error });
       this.#failures += 1;
-      this.#record.failed(error);
-      // A disk whose sync failed tells the truth to another process only.
+      this.#stats.failed(error);
+      // After a failed fsync, only a new process can find out what the disk really holds.
       const isFatal = error instanceof InvariantError || isPicoError(error, "corrupt") || isPicoError(error, "durability");
       if (isFatal) onFatal(error);
     }

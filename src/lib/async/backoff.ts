@@ -1,16 +1,16 @@
 /**
- * The pace of retries: doubles from `minMs` to `maxMs`, and half of each wait is chance, so that those who
- * failed together do not come back together.
+ * Exponential backoff with jitter. The delay doubles from `minMs` to `maxMs`, and half of it is random, so that callers that
+ * failed together do not retry together.
  */
 
-/** The part of `Random` that a pace needs; clients have no more. */
+/** The subset of `Random` that backoff needs, which is all that the client library has. */
 export interface Chance {
   /** Uniform in [0, 1). */
   fraction(): number;
 }
 
-/** Milliseconds to wait before retry number `attempt`, from 1. In [half, all] of `minMs * 2^(attempt - 1)`, cut to `maxMs`. */
+/** Returns the delay before retry number `attempt` (1-based): 50 to 100% of `minMs * 2^(attempt - 1)`, capped at `maxMs`. */
 export function backOffMs(random: Chance, attempt: number, minMs: number, maxMs: number): number {
-  const wholeMs = Math.min(maxMs, minMs * 2 ** Math.min(attempt - 1, 30));
-  return wholeMs * (0.5 + random.fraction() / 2);
+  const ceilingMs = Math.min(maxMs, minMs * 2 ** Math.min(attempt - 1, 30));
+  return ceilingMs * (0.5 + random.fraction() / 2);
 }

@@ -1,7 +1,7 @@
 /**
- * `map` over every item, at most `limit` at once, begun in the order of the items. Resolves with the results in
- * that order when all have ended. After the first rejection no more are begun; it is thrown when those under way
- * have ended, so that nothing goes on behind the caller's back.
+ * Maps the items with at most `limit` calls in flight, started in order, and resolves with the results in that order. After
+ * the first rejection no more calls start. The error is thrown once the calls in flight have settled, so no work outlives this
+ * function.
  */
 export async function mapConcurrently<Item, Result>(
   items: readonly Item[],
@@ -10,13 +10,13 @@ export async function mapConcurrently<Item, Result>(
 ): Promise<Result[]> {
   if (items.length === 0) return [];
   const [first] = items;
-  // As a rule there is but one, which needs nothing of what follows.
+  // Fast path for the common case of a single item.
   if (items.length === 1 && first !== undefined) return [await map(first)];
   const results: Result[] = [];
-  const left = items.entries();
+  const remaining = items.entries();
   let hasFailed = false;
   const work = async (): Promise<void> => {
-    for (const [at, item] of left) {
+    for (const [at, item] of remaining) {
       try {
         results[at] = await map(item);
       } catch (error) {

@@ -1,56 +1,53 @@
-/**
- * Lets calls through while there are places; the others wait in the order in which they came. A call may take several
- * places, and one that wants more than there are passes alone.
- */
+/** A weighted FIFO semaphore. A request for more permits than the capacity is granted when no others are held. */
 export class CallGate {
-  readonly #places: number;
-  #taken = 0;
-  /** Those who wait, and how many places each wants; each is told at most once. */
+  readonly #capacity: number;
+  #held = 0;
+  /** Maps each waiter's callback to the permits that it needs, in arrival order. Each callback runs at most once. */
   readonly #waiting = new Map<() => void, number>();
 
-  constructor(places: number) {
-    this.#places = places;
+  constructor(permits: number) {
+    this.#capacity = permits;
   }
 
-  /** Resolves with true when the places are taken, which `leave` gives back; with false when the signal came first. */
-  enter(signal: AbortSignal, places = 1): Promise<boolean> {
+  /** Resolves to true once the permits are acquired, or to false if `signal` aborts first. Return the permits with `release`. */
+  enter(signal: AbortSignal, permits = 1): Promise<boolean> {
     if (signal.aborted) return Promise.resolve(false);
-    if (this.#waiting.size === 0 && this.#isRoomFor(places)) {
-      this.#taken += places;
+    if (this.#waiting.size === 0 && this.#canGrant(permits)) {
+      this.#held += permits;
       return Promise.resolve(true);
     }
     return new Promise((resolve) => {
-      const settle = (isIn: boolean) => {
-        this.#waiting.delete(admit);
-        signal.removeEventListener("abort", giveUp);
-        resolve(isIn);
+      const settle = (isAcquired: boolean) => {
+        this.#waiting.delete(grant);
+        signal.removeEventListener("abort", onAbort);
+        resolve(isAcquired);
       };
-      const admit = () => settle(true);
-      const giveUp = () => {
+      const grant = () => settle(true);
+      const onAbort = () => {
         settle(false);
-        // It may have been all that those behind it waited for.
-        this.#admit();
+        // This waiter may have been blocking the ones after it.
+        this.#grantWaiters();
       };
-      this.#waiting.set(admit, places);
-      signal.addEventListener("abort", giveUp);
+      this.#waiting.set(grant, permits);
+      signal.addEventListener("abort", onAbort);
     });
   }
 
-  /** As many places as were taken. */
-  leave(places = 1): void {
-    this.#taken -= places;
-    this.#admit();
+  /** `permits` must equal the number acquired. */
+  leave(permits = 1): void {
+    this.#held -= permits;
+    this.#grantWaiters();
   }
 
-  #admit(): void {
-    for (const [admit, places] of this.#waiting) {
-      if (!this.#isRoomFor(places)) return;
-      this.#taken += places;
-      admit();
+  #grantWaiters(): void {
+    for (const [grant, permits] of this.#waiting) {
+      if (!this.#canGrant(permits)) return;
+      this.#held += permits;
+      grant();
     }
   }
 
-  #isRoomFor(places: number): boolean {
-    return this.#taken === 0 || this.#taken + places <= this.#places;
+  #canGrant(permits: number): boolean {
+    return this.#held === 0 || this.#held + permits <= this.#capacity;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Long work in the background that leaves the event loop to others for at least as long as it takes it: a
- * slice of work, then a rest of the same length. Time spent waiting for a store is no work.
+ * Limits long background work to half of the event loop's time: each slice of work is followed by a pause of the same length.
+ * Time spent waiting for a store does not count as work.
  */
 import { type Clock, sleep } from "../clock.ts";
 import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../limits.ts";
@@ -13,13 +13,13 @@ export class PacedWork {
 
   constructor(
     private readonly clock: Clock,
-    /** Ends a rest. */
+    /** Aborting it ends a pause early. */
     private readonly signal: AbortSignal,
   ) {
     this.#resumedMs = clock.monotonicMs();
   }
 
-  /** Counts one step. Where the slice is used up, the promise is to be awaited before the next step; else null. */
+  /** Counts one step. If the slice is used up, returns a promise to await before the next step; otherwise returns null. */
   step(bytes: number): Promise<void> | null {
     this.#bytes += bytes;
     this.#steps += 1;
@@ -27,10 +27,10 @@ export class PacedWork {
     if (!isLong && this.#bytes < WORK_SLICE_BYTES && this.#steps < WORK_SLICE_STEPS) return null;
     this.#bytes = 0;
     this.#steps = 0;
-    return this.#rest();
+    return this.#pause();
   }
 
-  /** Waits for something that others do. */
+  /** Awaits a promise without counting the wait as work. */
   async idle<Result>(wait: Promise<Result>): Promise<Result> {
     this.#workedMs += this.clock.monotonicMs() - this.#resumedMs;
     try {
@@ -40,9 +40,9 @@ export class PacedWork {
     }
   }
 
-  async #rest(): Promise<void> {
+  async #pause(): Promise<void> {
     const workedMs = this.#workedMs + this.clock.monotonicMs() - this.#resumedMs;
-    // A timer of less than a millisecond is none; a turn for the others is due all the same.
+    // Timers cannot wait for less than a millisecond, but other tasks must still get a turn.
     if (workedMs >= 1) await sleep(this.clock, workedMs, this.signal);
     else await new Promise<void>((resolve) => this.clock.soon(resolve));
     this.#workedMs = workedMs >= 1 ? 0 : workedMs;

@@ -1,12 +1,12 @@
 import type { Clock } from "../clock.ts";
 
 /**
- * Settles as `work` does, unless `timeoutMs` pass first: then it rejects with what `expire` returns, and
- * the later result of `work` is dropped. `work` itself is not stopped.
+ * Settles like `work`, or rejects with the error from `onTimeout` if `timeoutMs` passes first. A timeout does not cancel
+ * `work`; its result is discarded.
  */
-export function withDeadline<T>(clock: Clock, timeoutMs: number, work: Promise<T>, expire: () => Error): Promise<T> {
+export function withTimeout<T>(clock: Clock, timeoutMs: number, work: Promise<T>, onTimeout: () => Error): Promise<T> {
   return new Promise((resolve, reject) => {
-    const timer = clock.schedule(timeoutMs, () => reject(expire()));
+    const timer = clock.schedule(timeoutMs, () => reject(onTimeout()));
     work.then(
       (value) => {
         timer.cancel();

@@ -1,22 +1,22 @@
 /**
- * A map in the order in which its entries were last set, of at most so many: the one that was set longest ago makes room.
+ * A bounded map that evicts the least recently set entry. `get` does not affect the order.
  *
- * The order is a doubly linked list. That of a `Map` would do, but the runtime leaves a mark for each deleted key, and walks
- * over all of them to find the first entry: 10 to 50 µs among tens of thousands.
+ * The order is kept in a doubly linked list. The insertion order of a `Map` would work, but the runtime leaves a tombstone for
+ * each deleted key and scans them all to find the first entry, which takes 10 to 50 µs with tens of thousands of entries.
  */
 export class RecentMap<K, V> {
   readonly #links = new Map<K, Link<K, V>>();
   #oldest: Link<K, V> | null = null;
-  #youngest: Link<K, V> | null = null;
+  #newest: Link<K, V> | null = null;
 
-  /** `sizeMax`: at least 1; infinite for an owner that bounds it by something else, such as bytes. */
+  /** `sizeMax` must be at least 1. Pass infinity if the caller enforces another bound, such as bytes. */
   constructor(readonly sizeMax: number) {}
 
   get size(): number {
     return this.#links.size;
   }
 
-  /** Of the entry that was set longest ago; undefined where there is none. */
+  /** The least recently set key, or undefined if the map is empty. */
   get oldestKey(): K | undefined {
     return this.#oldest?.key;
   }
@@ -25,47 +25,47 @@ export class RecentMap<K, V> {
     return this.#links.get(key)?.value;
   }
 
-  /** Makes the entry the youngest, also where the key is known. */
+  /** Inserts or updates the entry and makes it the newest. */
   set(key: K, value: V): void {
     let link = this.#links.get(key);
     if (link === undefined) {
       if (this.#oldest !== null && this.size >= this.sizeMax) this.delete(this.#oldest.key);
-      link = { key, value, older: null, younger: null };
+      link = { key, value, older: null, newer: null };
       this.#links.set(key, link);
     } else {
       link.value = value;
-      this.#join(link.older, link.younger);
+      this.#join(link.older, link.newer);
     }
-    this.#join(this.#youngest, link);
+    this.#join(this.#newest, link);
     this.#join(link, null);
   }
 
-  /** False where there was none. */
+  /** Returns false if the key was absent. */
   delete(key: K): boolean {
     const link = this.#links.get(key);
     if (link === undefined) return false;
-    this.#join(link.older, link.younger);
+    this.#join(link.older, link.newer);
     return this.#links.delete(key);
   }
 
-  /** A copy, youngest last. */
+  /** Returns a copy, oldest first. */
   entries(): [K, V][] {
     const entries: [K, V][] = [];
-    for (let link = this.#oldest; link !== null; link = link.younger) entries.push([link.key, link.value]);
+    for (let link = this.#oldest; link !== null; link = link.newer) entries.push([link.key, link.value]);
     return entries;
   }
 
-  /** A copy, youngest last. */
+  /** Returns a copy, oldest first. */
   values(): V[] {
     return this.entries().map(([, value]) => value);
   }
 
-  /** Makes them neighbours; null stands for an end of the list. */
-  #join(older: Link<K, V> | null, younger: Link<K, V> | null): void {
-    if (older === null) this.#oldest = younger;
-    else older.younger = younger;
-    if (younger === null) this.#youngest = older;
-    else younger.older = older;
+  /** Links two entries as neighbours. Null stands for an end of the list. */
+  #join(older: Link<K, V> | null, newer: Link<K, V> | null): void {
+    if (older === null) this.#oldest = newer;
+    else older.newer = newer;
+    if (newer === null) this.#newest = older;
+    else newer.older = older;
   }
 }
 
@@ -73,5 +73,5 @@ interface Link<K, V> {
   readonly key: K;
   value: V;
   older: Link<K, V> | null;
-  younger: Link<K, V> | null;
+  newer: Link<K, V> | null;
 }

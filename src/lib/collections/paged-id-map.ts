@@ -1,15 +1,15 @@
-/** Ids of one page. Smaller pages cost memory, larger ones time in each collection. */
+/** Ids per page. Smaller pages use more memory; larger pages lengthen each garbage collection. */
 const PAGE_IDS = 256;
 
 /**
- * A map for millions of ids that were handed out in sequence, kept in pages of neighbouring ids.
+ * A map for millions of sequentially assigned ids, stored in pages of adjacent ids.
  *
- * One `Map` would do, but for the garbage collector: after a single `set`, the next collection of young objects scans the
- * whole table in one piece, which stops the event loop for some 20 ms per million entries (JavaScriptCore, Bun 1.4). Here it
- * scans only the pages that were written, and can let the program run between two of them.
+ * A single `Map` causes long garbage collector pauses. After one `set`, the next young-generation collection scans the whole
+ * table without yielding, which blocks the event loop for about 20 ms per million entries (JavaScriptCore, Bun 1.4). With
+ * pages, the collector scans only the modified pages and can yield between them.
  */
 export class IdMap<Value> {
-  /** By page number; none is empty. */
+  /** Keyed by page number. Empty pages are removed. */
   readonly #pages = new Map<number, Map<number, Value>>();
   #size = 0;
 
@@ -39,8 +39,8 @@ export class IdMap<Value> {
   }
 
   /**
-   * Page by page. The map may change meanwhile: an id that stays in it is met once, with the value that it has by then, a
-   * deleted one no more, and an added one perhaps.
+   * Iterates page by page. The map may change during iteration: an id that stays is visited once, with its current value; a
+   * deleted id is skipped; and an added id may or may not be visited.
    */
   *values(): Generator<Value> {
     for (const page of this.#pages.values()) yield* page.values();

@@ -1,17 +1,17 @@
-/** The error that ends a process whose registration another one has fenced: what happened, who took over, what to do. */
+/** The error that stops a fenced process. It says what happened, which process took over, and what to do. */
 import { type Facts, PicoError } from "../errors.ts";
 import { formatRegistration, type RegistrationName } from "./registration.ts";
 
-const OWN_ID = "leave this process down; if it is meant to be another node, start it with a --node-id of its own";
-const OTHER = "start this node again, unless a second process has its --node-id, or pico restore has replaced it: then leave it down";
+const SAME_ID_REMEDY = "leave this process stopped; if it is meant to be a different node, start it with its own --node-id";
+const DEFAULT_REMEDY = "restart this node, but leave it stopped if a second process uses its --node-id or pico restore has replaced it";
 
-/** `found`: how it came out. `by`: who fenced it; null where that is not known. */
-export function fencedNode(self: RegistrationName, by: RegistrationName | null, found: string, facts: Facts = {}): PicoError {
+/** `evidence` says how the fence was detected. `by` is the registration that fenced this one, or null if unknown. */
+export function fencedNode(self: RegistrationName, by: RegistrationName | null, evidence: string, details: Facts = {}): PicoError {
   const isSameId = by?.nodeId === self.nodeId;
-  const who = by === null ? "another process" : isSameId ? `a later process of node ${by.nodeId}` : `node ${by.nodeId}`;
+  const successor = by === null ? "another process" : isSameId ? `a newer process of node ${by.nodeId}` : `node ${by.nodeId}`;
   const name = by === null ? "" : ` (${formatRegistration(by)})`;
   const message =
-    `${who}${name} has taken over from ${formatRegistration(self)}, which is fenced and stops: ${found}. ` +
-    `What was acknowledged is kept. Remedy: ${isSameId ? OWN_ID : OTHER}`;
-  return new PicoError("fenced_node", message, { ...facts, by: by === null ? null : formatRegistration(by) });
+    `${successor}${name} has taken over from ${formatRegistration(self)}, which is fenced and will stop: ${evidence}. ` +
+    `Acknowledged data is safe. Remedy: ${isSameId ? SAME_ID_REMEDY : DEFAULT_REMEDY}`;
+  return new PicoError("fenced_node", message, { ...details, by: by === null ? null : formatRegistration(by) });
 }

@@ -1,6 +1,6 @@
 /**
- * One life of a node: its id and the epoch of that life. Epochs of a node id rise and are never reused,
- * so the pair names a WAL, a proposer and an owner for ever.
+ * Identifies one incarnation of a node by node id and epoch. The epochs of a node id increase and are never reused, so the
+ * pair permanently identifies a WAL, a proposer and an owner.
  */
 export interface RegistrationName {
   /** Chosen by the operator, stable over restarts; a 32-bit signed integer. */

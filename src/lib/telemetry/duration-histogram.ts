@@ -1,18 +1,18 @@
 /**
- * How often something took how long: counts in fixed buckets, from about a microsecond to half an hour.
- * Recording touches two numbers and one count, allocates nothing and never throws, so hot paths may do it.
+ * A latency histogram with fixed buckets from about a microsecond to half an hour. Recording updates three numbers, allocates
+ * nothing and never throws, so it is safe on hot paths.
  *
- * Each power of two is cut into 16 buckets: what is read back, a percentile or a maximum, is at most a
- * sixteenth above the truth. Powers of two of a millisecond are bounds of buckets, hence exact.
+ * Each power of two is split into 16 buckets, so a reported percentile or maximum is at most 1/16 above the true value. Every
+ * power of two in milliseconds is a bucket boundary, so counts at those bounds are exact.
  */
 
-/** Buckets are counted in these; 1024 of them are a millisecond. */
+/** Buckets are measured in units of 1/1024 ms. */
 const UNITS_PER_MS = 1024;
 const UNITS_MAX = 2 ** 31 - 1;
 const BUCKETS = 448;
 
-/** What happened between two looks at a histogram; the durations are null where nothing did. */
-export interface DurationSpread {
+/** Summarizes the durations recorded in one window. The percentiles are null if the window is empty. */
+export interface DurationSummary {
   readonly count: number;
   readonly p50Ms: number | null;
   readonly p99Ms: number | null;
@@ -33,7 +33,7 @@ export class DurationHistogram {
     return this.#sumMs;
   }
 
-  /** A negative duration, or none, counts as 0 (FAULTS A5). */
+  /** A negative or non-finite duration counts as 0. */
   record(durationMs: number): void {
     const ms = Number.isFinite(durationMs) ? Math.max(0, durationMs) : 0;
     const bucket = bucketOf(Math.min(Math.ceil(ms * UNITS_PER_MS) - 1, UNITS_MAX));
@@ -42,7 +42,7 @@ export class DurationHistogram {
     this.#sumMs += ms;
   }
 
-  /** How many took at most each of `boundsMs`, which rise and are powers of two. */
+  /** Returns the number of durations at or below each bound. `boundsMs` must be ascending powers of two. */
   cumulativeCounts(boundsMs: readonly number[]): number[] {
     let bucket = 0;
     let count = 0;
@@ -58,7 +58,7 @@ export class DurationHistogram {
   }
 }
 
-/** What was recorded since the last look. */
+/** A view of the durations recorded since the previous `take`. */
 export class DurationWindow {
   #seen: Float64Array;
 
@@ -66,7 +66,7 @@ export class DurationWindow {
     this.#seen = histogram.counts();
   }
 
-  take(): DurationSpread {
+  take(): DurationSummary {
     const counts = this.histogram.counts();
     const fresh = counts.map((count, bucket) => count - (this.#seen[bucket] ?? 0));
     this.#seen = counts;
@@ -76,7 +76,7 @@ export class DurationWindow {
   }
 }
 
-/** Upper bound of the bucket that holds the duration of this rank, from 1; null where there is none. */
+/** Returns the upper bound of the bucket that holds the given 1-based rank, or null if there is none. */
 function valueAt(counts: Float64Array, rank: number): number | null {
   if (rank < 1) return null;
   let seen = 0;
@@ -87,7 +87,7 @@ function valueAt(counts: Float64Array, rank: number): number | null {
   return null;
 }
 
-/** Below 16 units a bucket is one unit; above, the highest five bits name it. */
+/** Below 16 units, each unit has its own bucket. Above that, the top five bits select the bucket. */
 function bucketOf(units: number): number {
   if (units < 16) return Math.max(0, units);
   const octave = 31 - Math.clz32(units);

@@ -1,10 +1,9 @@
 /**
- * The server's log. Lines go to one destination, normally stderr: stdout is for data. JSON lines for
- * machines, human lines for a terminal.
+ * The server's logger. Lines go to one destination, normally stderr, because stdout is for data. The format is JSON for
+ * machines or text for a terminal.
  *
- * - A destination that fails or throws (a closed pipe), or a fact that cannot be written, loses lines and stops
- *   nothing: no call of a logger throws (FAULTS A5).
- * - An error is logged once, where it is handled, as the field `error`.
+ * - Logging never throws. If the destination fails (a closed pipe) or a field cannot be serialized, the line is dropped.
+ * - An error is logged once, where it is handled, in the field `error`.
  */
 import pino, { type DestinationStream } from "pino";
 import type { Clock } from "../clock.ts";
@@ -17,7 +16,7 @@ export const LOG_LEVELS: readonly LogLevel[] = ["trace", "debug", "info", "warn"
 export type LogFormat = "text" | "json";
 export const LOG_FORMATS: readonly LogFormat[] = ["text", "json"];
 
-/** Facts of a line. `error` takes anything that was thrown; `undefined` is left out. The names that each line has are taken. */
+/** The fields of a log line. `error` accepts any thrown value, and `undefined` is omitted. `level`, `time` and `message` are reserved. */
 export type LogFields = Readonly<Record<string, unknown>> & { readonly [Name in "level" | "time" | "message"]?: never };
 
 export interface Logger {
@@ -30,22 +29,23 @@ export interface Logger {
   child(fields: LogFields): Logger;
 }
 
-/** Takes whole lines, each with its line end. */
+/** Receives complete lines, each ending in a newline. */
 export interface LogDestination {
   write(line: string): void;
 }
 
 /**
- * Writes to a file descriptor at once, and waits for whoever reads there: for commands, whose last lines and acknowledgements must
- * all come out. A server waits for nobody (`cli/framework/log-buffer.ts`). What the descriptor refuses goes with the next line, or is dropped once it is
- * more than some 16 KiB.
+ * Writes synchronously to a file descriptor and blocks on a slow reader. This suits CLI commands, which must print every line
+ * and acknowledgement. The server must not block, so it uses `cli/framework/log-buffer.ts`. Output that fails to write is
+ * retried with the next line, and dropped once it exceeds about 16 KiB.
  */
 export function fileDescriptorDestination(fileDescriptor: number): LogDestination {
   const open = () => pino.destination({ dest: fileDescriptor, sync: true }).on("error", () => {});
   let destination = open();
   return {
     write(line) {
-      // It keeps all that was refused, without a bound, and says false when that is much. A closed pipe says nothing, and stays so.
+      // pino buffers failed writes without limit and returns false once the buffer is large; reopening discards it. After a closed
+      // pipe, pino ignores all writes.
       if (destination.write(line) === false) destination = open();
     },
   };
@@ -88,7 +88,7 @@ function wrapPino(logger: pino.Logger): Logger {
     try {
       logger[level](fields ?? {}, message);
     } catch {
-      // The line is lost. Whoever logs is in the middle of something that matters more.
+      // Drop the line. A logging failure must not interrupt the caller.
     }
   };
   return {
@@ -101,10 +101,7 @@ function wrapPino(logger: pino.Logger): Logger {
   };
 }
 
-/**
- * The parts of a thrown value that help: an expected error (`PicoError`) says where it comes from by its code
- * and facts, any other one by its stack.
- */
+/** Serializes a thrown value. A `PicoError` is identified by its code and details, any other error by its stack. */
 function describeError(error: unknown): unknown {
   if (!(error instanceof Error)) return { message: String(error) };
   const cause = error.cause === undefined ? {} : { cause: describeError(error.cause) };
@@ -112,11 +109,11 @@ function describeError(error: unknown): unknown {
   return { name: error.name, message: error.message, stack: error.stack, ...cause };
 }
 
-/** `12:34:56.789 WARN  message key=value` from a JSON line; the time is UTC. Stacks follow on lines of their own. */
+/** Converts a JSON line to `12:34:56.789 WARN  message key=value`, in UTC. A stack trace follows on separate lines. */
 function formatTextLine(jsonLine: string): string {
   const { level, time, message, error, ...fields } = JSON.parse(jsonLine) as Record<string, unknown>;
-  const facts = Object.entries(fields).map(([key, value]) => ` ${key}=${formatValue(value)}`);
-  const head = `${String(time).slice(11, 23)} ${String(level).toUpperCase().padEnd(5)} ${escapeControls(String(message))}${facts.join("")}`;
+  const pairs = Object.entries(fields).map(([key, value]) => ` ${key}=${formatValue(value)}`);
+  const head = `${String(time).slice(11, 23)} ${String(level).toUpperCase().padEnd(5)} ${escapeControls(String(message))}${pairs.join("")}`;
   return `${head}${error === undefined ? "" : formatError(error as Record<string, unknown>)}\n`;
 }
 

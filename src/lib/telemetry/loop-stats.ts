@@ -1,6 +1,6 @@
 /**
- * What became of the rounds of a background loop: what an operator looks at to see that it lives. A loop
- * whose last success grows old has died, hangs or fails, and `lastError` tells which.
+ * Health stats of a background loop, for operators. If the last success is old, the loop has died, is hanging or keeps
+ * failing; `lastError` helps to distinguish these.
  */
 import type { Clock } from "../clock.ts";
 import { messageOf } from "../errors.ts";
@@ -10,14 +10,14 @@ import { boundedText } from "../plain-text.ts";
 export interface LoopFigures {
   /** Lower case with underscores; never changes. */
   readonly name: string;
-  /** Rounds that succeed are no further apart while there is little to do. */
+  /** The expected maximum time between successful rounds when there is little work. */
   readonly intervalMs: number;
-  /** Monotonic times of the ends of rounds; null before the first. */
+  /** Monotonic times at which the last successful and the last failed round ended, or null if there was none. */
   readonly lastSuccessMs: number | null;
   readonly lastFailureMs: number | null;
-  /** Message of the last failure, bounded, without control characters; kept when rounds succeed again. */
+  /** The last failure's message, truncated and with control characters escaped. A later success does not clear it. */
   readonly lastError: string | null;
-  /** Since the start. */
+  /** Total failures since startup. */
   readonly failures: number;
 }
 
@@ -50,7 +50,7 @@ export class LoopRecord implements LoopFigures {
     return this.#failures;
   }
 
-  /** The first failure behind the last success; null: rounds succeed. */
+  /** Time of the first failure since the last success, or null if the loop is not failing. */
   get failingSinceMs(): number | null {
     return this.#failingSinceMs;
   }

@@ -1,7 +1,7 @@
 /**
- * What the log is told of something that fails for a while: a warning with the cause when that begins, a line when it
- * is over, and nothing for each failure between (they would fill the log). Whoever fails some and not others is away
- * until nothing has failed for `calmMs`.
+ * Logs an outage as two lines: a warning with the cause when it starts, and an info line when it ends. The failures in between
+ * are only counted, because they would flood the log. An intermittently failing dependency counts as down until it has had no
+ * failure for `quietPeriodMs`.
  */
 import type { Clock, Timer } from "../clock.ts";
 import type { LogFields, Logger } from "./log.ts";
@@ -9,57 +9,57 @@ import type { LogFields, Logger } from "./log.ts";
 export interface OutageLogOptions {
   readonly clock: Clock;
   readonly log: Logger;
-  /** At the first failure: what fails, and what that means. */
+  /** Logged at the first failure. Says what is failing and what the consequence is. */
   readonly begun: string;
   readonly over: string;
-  /** Of both lines: which store. */
+  /** Added to both lines, for example to identify the store. */
   readonly fields: LogFields;
-  /** From the first success to the line that it is over; 0: at once. */
+  /** Time from the first success until the end is logged. 0 logs it immediately. */
   readonly calmMs: number;
 }
 
 export class OutageLog {
   readonly #options: OutageLogOptions;
   #failures = 0;
-  #calm: Timer | null = null;
+  #quietTimer: Timer | null = null;
   #isStopped = false;
 
   constructor(options: OutageLogOptions) {
     this.#options = options;
   }
 
-  /** Since the warning; 0: nothing fails. */
+  /** Failures in the current outage, or 0 if there is no outage. */
   get failures(): number {
     return this.#failures;
   }
 
   failed(error: unknown): void {
     if (this.#isStopped) return;
-    this.#calm?.cancel();
-    this.#calm = null;
+    this.#quietTimer?.cancel();
+    this.#quietTimer = null;
     const { log, begun, fields } = this.#options;
     this.#failures += 1;
     if (this.#failures === 1) log.warn(begun, { ...fields, error });
   }
 
-  /** Something worked that was begun behind the last failure. */
+  /** Call this for a successful operation that started after the last failure. */
   succeeded(): void {
-    if (this.#failures === 0 || this.#calm !== null || this.#isStopped) return;
+    if (this.#failures === 0 || this.#quietTimer !== null || this.#isStopped) return;
     const { clock, calmMs } = this.#options;
     if (calmMs === 0) this.#end();
-    else this.#calm = clock.schedule(calmMs, () => this.#end());
+    else this.#quietTimer = clock.schedule(calmMs, () => this.#end());
   }
 
-  /** From here on nothing is told. */
+  /** Stops all further logging. */
   stop(): void {
     this.#isStopped = true;
-    this.#calm?.cancel();
+    this.#quietTimer?.cancel();
   }
 
   #end(): void {
     const { log, over, fields } = this.#options;
     log.info(over, { ...fields, failures: this.#failures });
     this.#failures = 0;
-    this.#calm = null;
+    this.#quietTimer = null;
   }
 }

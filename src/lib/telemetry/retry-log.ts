@@ -1,16 +1,16 @@
-/** What the log is told by a loop that tries until it succeeds: each cause once, for as long as it is the same. */
+/** Logging for a loop that retries until it succeeds. Consecutive failures with the same cause are logged once. */
 import { messageOf } from "../errors.ts";
 import type { LogFields, Logger } from "./log.ts";
 
-/** Numbers, and names that each try draws anew, make no other cause. */
+/** Ignored when causes are compared, because numbers and random ids differ between attempts. */
 const NUMBERS = /[0-9a-f]*\d[0-9a-f]*/g;
 
-/** Warns with `message` at the first failure, and at each that is another than the one before. */
+/** Returns a function that logs `message` as a warning on the first failure and whenever the cause changes. */
 export function retryLog(log: Logger, message: string, fields: LogFields = {}): (error: unknown) => void {
-  let told: string | null = null;
+  let lastCause: string | null = null;
   return (error) => {
     const cause = messageOf(error).replace(NUMBERS, "");
-    if (cause !== told) log.warn(message, { ...fields, error });
-    told = cause;
+    if (cause !== lastCause) log.warn(message, { ...fields, error });
+    lastCause = cause;
   };
 }

@@ -1,7 +1,7 @@
 /**
- * How long an answer is waited for by a call on which a failover depends. A connection that died without a word is found
- * out soon. Where the one in its place is silent too it is the server, which keeps what was given up for as long as it waits for
- * a standby: then each wait is twice as long as the one before, so that its connections are not used up.
+ * Adaptive timeout for queries that failover depends on. It starts short, to detect half-open connections quickly. If the
+ * replacement connection also times out, the server is the cause: while it waits for a standby, it keeps abandoned connections
+ * open. The timeout therefore doubles each time, to avoid exhausting the server's connections.
  */
 import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
 import { POSTGRES_FAILOVER_CALL_MS } from "./limits.ts";
@@ -9,7 +9,7 @@ import { POSTGRES_FAILOVER_CALL_MS } from "./limits.ts";
 export class PostgresPatience {
   #ms = POSTGRES_FAILOVER_CALL_MS;
 
-  /** From the moment that the call is sent. */
+  /** The current timeout, measured from when the query is sent. */
   get ms(): number {
     return this.#ms;
   }

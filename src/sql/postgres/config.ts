@@ -1,35 +1,35 @@
-/** Where a Postgres database is and how it wants to be spoken to, as one plain value. */
+/** The location and connection settings of a Postgres database. */
 
 /**
- * As in libpq. `prefer`: TLS where the server offers it, without proof of who it is; `require`: the same, never without;
- * `verify-ca`: only with a certificate of a known authority; `verify-full`: only with one for the host's name.
+ * The `sslmode` values of libpq. `prefer` uses TLS if the server offers it and `require` insists on TLS; neither verifies the
+ * server. `verify-ca` requires a certificate from a trusted authority, and `verify-full` also checks the host name.
  */
 export const POSTGRES_TLS_MODES = ["disable", "prefer", "require", "verify-ca", "verify-full"] as const;
 
-/** What a commit waits for on the server; anything less would lose acknowledged changes in a power cut. */
+/** The allowed `synchronous_commit` values. `off` is excluded, because a power failure would lose acknowledged changes. */
 export const POSTGRES_COMMIT_MODES = ["on", "remote_write", "remote_apply", "local"] as const;
 
 export interface PostgresTls {
   readonly mode: (typeof POSTGRES_TLS_MODES)[number];
-  /** PEM files, absolute; null: the system's authorities, no certificate of our own. */
+  /** Absolute paths of PEM files. Null means the system's CA certificates, or no client certificate. */
   readonly rootCertificatePath: string | null;
   readonly certificatePath: string | null;
   readonly keyPath: string | null;
 }
 
 export interface PostgresPlace {
-  /** Tried in this order until one is the primary; at least one. Names or addresses, IPv6 without brackets. */
+  /** At least one host name or address (IPv6 without brackets). They are tried in order until the primary is found. */
   readonly hosts: readonly { readonly host: string; readonly port: number }[];
   readonly database: string;
   readonly user: string;
-  /** Secret. Null: none is asked for. */
+  /** Must not be logged. Null if the server needs no password. */
   readonly password: string | null;
   readonly tls: PostgresTls;
-  /** Connections at once, besides the one that listens and the one for heartbeats. @default 4 */
+  /** Pool size, excluding the LISTEN connection and the heartbeat connection. @default 4 */
   readonly connectionsMax: number;
-  /** Until a connection can be used, over all hosts. @default 5000 */
+  /** Time allowed for establishing a connection, across all hosts. @default 5000 */
   readonly connectTimeoutMs: number;
-  /** Shown in the server's list of its clients. @default "pico" */
+  /** Shown in `pg_stat_activity`. @default "pico" */
   readonly applicationName: string;
   /** @default "on" */
   readonly synchronousCommit: (typeof POSTGRES_COMMIT_MODES)[number];

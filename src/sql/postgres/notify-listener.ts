@@ -1,8 +1,8 @@
 /**
- * Listens for inserts by other nodes, on a connection of its own. A notification is a hint: those that are sent while the
- * connection is down are lost, so each return wakes, and whoever is woken polls besides.
+ * Listens for inserts by other nodes on a dedicated connection. Notifications are only hints: those sent while the connection
+ * is down are lost, so every reconnect wakes the subscribers, and subscribers also poll.
  *
- * A connection can be dead without a word (FAULTS D2), so it is asked now and then, and replaced where it does not answer.
+ * A connection can be half-open, so it is pinged periodically and replaced if it does not respond.
  */
 import { backOffMs } from "../../lib/async/backoff.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
@@ -11,16 +11,16 @@ import type { PostgresPlace } from "./config.ts";
 import { POSTGRES_LOG_CHANNEL } from "./schema.ts";
 import { PostgresSession } from "./session.ts";
 
-/** How often the connection that listens is asked whether it lives, and the pace of its return. */
+/** The ping interval of the LISTEN connection, and the backoff for reconnecting. */
 export const POSTGRES_LISTEN_CHECK_MS = 10_000;
 export const POSTGRES_LISTEN_RETRY_MIN_MS = 100;
 const POSTGRES_LISTEN_RETRY_MAX_MS = 5000;
 
 export interface PostgresListenerOptions {
-  readonly place: PostgresPlace;
+  readonly config: PostgresPlace;
   readonly clock: Clock;
   readonly random: Random;
-  /** The index of a row that was inserted; null: there may be any. */
+  /** Receives the index of an inserted row, or null if any rows may have been inserted. */
   readonly onAppended: (index: number | null) => void;
 }
 
@@ -35,7 +35,7 @@ export class PostgresListener {
     this.#options = options;
   }
 
-  /** Calling it again does nothing. */
+  /** Idempotent. */
   start(): void {
     this.#running ??= this.#run();
   }
@@ -49,27 +49,27 @@ export class PostgresListener {
     const { clock, random } = this.#options;
     const { signal } = this.#stopping;
     for (let failures = 0; !signal.aborted; ) {
-      const onBegun = () => {
+      const onListening = () => {
         failures = 0;
       };
       try {
-        await this.#listen(onBegun);
+        await this.#listen(onListening);
       } catch {
-        // The calls of the node tell of the same database; all that is lost here is that the log is polled.
+        // Other database calls report the outage. Until the reconnect, new rows are found by polling.
       }
       failures += 1;
       await sleep(clock, backOffMs(random, failures, POSTGRES_LISTEN_RETRY_MIN_MS, POSTGRES_LISTEN_RETRY_MAX_MS), signal);
     }
   }
 
-  /** Until the connection is over, or a stop. */
-  async #listen(onBegun: () => void): Promise<void> {
-    const { place, clock, onAppended } = this.#options;
-    const over = new AbortController();
+  /** Listens until the connection closes or the listener is stopped. */
+  async #listen(onListening: () => void): Promise<void> {
+    const { config, clock, onAppended } = this.#options;
+    const closed = new AbortController();
     const { signal } = this.#stopping;
-    const end = () => over.abort();
+    const end = () => closed.abort();
     const session = await PostgresSession.open({
-      place,
+      config,
       clock,
       onNotify: (payload) => onAppended(/^\d+$/.test(payload) ? Number(payload) : null),
       onClosed: end,
@@ -77,11 +77,11 @@ export class PostgresListener {
     signal.addEventListener("abort", end, { once: true });
     try {
       await session.query(LISTENING, `LISTEN ${POSTGRES_LOG_CHANNEL}`);
-      onBegun();
+      onListening();
       onAppended(null);
-      while (!over.signal.aborted && !signal.aborted) {
-        await sleep(clock, POSTGRES_LISTEN_CHECK_MS, over.signal);
-        if (!over.signal.aborted) await session.query(LISTENING, "SELECT 1");
+      while (!closed.signal.aborted && !signal.aborted) {
+        await sleep(clock, POSTGRES_LISTEN_CHECK_MS, closed.signal);
+        if (!closed.signal.aborted) await session.query(LISTENING, "SELECT 1");
       }
     } finally {
       signal.removeEventListener("abort", end);

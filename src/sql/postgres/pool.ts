@@ -1,27 +1,28 @@
 /**
- * The connections of one node to Postgres. A call has a connection for itself: where statements follow each other on
- * one, a heartbeat would wait behind an insert that waits for a lock.
+ * A node's Postgres connection pool. Each call gets a connection to itself. With pipelining, a heartbeat could queue after an
+ * insert that is waiting for a lock.
  *
  * Invariants:
- * - At most `connectionsMax` sessions, those that connect included; what comes beyond waits in order, and is bounded.
- * - A call that waits for a session, or connects, has not begun: its failure is certain.
- * - A session that is over leaves the pool; whoever waits connects in its place.
- * - Behind one that gave no answer none is used that was idle: what silenced it did so to all, as a rule, and each would cost a call.
+ * - There are at most `connectionsMax` sessions, including those still connecting. Further calls wait in a bounded FIFO queue.
+ * - A call that fails while waiting or connecting certainly had no effect.
+ * - An ended session leaves the pool, and the next waiter opens a replacement.
+ * - After a connection times out, the idle connections are not reused. They are probably dead too, and each would fail one
+ *   query.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { SQL_CALL_TIMEOUT_MS, SQL_CALLS_WAITING_MAX } from "../sqlite/limits.ts";
 import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
-import { noAnswer, type PostgresOperation } from "./errors.ts";
+import { noResponseError, type PostgresOperation } from "./errors.ts";
 import { PostgresSession } from "./session.ts";
 
 export interface PostgresPoolOptions {
-  readonly place: PostgresPlace;
+  readonly config: PostgresPlace;
   readonly clock: Clock;
   readonly onSession?: (session: PostgresSession) => void;
 }
 
-/** A session, or null for the place of one, which the waiter opens itself. */
+/** Hands a waiter a session, or null for a free slot in which the waiter opens its own. */
 type Grant = (session: PostgresSession | null) => void;
 
 export class PostgresPool {
@@ -39,48 +40,52 @@ export class PostgresPool {
   }
 
   /**
-   * Runs `work` on a session, which may take `SQL_CALL_TIMEOUT_MS` to come. The time for an answer begins behind that: a call that
-   * waited long would else take a busy server for a silent one, and end its connections, which makes the others wait longer.
+   * Runs `work` on a session, waiting up to `SQL_CALL_TIMEOUT_MS` for one. The query timeout starts only after that. Otherwise
+   * a call that queued for long would mistake a busy server for a dead one and close connections, which would delay other
+   * calls further.
    */
   async run<Result>(operation: PostgresOperation, work: (session: PostgresSession) => Promise<Result>): Promise<Result> {
-    const session = await this.#take(operation, this.#options.clock.monotonicMs() + SQL_CALL_TIMEOUT_MS);
+    const session = await this.#acquire(operation, this.#options.clock.monotonicMs() + SQL_CALL_TIMEOUT_MS);
     try {
       return await work(session);
     } finally {
-      this.#giveBack(session);
+      this.#release(session);
     }
   }
 
-  /** Refuses further calls, waits for those under way, and closes the connections. */
+  /** Rejects new calls, waits for those in flight, and closes the connections. */
   async close(): Promise<void> {
     if (!this.#isClosed) {
       this.#isClosed = true;
-      for (const session of this.#idle.splice(0)) void this.#leave(session);
+      for (const session of this.#idle.splice(0)) void this.#discard(session);
       if (this.#count === 0) this.#drained.resolve();
     }
     await this.#drained.promise;
   }
 
-  async #take(operation: PostgresOperation, untilMs: number): Promise<PostgresSession> {
-    const { place } = this.#options;
-    if (this.#isClosed) throw new PicoError("database_failed", `${operation.name} refused: the database is closed`);
+  async #acquire(operation: PostgresOperation, untilMs: number): Promise<PostgresSession> {
+    const { config } = this.#options;
+    if (this.#isClosed) throw new PicoError("database_failed", `${operation.name} rejected: the database is closed`);
     for (let session = this.#idle.pop(); session !== undefined; session = this.#idle.pop()) {
-      if (!session.isOver) return session;
+      if (!session.isEnded) return session;
       this.#count -= 1;
     }
-    if (this.#count < place.connectionsMax) {
+    if (this.#count < config.connectionsMax) {
       this.#count += 1;
       return this.#open(untilMs);
     }
     if (this.#waiting.size >= SQL_CALLS_WAITING_MAX) {
-      throw new PicoError("database_failed", `${operation.name} refused: ${SQL_CALLS_WAITING_MAX} calls wait for the database`);
+      throw new PicoError(
+        "database_failed",
+        `${operation.name} rejected: ${SQL_CALLS_WAITING_MAX} calls are already waiting for the database`,
+      );
     }
-    const session = await this.#granted(operation, untilMs);
-    return session !== null && !session.isOver ? session : this.#open(untilMs);
+    const session = await this.#waitForSlot(operation, untilMs);
+    return session !== null && !session.isEnded ? session : this.#open(untilMs);
   }
 
-  #granted(operation: PostgresOperation, untilMs: number): Promise<PostgresSession | null> {
-    const { clock, place } = this.#options;
+  #waitForSlot(operation: PostgresOperation, untilMs: number): Promise<PostgresSession | null> {
+    const { clock, config } = this.#options;
     return new Promise((resolve, reject) => {
       const grant: Grant = (session) => {
         timer.cancel();
@@ -88,39 +93,39 @@ export class PostgresPool {
       };
       const timer = clock.schedule(untilMs - clock.monotonicMs(), () => {
         this.#waiting.delete(grant);
-        const why = `its ${place.connectionsMax} connections are all at work`;
-        reject(noAnswer({ ...operation, mayCommit: false }, why, formatPostgresPlace(place)));
+        const reason = `all ${config.connectionsMax} connections are busy`;
+        reject(noResponseError({ ...operation, mayCommit: false }, reason, formatPostgresPlace(config)));
       });
       this.#waiting.add(grant);
     });
   }
 
-  /** Takes the place that was counted for it. */
+  /** Opens a session in a slot that `#count` already includes. */
   async #open(untilMs: number): Promise<PostgresSession> {
-    const { place, clock, onSession } = this.#options;
+    const { config, clock, onSession } = this.#options;
     try {
-      const session = await PostgresSession.open({ place, clock, untilMs });
+      const session = await PostgresSession.open({ config, clock, untilMs });
       onSession?.(session);
       return session;
     } catch (error) {
-      this.#handOn(null);
+      this.#passSlot(null);
       throw error;
     }
   }
 
-  #giveBack(session: PostgresSession): void {
-    if (session.isSilent) this.#dropIdle();
-    this.#handOn(session.isOver ? null : session);
+  #release(session: PostgresSession): void {
+    if (session.hasTimedOut) this.#dropIdle();
+    this.#passSlot(session.isEnded ? null : session);
   }
 
   #dropIdle(): void {
     for (const session of this.#idle.splice(0)) {
       session.end();
-      void this.#leave(session);
+      void this.#discard(session);
     }
   }
 
-  #handOn(session: PostgresSession | null): void {
+  #passSlot(session: PostgresSession | null): void {
     const [next] = this.#waiting;
     if (next !== undefined) {
       this.#waiting.delete(next);
@@ -128,11 +133,11 @@ export class PostgresPool {
     } else if (session !== null && !this.#isClosed) {
       this.#idle.push(session);
     } else {
-      void this.#leave(session);
+      void this.#discard(session);
     }
   }
 
-  async #leave(session: PostgresSession | null): Promise<void> {
+  async #discard(session: PostgresSession | null): Promise<void> {
     await session?.close();
     this.#count -= 1;
     if (this.#isClosed && this.#count === 0) this.#drained.resolve();

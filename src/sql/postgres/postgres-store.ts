@@ -1,11 +1,12 @@
 /**
- * The SQL store on Postgres: the database that the nodes of a cluster share, on other hosts.
+ * The SQL store on Postgres, which the nodes of a multi-host cluster share.
  *
  * Invariants:
- * - A call ends, by its answer or by a deadline. A write whose answer is missing is `unknown_outcome`, a read, and a call
- *   that was never sent, `database_failed`.
- * - What excludes other nodes is one statement (`schema.ts`): no lock is held while a node is waited for.
- * - Where commits wait for standbys, `readLog` hands out no row that those lack.
+ * - Every call ends with a result or a timeout. A write without a response fails with `unknown_outcome`. A read without a
+ *   response, or a call that was never sent, fails with `database_failed`.
+ * - Each operation that locks out other nodes is a single statement (`schema.ts`), so no lock is held while the server waits
+ *   for a node.
+ * - With synchronous replication, `readLog` never returns a row that the standbys do not have.
  */
 import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -30,19 +31,25 @@ import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
 import type { PostgresOperation } from "./errors.ts";
 import { PostgresListener } from "./notify-listener.ts";
 import { PostgresPool } from "./pool.ts";
-import { makePostgresSecret, POSTGRES_WAITS_FOR_STANDBY, preparePostgresSchema, readPostgresSchema, readPostgresSecret } from "./schema.ts";
+import {
+  createPostgresSecret,
+  POSTGRES_WAITS_FOR_STANDBY,
+  preparePostgresSchema,
+  readPostgresSchema,
+  readPostgresSecret,
+} from "./schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction, TransactionKind } from "./session.ts";
 import { importIntoPostgres, readPostgresSnapshot, writePostgresSnapshot } from "./snapshot.ts";
-import { arrayText, integer } from "./values.ts";
+import { arrayLiteral, integer } from "./values.ts";
 
-/** Rows of the log that one statement removes. */
+/** Log rows deleted per statement. */
 export const POSTGRES_TRUNCATE_ROWS = 10_000;
 
 export interface PostgresStoreOptions {
   readonly place: PostgresPlace;
   readonly clock: Clock;
   readonly random: Random;
-  /** Told once, when a server was found that may lose what it committed. */
+  /** Called once if a server is found that may lose committed data. */
   readonly onWarning?: (message: string) => void;
 }
 
@@ -51,7 +58,7 @@ interface InsertColumns {
   readonly at_index: number | null;
   readonly inserted_ms: number | null;
   readonly found_row_id: string | null;
-  /** From 1. */
+  /** 1-based position in the list of fences. */
   readonly alive_victim: number | null;
   readonly previous_row_id: string | null;
 }
@@ -61,7 +68,7 @@ interface PageColumns {
   readonly head: number;
   readonly first: number | null;
   readonly previous_row_id: string | null;
-  /** Null, as what follows, where the page has no row. */
+  /** Null if the page is empty, as are the columns below. */
   readonly log_index: number | null;
   readonly at_ms: number;
   readonly row_id: string;
@@ -93,32 +100,35 @@ interface HeartbeatColumns {
 export class PostgresStore implements SqlStore {
   readonly description: string;
   readonly #pool: PostgresPool;
-  /** Of heartbeats alone: behind slow calls one would come so late that others fence the node. */
-  readonly #beats: PostgresPool;
-  readonly #beatPatience = new PostgresPatience();
-  readonly #fencePatience = new PostgresPatience();
+  /** A dedicated pool for heartbeats. Queued after slow calls, a heartbeat could be so late that the node gets fenced. */
+  readonly #heartbeatPool: PostgresPool;
+  readonly #heartbeatTimeout = new PostgresPatience();
+  readonly #fenceTimeout = new PostgresPatience();
   readonly #clock: Clock;
   readonly #listener: PostgresListener;
-  readonly #wakes = new Set<() => void>();
+  readonly #subscribers = new Set<() => void>();
   readonly #onWarning: (message: string) => void;
-  #isWarned = false;
-  /** No row of the log is below it. Looks begin here: an open transaction in the database keeps what was truncated, to be walked. */
+  #hasWarned = false;
+  /**
+   * A lower bound on the log's first index. Scans start here to skip truncated rows, which any open transaction keeps from
+   * being vacuumed.
+   */
   #first = 1;
-  /** Of the row that this store inserted last: its own notification tells nothing. */
+  /** The index of this store's latest insert, used to ignore its own notification. */
   #insertedIndex = 0;
 
   constructor(options: PostgresStoreOptions) {
-    const { place, clock, random } = options;
-    this.description = formatPostgresPlace(place);
+    const { place: config, clock, random } = options;
+    this.description = formatPostgresPlace(config);
     this.#clock = clock;
     this.#onWarning = options.onWarning ?? (() => undefined);
-    const onSession = (session: PostgresSession) => this.#look(session);
-    this.#pool = new PostgresPool({ place, clock, onSession });
-    this.#beats = new PostgresPool({ place: { ...place, connectionsMax: 1 }, clock, onSession });
+    const onSession = (session: PostgresSession) => this.#warnIfNotDurable(session);
+    this.#pool = new PostgresPool({ config, clock, onSession });
+    this.#heartbeatPool = new PostgresPool({ config: { ...config, connectionsMax: 1 }, clock, onSession });
     const onAppended = (index: number | null) => {
-      if (index === null || index !== this.#insertedIndex) for (const wake of this.#wakes) wake();
+      if (index === null || index !== this.#insertedIndex) for (const wake of this.#subscribers) wake();
     };
-    this.#listener = new PostgresListener({ place, clock, random, onAppended });
+    this.#listener = new PostgresListener({ config, clock, random, onAppended });
   }
 
   async open(clusterIdentity: string): Promise<{ readonly clusterIdentity: string }> {
@@ -126,17 +136,17 @@ export class PostgresStore implements SqlStore {
     return { clusterIdentity: identity };
   }
 
-  /** Null: no cluster has used the database. Makes nothing. */
+  /** Returns null if no cluster has used the database. Creates nothing. */
   async schemaVersion(): Promise<number | null> {
     return (await this.#transact("schemaVersion", "read", readPostgresSchema))?.version ?? null;
   }
 
-  /** 32 hex digits, chosen when the database was made; null as above. */
+  /** Returns the 32 hex digits chosen when the schema was created, or null if no cluster has used the database. */
   async clusterIdentity(): Promise<string | null> {
     return (await this.#transact("clusterIdentity", "read", readPostgresSchema))?.clusterIdentity ?? null;
   }
 
-  /** Whether commits wait for a standby, and none is connected. To a user without `pg_monitor` any replica looks like one. */
+  /** Whether commits require a synchronous standby but none is connected. Without `pg_monitor`, any replica counts as synchronous. */
   async lacksStandby(): Promise<boolean> {
     const standbys = "SELECT FROM pg_stat_replication WHERE sync_state IS DISTINCT FROM 'async'";
     const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AND NOT EXISTS (${standbys}) AS is_lacking`;
@@ -145,7 +155,7 @@ export class PostgresStore implements SqlStore {
 
   async clusterSecret(fresh: string): Promise<string> {
     const stored = await this.#transact("clusterSecret", "read", readPostgresSecret);
-    return stored ?? this.#transact("clusterSecret", "write", (transaction) => makePostgresSecret(transaction, fresh));
+    return stored ?? this.#transact("clusterSecret", "write", (transaction) => createPostgresSecret(transaction, fresh));
   }
 
   async nowMs(): Promise<number> {
@@ -163,20 +173,20 @@ export class PostgresStore implements SqlStore {
       ...nameParameters(proposer),
       integer(batch),
       payload,
-      arrayText(fences.map(({ victim }) => victim.nodeId)),
-      arrayText(fences.map(({ victim }) => victim.nodeEpoch)),
-      arrayText(fences.map(({ counter }) => counter)),
+      arrayLiteral(fences.map(({ victim }) => victim.nodeId)),
+      arrayLiteral(fences.map(({ victim }) => victim.nodeEpoch)),
+      arrayLiteral(fences.map(({ counter }) => counter)),
     ];
     const isFence = fences.length > 0;
     const [row] = isFence
-      ? await this.#writeSoon<InsertColumns>(this.#pool, this.#fencePatience, "insertBatch", INSERT, parameters)
+      ? await this.#writeUrgent<InsertColumns>(this.#pool, this.#fenceTimeout, "insertBatch", INSERT, parameters)
       : await this.#write<InsertColumns>("insertBatch", INSERT, parameters);
-    assert(row !== undefined, "an insert has one outcome");
+    assert(row !== undefined, "an insert returns one row");
     const outcome = toOutcome(row, insert);
     if (outcome.inserted) {
       this.#insertedIndex = outcome.index;
-      // Apart from this call, so that no listener can turn a success into an error.
-      for (const wake of this.#wakes) queueMicrotask(wake);
+      // Deferred, so that a listener that throws cannot fail a successful insert.
+      for (const wake of this.#subscribers) queueMicrotask(wake);
     }
     return outcome;
   }
@@ -186,12 +196,12 @@ export class PostgresStore implements SqlStore {
     const operation: PostgresOperation = { name: "readLog", mayCommit: false };
     const rows = await this.#pool.run(operation, async (session) => {
       const page = await session.query<PageColumns>(operation, SELECT_PAGE, parameters);
-      // In the same session, so at the server that showed the rows.
+      // Use the same session, so that the wait happens on the server that returned the rows.
       if (page[0]?.waits_for_standby && page[0].log_index !== null) await session.query(operation, AWAIT_STANDBYS);
       return page;
     });
     const [bounds] = rows;
-    assert(bounds !== undefined, "a page has its bounds");
+    assert(bounds !== undefined, "a page query returns the log bounds");
     const { head } = bounds;
     const first = bounds.first ?? head + 1;
     this.#first = Math.max(this.#first, first);
@@ -217,10 +227,10 @@ export class PostgresStore implements SqlStore {
 
   async truncateLog(upTo: number, olderThanMs: number): Promise<number> {
     let total = 0;
-    // In parts, each of which ends in time; what is left is a log all the same.
+    // Delete in chunks that each finish within the timeout. The log is valid after every chunk.
     for (let removed = POSTGRES_TRUNCATE_ROWS; removed === POSTGRES_TRUNCATE_ROWS; total += removed) {
       const parameters = [integer(upTo), integer(olderThanMs), integer(this.#first)];
-      const [row] = await this.#write<{ removed: number; last: number | null }>("truncateLog", TRUNCATE_SOME, parameters);
+      const [row] = await this.#write<{ removed: number; last: number | null }>("truncateLog", TRUNCATE_CHUNK, parameters);
       removed = row?.removed ?? 0;
       this.#first = Math.max(this.#first, (row?.last ?? 0) + 1);
     }
@@ -232,7 +242,7 @@ export class PostgresStore implements SqlStore {
       ...nameParameters(holder),
       integer(ttlMs),
     ]);
-    assert(row !== undefined, "the lease has its row");
+    assert(row !== undefined, "the lease row exists");
     return {
       held: row.held,
       holder: toRegistration(row.holder_id, row.holder_epoch),
@@ -251,7 +261,7 @@ export class PostgresStore implements SqlStore {
 
   async heartbeat(beat: Omit<Heartbeat, "isMarked">): Promise<{ readonly refused: boolean; readonly nowMs: number }> {
     assert(beat.counter >= 1, "heartbeats count from 1");
-    assert(Buffer.byteLength(beat.load) <= HEARTBEAT_LOAD_BYTES_MAX, `load figures are at most ${HEARTBEAT_LOAD_BYTES_MAX} bytes`);
+    assert(Buffer.byteLength(beat.load) <= HEARTBEAT_LOAD_BYTES_MAX, `load stats are at most ${HEARTBEAT_LOAD_BYTES_MAX} bytes`);
     const parameters = [
       ...nameParameters(beat.registration),
       integer(beat.counter),
@@ -259,14 +269,14 @@ export class PostgresStore implements SqlStore {
       ...(beat.recovering === null ? [null, null] : nameParameters(beat.recovering)),
       beat.load,
     ];
-    const [row] = await this.#writeSoon<{ refused: boolean; beat_ms: number }>(
-      this.#beats,
-      this.#beatPatience,
+    const [row] = await this.#writeUrgent<{ refused: boolean; beat_ms: number }>(
+      this.#heartbeatPool,
+      this.#heartbeatTimeout,
       "heartbeat",
-      BEAT,
+      HEARTBEAT,
       parameters,
     );
-    assert(row !== undefined, "a heartbeat has one answer");
+    assert(row !== undefined, "a heartbeat returns one row");
     return { refused: row.refused, nowMs: row.beat_ms };
   }
 
@@ -283,19 +293,19 @@ export class PostgresStore implements SqlStore {
     await this.#write("removeHeartbeat", "SELECT pico.remove_heartbeat($1, $2)", nameParameters(registration));
   }
 
-  /** The first one opens the connection that listens. */
+  /** The first subscription opens the LISTEN connection. */
   onAppended(wake: () => void): () => void {
-    // Wrapped, so that one function given twice is called, and ended, twice.
+    // Wrap the callback, so that subscribing the same function twice creates two subscriptions.
     const entry = () => wake();
-    this.#wakes.add(entry);
+    this.#subscribers.add(entry);
     this.#listener.start();
-    return () => this.#wakes.delete(entry);
+    return () => this.#subscribers.delete(entry);
   }
 
-  /** Waits for the calls under way and closes the connections. */
+  /** Waits for calls in flight and closes the connections. */
   async close(): Promise<void> {
-    this.#wakes.clear();
-    await Promise.all([this.#listener.stop(), this.#pool.close(), this.#beats.close()]);
+    this.#subscribers.clear();
+    await Promise.all([this.#listener.stop(), this.#pool.close(), this.#heartbeatPool.close()]);
   }
 
   #read<Row>(name: string, text: string, parameters: readonly PostgresParameter[] = []): Promise<readonly Row[]> {
@@ -304,7 +314,7 @@ export class PostgresStore implements SqlStore {
 
   async #readOne<Row>(name: string, text: string): Promise<Row> {
     const [row] = await this.#read<Row>(name, text);
-    assert(row !== undefined, `${name} has one answer`);
+    assert(row !== undefined, `${name} returns one row`);
     return row;
   }
 
@@ -312,10 +322,10 @@ export class PostgresStore implements SqlStore {
     return this.#query<Row>({ name, mayCommit: true }, text, parameters);
   }
 
-  /** For what a failover depends on: given up where no answer comes soon. */
-  #writeSoon<Row>(
+  /** Runs a write that failover depends on, with a short adaptive timeout. */
+  #writeUrgent<Row>(
     pool: PostgresPool,
-    patience: PostgresPatience,
+    timeout: PostgresPatience,
     name: string,
     text: string,
     parameters: readonly PostgresParameter[],
@@ -323,11 +333,11 @@ export class PostgresStore implements SqlStore {
     const operation: PostgresOperation = { name, mayCommit: true };
     return pool.run(operation, async (session) => {
       try {
-        const rows = await session.query<Row>(operation, text, parameters, this.#clock.monotonicMs() + patience.ms);
-        patience.noteAnswer();
+        const rows = await session.query<Row>(operation, text, parameters, this.#clock.monotonicMs() + timeout.ms);
+        timeout.noteAnswer();
         return rows;
       } finally {
-        if (session.isSilent) patience.noteSilence();
+        if (session.hasTimedOut) timeout.noteSilence();
       }
     });
   }
@@ -341,18 +351,21 @@ export class PostgresStore implements SqlStore {
     return this.#pool.run(operation, (session) => session.transaction(operation, kind, body));
   }
 
-  #look(session: PostgresSession): void {
-    if (session.isDurable || this.#isWarned) return;
-    this.#isWarned = true;
-    this.#onWarning(`${this.description} runs with fsync = off: a power cut may lose what was committed, or all; set it to on`);
+  #warnIfNotDurable(session: PostgresSession): void {
+    if (session.isDurable || this.#hasWarned) return;
+    this.#hasWarned = true;
+    this.#onWarning(`${this.description} runs with fsync = off: a power failure may lose commits or the whole database; set fsync = on`);
   }
 }
 
 const INSERT = "SELECT * FROM pico.insert_batch($1, $2, $3, $4, $5, $6::integer[], $7::bigint[], $8::bigint[])";
 
-const BEAT = "SELECT * FROM pico.heartbeat($1, $2, $3, $4, $5, $6, $7)";
+const HEARTBEAT = "SELECT * FROM pico.heartbeat($1, $2, $3, $4, $5, $6, $7)";
 
-/** At least one row, with the bounds of the log; a first row of any size fits. One statement, so all of one state. */
+/**
+ * Reads a page and the log's bounds in one statement, so they are consistent. Always returns at least one row, which carries
+ * the bounds. The first log row is included regardless of its size.
+ */
 const SELECT_PAGE = `
   WITH bounds AS (
     SELECT coalesce((SELECT max(log_index) FROM pico.log), 0) AS head, (SELECT min(log_index) FROM pico.log WHERE log_index >= $4) AS first,
@@ -367,17 +380,19 @@ const SELECT_PAGE = `
   ORDER BY log_index`;
 
 /**
- * A commit whose wait for the standbys was cut short is seen all the same, and no reader can tell. The lock of a row is written, so
- * its commit waits until they have all before it. Nothing else locks this row. Exclusive: while no standby answers one connection
- * stays at the server, and the others end by the lock's time-out.
+ * If a commit's wait for the standbys is cancelled, its rows still become visible, and readers cannot detect that. Locking a
+ * row writes to the Postgres WAL, so this statement's commit waits until the standbys have everything before it. Nothing else
+ * locks this row. The lock is exclusive, so that while no standby responds only one connection stays blocked and the others
+ * hit the lock timeout.
  */
 const AWAIT_STANDBYS = "SELECT 1 FROM pico.pico_schema FOR UPDATE";
 
 /**
- * A clock that steps back makes a later row older, and leaves rows from the future; what goes must be a prefix all the same. Rows are
- * dense. The newest one stays, for the next insert counts from there.
+ * Deletes only a prefix of the log, even if the clock stepped back and left later rows older or earlier rows in the future.
+ * Indexes have no gaps, so an index range bounds the row count. The newest row is kept, because the next insert derives its
+ * index from it.
  */
-const TRUNCATE_SOME = `
+const TRUNCATE_CHUNK = `
   WITH removed AS (
     DELETE FROM pico.log WHERE log_index >= $3 AND log_index <= $1 AND log_index < (SELECT snapshot_index FROM pico.snapshot_head)
       AND log_index < (SELECT max(log_index) FROM pico.log)
@@ -395,15 +410,15 @@ function toOutcome(row: InsertColumns, { fences }: BatchInsert): BatchOutcome {
   const { outcome, at_index: index, inserted_ms: atMs, found_row_id: rowId, alive_victim: alive } = row;
   if (outcome === "victim_alive") {
     const victim = fences[(alive ?? 0) - 1]?.victim;
-    assert(victim !== undefined, "the victim that lives is one of those named");
+    assert(victim !== undefined, "the live victim is one of the batch's fences");
     return { inserted: false, reason: "victim_alive", victim };
   }
-  assert(index !== null, "a row has its index");
+  assert(index !== null, "the outcome includes the row index");
   if (outcome === "exists") {
-    assert(rowId !== null, "a row has its id");
+    assert(rowId !== null, "the outcome includes the row id");
     return { inserted: false, reason: "exists", index, rowId };
   }
-  assert(atMs !== null, "a row has its time");
+  assert(atMs !== null, "the outcome includes the insert time");
   return { inserted: true, index, atMs, previousRowId: row.previous_row_id ?? "" };
 }
 

@@ -1,28 +1,29 @@
 /**
- * Tables and functions in Postgres, all in the schema `pico`. A table that holds one row has the key `single`, which is 1.
+ * The Postgres tables and functions, all in the schema `pico`. Single-row tables have the primary key `single`, which is
+ * always 1.
  *
- * What must exclude others is a function: one statement, so that the server alone runs its transaction from the first
- * lock to the commit. A node that is frozen or cut off between two statements would keep everybody else waiting. Each
- * statement inside of a function sees what was committed before that statement, so a look behind a lock is true.
+ * Operations that lock out other nodes are functions, so the server runs them from the first lock to the commit without
+ * waiting for the client. A node that froze or was partitioned between two statements would otherwise block all others. Each
+ * statement in a function sees everything committed before it, so a read after taking a lock is current.
  *
- * The version is that of the whole schema. A program refuses a higher one before it writes anything. A later version may
- * add tables, columns and functions; what nodes of an earlier one call stays.
+ * One version number covers the whole schema. A program rejects a higher version before it writes anything. A later version
+ * may add tables, columns and functions, but must keep those that older nodes use.
  */
 import { PicoError } from "../../lib/errors.ts";
 import type { PostgresTransaction } from "./session.ts";
 
 export const POSTGRES_SCHEMA_VERSION = 1;
 
-/** Notified at each insert, with the index, unless the server's queue is fuller than this. */
+/** Each insert sends its index on this channel, unless the server's notification queue usage exceeds `NOTIFY_USAGE_MAX`. */
 export const POSTGRES_LOG_CHANNEL = "pico_log";
 const NOTIFY_USAGE_MAX = 0.9;
 
-/** Keys of advisory locks, which are those of one database. The first number is ours, "pico". */
+/** Advisory lock keys, which are scoped to one database. The first number is "pico" in ASCII. */
 export const POSTGRES_SCHEMA_LOCK = "1885954927, 1";
-/** Heartbeats share it; a fence takes it alone. */
+/** Heartbeats take this lock shared; a fence takes it exclusively. */
 const HEARTBEATS_LOCK = "1885954927, 2";
 
-/** An expression: whether commits of the session do. */
+/** An SQL expression that is true if this session's commits wait for a standby. */
 export const POSTGRES_WAITS_FOR_STANDBY =
   "current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local'";
 
@@ -32,9 +33,9 @@ const TABLES: readonly string[] = [
      version integer NOT NULL,
      cluster_identity text NOT NULL
    )`,
-  // Its row is locked by each insert, which orders them, and never updated: the versions before would be walked by each
-  // for as long as anybody's transaction in the database keeps vacuum away. No advisory lock: a batch that is found again is
-  // answered behind the standbys only because the lock of a row is written.
+  // Each insert locks this row, which serializes inserts. The row is never updated, because every insert would have to skip its dead
+  // versions while any open transaction blocks vacuum. An advisory lock would not do: a row lock writes to the Postgres WAL, which
+  // makes a retried batch wait for the standbys before it returns `exists`.
   "CREATE TABLE pico.log_lock (single integer PRIMARY KEY CHECK (single = 1))",
   // The newest row is the head, and is never truncated.
   `CREATE TABLE pico.log (
@@ -66,7 +67,7 @@ const TABLES: readonly string[] = [
      term bigint NOT NULL,
      expires_at_ms bigint NOT NULL
    )`,
-  // A removed row stays, unseen, until a later life of the node has one: it refuses late heartbeats.
+  // A removed row is hidden but kept, to reject late heartbeats, until a later incarnation of the node has a row.
   `CREATE TABLE pico.heartbeats (
      node_id integer NOT NULL,
      node_epoch bigint NOT NULL,
@@ -82,20 +83,20 @@ const TABLES: readonly string[] = [
 ];
 
 const FUNCTIONS: readonly string[] = [
-  // The time of this call, not that of the transaction's begin: it may have waited for a lock since.
+  // Returns the current time, not the transaction's start time, because the transaction may have waited for a lock.
   `CREATE FUNCTION pico.now_ms() RETURNS bigint LANGUAGE sql VOLATILE AS $$
      SELECT floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint
    $$`,
-  // A fence marked the registration's row, or a later life of its node has one.
+  // True if a fence has marked the registration's row, or a later incarnation of its node has a row.
   `CREATE FUNCTION pico.is_over(id integer, epoch bigint) RETURNS boolean LANGUAGE sql VOLATILE AS $$
      SELECT EXISTS (SELECT 1 FROM pico.heartbeats WHERE node_id = id AND (node_epoch > epoch OR (node_epoch = epoch AND is_marked)))
    $$`,
-  // Makes a row where the registration never had a heartbeat.
+  // Marks the heartbeat row, creating it if the registration never sent a heartbeat.
   `CREATE FUNCTION pico.mark(id integer, epoch bigint) RETURNS void LANGUAGE sql VOLATILE AS $$
      INSERT INTO pico.heartbeats (node_id, node_epoch, counter, applied_index, load, is_marked, is_removed)
      VALUES (id, epoch, 0, 0, '{}', true, false) ON CONFLICT (node_id, node_epoch) DO UPDATE SET is_marked = true
    $$`,
-  // A counter that is null marks whatever is there; an absent row counts as 0.
+  // A null counter marks the victim unconditionally. A missing row counts as counter 0.
   `CREATE FUNCTION pico.insert_batch(
      new_row_id text, proposer_id integer, proposer_epoch bigint, batch_number bigint, batch_payload bytea,
      victim_ids integer[], victim_epochs bigint[], victim_counters bigint[],
@@ -105,7 +106,7 @@ const FUNCTIONS: readonly string[] = [
    DECLARE
      victim_count integer := cardinality(victim_ids);
    BEGIN
-     -- One at a time, until its commit: else a reader could see row n + 1 before row n.
+     -- Serialize inserts until commit. Otherwise a reader could see row n + 1 before row n.
      PERFORM 1 FROM pico.log_lock FOR UPDATE;
      SELECT log_index, row_id INTO at_index, found_row_id FROM pico.log
        WHERE node_id = proposer_id AND node_epoch = proposer_epoch AND batch = batch_number;
@@ -114,7 +115,7 @@ const FUNCTIONS: readonly string[] = [
        RETURN;
      END IF;
      IF victim_count > 0 THEN
-       -- Behind it every heartbeat is either seen here, or will see the mark.
+       -- With this lock held, every heartbeat is either visible here or will see the mark.
        PERFORM pg_advisory_xact_lock(${HEARTBEATS_LOCK});
        FOR victim IN 1 .. victim_count LOOP
          IF victim_counters[victim] <> coalesce(
@@ -134,13 +135,13 @@ const FUNCTIONS: readonly string[] = [
      inserted_ms := pico.now_ms();
      INSERT INTO pico.log (log_index, at_ms, row_id, node_id, node_epoch, batch, payload)
        VALUES (at_index, inserted_ms, new_row_id, proposer_id, proposer_epoch, batch_number, batch_payload);
-     -- A hint must fail no insert. All of a server's databases share the queue, and one idle listener in a transaction fills it.
+     -- A full queue must not fail the insert. All databases share it, and one listener that is idle in a transaction can fill it.
      IF pg_notification_queue_usage() < ${NOTIFY_USAGE_MAX} THEN
        PERFORM pg_notify('${POSTGRES_LOG_CHANNEL}', at_index::text);
      END IF;
      outcome := 'inserted';
    END $$`,
-  // One that comes late, behind a later one of its registration, takes nothing back.
+  // A delayed heartbeat never lowers the counter or applied index that a newer one stored.
   `CREATE FUNCTION pico.heartbeat(
      beat_id integer, beat_epoch bigint, beat_counter bigint, beat_applied bigint,
      beat_recovering_id integer, beat_recovering_epoch bigint, beat_load text,
@@ -163,15 +164,15 @@ const FUNCTIONS: readonly string[] = [
          recovering_node_epoch = excluded.recovering_node_epoch,
          load = excluded.load
        WHERE NOT kept.is_marked;
-     -- A removal may have marked it since the look.
+     -- remove_heartbeat may have marked the row since the check above.
      refused := NOT FOUND;
    END $$`,
   `CREATE FUNCTION pico.remove_heartbeat(gone_id integer, gone_epoch bigint) RETURNS void LANGUAGE plpgsql VOLATILE AS $$
    BEGIN
      PERFORM pico.mark(gone_id, gone_epoch);
-     -- Who reads the rows does not see it, and names 0 when it fences.
+     -- Readers do not see a removed row, so they pass counter 0 when they fence it.
      UPDATE pico.heartbeats SET is_removed = true, counter = 0 WHERE node_id = gone_id AND node_epoch = gone_epoch;
-     -- The row of a later life refuses them too.
+     -- Removed rows are no longer needed once a later incarnation's row rejects their heartbeats.
      DELETE FROM pico.heartbeats AS former WHERE is_removed AND EXISTS
        (SELECT 1 FROM pico.heartbeats AS later WHERE later.node_id = former.node_id AND later.node_epoch > former.node_epoch);
    END $$`,
@@ -201,8 +202,8 @@ const FUNCTIONS: readonly string[] = [
 ];
 
 /**
- * Whether the table is there, in the schema `pico`. A look into the catalogue is true behind a lock; `to_regclass` is not:
- * it answers from what the server's process remembers of an earlier look.
+ * Whether the table exists in the schema `pico`. Queries the catalog, which is current after taking a lock. `to_regclass` may
+ * return a stale result from the backend's cache.
  */
 export async function hasPostgresTable(transaction: PostgresTransaction, name: string): Promise<boolean> {
   const [found] = await transaction.query<{ is_there: boolean }>(
@@ -213,13 +214,16 @@ export async function hasPostgresTable(transaction: PostgresTransaction, name: s
   return found?.is_there === true;
 }
 
-/** Where an administrator made it for a user who may not, `CREATE SCHEMA IF NOT EXISTS` would be refused all the same. */
-export async function makePostgresNamespace(transaction: PostgresTransaction): Promise<void> {
+/**
+ * Creates the schema if it is missing. `CREATE SCHEMA IF NOT EXISTS` would fail for a user without the CREATE privilege, even
+ * if an administrator has already created the schema.
+ */
+export async function createPostgresNamespace(transaction: PostgresTransaction): Promise<void> {
   const [found] = await transaction.query("SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname = 'pico'");
   if (found === undefined) await transaction.query("CREATE SCHEMA pico");
 }
 
-/** Null: the database has no schema of ours. */
+/** Returns null if the database has no PicoMQ schema. */
 export async function readPostgresSchema(
   transaction: PostgresTransaction,
 ): Promise<{ readonly version: number; readonly clusterIdentity: string } | null> {
@@ -227,34 +231,34 @@ export async function readPostgresSchema(
   const [schema] = await transaction.query<{ version: number; cluster_identity: string }>(
     "SELECT version, cluster_identity FROM pico.pico_schema",
   );
-  if (schema === undefined) throw new PicoError("corrupt", "the database has a schema table without its row", { where: "pico_schema" });
+  if (schema === undefined) throw new PicoError("corrupt", "the pico_schema table is empty", { where: "pico_schema" });
   return { version: schema.version, clusterIdentity: schema.cluster_identity };
 }
 
 /**
- * Makes the tables in a fresh database, within the caller's transaction, and returns the identity of the cluster that
- * the database belongs to. One at a time, so that of nodes that start together one makes them. Throws `incompatible` for a
- * schema of a later program.
+ * Creates the tables in a new database, within the caller's transaction, and returns the database's cluster identity. A lock
+ * ensures that only one of several starting nodes creates them. Throws `incompatible` if the schema is newer than this
+ * program's.
  */
 export async function preparePostgresSchema(transaction: PostgresTransaction, clusterIdentity: string): Promise<string> {
   await transaction.query(`SELECT pg_advisory_xact_lock(${POSTGRES_SCHEMA_LOCK})`);
   const schema = await readPostgresSchema(transaction);
   if (schema === null) {
-    await makeSchema(transaction, clusterIdentity);
+    await createSchema(transaction, clusterIdentity);
     return clusterIdentity;
   }
   const { version } = schema;
   if (version > POSTGRES_SCHEMA_VERSION) {
     throw new PicoError(
       "incompatible",
-      `the database has schema version ${version}, this program reads up to ${POSTGRES_SCHEMA_VERSION}; use a later program`,
+      `the database has schema version ${version}, but this program supports up to ${POSTGRES_SCHEMA_VERSION}; upgrade PicoMQ`,
       { version, versionMax: POSTGRES_SCHEMA_VERSION },
     );
   }
   return schema.clusterIdentity;
 }
 
-/** Null: none was made yet. */
+/** Returns null if no secret has been stored yet. */
 export async function readPostgresSecret(transaction: PostgresTransaction): Promise<string | null> {
   if (!(await hasPostgresTable(transaction, "cluster_secret"))) return null;
   const [row] = await transaction.query<{ secret: string }>("SELECT secret FROM pico.cluster_secret");
@@ -262,11 +266,11 @@ export async function readPostgresSecret(transaction: PostgresTransaction): Prom
 }
 
 /**
- * One that is there stays. The table is one that programs of the same schema version may not know, and none of them minds:
- * so it needs no version of its own, and programs without it go on with the database.
+ * Stores `fresh` unless a secret exists, and returns the stored secret. The table needs no schema version, because programs
+ * that do not know it ignore it.
  */
-export async function makePostgresSecret(transaction: PostgresTransaction, fresh: string): Promise<string> {
-  // Two that make a table at once would both find it missing.
+export async function createPostgresSecret(transaction: PostgresTransaction, fresh: string): Promise<string> {
+  // Without the lock, two concurrent callers could both try to create the table.
   await transaction.query(`SELECT pg_advisory_xact_lock(${POSTGRES_SCHEMA_LOCK})`);
   await transaction.query(
     "CREATE TABLE IF NOT EXISTS pico.cluster_secret (single integer PRIMARY KEY CHECK (single = 1), secret text NOT NULL)",
@@ -275,8 +279,8 @@ export async function makePostgresSecret(transaction: PostgresTransaction, fresh
   return (await readPostgresSecret(transaction)) ?? fresh;
 }
 
-async function makeSchema(transaction: PostgresTransaction, clusterIdentity: string): Promise<void> {
-  await makePostgresNamespace(transaction);
+async function createSchema(transaction: PostgresTransaction, clusterIdentity: string): Promise<void> {
+  await createPostgresNamespace(transaction);
   for (const statement of [...TABLES, ...FUNCTIONS]) await transaction.query(statement);
   await transaction.query("INSERT INTO pico.pico_schema (single, version, cluster_identity) VALUES (1, $1, $2)", [
     POSTGRES_SCHEMA_VERSION,

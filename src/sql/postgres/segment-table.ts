@@ -1,8 +1,8 @@
 /**
- * Segments of write-ahead logs as rows, `pico.wal_segments`. A number is created by its primary key, so that of those who
- * offer it one wins, and the others wait for the outcome. Each call is one statement.
+ * Stores WAL segments as rows of `pico.wal_segments`. The primary key ensures that only one concurrent create of a segment
+ * number succeeds; the others wait for its outcome. Each call is one statement.
  *
- * Schema and version are apart from those of a command log, which may be in another database.
+ * These tables are versioned separately from the command log, which may be in another database.
  */
 import { assert } from "../../lib/assert.ts";
 import { concatBytes } from "../../lib/bytes.ts";
@@ -12,13 +12,13 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { KIB, MIB } from "../../lib/limits.ts";
 import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
 import { PostgresPool } from "./pool.ts";
-import { hasPostgresTable, makePostgresNamespace, POSTGRES_SCHEMA_LOCK, POSTGRES_WAITS_FOR_STANDBY } from "./schema.ts";
+import { createPostgresNamespace, hasPostgresTable, POSTGRES_SCHEMA_LOCK, POSTGRES_WAITS_FOR_STANDBY } from "./schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction } from "./session.ts";
 import { integer } from "./values.ts";
 
-/** A segment of a WAL is read in parts of this size; what is written at once beyond it is given more time. */
-const POSTGRES_PART_BYTES = 512 * KIB;
-/** Segments of a WAL that one statement removes, and their bytes; one always goes. */
+/** Segments are read in chunks of this size. Larger writes get a longer timeout. */
+const POSTGRES_CHUNK_BYTES = 512 * KIB;
+/** Limits on the segments and bytes deleted per statement. At least one segment is always deleted. */
 const POSTGRES_TRIM_ROWS = 100;
 const POSTGRES_TRIM_BYTES = 32 * MIB;
 
@@ -38,11 +38,11 @@ const TABLES: readonly string[] = [
      bytes bytea NOT NULL,
      PRIMARY KEY (cluster_id, node_id, node_epoch, number)
    )`,
-  // What lives for a minute is not worth compressing.
+  // Segments are deleted after about a minute, so compression is not worth it.
   "ALTER TABLE pico.wal_segments ALTER COLUMN bytes SET STORAGE EXTERNAL",
 ];
 
-const OF_REGISTRATION = "cluster_id = $1 AND node_id = $2 AND node_epoch = $3";
+const REGISTRATION_FILTER = "cluster_id = $1 AND node_id = $2 AND node_epoch = $3";
 
 const INSERT = `
   INSERT INTO pico.wal_segments (cluster_id, node_id, node_epoch, number, is_tombstone, bytes)
@@ -50,8 +50,8 @@ const INSERT = `
   RETURNING true AS is_created`;
 
 /**
- * From one registration to the next along the primary key: those with millions of segments cost no more than others. The newest
- * number of each comes first, for trims leave it: below may be dead rows that an open transaction keeps.
+ * A skip scan over the primary key, so the cost does not depend on the number of segments. It reads each registration's newest
+ * segment first, because trimming deletes from the other end, where an open transaction may keep dead rows.
  */
 const LIST_REGISTRATIONS = `
   WITH RECURSIVE found AS (
@@ -72,14 +72,14 @@ export interface PostgresSegmentTableOptions {
   readonly place: PostgresPlace;
   readonly clusterId: string;
   readonly clock: Clock;
-  /** Segments are created also where the server may lose what it committed. */
+  /** Allows creating segments on a server that may lose committed data. */
   readonly isUnsafeAllowed: boolean;
 }
 
 export interface SegmentServer {
-  /** Segments may be created there. */
+  /** Whether segments may be created on this server. */
   readonly isAdmitted: boolean;
-  /** What is committed is on another server, too. */
+  /** Whether commits are replicated synchronously. */
   readonly waitsForStandby: boolean;
 }
 
@@ -94,20 +94,23 @@ export class PostgresSegmentTable {
     this.description = formatPostgresPlace(place);
     this.#clusterId = clusterId;
     this.#isUnsafeAllowed = isUnsafeAllowed;
-    this.#pool = new PostgresPool({ place, clock });
+    this.#pool = new PostgresPool({ config: place, clock });
   }
 
-  /** Of the one that answers now. */
+  /** Describes the server that currently accepts our connections. */
   describeServer(): Promise<SegmentServer> {
     const operation = { name: "connecting", mayCommit: false };
     const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AS waits_for_standby`;
     return this.#pool.run(operation, async (session) => {
       const [row] = await session.query<{ waits_for_standby: boolean }>(operation, text, []);
-      return { isAdmitted: this.#admits(session), waitsForStandby: row?.waits_for_standby === true };
+      return { isAdmitted: this.#allowsWrites(session), waitsForStandby: row?.waits_for_standby === true };
     });
   }
 
-  /** Creates the tables, and returns the identity of the cluster's WAL in them, 32 hex digits. Throws `incompatible` for those of a later program. */
+  /**
+   * Creates the tables and returns the identity of this cluster's WAL (32 hex digits). Throws `incompatible` if their version
+   * is newer than this program's.
+   */
   open(): Promise<string> {
     const operation = { name: "opening the WAL", mayCommit: true };
     return this.#pool.run(operation, (session) =>
@@ -120,36 +123,36 @@ export class PostgresSegmentTable {
 
   async #isPrepared(): Promise<boolean> {
     const text = "SELECT to_regclass('pico.wal_schema') IS NOT NULL AS is_there";
-    const [row] = await this.#run<{ is_there: boolean }>("looking for a WAL", false, text, []);
+    const [row] = await this.#run<{ is_there: boolean }>("checking for a WAL", false, text, []);
     return row?.is_there === true;
   }
 
   /**
-   * False where the number is taken. `unknown_outcome`: it may be, by these very bytes. What is there is locked and left as
-   * it is, so that the answer waits for the standbys as an insert would: the one before may have been cut short. Each server is
-   * looked at, for another one may have taken over.
+   * Returns false if the number exists. After `unknown_outcome`, it may exist with these bytes. An existing row is locked but
+   * not changed, so that the result waits for the standbys as an insert would; the earlier insert's wait may have been
+   * cancelled. Durability is checked on every call, because another server may have become the primary.
    */
   async create(registration: RegistrationName, number: number, bytes: Uint8Array, isTombstone: boolean): Promise<boolean> {
     const operation = { name: "createSegment", mayCommit: true };
     const parameters = [...this.#keyOf(registration), integer(number), isTombstone, bytes];
     const rows = await this.#pool.run(operation, async (session) => {
-      if (!this.#admits(session)) {
-        // The next one finds out whether that was mended.
+      if (!this.#allowsWrites(session)) {
+        // End the session, so that the next call reconnects and sees whether the setting was fixed.
         session.end();
         throw new PicoError(
           "database_failed",
-          `${operation.name} refused: ${this.description} runs with fsync = off now, and a power cut would lose what is acknowledged; set it to on`,
+          `${operation.name} rejected: ${this.description} now runs with fsync = off, so a power failure would lose acknowledged records; set fsync = on`,
           { operation: operation.name },
         );
       }
-      return bytes.length > POSTGRES_PART_BYTES
+      return bytes.length > POSTGRES_CHUNK_BYTES
         ? session.queryLarge(operation, INSERT, parameters, bytes.length)
         : session.query(operation, INSERT, parameters);
     });
     return rows.length > 0;
   }
 
-  /** None where there is no table yet. */
+  /** Returns an empty list if the table does not exist yet. */
   async registrations(): Promise<readonly (RegistrationName & { readonly hasSegments: boolean })[]> {
     if (!(await this.#isPrepared())) return [];
     const rows = await this.#run<{ node_id: number; node_epoch: number; has_segments: boolean }>(
@@ -161,40 +164,43 @@ export class PostgresSegmentTable {
     return rows.map((row) => ({ nodeId: row.node_id, nodeEpoch: row.node_epoch, hasSegments: row.has_segments }));
   }
 
-  /** Numbers above `above`, ascending. */
+  /** Returns the segment numbers greater than `above`, in ascending order. */
   async list(registration: RegistrationName, above: number): Promise<readonly number[]> {
     const rows = await this.#run<{ number: number }>(
       "listSegments",
       false,
-      `SELECT number FROM pico.wal_segments WHERE ${OF_REGISTRATION} AND number > $4 ORDER BY number`,
+      `SELECT number FROM pico.wal_segments WHERE ${REGISTRATION_FILTER} AND number > $4 ORDER BY number`,
       [...this.#keyOf(registration), integer(above)],
     );
     return rows.map(({ number }) => number);
   }
 
-  /** In parts, each of which a slow connection brings in time. Null where it is not there, or goes meanwhile. */
+  /**
+   * Reads in chunks, so that each arrives within the timeout on a slow connection. Returns null if the segment is missing or
+   * is deleted during the read.
+   */
   async read(registration: RegistrationName, number: number): Promise<Uint8Array | null> {
-    const parts: Uint8Array[] = [];
+    const chunks: Uint8Array[] = [];
     for (let length = 0; ; ) {
       const [row] = await this.#run<{ size: number; part: Uint8Array }>(
         "readSegment",
         false,
-        `SELECT octet_length(bytes) AS size, substring(bytes FROM $5::integer + 1 FOR ${POSTGRES_PART_BYTES}) AS part
-         FROM pico.wal_segments WHERE ${OF_REGISTRATION} AND number = $4`,
+        `SELECT octet_length(bytes) AS size, substring(bytes FROM $5::integer + 1 FOR ${POSTGRES_CHUNK_BYTES}) AS part
+         FROM pico.wal_segments WHERE ${REGISTRATION_FILTER} AND number = $4`,
         [...this.#keyOf(registration), integer(number), length],
       );
       if (row === undefined) return null;
       if (row.part.length === row.size) return row.part;
-      parts.push(row.part);
+      chunks.push(row.part);
       length += row.part.length;
-      if (length >= row.size) return concatBytes(parts);
+      if (length >= row.size) return concatBytes(chunks);
     }
   }
 
   /**
-   * Removes the lowest segments above `above` and up to `upTo`, tombstones never, as many as the server manages in time. Returns the
-   * highest number removed; null once none was left. `above` spares the walk over those removed before, which anybody's open
-   * transaction in the database keeps.
+   * Deletes one chunk of the lowest segments in `(above, upTo]`, except tombstones. Returns the highest number deleted, or
+   * null if none was left. `above` avoids scanning previously deleted rows, which any open transaction keeps from being
+   * vacuumed.
    */
   async trimSome(registration: RegistrationName, above: number, upTo: number): Promise<number | null> {
     const [row] = await this.#run<{ last: number | null }>(
@@ -202,10 +208,10 @@ export class PostgresSegmentTable {
       true,
       `WITH lowest AS (
          SELECT number, octet_length(bytes) AS bytes, sum(octet_length(bytes)) OVER (ORDER BY number) AS bytes_so_far
-         FROM pico.wal_segments WHERE ${OF_REGISTRATION} AND NOT is_tombstone AND number > $4 AND number <= $5
+         FROM pico.wal_segments WHERE ${REGISTRATION_FILTER} AND NOT is_tombstone AND number > $4 AND number <= $5
          ORDER BY number LIMIT ${POSTGRES_TRIM_ROWS}),
        removed AS (
-         DELETE FROM pico.wal_segments WHERE ${OF_REGISTRATION} AND NOT is_tombstone AND number > $4 AND number <= (
+         DELETE FROM pico.wal_segments WHERE ${REGISTRATION_FILTER} AND NOT is_tombstone AND number > $4 AND number <= (
            SELECT max(number) FROM lowest WHERE bytes_so_far <= ${POSTGRES_TRIM_BYTES} OR bytes_so_far = bytes)
          RETURNING number)
        SELECT max(number) AS last FROM removed`,
@@ -218,7 +224,7 @@ export class PostgresSegmentTable {
     return this.#pool.close();
   }
 
-  #admits({ isDurable }: PostgresSession): boolean {
+  #allowsWrites({ isDurable }: PostgresSession): boolean {
     return isDurable || this.#isUnsafeAllowed;
   }
 
@@ -240,16 +246,16 @@ async function prepareTables(transaction: PostgresTransaction): Promise<void> {
     if (version <= POSTGRES_SEGMENTS_VERSION) return;
     throw new PicoError(
       "incompatible",
-      `the WAL in the database has schema version ${version}, this program reads up to ${POSTGRES_SEGMENTS_VERSION}; use a later program`,
+      `the WAL in the database has schema version ${version}, but this program supports up to ${POSTGRES_SEGMENTS_VERSION}; upgrade PicoMQ`,
       { version, versionMax: POSTGRES_SEGMENTS_VERSION },
     );
   }
-  await makePostgresNamespace(transaction);
+  await createPostgresNamespace(transaction);
   for (const statement of TABLES) await transaction.query(statement);
   await transaction.query("INSERT INTO pico.wal_schema (single, version) VALUES (1, $1)", [POSTGRES_SEGMENTS_VERSION]);
 }
 
-/** Under the schema's lock. Programs that do not know the table do not mind it, so it needs no version. */
+/** The caller must hold the schema lock. The table needs no schema version, because programs that do not know it ignore it. */
 async function prepareIdentity(transaction: PostgresTransaction, clusterId: string): Promise<string> {
   if (!(await hasPostgresTable(transaction, "wal_identities"))) {
     await transaction.query(`CREATE TABLE pico.wal_identities (cluster_id text COLLATE "C" PRIMARY KEY, identity text NOT NULL)`);
@@ -261,6 +267,6 @@ async function prepareIdentity(transaction: PostgresTransaction, clusterId: stri
   const [row] = await transaction.query<{ identity: string }>("SELECT identity FROM pico.wal_identities WHERE cluster_id = $1", [
     clusterId,
   ]);
-  assert(row !== undefined, "a WAL has its identity");
+  assert(row !== undefined, "the WAL identity row exists");
   return row.identity;
 }

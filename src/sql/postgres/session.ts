@@ -1,12 +1,12 @@
 /**
- * One connection to Postgres, admitted: its server takes writes, and the server ends what it does by time-outs of its own.
+ * One validated connection to Postgres: the server accepts writes and enforces our timeouts.
  *
  * Invariants:
- * - Every query ends: by its answer, by the server's time-out, or by the deadline here, which gives the session up.
- * - A session that was given up, or whose connection closed, is never used again: the package would connect anew by
- *   itself, to a session that nobody has looked at.
- * - The server waits for this process no longer than `POSTGRES_IDLE_TRANSACTION_MS` inside of a transaction, so that a
- *   frozen node holds no lock. A host that is gone it finds out by keep-alive probes of its own, at any point.
+ * - Every query ends with a result, a server-side timeout, or the client-side deadline, which also ends the session.
+ * - An ended or disconnected session is never reused. The driver would reconnect by itself, and the new connection would not
+ *   be validated.
+ * - Inside a transaction, the server waits at most `POSTGRES_IDLE_TRANSACTION_MS` for this process, so a frozen node cannot
+ *   hold locks. At any point, the server detects a dead host with TCP keepalives.
  */
 import fs from "node:fs";
 import net from "node:net";
@@ -16,142 +16,142 @@ import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { transferMs } from "../../lib/transfer-time.ts";
 import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
 import { formatPostgresPlace, type PostgresPlace, type PostgresTls } from "./config.ts";
-import { endsSession, isRefusedForGood, noAnswer, type PostgresOperation, postgresError } from "./errors.ts";
+import { endsSession, isRefusedForGood, noResponseError, type PostgresOperation, postgresError } from "./errors.ts";
 import {
   POSTGRES_IDLE_TRANSACTION_MS,
   POSTGRES_LOCK_TIMEOUT_MS,
   POSTGRES_STATEMENT_TIMEOUT_MS,
   POSTGRES_TRANSACTION_TIMEOUT_MS,
 } from "./limits.ts";
-import { bytesOfText, textOfBytes, toNumber } from "./values.ts";
+import { formatBytea, parseBytea, toNumber } from "./values.ts";
 
-/** The same for one that only reads, and so keeps nobody waiting. */
-const POSTGRES_LONG_IDLE_MS = 60_000;
-/** A connection without traffic is probed by the system after this. */
+/** The idle timeout of a read-only transaction. It can be long, because such a transaction blocks no other client. */
+const POSTGRES_READ_IDLE_MS = 60_000;
+/** Idle time before our side sends TCP keepalives. */
 const POSTGRES_KEEP_ALIVE_SECONDS = 10;
-/** The server probes a silent client's host after this, so often again, and ends the session behind so many without an answer. */
+/** Server-side TCP keepalives: idle time, probe interval, and failed probes before the session is closed. */
 const POSTGRES_SERVER_KEEP_ALIVE_SECONDS = 5;
 const POSTGRES_SERVER_PROBE_SECONDS = 2;
 const POSTGRES_SERVER_PROBES = 3;
-/** The time that a connection is given to be closed well. */
-const POSTGRES_LEAVE_SECONDS = 1;
+/** Time allowed for a graceful close. */
+const POSTGRES_CLOSE_SECONDS = 1;
 
 export type PostgresParameter = string | number | bigint | boolean | Uint8Array | null;
 
 export interface PostgresTransaction {
-  /** Rows of one statement, with `$1` and so on for the parameters. Its failure undoes the transaction: nothing happened. */
+  /** Runs one statement, with `$1` and so on as parameters. If it fails, the transaction is rolled back. */
   query<Row>(text: string, parameters?: readonly PostgresParameter[]): Promise<readonly Row[]>;
 }
 
 export interface PostgresSessionOptions {
-  readonly place: PostgresPlace;
+  readonly config: PostgresPlace;
   readonly clock: Clock;
-  /** Payloads of notifications that the session listens for. */
+  /** Receives the payload of each notification on a channel that the session listens to. */
   readonly onNotify?: (payload: string) => void;
-  /** Told once: the connection closed by itself. */
+  /** Called once if the connection closes unexpectedly. */
   readonly onClosed?: () => void;
-  /** Monotonic time by which it is connected, where that is sooner than the place's own. */
+  /** Monotonic deadline for connecting. Applies only if it is earlier than `connectTimeoutMs`. */
   readonly untilMs?: number;
 }
 
 export type TransactionKind =
-  /** Row locks are held between the statements: the server waits but shortly for the next one. */
+  /** Holds row locks between statements, so the server's idle timeout is short. */
   | "write"
-  /** One consistent state for all statements, no locks; whoever reads may take its time between them. */
+  /** Sees one consistent snapshot and takes no locks, so long pauses between statements are allowed. */
   | "read";
 
-interface Admission {
+interface ServerSettings {
   readonly is_read_only: boolean;
   readonly statement_timeout: string;
   readonly version: number;
   readonly fsync: string;
 }
 
-/** The oldest that is maintained when this is written, and knows all that is used here. */
+/** The oldest supported server version. It has every feature used here. */
 const SERVER_VERSION_MIN = 140_000;
 
 export class PostgresSession {
-  /** Whether the server keeps what it committed over a power cut. */
+  /** Whether commits survive a power failure (`fsync` is on). */
   readonly isDurable: boolean;
-  readonly #place: string;
+  readonly #location: string;
   readonly #clock: Clock;
   readonly #sql: postgres.Sql;
   readonly #socket: net.Socket;
-  #isOver = false;
-  #isSilent = false;
-  #doubt: string | null = null;
+  #isEnded = false;
+  #hasTimedOut = false;
+  #invalidReason: string | null = null;
 
   /** Connects to the first host that is a primary. Throws `database_failed`, and `incompatible` for an old server or a pooler. */
   static async open(options: PostgresSessionOptions): Promise<PostgresSession> {
-    const { place, clock } = options;
-    const untilMs = Math.min(clock.monotonicMs() + place.connectTimeoutMs, options.untilMs ?? Number.POSITIVE_INFINITY);
+    const { config, clock } = options;
+    const untilMs = Math.min(clock.monotonicMs() + config.connectTimeoutMs, options.untilMs ?? Number.POSITIVE_INFINITY);
     const failures: unknown[] = [];
-    for (const [at, { host, port }] of place.hosts.entries()) {
-      // One that is switched off answers nothing at all, and leaves its share to none but itself.
-      const shareMs = (untilMs - clock.monotonicMs()) / (place.hosts.length - at);
+    for (const [at, { host, port }] of config.hosts.entries()) {
+      // A host that is down never responds, so each host gets only its share of the remaining time.
+      const shareMs = (untilMs - clock.monotonicMs()) / (config.hosts.length - at);
       try {
         return await openAt(options, host, port, clock.monotonicMs() + shareMs);
       } catch (error) {
         failures.push(error);
       }
     }
-    // A standby's refusal is not final while the primary may come back.
+    // Prefer a transient error, such as one from a standby, because the primary may come back.
     const failure = failures.findLast((error) => isPicoError(error, "database_failed") && !isRefusedForGood(error)) ?? failures.at(-1);
     if (!isPicoError(failure)) throw failure;
     throw new PicoError(failure.code, failures.map(messageOf).join("; at the next host: "), failure.facts, failure.cause);
   }
 
-  constructor(place: PostgresPlace, clock: Clock, sql: postgres.Sql, socket: net.Socket, isDurable: boolean) {
-    this.#place = formatPostgresPlace(place);
+  constructor(config: PostgresPlace, clock: Clock, sql: postgres.Sql, socket: net.Socket, isDurable: boolean) {
+    this.#location = formatPostgresPlace(config);
     this.#clock = clock;
     this.#sql = sql;
     this.#socket = socket;
     this.isDurable = isDurable;
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isEnded(): boolean {
+    return this.#isEnded;
   }
 
-  /** It was given up because no answer came. */
-  get isSilent(): boolean {
-    return this.#isSilent;
+  /** Whether the session was ended because a query timed out. */
+  get hasTimedOut(): boolean {
+    return this.#hasTimedOut;
   }
 
-  /** From here on no answer counts: what the server commits or shows may not be what others see of the database. */
-  doubt(reason: string): void {
-    this.#doubt = reason;
+  /** Makes all further queries fail, because what this server commits or returns may differ from what other nodes see. */
+  invalidate(reason: string): void {
+    this.#invalidReason = reason;
   }
 
-  /** One statement in a transaction of its own. `untilMs`: monotonic time at which it is given up. */
+  /** Runs one statement in its own transaction. `untilMs` is the monotonic deadline. */
   async query<Row>(
     operation: PostgresOperation,
     text: string,
     parameters: readonly PostgresParameter[] = [],
     untilMs = this.#clock.monotonicMs() + SQL_CALL_TIMEOUT_MS,
   ): Promise<readonly Row[]> {
-    if (this.#isOver) throw noAnswer({ ...operation, mayCommit: false }, "the connection is closed", this.#place);
-    const late = Promise.withResolvers<never>();
+    if (this.#isEnded) throw noResponseError({ ...operation, mayCommit: false }, "the connection is closed", this.#location);
+    const timedOut = Promise.withResolvers<never>();
     const timer = this.#clock.schedule(untilMs - this.#clock.monotonicMs(), () => {
-      this.#isSilent = true;
-      late.reject(noAnswer(operation, "no answer in time", this.#place));
+      this.#hasTimedOut = true;
+      timedOut.reject(noResponseError(operation, "timed out waiting for a response", this.#location));
     });
     try {
-      const rows = await Promise.race([this.#send<Row>(text, parameters), late.promise]);
-      // The server's words come before the end of the answer. What is asked again waits for a standby again, where it locks or writes.
-      if (this.#doubt !== null) throw noAnswer(operation, this.#doubt, this.#place);
+      const rows = await Promise.race([this.#send<Row>(text, parameters), timedOut.promise]);
+      // Notices arrive before the result completes, so the flag is current. A retry that locks or writes waits for the standby again.
+      if (this.#invalidReason !== null) throw noResponseError(operation, this.#invalidReason, this.#location);
       return rows;
     } catch (error) {
       if (error instanceof PicoError || endsSession(error)) this.end();
-      throw postgresError(operation, error, this.#place);
+      throw postgresError(operation, error, this.#location);
     } finally {
       timer.cancel();
     }
   }
 
   /**
-   * As `query`, with a parameter of so many bytes that a slow connection takes long to bring it. The server counts from the first
-   * message of a statement on, so its time-outs grow too; the session keeps them.
+   * Like `query`, for a parameter large enough to take long on a slow connection. The server's timeouts start at the
+   * statement's first message, so they are raised too, and stay raised for the session.
    */
   async queryLarge<Row>(
     operation: PostgresOperation,
@@ -159,13 +159,13 @@ export class PostgresSession {
     parameters: readonly PostgresParameter[],
     bytes: number,
   ): Promise<readonly Row[]> {
-    // Two digits each.
-    const moreMs = Math.ceil(transferMs(2 * bytes));
-    await this.query({ ...operation, mayCommit: false }, longerTimeouts(moreMs));
-    return this.query<Row>(operation, text, parameters, this.#clock.monotonicMs() + SQL_CALL_TIMEOUT_MS + moreMs);
+    // Each byte is sent as two hex digits.
+    const extraMs = Math.ceil(transferMs(2 * bytes));
+    await this.query({ ...operation, mayCommit: false }, longerTimeouts(extraMs));
+    return this.query<Row>(operation, text, parameters, this.#clock.monotonicMs() + SQL_CALL_TIMEOUT_MS + extraMs);
   }
 
-  /** Statements that take effect together, or not at all where `body` throws. The deadline is that of each statement. */
+  /** Runs `body` in a transaction, and rolls back if it throws. The deadline applies to each statement separately. */
   async transaction<Result>(
     operation: PostgresOperation,
     kind: TransactionKind,
@@ -176,32 +176,32 @@ export class PostgresSession {
     await query(kind === "read" ? "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY" : "BEGIN");
     let result: Result;
     try {
-      await query(LIMITS_OF_TRANSACTION[kind]);
+      await query(TRANSACTION_TIMEOUTS[kind]);
       result = await body({ query });
     } catch (error) {
-      // Without an answer the session is over, and the transaction with it.
-      if (!this.#isOver) await query("ROLLBACK").catch(() => this.end());
+      // If the session has ended, the server rolls back by itself.
+      if (!this.#isEnded) await query("ROLLBACK").catch(() => this.end());
       throw error;
     }
     await this.query(operation, "COMMIT");
     return result;
   }
 
-  /** Gives the connection up at once; the server undoes what is not committed. */
+  /** Closes the connection immediately. The server rolls back any open transaction. */
   end(): void {
     void this.#endWithin(0);
   }
 
-  /** Takes leave of the server. */
+  /** Closes the connection gracefully. */
   close(): Promise<void> {
-    return this.#endWithin(POSTGRES_LEAVE_SECONDS);
+    return this.#endWithin(POSTGRES_CLOSE_SECONDS);
   }
 
   async #endWithin(seconds: number): Promise<void> {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    // What still waits is rejected.
-    await leave(this.#sql, this.#socket, seconds);
+    if (this.#isEnded) return;
+    this.#isEnded = true;
+    // Pending queries are rejected.
+    await disconnect(this.#sql, this.#socket, seconds);
   }
 
   async #send<Row>(text: string, parameters: readonly PostgresParameter[]): Promise<readonly Row[]> {
@@ -210,96 +210,96 @@ export class PostgresSession {
   }
 }
 
-/** The longest that a transaction of several statements may take is not known; each statement, and each pause, is limited. */
-const LIMITS_OF_TRANSACTION: Readonly<Record<TransactionKind, string>> = {
+/** A multi-statement transaction has no overall timeout, because its length is unknown. Each statement and each pause has one. */
+const TRANSACTION_TIMEOUTS: Readonly<Record<TransactionKind, string>> = {
   write: "SELECT set_config(name, '0', true) FROM pg_settings WHERE name = 'transaction_timeout'",
-  read: `SELECT set_config(name, CASE name WHEN 'transaction_timeout' THEN '0' ELSE '${POSTGRES_LONG_IDLE_MS}' END, true)
+  read: `SELECT set_config(name, CASE name WHEN 'transaction_timeout' THEN '0' ELSE '${POSTGRES_READ_IDLE_MS}' END, true)
     FROM pg_settings WHERE name IN ('transaction_timeout', 'idle_in_transaction_session_timeout')`,
 };
 
-/** Servers before 17 know but one of the two. */
-function longerTimeouts(moreMs: number): string {
-  return `SELECT set_config(name, CASE name WHEN 'statement_timeout' THEN '${POSTGRES_STATEMENT_TIMEOUT_MS + moreMs}'
-      ELSE '${POSTGRES_TRANSACTION_TIMEOUT_MS + moreMs}' END, false)
+/** `transaction_timeout` exists only from Postgres 17, so the settings are looked up in `pg_settings`. */
+function longerTimeouts(extraMs: number): string {
+  return `SELECT set_config(name, CASE name WHEN 'statement_timeout' THEN '${POSTGRES_STATEMENT_TIMEOUT_MS + extraMs}'
+      ELSE '${POSTGRES_TRANSACTION_TIMEOUT_MS + extraMs}' END, false)
     FROM pg_settings WHERE name IN ('statement_timeout', 'transaction_timeout')`;
 }
 
 async function openAt(options: PostgresSessionOptions, host: string, port: number, untilMs: number): Promise<PostgresSession> {
-  const { place, clock } = options;
-  const where = formatPostgresPlace(place);
-  const ssl = tlsOptions(place.tls);
+  const { config, clock } = options;
+  const where = formatPostgresPlace(config);
+  const ssl = tlsOptions(config.tls);
   const socket = net.connect({ host, port });
-  // At once: it may fail before the package asks for it.
+  // Attach the handlers now, because the socket may fail before the driver requests it.
   const connected = whenConnected(socket);
   connected.catch(() => undefined);
   let session: PostgresSession | null = null;
   let closed = "the server closed the connection";
   const connecting = clock.schedule(untilMs - clock.monotonicMs(), () => {
-    closed = "the server did not answer in time";
+    closed = "timed out waiting for the server";
     socket.destroy();
   });
   let isTaken = false;
   const takeSocket = async () => {
-    // A second time would be a connection anew, behind the back of whoever looked at this one.
+    // A second call means that the driver is reconnecting, which would bypass validation.
     if (isTaken) throw new Error(closed);
     isTaken = true;
     await connected;
-    // The name that a certificate is to be for.
+    // The driver checks the certificate against `host`.
     return Object.assign(socket, { host });
   };
   const onClosed = () => {
-    if (session === null || session.isOver) return;
+    if (session === null || session.isEnded) return;
     session.end();
     options.onClosed?.();
   };
-  const onDoubt = (reason: string) => session?.doubt(reason);
-  const sql = postgres({ ...packageOptions(options, takeSocket, onClosed, onDoubt), host, port, ssl } as unknown as PackageOptions);
+  const onInvalid = (reason: string) => session?.invalidate(reason);
+  const sql = postgres({ ...driverOptions(options, takeSocket, onClosed, onInvalid), host, port, ssl } as unknown as DriverOptions);
   try {
-    const [found] = (await sql.unsafe(ADMISSION)) as unknown as Admission[];
-    session = new PostgresSession(place, clock, sql, socket, admit(found, where));
+    const [found] = (await sql.unsafe(SELECT_SERVER_SETTINGS)) as unknown as ServerSettings[];
+    session = new PostgresSession(config, clock, sql, socket, validateServer(found, where));
     return session;
   } catch (error) {
-    void leave(sql, socket, 0);
+    void disconnect(sql, socket, 0);
     throw postgresError({ name: "connecting", mayCommit: false }, error, where);
   } finally {
     connecting.cancel();
   }
 }
 
-async function leave(sql: postgres.Sql, socket: net.Socket, seconds: number): Promise<void> {
+async function disconnect(sql: postgres.Sql, socket: net.Socket, seconds: number): Promise<void> {
   try {
     await sql.end({ timeout: seconds });
   } catch {
-    // The connection goes in any case.
+    // The socket is destroyed regardless.
   } finally {
     socket.destroy();
   }
 }
 
-type PackageOptions = postgres.Options<Record<string, postgres.PostgresType>>;
+type DriverOptions = postgres.Options<Record<string, postgres.PostgresType>>;
 
-/** All that the package would else take from variables of the environment, and what its types do not know: `socket`, `onnotify`. */
-function packageOptions(
-  { place, onNotify }: PostgresSessionOptions,
+/** Sets every option that the driver would otherwise read from the environment. `socket` and `onnotify` are missing from its types. */
+function driverOptions(
+  { config, onNotify }: PostgresSessionOptions,
   socket: () => Promise<net.Socket>,
   onclose: () => void,
-  onDoubt: (reason: string) => void,
+  onInvalid: (reason: string) => void,
 ): object {
   return {
     socket,
     onclose,
     onnotify: (_channel: string, payload: string) => onNotify?.(payload),
     onnotice: ({ routine }: { readonly routine?: string }) => {
-      // The words are translated, and the warning has no code of its own.
-      if (routine === SYNCHRONOUS_WAIT) onDoubt("the wait for a standby was cancelled");
+      // Match on the routine, because the message is localized and the warning has no dedicated code.
+      if (routine === SYNCHRONOUS_WAIT) onInvalid("the wait for a standby was cancelled");
     },
     onparameter: (name: string, value: string) => {
-      // Told with the next answer. Another server may have taken over, and then reads here show what was.
-      if (name === "default_transaction_read_only" && value === "on") onDoubt("the server takes no writes any more");
+      // Reported with the next result. Another server may have become the primary, in which case reads here are stale.
+      if (name === "default_transaction_read_only" && value === "on") onInvalid("the server no longer accepts writes");
     },
-    database: place.database,
-    user: place.user,
-    password: () => place.password ?? "",
+    database: config.database,
+    user: config.user,
+    password: () => config.password ?? "",
     types: TYPES,
     max: 1,
     max_pipeline: 1,
@@ -309,59 +309,64 @@ function packageOptions(
     backoff: false,
     idle_timeout: 0,
     max_lifetime: null,
-    connect_timeout: Math.ceil(place.connectTimeoutMs / 1000),
+    connect_timeout: Math.ceil(config.connectTimeoutMs / 1000),
     keep_alive: POSTGRES_KEEP_ALIVE_SECONDS,
     sslnegotiation: null,
     connection: {
-      application_name: place.applicationName,
+      application_name: config.applicationName,
       client_min_messages: "warning",
       statement_timeout: POSTGRES_STATEMENT_TIMEOUT_MS,
       lock_timeout: POSTGRES_LOCK_TIMEOUT_MS,
       idle_in_transaction_session_timeout: POSTGRES_IDLE_TRANSACTION_MS,
-      // Between a statement that ran and the message that ends it no time-out above is armed, and its locks are held.
+      // No timeout above covers the gap between executing a statement and receiving its Sync message, while locks are still held.
       tcp_keepalives_idle: POSTGRES_SERVER_KEEP_ALIVE_SECONDS,
       tcp_keepalives_interval: POSTGRES_SERVER_PROBE_SECONDS,
       tcp_keepalives_count: POSTGRES_SERVER_PROBES,
-      synchronous_commit: place.synchronousCommit,
-      // A database or user may have others: a look behind a lock would see what was before it, and bytes be spelled otherwise.
+      synchronous_commit: config.synchronousCommit,
+      // Override database and user defaults. With stricter isolation, a read after taking a lock would see an older snapshot, and
+      // `parseBytea` needs hex.
       default_transaction_isolation: "read committed",
       bytea_output: "hex",
     },
   };
 }
 
-/** Whether the server is durable. Throws `database_failed` for one that may be of use later, `incompatible` for one that never is. */
-function admit(found: Admission | undefined, where: string): boolean {
-  const refuse = (why: string) => new PicoError("database_failed", `connecting failed in ${where}: ${why}`, { operation: "connecting" });
-  if (found === undefined) throw refuse("it says nothing about itself");
+/**
+ * Validates the server and returns whether it is durable. Throws `database_failed` if it may become usable later, and
+ * `incompatible` if it never will.
+ */
+function validateServer(found: ServerSettings | undefined, where: string): boolean {
+  const connectError = (reason: string) =>
+    new PicoError("database_failed", `connecting failed in ${where}: ${reason}`, { operation: "connecting" });
+  if (found === undefined) throw connectError("the server did not return its settings");
   if (found.version < SERVER_VERSION_MIN) {
-    throw new PicoError("incompatible", `${where} is a Postgres of version ${found.version}; use ${SERVER_VERSION_MIN / 10_000} or later`);
+    throw new PicoError("incompatible", `${where} runs Postgres version ${found.version}; use ${SERVER_VERSION_MIN / 10_000} or later`);
   }
-  if (found.is_read_only) throw refuse("it takes no writes: it is a standby, or set to read only; name the primary");
+  if (found.is_read_only) throw connectError("the server is a standby or read-only; connect to the primary");
   if (found.statement_timeout !== String(POSTGRES_STATEMENT_TIMEOUT_MS)) {
     throw new PicoError(
       "incompatible",
-      `something between here and ${where} drops the time-outs of a session, as connection poolers do; connect to the server itself`,
+      `the connection to ${where} drops session timeouts, as connection poolers do; connect to the server directly`,
     );
   }
   return found.fsync !== "off";
 }
 
-/** The function of the server that warns of a wait for a standby that was cut short. */
+/** The server routine that warns when a wait for a synchronous standby is cancelled. */
 const SYNCHRONOUS_WAIT = "SyncRepWaitForLSN";
 
-/** Servers before 17 know no time-out of a whole transaction. */
-const ADMISSION = `
+/** Reads the settings to validate, and sets `transaction_timeout` if the server has it (Postgres 17 and later). */
+const SELECT_SERVER_SETTINGS = `
   SELECT current_setting('transaction_read_only')::boolean AS is_read_only,
     (SELECT setting FROM pg_settings WHERE name = 'statement_timeout') AS statement_timeout,
     current_setting('server_version_num')::integer AS version,
     current_setting('fsync') AS fsync,
     (SELECT set_config(name, '${POSTGRES_TRANSACTION_TIMEOUT_MS}', false) FROM pg_settings WHERE name = 'transaction_timeout') AS total`;
 
-/** By the numbers of types that the server knows: int8, bytea. */
+/** Custom conversions for int8 and bytea, by type OID. */
 const TYPES = {
   bigint: { to: 20, from: [20], parse: toNumber, serialize: (value: number | bigint) => String(value) },
-  bytea: { to: 17, from: [17], parse: bytesOfText, serialize: textOfBytes },
+  bytea: { to: 17, from: [17], parse: parseBytea, serialize: formatBytea },
 };
 
 function whenConnected(socket: net.Socket): Promise<void> {
@@ -372,10 +377,10 @@ function whenConnected(socket: net.Socket): Promise<void> {
   });
 }
 
-/** In the words of the package. Throws `database_failed` for a file that cannot be read. */
+/** Converts the TLS settings to the driver's format. Throws `database_failed` if a file cannot be read. */
 function tlsOptions({ mode, rootCertificatePath, certificatePath, keyPath }: PostgresTls): boolean | string | object {
   if (mode === "disable") return false;
-  // The package falls back to none for this word alone.
+  // The driver falls back to plaintext only for this exact string.
   if (mode === "prefer") return "prefer";
   const isVerified = mode !== "require" || rootCertificatePath !== null;
   return {
@@ -387,14 +392,14 @@ function tlsOptions({ mode, rootCertificatePath, certificatePath, keyPath }: Pos
   };
 }
 
-/** `parameter`: of the URL that names the file. */
+/** `parameter` is the URL parameter that specified the file. */
 function readPem(parameter: string, path: string): string {
   try {
     return fs.readFileSync(path, "utf8");
   } catch (error) {
     throw new PicoError(
       "database_failed",
-      `the file that ${parameter} of the database's URL names cannot be read: ${messageOf(error)}`,
+      `cannot read the ${parameter} file given in the database URL: ${messageOf(error)}`,
       { path },
       error,
     );

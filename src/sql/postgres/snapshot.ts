@@ -1,12 +1,12 @@
-/** Reading and writing a whole snapshot in Postgres: transactions of many statements. */
+/** Reads, writes and imports snapshots in Postgres. Each operation is a multi-statement transaction. */
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { ImportPart, LogRow, SnapshotHead, SnapshotRow, SnapshotWrite } from "../sql-store.ts";
 import { SNAPSHOT_PAGE_ROWS } from "../sqlite/limits.ts";
 import type { PostgresTransaction } from "./session.ts";
-import { arrayText, integer } from "./values.ts";
+import { arrayLiteral, integer } from "./values.ts";
 
-/** Rows and bytes that one statement brings into a snapshot; one row always fits. */
+/** Limits on the rows and bytes written per statement. A single row always fits. */
 const POSTGRES_WRITE_ROWS = 1000;
 const POSTGRES_WRITE_BYTES = 4 * MIB;
 
@@ -19,13 +19,13 @@ interface HeadColumns {
 
 const SELECT_HEAD = "SELECT snapshot_index, row_id, row_count, row_sum FROM pico.snapshot_head";
 
-/** Head and rows of one consistent state, in pages; the next one is asked for when `onRows` is through with one. */
+/** Reads the head and rows consistently. Fetches the next page only after `onRows` has finished with the previous one. */
 export async function readPostgresSnapshot(
   transaction: PostgresTransaction,
   onRows: (rows: readonly SnapshotRow[], head: SnapshotHead) => void | Promise<void>,
 ): Promise<SnapshotHead> {
   const head = toHead(await transaction.query<HeadColumns>(SELECT_HEAD));
-  // Each read of one snapshot has its rows in the same order: who broke off a copy of it begins that again.
+  // Make every read of a snapshot return rows in the same order, so that an interrupted copy can be repeated exactly.
   await transaction.query("SET LOCAL synchronize_seqscans = off");
   await transaction.query("DECLARE snapshot NO SCROLL CURSOR FOR SELECT key, value FROM pico.snapshot_rows");
   for (;;) {
@@ -35,34 +35,34 @@ export async function readPostgresSnapshot(
   }
 }
 
-/** False where another snapshot came first. The row of the head is locked until the end of the transaction. */
+/** Returns false if another snapshot was written first. Locks the head row until the transaction ends. */
 export async function writePostgresSnapshot(transaction: PostgresTransaction, write: SnapshotWrite): Promise<boolean> {
-  const present = toHead(await transaction.query<HeadColumns>(`${SELECT_HEAD} FOR UPDATE`));
-  if (present.index !== write.expectedIndex) return false;
-  for (const keys of partsOf(write.deletes, (key) => key.length)) {
-    await transaction.query("DELETE FROM pico.snapshot_rows WHERE key = ANY ($1::text[])", [arrayText(keys)]);
+  const current = toHead(await transaction.query<HeadColumns>(`${SELECT_HEAD} FOR UPDATE`));
+  if (current.index !== write.expectedIndex) return false;
+  for (const keys of chunksOf(write.deletes, (key) => key.length)) {
+    await transaction.query("DELETE FROM pico.snapshot_rows WHERE key = ANY ($1::text[])", [arrayLiteral(keys)]);
   }
-  for (const rows of partsOf(write.upserts, bytesOfRow)) {
+  for (const rows of chunksOf(write.upserts, bytesOfRow)) {
     await putRows(transaction, rows, "ON CONFLICT (key) DO UPDATE SET value = excluded.value");
   }
   await putHead(transaction, write.head);
   return true;
 }
 
-/** Throws `corrupt` where the part does not follow what is there, or a node has used the database. */
+/** Throws `corrupt` if the part does not follow the existing rows, or if a node has already used the database. */
 export async function importIntoPostgres(transaction: PostgresTransaction, part: ImportPart): Promise<void> {
   const [lease] = await transaction.query<{ term: number }>("SELECT term FROM pico.lease FOR UPDATE");
-  if (lease === undefined || lease.term > 0) throw notImported("a node has used the database");
-  for (const rows of partsOf(part.snapshotRows, bytesOfRow)) await putRows(transaction, rows, "");
+  if (lease === undefined || lease.term > 0) throw importError("a node has already used the database");
+  for (const rows of chunksOf(part.snapshotRows, bytesOfRow)) await putRows(transaction, rows, "");
   if (part.snapshotHead !== null) await putHead(transaction, part.snapshotHead);
   await transaction.query("SELECT 1 FROM pico.log_lock FOR UPDATE");
   const [log] = await transaction.query<{ head: number | null }>("SELECT max(log_index) AS head FROM pico.log");
   let head = log?.head ?? 0;
   for (const row of part.logRows) {
-    if (head > 0 && row.index !== head + 1) throw notImported(`log row ${row.index} does not follow ${head}`);
+    if (head > 0 && row.index !== head + 1) throw importError(`log row ${row.index} does not follow ${head}`);
     head = row.index;
   }
-  for (const rows of partsOf(part.logRows, (row) => row.payload.length)) await putLogRows(transaction, rows);
+  for (const rows of chunksOf(part.logRows, (row) => row.payload.length)) await putLogRows(transaction, rows);
 }
 
 function toHead([head]: readonly HeadColumns[]): SnapshotHead {
@@ -82,7 +82,7 @@ async function putHead(transaction: PostgresTransaction, head: SnapshotHead): Pr
 async function putRows(transaction: PostgresTransaction, rows: readonly SnapshotRow[], onConflict: string): Promise<void> {
   await transaction.query(
     `INSERT INTO pico.snapshot_rows (key, value) SELECT key, value FROM unnest($1::text[], $2::bytea[]) AS part (key, value) ${onConflict}`,
-    [arrayText(rows.map(({ key }) => key)), arrayText(rows.map(({ value }) => value))],
+    [arrayLiteral(rows.map(({ key }) => key)), arrayLiteral(rows.map(({ value }) => value))],
   );
 }
 
@@ -91,13 +91,13 @@ async function putLogRows(transaction: PostgresTransaction, rows: readonly LogRo
     `INSERT INTO pico.log (log_index, at_ms, row_id, node_id, node_epoch, batch, payload)
      SELECT * FROM unnest($1::bigint[], $2::bigint[], $3::text[], $4::integer[], $5::bigint[], $6::bigint[], $7::bytea[])`,
     [
-      arrayText(rows.map(({ index }) => index)),
-      arrayText(rows.map(({ atMs }) => atMs)),
-      arrayText(rows.map(({ rowId }) => rowId)),
-      arrayText(rows.map(({ proposer }) => proposer.nodeId)),
-      arrayText(rows.map(({ proposer }) => proposer.nodeEpoch)),
-      arrayText(rows.map(({ batch }) => batch)),
-      arrayText(rows.map(({ payload }) => payload)),
+      arrayLiteral(rows.map(({ index }) => index)),
+      arrayLiteral(rows.map(({ atMs }) => atMs)),
+      arrayLiteral(rows.map(({ rowId }) => rowId)),
+      arrayLiteral(rows.map(({ proposer }) => proposer.nodeId)),
+      arrayLiteral(rows.map(({ proposer }) => proposer.nodeEpoch)),
+      arrayLiteral(rows.map(({ batch }) => batch)),
+      arrayLiteral(rows.map(({ payload }) => payload)),
     ],
   );
 }
@@ -106,22 +106,22 @@ function bytesOfRow({ key, value }: SnapshotRow): number {
   return key.length + value.length;
 }
 
-/** Parts that one statement each takes. */
-function* partsOf<Item>(items: readonly Item[], bytesOf: (item: Item) => number): Generator<readonly Item[]> {
-  let part: Item[] = [];
+/** Splits the items into chunks that each fit one statement. */
+function* chunksOf<Item>(items: readonly Item[], bytesOf: (item: Item) => number): Generator<readonly Item[]> {
+  let chunk: Item[] = [];
   let bytes = 0;
   for (const item of items) {
     bytes += bytesOf(item);
-    if (part.length > 0 && (part.length >= POSTGRES_WRITE_ROWS || bytes > POSTGRES_WRITE_BYTES)) {
-      yield part;
-      part = [];
+    if (chunk.length > 0 && (chunk.length >= POSTGRES_WRITE_ROWS || bytes > POSTGRES_WRITE_BYTES)) {
+      yield chunk;
+      chunk = [];
       bytes = bytesOf(item);
     }
-    part.push(item);
+    chunk.push(item);
   }
-  if (part.length > 0) yield part;
+  if (chunk.length > 0) yield chunk;
 }
 
-function notImported(why: string): PicoError {
-  return new PicoError("corrupt", `the restored rows do not fit the database: ${why}`, { where: "import" });
+function importError(reason: string): PicoError {
+  return new PicoError("corrupt", `cannot import the restored rows: ${reason}`, { where: "import" });
 }

@@ -1,10 +1,9 @@
 /**
- * A look at a database file without a change to anything, for a diagnosis: schema version, last write, and whether its
- * pages hold together.
+ * Inspects a database file for diagnostics without changing anything: schema version, last write and page integrity.
  *
- * Where SQLite's `-wal` and `-shm` files are there, it is read through them, as a backup does; readers hold nothing that
- * a writer waits for. Where they are not, SQLite is told that nobody writes, so that it makes none: made by another
- * user, they would keep the node out. With a `-wal` alone neither would do, and nothing is looked at.
+ * If the `-wal` and `-shm` files exist, the database is read through them, as in a backup, which never blocks a writer. If
+ * they do not, it is opened as immutable so that SQLite does not create them; files owned by another user would lock the node
+ * out. If only `-wal` exists, neither approach works and the file is not inspected.
  */
 import { constants, Database } from "bun:sqlite";
 import fs from "node:fs";
@@ -16,39 +15,39 @@ import { SqliteSnapshotCursor } from "./snapshot.ts";
 import { SqliteStatements } from "./statements.ts";
 import { toNumber } from "./transaction.ts";
 
-/** A larger file is not read as a whole: that takes long, and its readers keep SQLite's log from being cut. */
+/** Larger files skip the integrity check, which would be slow and would keep SQLite from checkpointing its WAL. */
 const CHECKED_BYTES_MAX = 64 * MIB;
 
 export interface SqliteInspection {
   readonly sizeBytes: number;
-  /** Null: the file is no database of ours. */
+  /** Null if the file is not a PicoMQ database. */
   readonly schemaVersion: number | null;
-  /** 32 hex digits, chosen when it was made; null where it is no database of ours. */
+  /** The 32 hex digits chosen when the database was created, or null if it is not a PicoMQ database. */
   readonly clusterIdentity: string | null;
-  /** It was made, and no row was ever put into its log. */
+  /** Whether the schema exists but the log has never had a row. */
   readonly isEmpty: boolean;
-  /** Time of the newest row of the log, as its writer saw it; null where there is none. */
+  /** The timestamp of the newest log row, by its writer's clock, or null if there is none. */
   readonly lastWriteMs: number | null;
-  /** What SQLite finds wrong with the pages; empty: nothing. Null: too large to be checked. */
+  /** The problem that SQLite's integrity check found. Empty if there is none, and null if the file was not checked. */
   readonly damage: string | null;
 }
 
-/** Null where the file cannot be read without making another one. Throws what SQLite and the file system throw. */
+/** Returns null if the file cannot be read without creating another file. SQLite and file system errors are not wrapped. */
 export function inspectSqliteFile(path: string): SqliteInspection | null {
   const sizeBytes = fs.statSync(path).size;
-  const database = openUnchanged(path);
+  const database = openWithoutChanges(path);
   if (database === null) return null;
   try {
     database.run(`PRAGMA busy_timeout = ${SQLITE_BUSY_MS}`);
-    const isOurs = database.query("SELECT 1 FROM sqlite_schema WHERE name = 'pico_schema'").get() !== null;
-    if (!isOurs) return { sizeBytes, schemaVersion: null, clusterIdentity: null, isEmpty: false, lastWriteMs: null, damage: null };
+    const isPicoDatabase = database.query("SELECT 1 FROM sqlite_schema WHERE name = 'pico_schema'").get() !== null;
+    if (!isPicoDatabase) return { sizeBytes, schemaVersion: null, clusterIdentity: null, isEmpty: false, lastWriteMs: null, damage: null };
     return {
       sizeBytes,
       schemaVersion: readVersion(database),
       clusterIdentity: database.query<{ id: string }, []>("SELECT cluster_identity AS id FROM pico_schema").get()?.id ?? null,
       isEmpty: readIsEmpty(database),
       lastWriteMs: readLastWrite(database),
-      damage: readDamage(database, sizeBytes),
+      damage: checkIntegrity(database, sizeBytes),
     };
   } finally {
     database.close();
@@ -57,7 +56,7 @@ export function inspectSqliteFile(path: string): SqliteInspection | null {
 
 /** Calls `read` with a reader of the file, which stays unchanged. Returns null, and throws, as `inspectSqliteFile` does. */
 export async function readSqliteFile<T>(path: string, read: (reader: MetadataReader) => Promise<T>): Promise<T | null> {
-  const database = openUnchanged(path);
+  const database = openWithoutChanges(path);
   if (database === null) return null;
   try {
     database.run(`PRAGMA busy_timeout = ${SQLITE_BUSY_MS}`);
@@ -80,9 +79,9 @@ export async function readSqliteFile<T>(path: string, read: (reader: MetadataRea
   }
 }
 
-function openUnchanged(path: string): Database | null {
-  const hasLog = (fs.statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0) > 0;
-  if (hasLog) return fs.existsSync(`${path}-shm`) ? new Database(path, { readonly: true, safeIntegers: true, strict: true }) : null;
+function openWithoutChanges(path: string): Database | null {
+  const hasWal = (fs.statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0) > 0;
+  if (hasWal) return fs.existsSync(`${path}-shm`) ? new Database(path, { readonly: true, safeIntegers: true, strict: true }) : null;
   return new Database(`${pathToFileURL(path).href}?immutable=1`, constants.SQLITE_OPEN_READONLY | constants.SQLITE_OPEN_URI);
 }
 
@@ -101,8 +100,8 @@ function readLastWrite(database: Database): number | null {
   return atMs === undefined ? null : toNumber(BigInt(atMs));
 }
 
-function readDamage(database: Database, sizeBytes: number): string | null {
+function checkIntegrity(database: Database, sizeBytes: number): string | null {
   if (sizeBytes > CHECKED_BYTES_MAX) return null;
-  const answer = database.query<{ quick_check: string }, []>("PRAGMA quick_check(1)").get()?.quick_check ?? "no answer";
-  return answer === "ok" ? "" : answer;
+  const result = database.query<{ quick_check: string }, []>("PRAGMA quick_check(1)").get()?.quick_check ?? "no result";
+  return result === "ok" ? "" : result;
 }

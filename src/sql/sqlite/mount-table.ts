@@ -1,11 +1,11 @@
 /**
- * On which kind of file system a path lies, from Linux' `/proc/self/mountinfo`. SQLite's write-ahead mode
- * needs memory that all its users share and locks that hold: on a network folder it corrupts the database
- * (https://sqlite.org/wal.html, "All processes using a database must be on the same host computer").
+ * Determines a path's file system type from Linux's `/proc/self/mountinfo`. SQLite's WAL mode needs shared memory and working
+ * locks, and corrupts the database on a network file system (https://sqlite.org/wal.html, "All processes using a database must
+ * be on the same host computer").
  */
 
 export interface MountKind {
-  /** `network`: shared with other hosts. `unsure`: may be (FUSE and what passes folders into containers). */
+  /** `network` is shared with other hosts. `unsure` may be shared: FUSE, and file systems that pass directories into containers or VMs. */
   readonly kind: "local" | "network" | "unsure";
   /** As the kernel names it: `ext4`, `nfs4`, `fuse.sshfs`. */
   readonly fileSystem: string;
@@ -38,7 +38,7 @@ const NETWORK = new Set([
 ]);
 const UNSURE = new Set(["fuse", "fuseblk", "9p", "virtiofs", "vboxsf", "prl_fs"]);
 
-/** The kind of the mount that holds the absolute, resolved `path`; null where the table does not say. */
+/** Classifies the mount that contains `path`, which must be absolute and resolved. Returns null if no mount matches. */
 export function mountKindOf(mountTable: string, path: string): MountKind | null {
   let longest = -1;
   let fileSystem: string | null = null;
@@ -50,9 +50,9 @@ export function mountKindOf(mountTable: string, path: string): MountKind | null 
     const type = fields[separator + 1];
     if (escaped === undefined || separator === -1 || type === undefined) continue;
     const mountPoint = unescapeMount(escaped);
-    const holds = mountPoint === "/" || path === mountPoint || path.startsWith(`${mountPoint}/`);
-    // Of two mounts on one point the later one covers the earlier.
-    if (holds && mountPoint.length >= longest) {
+    const containsPath = mountPoint === "/" || path === mountPoint || path.startsWith(`${mountPoint}/`);
+    // A later mount on the same mount point hides the earlier one.
+    if (containsPath && mountPoint.length >= longest) {
       longest = mountPoint.length;
       fileSystem = type;
     }
@@ -65,7 +65,7 @@ function classify(fileSystem: string): MountKind["kind"] {
   return UNSURE.has(fileSystem) || fileSystem.startsWith("fuse.") ? "unsure" : "local";
 }
 
-/** The table writes blanks and backslashes as three octal digits. */
+/** The table escapes whitespace and backslashes as three octal digits. */
 function unescapeMount(text: string): string {
   return text.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(Number.parseInt(digits, 8)));
 }

@@ -1,7 +1,6 @@
 /**
- * Opens SQLite the way that `statements.ts` needs it: whole numbers as bigint, a write-ahead
- * journal that is synced at each commit (SQLite's own defaults are neither durable nor shareable here),
- * and a bounded wait for other processes.
+ * Opens SQLite with the settings that `statements.ts` needs: integers as bigint, WAL mode with a sync on every commit, and a
+ * bounded wait for other processes. SQLite's defaults are not durable or concurrent enough.
  */
 import { Database } from "bun:sqlite";
 import fs from "node:fs";
@@ -12,32 +11,32 @@ import { SQLITE_BUSY_MS } from "./limits.ts";
 import { mountKindOf } from "./mount-table.ts";
 import { databaseError } from "./transaction.ts";
 
-/** The path of a database that lives in memory and goes with its connection. */
+/** The path of an in-memory database, which is lost when its connection closes. */
 export const SQLITE_MEMORY_PATH = ":memory:";
 
 const MOUNT_TABLE_PATH = "/proc/self/mountinfo";
 
-/** A connection to a database in memory, for one user. */
+/** Opens a private in-memory database. */
 export function openMemoryDatabase(): Database {
   return new Database(SQLITE_MEMORY_PATH, { safeIntegers: true, strict: true });
 }
 
 /**
- * A connection that reads and writes the file, which is made if missing, its folder too.
- * Throws `database_failed`, or `settings` where the folder is shared with other hosts.
+ * Opens the file for reading and writing, creating it and its directory if missing. Throws `database_failed`, or `settings` if
+ * the directory is on a network file system.
  */
 export function openSqliteFile(path: string): { readonly database: Database; readonly warning: string | null } {
   try {
-    const folder = dirname(resolve(path));
-    makeFolder(folder);
-    const warning = checkFolder(folder);
+    const directory = dirname(resolve(path));
+    createDirectory(directory);
+    const warning = checkFileSystem(directory);
     const database = new Database(path, { create: true, readwrite: true, safeIntegers: true, strict: true });
     try {
       database.run(`PRAGMA busy_timeout = ${SQLITE_BUSY_MS}`);
       const journal = database.query<{ journal_mode: string }, []>("PRAGMA journal_mode = WAL").get()?.journal_mode;
       if (journal !== "wal") throw new Error(`journal mode is ${journal}, not wal`);
       database.run("PRAGMA synchronous = FULL");
-      // A sync of macOS leaves the bytes in the drive's cache unless this is asked for; elsewhere it changes nothing.
+      // Without this, fsync on macOS leaves data in the drive's cache. It has no effect on other platforms.
       database.run("PRAGMA fullfsync = ON");
     } catch (error) {
       database.close();
@@ -49,7 +48,7 @@ export function openSqliteFile(path: string): { readonly database: Database; rea
   }
 }
 
-/** A second connection to an existing file, for long reads beside the writes of the first. */
+/** Opens a read-only connection to an existing file, for long reads that run concurrently with writes. */
 export function openSqliteReader(path: string): Database {
   try {
     const database = new Database(path, { readonly: true, safeIntegers: true, strict: true });
@@ -60,12 +59,12 @@ export function openSqliteReader(path: string): Database {
   }
 }
 
-/** SQLite syncs the folder of its file, but not the folders above, which are made here. */
-function makeFolder(folder: string): void {
-  const firstMade = fs.mkdirSync(folder, { recursive: true });
-  if (firstMade === undefined || !canSyncDirectories(process.platform)) return;
-  for (let made = folder; made.length >= firstMade.length; made = dirname(made)) {
-    const parent = fs.openSync(dirname(made), "r");
+/** Creates the directory and syncs the new parents. SQLite syncs only the directory that contains its file. */
+function createDirectory(directory: string): void {
+  const firstCreated = fs.mkdirSync(directory, { recursive: true });
+  if (firstCreated === undefined || !canSyncDirectories(process.platform)) return;
+  for (let created = directory; created.length >= firstCreated.length; created = dirname(created)) {
+    const parent = fs.openSync(dirname(created), "r");
     try {
       fs.fsyncSync(parent);
     } finally {
@@ -74,22 +73,22 @@ function makeFolder(folder: string): void {
   }
 }
 
-/** A warning where the folder may be shared with other hosts; throws `settings` where it certainly is. */
-function checkFolder(folder: string): string | null {
+/** Returns a warning if the directory may be shared with other hosts. Throws `settings` if it certainly is. */
+function checkFileSystem(directory: string): string | null {
   let table: string;
   try {
     table = fs.readFileSync(MOUNT_TABLE_PATH, "utf8");
   } catch (error) {
-    return process.platform === "linux" ? `cannot tell what kind of file system holds ${folder}: ${messageOf(error)}` : null;
+    return process.platform === "linux" ? `cannot determine the file system type of ${directory}: ${messageOf(error)}` : null;
   }
-  const mount = mountKindOf(table, fs.realpathSync(folder));
+  const mount = mountKindOf(table, fs.realpathSync(directory));
   if (mount?.kind === "network") {
     throw new PicoError(
       "settings",
-      `SQLite refused: ${folder} is on a network file system (${mount.fileSystem}), which would corrupt the database; use a local folder, or Postgres`,
-      { folder, fileSystem: mount.fileSystem },
+      `cannot use SQLite: ${directory} is on a network file system (${mount.fileSystem}), which would corrupt the database; use a local directory, or Postgres`,
+      { folder: directory, fileSystem: mount.fileSystem },
     );
   }
   if (mount?.kind !== "unsure") return null;
-  return `${folder} is on ${mount.fileSystem}: SQLite is safe there only if the folder is used by one host and its locks work`;
+  return `${directory} is on ${mount.fileSystem}: SQLite is safe there only if a single host uses the directory and file locks work`;
 }

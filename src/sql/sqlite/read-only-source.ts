@@ -1,7 +1,4 @@
-/**
- * A database file that another process may be writing to, opened to be read only: for backups. Reading
- * holds no lock that a writer waits for.
- */
+/** Read-only access, for backups, to a database file that another process may be writing. Reads never block the writer. */
 import type { Database } from "bun:sqlite";
 import fs from "node:fs";
 import { PicoError } from "../../lib/errors.ts";
@@ -16,13 +13,13 @@ export class SqliteSource {
   readonly #database: Database;
   readonly #statements: SqliteStatements;
 
-  /** Throws `database_failed`; `settings` where the file is no database of this program. */
+  /** Throws `database_failed`, or `settings` if the file is not a PicoMQ database. */
   constructor(path: string) {
     this.#path = path;
     this.#database = openSqliteReader(path);
     this.#statements = new SqliteStatements(this.#database, () => Date.now());
     try {
-      this.#assertOurs();
+      this.#checkIsPicoDatabase();
     } catch (error) {
       this.#database.close();
       throw error;
@@ -30,8 +27,8 @@ export class SqliteSource {
   }
 
   /**
-   * Writes what is committed at this moment to a new file, durably but for its directory entry. Blocks
-   * until it is done. Throws `database_failed` or `storage_full`.
+   * Copies the committed state to a new file and syncs the file, but not its directory entry. Blocks until done. Throws
+   * `database_failed` or `storage_full`.
    */
   copyTo(path: string): void {
     try {
@@ -48,7 +45,7 @@ export class SqliteSource {
     }
   }
 
-  /** The log rows above `after`; null where they are no longer all there. */
+  /** Returns the log rows above `after`, or null if some of them have been truncated. */
   readLogAbove(after: number): readonly LogRow[] | null {
     const rows: LogRow[] = [];
     for (let at = after; ; ) {
@@ -65,7 +62,7 @@ export class SqliteSource {
     this.#database.close();
   }
 
-  #assertOurs(): void {
+  #checkIsPicoDatabase(): void {
     let table: unknown;
     try {
       table = this.#database.query("SELECT 1 FROM sqlite_schema WHERE name = 'pico_schema'").get();
@@ -73,7 +70,7 @@ export class SqliteSource {
       throw databaseError(`opening ${this.#path}`, error, this.#path);
     }
     if (table !== null) return;
-    throw new PicoError("settings", `${this.#path} is a database, but none of pico; name the node's own`, {
+    throw new PicoError("settings", `${this.#path} is not a pico database; specify the node's metadata database`, {
       path: this.#path,
       isStartup: true,
     });

@@ -1,8 +1,8 @@
 /**
- * The tables in SQLite. `STRICT`, so that no column takes a value of another type; whole numbers are
- * signed 64-bit. A table that holds one row has the key `only`, which is 1.
+ * The SQLite tables. They are `STRICT`, so columns reject values of other types, and integers are signed 64-bit. Single-row
+ * tables have the primary key `only`, which is always 1.
  *
- * The version is that of the whole schema. A program refuses a higher one before it writes anything.
+ * One version number covers the whole schema. A program rejects a higher version before it writes anything.
  */
 import type { Database } from "bun:sqlite";
 import { PicoError } from "../../lib/errors.ts";
@@ -16,7 +16,7 @@ const TABLES: readonly string[] = [
      version INTEGER NOT NULL,
      cluster_identity TEXT NOT NULL
    ) STRICT`,
-  // Apart from the rows, so that a truncated log goes on where it was.
+  // Stored separately from the rows, so that indexes continue after the log is truncated.
   `CREATE TABLE log_head (
      only INTEGER PRIMARY KEY CHECK (only = 1),
      head INTEGER NOT NULL
@@ -50,7 +50,7 @@ const TABLES: readonly string[] = [
      term INTEGER NOT NULL,
      expires_at_ms INTEGER NOT NULL
    ) STRICT`,
-  // A removed row stays, unseen, until a later life of the node has one: it refuses late heartbeats.
+  // A removed row is hidden but kept, to reject late heartbeats, until a later incarnation of the node has a row.
   `CREATE TABLE heartbeats (
      node_id INTEGER NOT NULL,
      node_epoch INTEGER NOT NULL,
@@ -65,31 +65,28 @@ const TABLES: readonly string[] = [
    ) STRICT, WITHOUT ROWID`,
 ];
 
-/**
- * A table that programs of the same schema version may not know, and none of them minds: so it needs no version of its own,
- * and programs without it go on with the database.
- */
+/** This table needs no schema version, because programs that do not know it ignore it. */
 const SECRET_TABLE = `CREATE TABLE IF NOT EXISTS cluster_secret (
      only INTEGER PRIMARY KEY CHECK (only = 1),
      secret TEXT NOT NULL
    ) STRICT`;
 
-/** Null: none was made yet. */
+/** Returns null if no secret has been stored yet. */
 export function readSqliteSecret(database: Database): string | null {
   if (database.query("SELECT 1 FROM sqlite_schema WHERE name = 'cluster_secret'").get() === null) return null;
   return database.query<{ secret: string }, []>("SELECT secret FROM cluster_secret").get()?.secret ?? null;
 }
 
-/** Within the caller's transaction; one that is there stays. */
-export function makeSqliteSecret(database: Database, fresh: string): string {
+/** Stores `fresh` unless a secret exists, and returns the stored secret. Runs in the caller's transaction. */
+export function createSqliteSecret(database: Database, fresh: string): string {
   database.run(SECRET_TABLE);
   database.run("INSERT INTO cluster_secret (only, secret) VALUES (1, ?) ON CONFLICT DO NOTHING", [fresh]);
   return readSqliteSecret(database) ?? fresh;
 }
 
 /**
- * Makes the tables in a fresh database, within the caller's transaction, and returns the identity of the
- * cluster that the database belongs to. Throws `incompatible` for a schema of a later program.
+ * Creates the tables in a new database, within the caller's transaction, and returns the database's cluster identity. Throws
+ * `incompatible` if the schema is newer than this program's.
  */
 export function prepareSqliteSchema(database: Database, clusterIdentity: string): string {
   const isFresh = database.query("SELECT 1 FROM sqlite_schema WHERE name = 'pico_schema'").get() === null;
@@ -104,12 +101,12 @@ export function prepareSqliteSchema(database: Database, clusterIdentity: string)
   const schema = database
     .query<{ version: bigint; cluster_identity: string }, []>("SELECT version, cluster_identity FROM pico_schema")
     .get();
-  if (schema === null) throw new PicoError("corrupt", "the database has a schema table without its row", { where: "pico_schema" });
+  if (schema === null) throw new PicoError("corrupt", "the pico_schema table is empty", { where: "pico_schema" });
   const version = toNumber(schema.version);
   if (version > SQLITE_SCHEMA_VERSION) {
     throw new PicoError(
       "incompatible",
-      `the database has schema version ${version}, this program reads up to ${SQLITE_SCHEMA_VERSION}; use a later program`,
+      `the database has schema version ${version}, but this program supports up to ${SQLITE_SCHEMA_VERSION}; upgrade PicoMQ`,
       { version, versionMax: SQLITE_SCHEMA_VERSION },
     );
   }

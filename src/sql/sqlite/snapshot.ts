@@ -1,6 +1,6 @@
 /**
- * Reading a whole snapshot from SQLite, page by page, within one read transaction, so that head and rows
- * belong together while others write.
+ * Reads a snapshot from SQLite page by page in one read transaction, so that the head and rows stay consistent during
+ * concurrent writes.
  */
 import type { Database } from "bun:sqlite";
 import { PicoError } from "../../lib/errors.ts";
@@ -15,7 +15,7 @@ interface HeadColumns {
   readonly row_sum: string;
 }
 
-/** The head, within the caller's transaction. */
+/** Reads the snapshot head in the caller's transaction. */
 export function readSnapshotHead(database: Database): SnapshotHead {
   const head = database.query<HeadColumns, []>("SELECT snapshot_index, row_id, row_count, row_sum FROM snapshot_head").get();
   if (head === null) throw new PicoError("corrupt", "the database has no snapshot head", { where: "snapshot_head" });
@@ -33,7 +33,7 @@ export class SqliteSnapshotCursor {
   readonly #database: Database;
   #lastKey: string | null = null;
 
-  /** Throws `database_failed`; no transaction is open then. */
+  /** Throws `database_failed` without leaving a transaction open. */
   constructor(database: Database) {
     this.#database = database;
     try {
@@ -45,7 +45,7 @@ export class SqliteSnapshotCursor {
     }
   }
 
-  /** The next rows in the order of keys, at most `SNAPSHOT_PAGE_ROWS`; none at the end. */
+  /** Returns up to `SNAPSHOT_PAGE_ROWS` more rows in key order, or none at the end. */
   next(): readonly SnapshotRow[] {
     try {
       const last = this.#lastKey;

@@ -1,11 +1,11 @@
 /**
- * The SQL store on SQLite: a worker thread runs the statements, this side sends calls and waits for
- * answers. Several processes of one host may share the file.
+ * The SQL store on SQLite. A worker thread runs the statements; this class sends it calls and awaits the results. Several
+ * processes on one host may share the file.
  *
  * Invariants:
- * - A call ends, by its answer, by its deadline, or by the death of the worker. A write whose answer is
- *   missing is `unknown_outcome`, a read `database_failed`.
- * - A worker that died is replaced at the next call, except for a database in memory, which died with it.
+ * - Every call ends with a result, a timeout or the worker's exit. Without a result, a write fails with `unknown_outcome` and
+ *   a read with `database_failed`.
+ * - A dead worker is replaced on the next call, unless the database was in memory and was lost with it.
  */
 import { InvariantError } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
@@ -25,13 +25,13 @@ import type {
 } from "../sql-store.ts";
 import { SQL_CALL_TIMEOUT_MS, SQL_CALLS_WAITING_MAX } from "./limits.ts";
 import { SQLITE_MEMORY_PATH } from "./open.ts";
-import { isReadOnly, type SqliteAnswer, type SqliteCall, type SqliteRequest } from "./worker-messages.ts";
+import { isReadOnly, type SqliteCall, type SqliteRequest, type SqliteResponse } from "./worker-messages.ts";
 
 export interface SqliteStoreOptions {
-  /** The database file, made if missing; `:memory:` for a database that goes with this store. */
+  /** The database file, created if missing, or `:memory:` for a database that lasts as long as this store. */
   readonly path: string;
   readonly clock: Clock;
-  /** Told once, at open, where the folder may be unfit for SQLite. */
+  /** Called once on open if the file system may be unsafe for SQLite. */
   readonly onWarning?: (message: string) => void;
 }
 
@@ -49,14 +49,14 @@ export class SqliteStore implements SqlStore {
   readonly #clock: Clock;
   readonly #onWarning: (message: string) => void;
   readonly #pending = new Map<number, PendingCall>();
-  readonly #wakes = new Set<() => void>();
+  readonly #subscribers = new Set<() => void>();
   #lastId = 0;
   #lastCursor = 0;
-  /** Resolves when a worker has opened the database; null before the first call and after a death. */
+  /** Resolves when a worker has opened the database. Null before the first call and after the worker exits. */
   #worker: Promise<Worker> | null = null;
-  /** The thread behind `#worker`, also while it starts. */
+  /** The thread that `#worker` resolves to, available while it is still starting. */
   #thread: Worker | null = null;
-  #lostMemory = false;
+  #isMemoryDatabaseLost = false;
   #isClosed = false;
 
   constructor(options: SqliteStoreOptions) {
@@ -85,8 +85,8 @@ export class SqliteStore implements SqlStore {
   async insertBatch(insert: BatchInsert): Promise<BatchOutcome> {
     const call: SqliteCall = { method: "insertBatch", insert: { ...insert, payload: ownBytes(insert.payload) } };
     const outcome = (await this.#call(call)) as BatchOutcome;
-    // Apart from this call, so that no listener can turn a success into an error.
-    if (outcome.inserted) for (const wake of this.#wakes) queueMicrotask(wake);
+    // Deferred, so that a listener that throws cannot fail a successful insert.
+    if (outcome.inserted) for (const wake of this.#subscribers) queueMicrotask(wake);
     return outcome;
   }
 
@@ -109,7 +109,8 @@ export class SqliteStore implements SqlStore {
         await onRows(rows, head);
       }
     } finally {
-      // Also where no answer came: calls run in order, so this one ends what the thread begins later. One that died took its transaction along.
+      // Send this even after a timeout: calls run in order, so it closes a cursor that the worker opens late. If the worker died, its
+      // transaction is already gone.
       await this.#call({ method: "snapshotEnd", cursor }).catch(() => undefined);
     }
   }
@@ -149,31 +150,35 @@ export class SqliteStore implements SqlStore {
     await this.#call({ method: "removeHeartbeat", registration });
   }
 
-  /** Wakes for inserts of this store only; those of other processes are found by polling. */
+  /** Notifies only for this store's inserts. Inserts by other processes are found by polling. */
   onAppended(wake: () => void): () => void {
-    // Wrapped, so that one function given twice is called, and ended, twice.
+    // Wrap the callback, so that subscribing the same function twice creates two subscriptions.
     const entry = () => wake();
-    this.#wakes.add(entry);
-    return () => this.#wakes.delete(entry);
+    this.#subscribers.add(entry);
+    return () => this.#subscribers.delete(entry);
   }
 
-  /** Waits for the calls under way, closes the file and ends the thread. */
+  /** Waits for calls in flight, closes the file and stops the worker. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#wakes.clear();
+    this.#subscribers.clear();
     const worker = await this.#worker?.catch(() => null);
     if (worker === null || worker === undefined) return;
-    // A worker that does not answer is ended all the same; SQLite recovers from that as from a crash.
+    // Terminate the worker even if it does not respond. SQLite recovers as it would from a crash.
     await this.#send(worker, { method: "stop" }).catch(() => undefined);
     worker.terminate();
   }
 
   async #call(call: SqliteCall): Promise<unknown> {
-    if (this.#isClosed) throw new PicoError("database_failed", `${call.method} refused: the database is closed`);
-    if (this.#lostMemory) throw new PicoError("database_failed", `${call.method} refused: the database in memory is lost with its thread`);
+    if (this.#isClosed) throw new PicoError("database_failed", `${call.method} rejected: the database is closed`);
+    if (this.#isMemoryDatabaseLost)
+      throw new PicoError("database_failed", `${call.method} rejected: the in-memory database was lost when its thread exited`);
     if (this.#pending.size >= SQL_CALLS_WAITING_MAX) {
-      throw new PicoError("database_failed", `${call.method} refused: ${SQL_CALLS_WAITING_MAX} calls wait for the database`);
+      throw new PicoError(
+        "database_failed",
+        `${call.method} rejected: ${SQL_CALLS_WAITING_MAX} calls are already waiting for the database`,
+      );
     }
     this.#worker ??= this.#startWorker();
     return this.#send(await this.#worker, call);
@@ -182,9 +187,9 @@ export class SqliteStore implements SqlStore {
   async #startWorker(): Promise<Worker> {
     const worker = new Worker(sqliteWorkerUrl());
     this.#thread = worker;
-    worker.onmessage = (event: MessageEvent<SqliteAnswer>) => this.#settle(event.data);
-    worker.onerror = (event) => this.#onDeath(worker, event.message);
-    worker.addEventListener("close", () => this.#onDeath(worker, "the thread ended"));
+    worker.onmessage = (event: MessageEvent<SqliteResponse>) => this.#settle(event.data);
+    worker.onerror = (event) => this.#onWorkerExit(worker, event.message);
+    worker.addEventListener("close", () => this.#onWorkerExit(worker, "the thread ended"));
     try {
       const warning = (await this.#send(worker, { method: "start", path: this.#path })) as string | null;
       if (warning !== null) this.#onWarning(warning);
@@ -202,7 +207,7 @@ export class SqliteStore implements SqlStore {
     return new Promise((resolve, reject) => {
       const timer = this.#clock.schedule(SQL_CALL_TIMEOUT_MS, () => {
         this.#pending.delete(id);
-        reject(noAnswer(call, `no answer within ${SQL_CALL_TIMEOUT_MS} ms`));
+        reject(noResponseError(call, `no response within ${SQL_CALL_TIMEOUT_MS} ms`));
       });
       this.#pending.set(id, { worker, call, resolve, reject, timer });
       const request: SqliteRequest = { id, call };
@@ -210,28 +215,28 @@ export class SqliteStore implements SqlStore {
     });
   }
 
-  #settle(answer: SqliteAnswer): void {
-    const pending = this.#pending.get(answer.id);
-    // A deadline was faster.
+  #settle(response: SqliteResponse): void {
+    const pending = this.#pending.get(response.id);
+    // The call has already timed out.
     if (pending === undefined) return;
-    this.#pending.delete(answer.id);
+    this.#pending.delete(response.id);
     pending.timer.cancel();
-    if (!answer.isError) pending.resolve(answer.value);
-    else if (answer.code === null) pending.reject(new InvariantError(answer.message));
-    else pending.reject(new PicoError(answer.code, answer.message, answer.facts));
+    if (!response.isError) pending.resolve(response.value);
+    else if (response.code === null) pending.reject(new InvariantError(response.message));
+    else pending.reject(new PicoError(response.code, response.message, response.details));
   }
 
-  /** Comes once or twice for a worker, and may come when it was replaced long ago. */
-  #onDeath(worker: Worker, reason: string): void {
+  /** May be called twice for one worker, and long after that worker was replaced. */
+  #onWorkerExit(worker: Worker, reason: string): void {
     if (this.#thread === worker) {
       this.#forgetWorker();
-      if (this.#path === SQLITE_MEMORY_PATH) this.#lostMemory = true;
+      if (this.#path === SQLITE_MEMORY_PATH) this.#isMemoryDatabaseLost = true;
     }
     for (const [id, pending] of [...this.#pending]) {
       if (pending.worker !== worker) continue;
       this.#pending.delete(id);
       pending.timer.cancel();
-      pending.reject(noAnswer(pending.call, reason));
+      pending.reject(noResponseError(pending.call, reason));
     }
   }
 
@@ -241,21 +246,22 @@ export class SqliteStore implements SqlStore {
   }
 }
 
-/** A view would be sent with all of the buffer behind it. */
+/** Copies a view, because `postMessage` would otherwise clone its entire underlying buffer. */
 function ownBytes(bytes: Uint8Array): Uint8Array {
   return bytes.byteLength === bytes.buffer.byteLength ? bytes : bytes.slice();
 }
 
-function noAnswer(call: SqliteCall, reason: string): PicoError {
-  const facts = { operation: call.method, sqlite: null };
-  if (isReadOnly(call)) return new PicoError("database_failed", `${call.method} failed in the SQLite thread: ${reason}`, facts);
-  return new PicoError("unknown_outcome", `${call.method} may have taken effect: ${reason} in the SQLite thread`, facts);
+function noResponseError(call: SqliteCall, reason: string): PicoError {
+  const details = { operation: call.method, sqlite: null };
+  if (isReadOnly(call)) return new PicoError("database_failed", `${call.method} failed in the SQLite thread: ${reason}`, details);
+  return new PicoError("unknown_outcome", `${call.method} may have taken effect: ${reason} in the SQLite thread`, details);
 }
 
 /**
- * The worker's module. In a compiled executable it keeps its path below the entries' common folder, `src`, at the root of the
- * embedded files, where the program itself lies. Both `src/cli/main.ts` and `src/sql/sqlite/worker.ts` must be entries of the
- * build. `import.meta.url` does not tell: bytecode has the path of the sources there, which only the machine of the build has.
+ * Returns the URL of the worker module. In a compiled executable, the worker keeps its path relative to `src`, the common
+ * directory of the entry points, and the main program is at that root. Both `src/cli/main.ts` and `src/sql/sqlite/worker.ts`
+ * must be entry points of the build. `import.meta.url` cannot be used there, because bytecode records the source path on the
+ * build machine.
  */
 function sqliteWorkerUrl(): URL {
   const isCompiled = /[/\\](\$bunfs|~BUN)[/\\]/.test(Bun.main);

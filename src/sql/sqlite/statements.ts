@@ -1,12 +1,11 @@
 /**
- * The operations of `SqlStore` as synchronous statements on a `bun:sqlite` connection that was opened by
- * `open.ts`. The clock is an argument, so that a simulated cluster runs the very same statements.
+ * The `SqlStore` operations as synchronous statements on a `bun:sqlite` connection from `open.ts`. The clock is injected, so
+ * that a simulated cluster runs the same statements.
  *
  * Invariants:
- * - Every method is one transaction; those that write take the write lock first, so that two processes
- *   never upgrade against each other.
- * - `log_head` is the highest index ever given out and changes only together with the insert of that row,
- *   so that indexes are dense and none is used twice, truncation or not.
+ * - Every method is one transaction. Writers take the write lock up front, so two processes never deadlock on a lock upgrade.
+ * - `log_head` is the highest index ever assigned, and changes only together with the insert of that row. Indexes therefore
+ *   have no gaps and are never reused, even after truncation.
  * - A heartbeat row that a fence has marked stays marked.
  */
 import type { Database } from "bun:sqlite";
@@ -26,7 +25,7 @@ import type {
   SnapshotWrite,
 } from "../sql-store.ts";
 import { HEARTBEAT_LOAD_BYTES_MAX, LOG_PAGE_BYTES } from "./limits.ts";
-import { makeSqliteSecret, prepareSqliteSchema, readSqliteSecret } from "./schema.ts";
+import { createSqliteSecret, prepareSqliteSchema, readSqliteSecret } from "./schema.ts";
 import { readSnapshotHead, SqliteSnapshotCursor } from "./snapshot.ts";
 import { integer, runRead, runWrite, toNumber } from "./transaction.ts";
 
@@ -62,7 +61,7 @@ export class SqliteStatements {
   readonly #database: Database;
   readonly #databaseNowMs: () => number;
 
-  /** `databaseNowMs` gives whole milliseconds since 1970, for all users of the database alike. */
+  /** `databaseNowMs` returns integer milliseconds since 1970, and must be the same clock for all users of the database. */
   constructor(database: Database, databaseNowMs: () => number) {
     this.#database = database;
     this.#databaseNowMs = databaseNowMs;
@@ -72,10 +71,10 @@ export class SqliteStatements {
     return runWrite(this.#database, "open", () => ({ clusterIdentity: prepareSqliteSchema(this.#database, clusterIdentity) }));
   }
 
-  /** Writes nothing where there is one: a node starts on a full disk too. */
+  /** Does not write if a secret exists, so that a node can start on a full disk. */
   clusterSecret(fresh: string): string {
     const stored = runRead(this.#database, "clusterSecret", () => readSqliteSecret(this.#database));
-    return stored ?? runWrite(this.#database, "clusterSecret", () => makeSqliteSecret(this.#database, fresh));
+    return stored ?? runWrite(this.#database, "clusterSecret", () => createSqliteSecret(this.#database, fresh));
   }
 
   nowMs(): number {
@@ -100,7 +99,7 @@ export class SqliteStatements {
     return runRead(this.#database, "readLog", () => {
       const head = this.#head();
       const first = this.#database.query<{ first: bigint | null }, []>("SELECT min(log_index) AS first FROM log").get()?.first;
-      // Most looks find nothing new.
+      // Most polls find nothing new.
       const last = integer(after);
       const rows = last >= head ? [] : this.#readRows(last, limit);
       return {
@@ -142,13 +141,13 @@ export class SqliteStatements {
 
   importPart(part: ImportPart): void {
     runWrite(this.#database, "importPart", () => {
-      if (this.#readLease().term > 0) throw this.#notImported("a node has used the database");
+      if (this.#readLease().term > 0) throw this.#importError("a node has already used the database");
       const addRow = this.#database.query<null, [string, Uint8Array]>("INSERT INTO snapshot_rows (key, value) VALUES (?, ?)");
       for (const { key, value } of part.snapshotRows) addRow.run(key, value);
       if (part.snapshotHead !== null) this.#putSnapshotHead(part.snapshotHead);
       for (const row of part.logRows) {
         const head = this.#head();
-        if (head > 0 && row.index !== head + 1) throw this.#notImported(`log row ${row.index} does not follow ${head}`);
+        if (head > 0 && row.index !== head + 1) throw this.#importError(`log row ${row.index} does not follow ${head}`);
         this.#database.query<null, [bigint]>("UPDATE log_head SET head = ?").run(integer(row.index));
         this.#putRow(row);
       }
@@ -157,7 +156,7 @@ export class SqliteStatements {
 
   truncateLog(upTo: number, olderThanMs: number): number {
     return runWrite(this.#database, "truncateLog", () => {
-      // A clock that steps back makes a later row older, and leaves rows from the future; what goes must be a prefix all the same.
+      // Delete only a prefix of the log, even if the clock stepped back and left later rows older or earlier rows in the future.
       const nowMs = this.#databaseNowMs();
       const { changes } = this.#database
         .query<null, [bigint, bigint, bigint]>(
@@ -174,9 +173,9 @@ export class SqliteStatements {
       const nowMs = this.#databaseNowMs();
       const lease = this.#readLease();
       const isOwn = sameRegistration(lease.holder, holder);
-      const isRunning = nowMs < lease.expiresAtMs && lease.expiresAtMs <= nowMs + 2 * ttlMs;
-      const isTaken = lease.holder !== null && !isOwn && isRunning && !this.#isOver(lease.holder);
-      if (isTaken || this.#isOver(holder)) return { held: false, ...lease };
+      const isUnexpired = nowMs < lease.expiresAtMs && lease.expiresAtMs <= nowMs + 2 * ttlMs;
+      const isTaken = lease.holder !== null && !isOwn && isUnexpired && !this.#isDefunct(lease.holder);
+      if (isTaken || this.#isDefunct(holder)) return { held: false, ...lease };
       const taken = { holder, term: isOwn ? lease.term : lease.term + 1, expiresAtMs: nowMs + ttlMs };
       this.#database
         .query<null, [bigint, bigint, bigint, bigint]>("UPDATE lease SET node_id = ?, node_epoch = ?, term = ?, expires_at_ms = ?")
@@ -204,10 +203,10 @@ export class SqliteStatements {
 
   heartbeat(beat: Omit<Heartbeat, "isMarked">): { readonly refused: boolean; readonly nowMs: number } {
     assert(beat.counter >= 1, "heartbeats count from 1");
-    assert(Buffer.byteLength(beat.load) <= HEARTBEAT_LOAD_BYTES_MAX, `load figures are at most ${HEARTBEAT_LOAD_BYTES_MAX} bytes`);
+    assert(Buffer.byteLength(beat.load) <= HEARTBEAT_LOAD_BYTES_MAX, `load stats are at most ${HEARTBEAT_LOAD_BYTES_MAX} bytes`);
     return runWrite(this.#database, "heartbeat", () => {
       const nowMs = this.#databaseNowMs();
-      if (this.#isOver(beat.registration)) return { refused: true, nowMs };
+      if (this.#isDefunct(beat.registration)) return { refused: true, nowMs };
       this.#database
         .query<null, [bigint, bigint, bigint, bigint, bigint | null, bigint | null, string]>(
           `INSERT INTO heartbeats (node_id, node_epoch, counter, applied_index, recovering_node_id, recovering_node_epoch, load, is_marked, is_removed)
@@ -243,11 +242,11 @@ export class SqliteStatements {
   removeHeartbeat(registration: RegistrationName): void {
     runWrite(this.#database, "removeHeartbeat", () => {
       this.#mark(registration);
-      // Who reads the rows does not see it, and names 0 when it fences.
+      // Readers do not see a removed row, so they pass counter 0 when they fence it.
       this.#database
         .query<null, [bigint, bigint]>("UPDATE heartbeats SET is_removed = 1, counter = 0 WHERE node_id = ? AND node_epoch = ?")
         .run(integer(registration.nodeId), integer(registration.nodeEpoch));
-      // The row of a later life refuses them too.
+      // Removed rows are no longer needed once a later incarnation's row rejects their heartbeats.
       this.#database.run(
         `DELETE FROM heartbeats WHERE is_removed = 1 AND EXISTS
            (SELECT 1 FROM heartbeats AS later WHERE later.node_id = heartbeats.node_id AND later.node_epoch > heartbeats.node_epoch)`,
@@ -257,7 +256,7 @@ export class SqliteStatements {
 
   #head(): number {
     const row = this.#database.query<{ head: bigint }, []>("SELECT head FROM log_head").get();
-    assert(row !== null, "the log has its head row");
+    assert(row !== null, "the log_head row exists");
     return toNumber(row.head);
   }
 
@@ -306,8 +305,8 @@ export class SqliteStatements {
       .run(integer(head.index), head.rowId, integer(head.rowCount), head.rowSum.toString(16));
   }
 
-  #notImported(why: string): PicoError {
-    return new PicoError("corrupt", `the restored rows do not fit the database: ${why}`, { where: "import" });
+  #importError(reason: string): PicoError {
+    return new PicoError("corrupt", `cannot import the restored rows: ${reason}`, { where: "import" });
   }
 
   #readRows(after: bigint, limit: number): LogColumns[] {
@@ -319,9 +318,9 @@ export class SqliteStatements {
       .all(after, this.#lastOfPage(after, limit));
   }
 
-  /** The index of the last row of a page of about `LOG_PAGE_BYTES`; a first row of any size fits. */
+  /** Returns the last index of a page of about `LOG_PAGE_BYTES`. The first row is included regardless of its size. */
   #lastOfPage(after: bigint, limit: number): bigint {
-    // A bare parameter as the limit makes SQLite plan the statement anew each time that it is bound.
+    // With a bare parameter as the limit, SQLite would replan the statement on every bind.
     const sizes = this.#database
       .query<{ log_index: bigint; bytes: bigint }, [bigint, bigint]>(
         "SELECT log_index, length(payload) AS bytes FROM log WHERE log_index > ? ORDER BY log_index LIMIT ? + 0",
@@ -338,7 +337,7 @@ export class SqliteStatements {
     return last;
   }
 
-  /** The last counter of a registration; 0 where it has no row. */
+  /** Returns the registration's heartbeat counter, or 0 if it has no row. */
   #counterOf(registration: RegistrationName): number {
     const row = this.#database
       .query<{ counter: bigint }, [bigint, bigint]>("SELECT counter FROM heartbeats WHERE node_id = ? AND node_epoch = ?")
@@ -346,8 +345,8 @@ export class SqliteStatements {
     return row === null ? 0 : toNumber(row.counter);
   }
 
-  /** Whether heartbeats of this registration are refused, and a lease of it is void: it is marked, or its node has a later life. */
-  #isOver(registration: RegistrationName): boolean {
+  /** Whether the registration is marked or its node has a later incarnation. If so, its heartbeats are rejected and its lease is void. */
+  #isDefunct(registration: RegistrationName): boolean {
     const row = this.#database
       .query<{ found: bigint }, [bigint, bigint]>(
         "SELECT 1 AS found FROM heartbeats WHERE node_id = ?1 AND (node_epoch > ?2 OR (node_epoch = ?2 AND is_marked = 1)) LIMIT 1",
@@ -356,7 +355,7 @@ export class SqliteStatements {
     return row !== null;
   }
 
-  /** Marks the row, and makes one where the registration never had a heartbeat. */
+  /** Marks the heartbeat row, creating it if the registration never sent a heartbeat. */
   #mark(registration: RegistrationName): void {
     this.#database
       .query<null, [bigint, bigint]>(
@@ -368,7 +367,7 @@ export class SqliteStatements {
 
   #readLease(): Omit<Lease, "held"> {
     const row = this.#database.query<LeaseColumns, []>("SELECT node_id, node_epoch, term, expires_at_ms FROM lease").get();
-    assert(row !== null, "the lease has its row");
+    assert(row !== null, "the lease row exists");
     return { holder: toRegistration(row.node_id, row.node_epoch), term: toNumber(row.term), expiresAtMs: toNumber(row.expires_at_ms) };
   }
 }

@@ -1,22 +1,21 @@
 /**
- * Transactions on a `bun:sqlite` connection, and what its errors mean. Bodies are synchronous: an await
- * inside would commit at once.
+ * Transactions and error mapping for a `bun:sqlite` connection. Bodies must be synchronous, because the transaction would
+ * commit at the first await.
  */
 import { type Database, SQLiteError } from "bun:sqlite";
 import { assert, InvariantError } from "../../lib/assert.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 
 /**
- * Runs `body` holding the write lock from the start, and commits. On any error everything is rolled back:
- * `storage_full`, `database_failed`, `corrupt`, or what `body` threw; `unknown_outcome` only where the commit itself
- * failed in a way that leaves open whether it reached the disk.
+ * Takes the write lock, runs `body` and commits. On any error it rolls back and throws `storage_full`, `database_failed`,
+ * `corrupt` or the body's error. Throws `unknown_outcome` only if the commit failed and may still have reached the disk.
  */
 export function runWrite<T>(database: Database, operation: string, body: () => T): T {
   const result = runUncommitted(database, operation, "BEGIN IMMEDIATE", body);
   try {
     database.query("COMMIT").run();
   } catch (error) {
-    abandon(database);
+    rollBack(database);
     throw commitError(operation, error, database.filename);
   }
   return result;
@@ -25,18 +24,18 @@ export function runWrite<T>(database: Database, operation: string, body: () => T
 /** Runs `body` on one consistent state of the database. */
 export function runRead<T>(database: Database, operation: string, body: () => T): T {
   const result = runUncommitted(database, operation, "BEGIN", body);
-  abandon(database);
+  rollBack(database);
   return result;
 }
 
-/** The error of an operation on the file at `path` that certainly changed nothing: `corrupt` where SQLite finds the file damaged. */
+/** Maps the error of an operation that certainly changed nothing. Returns `corrupt` if SQLite reports corruption in the file at `path`. */
 export function databaseError(operation: string, error: unknown, path: string): Error {
   if (error instanceof PicoError || error instanceof InvariantError) return error;
   const sqlite = sqliteCodeOf(error);
   if (sqlite === "SQLITE_NOTADB" || sqlite?.startsWith("SQLITE_CORRUPT")) {
     return new PicoError(
       "corrupt",
-      `${path} is damaged or no database: ${messageOf(error)}; restore it from a backup`,
+      `${path} is corrupt or not a database: ${messageOf(error)}; restore it from a backup`,
       { where: path, operation },
       error,
     );
@@ -51,35 +50,35 @@ export function databaseError(operation: string, error: unknown, path: string): 
   );
 }
 
-/** A whole number as it is bound: a plain number from 2^51 on may be taken for a float. */
+/** Converts an integer for binding. From 2^51, a plain number may be bound as a float. */
 export function integer(value: number): bigint {
-  assert(Number.isSafeInteger(value), `${value} is a whole number that a double holds exactly`);
+  assert(Number.isSafeInteger(value), `${value} is a safe integer`);
   return BigInt(value);
 }
 
-/** A whole number as it is read. Throws `corrupt` beyond 2^53. */
+/** Converts an integer column to a number. Throws `corrupt` above 2^53. */
 export function toNumber(value: bigint): number {
   const number = Number(value);
   if (!Number.isSafeInteger(number)) {
-    throw new PicoError("corrupt", `the database holds the number ${value}, which is beyond 2^53`, { where: "sqlite" });
+    throw new PicoError("corrupt", `the database contains the number ${value}, which exceeds 2^53`, { where: "sqlite" });
   }
   return number;
 }
 
 function runUncommitted<T>(database: Database, operation: string, begin: string, body: () => T): T {
   try {
-    // A rollback that failed leaves its transaction open; nothing works before it is gone.
-    abandon(database);
+    // A failed rollback leaves its transaction open, and no new one can begin until it is closed.
+    rollBack(database);
     database.query(begin).run();
     return body();
   } catch (error) {
-    abandon(database);
+    rollBack(database);
     throw databaseError(operation, error, database.filename);
   }
 }
 
-/** Ends the open transaction, if any, without its changes. What fails here is tried again at the next begin. */
-function abandon(database: Database): void {
+/** Rolls back the open transaction, if any. A failed rollback is retried before the next transaction. */
+function rollBack(database: Database): void {
   if (!database.inTransaction) return;
   try {
     database.query("ROLLBACK").run();
@@ -89,8 +88,8 @@ function abandon(database: Database): void {
 }
 
 /**
- * A commit is its last frame in the SQLite WAL, then a sync. Where the frame did not fit it did not happen;
- * where the sync failed, the frame may yet be found after a restart.
+ * A commit writes a final frame to the SQLite WAL and then syncs. If the frame could not be written, the commit did not
+ * happen. If the sync failed, the frame may still be found after a restart.
  */
 function commitError(operation: string, error: unknown, path: string): Error {
   const sqlite = sqliteCodeOf(error);

@@ -1,13 +1,11 @@
-/**
- * What the SQLite store and its worker thread say to each other. Values are structured clones.
- */
+/** The messages between the SQLite store and its worker thread. Values are passed by structured clone. */
 import type { ErrorCode, Facts } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { BatchInsert, Heartbeat, ImportPart, SnapshotWrite } from "../sql-store.ts";
 
-/** One call. All but the first are refused before `start` succeeded. */
+/** A call to the worker. All other calls are rejected until `start` has succeeded. */
 export type SqliteCall =
-  /** Opens the file, or a database in memory. Answer: a warning, or null. */
+  /** Opens the file or an in-memory database. Returns a warning or null. */
   | { readonly method: "start"; readonly path: string }
   | { readonly method: "open"; readonly clusterIdentity: string }
   | { readonly method: "clusterSecret"; readonly fresh: string }
@@ -16,9 +14,9 @@ export type SqliteCall =
   | { readonly method: "insertBatch"; readonly insert: BatchInsert }
   | { readonly method: "readLog"; readonly after: number; readonly limit: number }
   | { readonly method: "rowIdAt"; readonly index: number }
-  /** Begins a read of the snapshot under a number that the store chooses, never twice. Answer: its head. */
+  /** Opens a snapshot cursor under a unique number that the store chooses. Returns the snapshot head. */
   | { readonly method: "snapshotBegin"; readonly cursor: number }
-  /** Answer: the next rows, none at the end. */
+  /** Returns the next page of rows, which is empty at the end. */
   | { readonly method: "snapshotNext"; readonly cursor: number }
   | { readonly method: "snapshotEnd"; readonly cursor: number }
   | { readonly method: "writeSnapshot"; readonly write: SnapshotWrite }
@@ -29,21 +27,21 @@ export type SqliteCall =
   | { readonly method: "heartbeat"; readonly beat: Omit<Heartbeat, "isMarked"> }
   | { readonly method: "readHeartbeats" }
   | { readonly method: "removeHeartbeat"; readonly registration: RegistrationName }
-  /** Closes the database; nothing may follow. */
+  /** Closes the database. Must be the last call. */
   | { readonly method: "stop" };
 
 export interface SqliteRequest {
-  /** Given by the store, rising; the answer repeats it. */
+  /** An increasing id that the store assigns and the response echoes. */
   readonly id: number;
   readonly call: SqliteCall;
 }
 
-export type SqliteAnswer =
+export type SqliteResponse =
   | { readonly id: number; readonly isError: false; readonly value: unknown }
   /** `code` is null for a broken invariant. */
-  | { readonly id: number; readonly isError: true; readonly code: ErrorCode | null; readonly message: string; readonly facts: Facts };
+  | { readonly id: number; readonly isError: true; readonly code: ErrorCode | null; readonly message: string; readonly details: Facts };
 
-/** Calls that change nothing: without an answer they simply failed. */
+/** Whether the call changes nothing, so that a missing response is a plain failure rather than an unknown outcome. */
 export function isReadOnly(call: SqliteCall): boolean {
   switch (call.method) {
     case "start":

@@ -1,8 +1,8 @@
 /**
- * The thread that owns a node's SQLite connection, so that its syncs and its waits for other processes
- * never stop the event loop. Runs one call at a time, in the order in which they were sent.
+ * The worker thread that owns a node's SQLite connection, so that fsyncs and lock waits never block the event loop. It runs
+ * calls one at a time, in the order they were sent.
  *
- * It is an entry of its own in a compiled executable; `sqlite-store.ts` says how it is found.
+ * In a compiled executable this is a separate entry point; see `sqliteWorkerUrl` in `sqlite-store.ts`.
  */
 import type { Database } from "bun:sqlite";
 import { InvariantError } from "../../lib/assert.ts";
@@ -11,11 +11,11 @@ import type { SnapshotHead, SnapshotRow } from "../sql-store.ts";
 import { openMemoryDatabase, openSqliteFile, openSqliteReader, SQLITE_MEMORY_PATH } from "./open.ts";
 import { SqliteSnapshotCursor } from "./snapshot.ts";
 import { SqliteStatements } from "./statements.ts";
-import type { SqliteAnswer, SqliteCall, SqliteRequest } from "./worker-messages.ts";
+import type { SqliteCall, SqliteRequest, SqliteResponse } from "./worker-messages.ts";
 
 declare const self: Worker;
 
-/** Snapshot reads open at once; beyond, the oldest is one whose reader is gone. */
+/** Limit on open snapshot reads. Above it, the oldest is assumed to be abandoned and is closed. */
 const SNAPSHOT_READS_MAX = 4;
 
 interface OpenSnapshot {
@@ -23,7 +23,7 @@ interface OpenSnapshot {
   readonly end: () => void;
 }
 
-/** What `start` made. */
+/** The state that `start` creates. */
 interface Session {
   readonly path: string;
   readonly database: Database;
@@ -34,22 +34,22 @@ let session: Session | null = null;
 const snapshots = new Map<number, OpenSnapshot>();
 
 self.onmessage = (event: MessageEvent<SqliteRequest>) => {
-  self.postMessage(answer(event.data));
+  self.postMessage(handleRequest(event.data));
 };
 
-function answer(request: SqliteRequest): SqliteAnswer {
+function handleRequest(request: SqliteRequest): SqliteResponse {
   try {
     return { id: request.id, isError: false, value: run(request.call) };
   } catch (error) {
     const isInvariant = error instanceof InvariantError;
     const code = error instanceof PicoError ? error.code : isInvariant ? null : "internal";
-    return { id: request.id, isError: true, code, message: messageOf(error), facts: error instanceof PicoError ? error.facts : {} };
+    return { id: request.id, isError: true, code, message: messageOf(error), details: error instanceof PicoError ? error.facts : {} };
   }
 }
 
 function run(call: SqliteCall): unknown {
   if (call.method === "start") return start(call.path);
-  if (session === null) throw new PicoError("database_failed", `${call.method} refused: the database is not open`);
+  if (session === null) throw new PicoError("database_failed", `${call.method} rejected: the database is not open`);
   const { statements } = session;
   switch (call.method) {
     case "open":
@@ -107,13 +107,13 @@ function stop(open: Session): void {
 
 function beginSnapshot(open: Session, cursor: number): SnapshotHead {
   for (const oldest of [...snapshots.keys()].slice(0, Math.max(0, snapshots.size - SNAPSHOT_READS_MAX + 1))) endSnapshot(oldest);
-  const { head, snapshot } = open.path === SQLITE_MEMORY_PATH ? copySnapshot(open.database) : readSnapshotBeside(open.path);
+  const { head, snapshot } = open.path === SQLITE_MEMORY_PATH ? copySnapshot(open.database) : openSnapshotReader(open.path);
   snapshots.set(cursor, snapshot);
   return head;
 }
 
-/** Reads through a connection of its own, so that other calls go on between the pages. */
-function readSnapshotBeside(path: string): { readonly head: SnapshotHead; readonly snapshot: OpenSnapshot } {
+/** Uses a separate connection, so that other calls can run between pages. */
+function openSnapshotReader(path: string): { readonly head: SnapshotHead; readonly snapshot: OpenSnapshot } {
   const reader = openSqliteReader(path);
   try {
     const cursor = new SqliteSnapshotCursor(reader);
@@ -128,7 +128,7 @@ function readSnapshotBeside(path: string): { readonly head: SnapshotHead; readon
   }
 }
 
-/** A database in memory has one connection only; its rows are in memory as it is. */
+/** An in-memory database allows only one connection, so all pages are copied up front. They are in memory anyway. */
 function copySnapshot(database: Database): { readonly head: SnapshotHead; readonly snapshot: OpenSnapshot } {
   const cursor = new SqliteSnapshotCursor(database);
   try {

@@ -1,6 +1,6 @@
 /**
- * Folders that survive a power cut. A new directory entry is durable only when the directory that holds
- * it is synced, so making a folder means syncing its parent, and adding a file means syncing its folder.
+ * Directory operations that survive a power failure. A new entry is durable only once its directory is synced, so creating a
+ * directory requires syncing its parent, and adding a file requires syncing its directory.
  */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -9,8 +9,8 @@ import { messageOf, PicoError } from "../../lib/errors.ts";
 import { errnoOf, isAbsence } from "./errors.ts";
 
 /**
- * Resolves when every entry that the folder has now is on the disk. `onFailure` is told where the sync itself failed,
- * and not where the folder could not be opened for it.
+ * Resolves when all current entries of the directory are on disk. Calls `onFailure` if the sync itself fails, but not if the
+ * directory cannot be opened.
  */
 export async function syncFolder(path: string, onFailure?: (error: unknown) => void): Promise<void> {
   // Callers also rely on the error for a missing directory.
@@ -27,38 +27,39 @@ export async function syncFolder(path: string, onFailure?: (error: unknown) => v
 }
 
 /**
- * Makes the folder and the missing ones above it, durably. The entry of an existing folder is synced too:
- * an earlier process may have died between making it and syncing it. A parent that we may not read is
- * left alone, which happens only where somebody else made the folder.
+ * Durably creates the directory and any missing parents. The entry of an existing directory is synced too, because an earlier
+ * process may have died between creating and syncing it. An unreadable parent is skipped, which happens only if another user
+ * created the directory.
  */
 export async function makeFolder(path: string): Promise<void> {
-  const firstMade = await fs.mkdir(path, { recursive: true });
+  const firstCreated = await fs.mkdir(path, { recursive: true });
   const parent = dirname(path);
   try {
     await syncFolder(parent);
   } catch (error) {
-    const isForeign = firstMade === undefined && (errnoOf(error) === "EACCES" || errnoOf(error) === "EPERM");
-    if (!isForeign) throw error;
+    const isOwnedByOtherUser = firstCreated === undefined && (errnoOf(error) === "EACCES" || errnoOf(error) === "EPERM");
+    if (!isOwnedByOtherUser) throw error;
   }
-  if (firstMade === undefined) return;
-  let made = parent;
-  while (made.length >= firstMade.length) {
-    made = dirname(made);
-    await syncFolder(made);
+  if (firstCreated === undefined) return;
+  let created = parent;
+  while (created.length >= firstCreated.length) {
+    created = dirname(created);
+    await syncFolder(created);
   }
 }
 
 /**
- * Folders below a root that exists, by their paths relative to it (`""` for itself), of which other processes may
- * make and remove some at any time. So the way to an entry is synced behind the entry: what holds something stays.
+ * Tracks the durability of directories under an existing root. Paths are relative to the root, which is `""`. Other processes
+ * may create and remove directories at any time, so the path to an entry is synced after the entry is created: a non-empty
+ * directory cannot be removed.
  *
- * A failed sync is the last one: the kernel has told of the error, a second sync would succeed on nothing, and only
- * another process finds out what the disk holds (FAULTS W2). A folder that could not be opened was not synced at
- * all, which the next sync makes good.
+ * A failed sync is permanent. The kernel reports the error only once, so a second sync would succeed without writing anything,
+ * and only a new process can find out what the disk holds. Failing to open a directory is not permanent, because no sync was
+ * attempted.
  */
-export class DurableFolders {
+export class DurableDirectories {
   readonly #root: string;
-  /** Folders with changes that no sync has covered yet, each with the mark of the last sync that was asked for. */
+  /** Directories with unsynced changes, each mapped to the token of its most recently requested sync. */
   readonly #unsynced = new Map<string, symbol>();
   #failure: PicoError | null = null;
 
@@ -66,45 +67,45 @@ export class DurableFolders {
     this.#root = root;
   }
 
-  /** Makes the folder and the missing ones above it. Nobody vouches for them before `sync`. */
+  /** Creates the directory and any missing parents. They are not durable until `sync` completes. */
   async make(relative: string): Promise<void> {
-    for (const folder of wayTo([relative]).reverse()) {
+    for (const directory of withAncestors([relative]).reverse()) {
       try {
-        if (folder !== "") await fs.mkdir(join(this.#root, folder));
+        if (directory !== "") await fs.mkdir(join(this.#root, directory));
       } catch (error) {
-        // Missing is the one above: somebody has removed it since. The caller finds out.
+        // ENOENT means that the parent was removed concurrently. The caller's next operation detects that.
         if (errnoOf(error) !== "EEXIST" && errnoOf(error) !== "ENOENT") throw error;
       }
     }
   }
 
-  /** Resolves when all changes in these folders are durable. One that is gone is gone for good then. */
+  /** Resolves when all changes in these directories are durable. If a directory no longer exists, its removal is made durable. */
   async sync(changed: readonly string[]): Promise<void> {
-    const mark = Symbol();
-    for (const folder of changed) this.#unsynced.set(folder, mark);
-    for (const folder of wayTo(changed)) await this.#syncOne(folder);
-    // A later one covers this one's changes, and not the other way round.
-    for (const folder of changed) if (this.#unsynced.get(folder) === mark) this.#unsynced.delete(folder);
+    const token = Symbol();
+    for (const directory of changed) this.#unsynced.set(directory, token);
+    for (const directory of withAncestors(changed)) await this.#syncOne(directory);
+    // Only the most recent sync clears the entry, because an earlier one may not cover later changes.
+    for (const directory of changed) if (this.#unsynced.get(directory) === token) this.#unsynced.delete(directory);
   }
 
-  /** To be called before it is told what the folder holds: resolves when that is durable as far as this process changed it. */
+  /** Resolves when this process's changes to the directory are durable. Call it before reporting the directory's contents. */
   async settle(relative: string): Promise<void> {
     if (this.#unsynced.has(relative)) await this.sync([relative]);
   }
 
   /** Throws `durability` once a sync has failed. */
-  assertSound(): void {
+  checkNoSyncFailed(): void {
     if (this.#failure !== null) throw this.#failure;
   }
 
   async #syncOne(relative: string): Promise<void> {
-    this.assertSound();
+    this.checkNoSyncFailed();
     const path = join(this.#root, relative);
     try {
       await syncFolder(path, (error) => {
         this.#failure ??= new PicoError(
           "durability",
-          `the folder ${path} could not be synced: ${messageOf(error)}; check the disk, and restart to go on with what it holds`,
+          `failed to sync directory ${path}: ${messageOf(error)}; check the disk, then restart to recover from its contents`,
           { path },
           error,
         );
@@ -115,19 +116,19 @@ export class DurableFolders {
   }
 }
 
-/** Removes a folder below `root` that holds nothing. Any other stays, and one that the system keeps does no harm. */
+/** Removes a directory under `root` if it is empty. Errors are ignored, because a leftover directory is harmless. */
 export async function removeIfEmpty(root: string, relative: string): Promise<void> {
   if (relative !== "") await fs.rmdir(join(root, relative)).catch(() => undefined);
 }
 
-/** The folders and all above them, each once and before those above it. */
-function wayTo(folders: readonly string[]): string[] {
-  const way = new Set<string>([""]);
-  for (const folder of folders) for (let at = folder; !way.has(at); at = folderOf(at)) way.add(at);
-  return [...way].sort((left, right) => right.length - left.length);
+/** Returns the directories and all their ancestors without duplicates, children before parents. */
+function withAncestors(directories: readonly string[]): string[] {
+  const all = new Set<string>([""]);
+  for (const directory of directories) for (let at = directory; !all.has(at); at = folderOf(at)) all.add(at);
+  return [...all].sort((left, right) => right.length - left.length);
 }
 
-/** The folder of a path that is relative to the root: `""` for the root itself. */
+/** Returns the directory of a path relative to the root, or `""` for the root itself. */
 export function folderOf(path: string): string {
   const slash = path.lastIndexOf("/");
   return slash === -1 ? "" : path.slice(0, slash);

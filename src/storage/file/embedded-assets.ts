@@ -12,9 +12,9 @@ export interface ShippedFile {
   bytes(): Promise<Uint8Array<ArrayBuffer>>;
 }
 
-const PUBLIC_FOLDER = "public";
+const PUBLIC_DIRECTORY = "public";
 
-/** The folder under `.cache` where `scripts/stage-packages.ts` copies third-party files for the build. */
+/** The directory under `.cache` where `scripts/stage-packages.ts` copies third-party files for the build. */
 export const STAGED_FOLDER = "packages";
 
 export interface PackageFile {
@@ -46,7 +46,7 @@ export function findShippedFiles(): readonly ShippedFile[] {
     const location = resolvePackageFile(source);
     return location === null ? [] : [fileAt(path, location)];
   });
-  return [...filesUnder(join(dirname(manifest), PUBLIC_FOLDER)), ...thirdParty];
+  return [...filesUnder(join(dirname(manifest), PUBLIC_DIRECTORY)), ...thirdParty];
 }
 
 /** Uses module resolution, because a package manager may hoist dependencies out of this package's `node_modules`. */
@@ -60,8 +60,8 @@ function resolvePackageFile(specifier: string): string | null {
 
 /** Returns null for a file that is embedded for another purpose. */
 function servedPath(name: string): string | null {
-  const folder = [PUBLIC_FOLDER, STAGED_FOLDER].find((candidate) => name.startsWith(`${candidate}/`));
-  return folder === undefined ? null : name.slice(folder.length + 1);
+  const directory = [PUBLIC_DIRECTORY, STAGED_FOLDER].find((candidate) => name.startsWith(`${candidate}/`));
+  return directory === undefined ? null : name.slice(directory.length + 1);
 }
 
 /** Embedded files have a name, although the `Blob` type does not declare one. */
@@ -69,13 +69,13 @@ function nameOf(blob: Blob): string {
   return "name" in blob && typeof blob.name === "string" ? blob.name.replaceAll("\\", "/") : "";
 }
 
-function filesUnder(folder: string): ShippedFile[] {
-  if (!existsSync(folder)) return [];
-  return readdirSync(folder, { recursive: true, withFileTypes: true })
+function filesUnder(directory: string): ShippedFile[] {
+  if (!existsSync(directory)) return [];
+  return readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => {
       const location = join(entry.parentPath, entry.name);
-      return fileAt(location.slice(folder.length + 1).replaceAll("\\", "/"), location);
+      return fileAt(location.slice(directory.length + 1).replaceAll("\\", "/"), location);
     });
 }
 

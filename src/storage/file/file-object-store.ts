@@ -1,7 +1,7 @@
 /**
- * The object store in a directory: a key is a path below it. Objects are written to a temporary name,
- * synced, and linked into place, so that a key names a whole object or none, and link(2) decides between
- * two who create the same key, also when they are different processes.
+ * An object store in a local directory, where each key is a relative path. An object is written to a temporary file, synced,
+ * and hard-linked into place. A key therefore names a complete object or nothing, and link(2) picks the winner among
+ * concurrent creates of one key, even across processes.
  *
  * ```
  * <root>/<cluster>/data/5f/…   objects, one file each
@@ -9,40 +9,40 @@
  * ```
  *
  * Invariants:
- * - Nothing is answered before it is durable: not `created`, not `exists`, not `deleted`.
- * - A failed sync of a folder is `durability` for every create to come, until another process reads what the disk
- *   holds (FAULTS W2). What was changed without a sync behind it is neither confirmed nor denied.
- * - A folder that a delete leaves empty goes, for there is one an object; so do those that a list finds empty. Only what holds
- *   nothing can go: whoever creates makes the folder again until the link holds it, and syncs it then.
- * - A create that has no answer in time cannot be stopped, and holds its bytes. Until all such have settled others are refused
- *   at once: who tries again and again at a file system that hangs fills no memory.
+ * - No result (`created`, `exists` or `deleted`) is returned before it is durable.
+ * - After a failed directory sync, every create fails with `durability` until a new process reads what the disk holds. Changes
+ *   that no sync covered are reported as neither present nor absent.
+ * - Empty directories are removed after a delete, or when a list finds them, because there can be one per object. Only an
+ *   empty directory can be removed, so a create recreates its directory until the link succeeds, and syncs it afterwards.
+ * - A create that times out cannot be cancelled and keeps its bytes in memory. New creates are rejected immediately until all
+ *   such creates have settled, so retries against a hung file system cannot exhaust memory.
  *
- * Where the file system has no hard links every create is refused. An object cannot have the key of a
- * folder (`a` beside `a/b`): that create is refused too.
+ * Every create fails on a file system without hard links. A create also fails if its key names a directory (`a` when `a/b`
+ * exists).
  */
 import fs from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { withDeadline } from "../../lib/async/with-timeout.ts";
+import { withTimeout } from "../../lib/async/with-timeout.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "../object-key.ts";
 import type { DeleteOutcome, ListPage, ObjectStore } from "../object-store.ts";
-import { DurableFolders, folderOf, makeFolder, removeIfEmpty } from "./durable-mkdir.ts";
+import { DurableDirectories, folderOf, makeFolder, removeIfEmpty } from "./durable-mkdir.ts";
 import { errnoOf, fileError, isAbsence, unknownFileOutcome } from "./errors.ts";
 import { FILE_CALL_TIMEOUT_MS, TEMPORARY_FILE_KEEP_MS } from "./limits.ts";
 import { listFiles } from "./list.ts";
 
-const TEMPORARY_FOLDER = "~temporary";
+const TEMPORARY_DIRECTORY = "~temporary";
 
-/** Empty folders that are remembered until they are removed; a later list comes by the others. */
-const EMPTY_FOLDERS_MAX = 100_000;
+/** Limit on empty directories queued for removal. A later list finds the rest. */
+const EMPTY_DIRECTORIES_MAX = 100_000;
 
-/** Others would have to remove an object's folder so many times in a row, each time just before the link. */
+/** A create fails only if its directory is removed just before the link this many times in a row. */
 const LINK_ATTEMPTS_MAX = 10;
 
 export interface FileObjectStoreOptions {
-  /** The root directory; made if missing. */
+  /** The root directory, created if missing. */
   readonly path: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -50,11 +50,11 @@ export interface FileObjectStoreOptions {
   readonly timeoutMs?: number;
 }
 
-/** How far a create came, so that a deadline can tell what it interrupts. */
+/** Tracks a create's progress, so that a timeout can determine whether the object may exist. */
 interface CreateProgress {
-  /** The deadline passed: the object must not be linked any more. */
-  isGivenUp: boolean;
-  /** The link was asked for: the object may exist. */
+  /** The create timed out, so the object must no longer be linked. */
+  isTimedOut: boolean;
+  /** The link call was issued, so the object may exist. */
   isLinking: boolean;
 }
 
@@ -64,10 +64,10 @@ export class FileObjectStore implements ObjectStore {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #timeoutMs: number;
-  readonly #folders: DurableFolders;
-  /** Empty folders that lists came by. */
-  readonly #emptyFolders = new Set<string>();
-  /** Creates whose deadline has passed, and that have not settled. */
+  readonly #directories: DurableDirectories;
+  /** Empty directories found by lists and queued for removal. */
+  readonly #emptyDirectories = new Set<string>();
+  /** Creates that timed out and have not settled yet. */
   #overdueCreates = 0;
   #isSweeping = false;
   #isClosed = false;
@@ -77,17 +77,14 @@ export class FileObjectStore implements ObjectStore {
     this.#clock = options.clock;
     this.#random = options.random;
     this.#timeoutMs = options.timeoutMs ?? FILE_CALL_TIMEOUT_MS;
-    this.#folders = new DurableFolders(this.#root);
+    this.#directories = new DurableDirectories(this.#root);
     this.description = `file://${this.#root}`;
   }
 
-  /**
-   * Makes the root if missing and removes temporary files that nobody writes any more.
-   * Throws `storage_failed` or `storage_full`.
-   */
+  /** Creates the root if it is missing and removes abandoned temporary files. Throws `storage_failed` or `storage_full`. */
   static async open(options: FileObjectStoreOptions): Promise<FileObjectStore> {
     const store = new FileObjectStore(options);
-    await store.#bounded("open", null, store.#prepare());
+    await store.#withTimeout("open", null, store.#prepare());
     return store;
   }
 
@@ -95,40 +92,40 @@ export class FileObjectStore implements ObjectStore {
     this.#checkCall("create", key);
     const path = this.#pathOf(key);
     if (this.#overdueCreates > 0) {
-      throw fileError("create", path, key, new Error("the file system still owes the answer to an earlier create"));
+      throw fileError("create", path, key, new Error("an earlier create timed out and is still waiting for the file system"));
     }
-    const progress: CreateProgress = { isGivenUp: false, isLinking: false };
+    const progress: CreateProgress = { isTimedOut: false, isLinking: false };
     const work = this.#create(key, bytes, progress);
-    return withDeadline(this.#clock, this.#timeoutMs, work, () => {
-      progress.isGivenUp = true;
+    return withTimeout(this.#clock, this.#timeoutMs, work, () => {
+      progress.isTimedOut = true;
       this.#overdueCreates += 1;
       const onSettled = () => {
         this.#overdueCreates -= 1;
       };
       work.then(onSettled, onSettled);
-      const error = this.#lateness("create");
+      const error = this.#timeoutError("create");
       return progress.isLinking ? unknownFileOutcome("create", path, key, error) : fileError("create", path, key, error);
     });
   }
 
   async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
     this.#checkCall("read", key);
-    return this.#bounded("read", key, this.#read(key, range));
+    return this.#withTimeout("read", key, this.#read(key, range));
   }
 
   async size(key: string): Promise<number | null> {
     this.#checkCall("size", key);
-    return this.#bounded("size", key, this.#size(key));
+    return this.#withTimeout("size", key, this.#size(key));
   }
 
   async list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
     this.#checkOpen("list");
     checkListArguments(prefix, options.limit);
-    const onEmpty = (folder: string) => {
-      if (this.#emptyFolders.size < EMPTY_FOLDERS_MAX) this.#emptyFolders.add(folder);
+    const onEmpty = (directory: string) => {
+      if (this.#emptyDirectories.size < EMPTY_DIRECTORIES_MAX) this.#emptyDirectories.add(directory);
     };
     try {
-      return await this.#bounded("list", prefix, listFiles(this.#root, prefix, options.after, options.limit, onEmpty));
+      return await this.#withTimeout("list", prefix, listFiles(this.#root, prefix, options.after, options.limit, onEmpty));
     } finally {
       void this.#sweep();
     }
@@ -137,8 +134,8 @@ export class FileObjectStore implements ObjectStore {
   async delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
     this.#checkOpen("delete");
     checkDeleteKeys(keys);
-    return withDeadline(this.#clock, this.#timeoutMs, this.#delete(keys), () =>
-      unknownFileOutcome("delete", this.#root, keys[0] ?? null, this.#lateness("delete")),
+    return withTimeout(this.#clock, this.#timeoutMs, this.#delete(keys), () =>
+      unknownFileOutcome("delete", this.#root, keys[0] ?? null, this.#timeoutError("delete")),
     );
   }
 
@@ -148,10 +145,10 @@ export class FileObjectStore implements ObjectStore {
 
   async #prepare(): Promise<void> {
     await makeFolder(this.#root);
-    await this.#folders.make(TEMPORARY_FOLDER);
-    const folder = join(this.#root, TEMPORARY_FOLDER);
-    for (const name of await fs.readdir(folder)) {
-      const path = join(folder, name);
+    await this.#directories.make(TEMPORARY_DIRECTORY);
+    const directory = join(this.#root, TEMPORARY_DIRECTORY);
+    for (const name of await fs.readdir(directory)) {
+      const path = join(directory, name);
       const ageMs = await fs.stat(path).then(
         (stats) => this.#clock.nowMs() - stats.mtimeMs,
         () => 0, // its writer has just removed it
@@ -161,23 +158,23 @@ export class FileObjectStore implements ObjectStore {
   }
 
   async #create(key: string, bytes: Uint8Array, progress: CreateProgress): Promise<"created" | "exists"> {
-    const temporary = join(this.#root, TEMPORARY_FOLDER, randomHex(this.#random, 16));
+    const temporary = join(this.#root, TEMPORARY_DIRECTORY, randomHex(this.#random, 16));
     try {
       const outcome = await this.#writeAndLink(temporary, bytes, key, progress);
-      // At once: from here on the key says nothing before its folder is synced.
-      await this.#folders.sync([folderOf(key)]).catch((error) => {
+      // Start the sync immediately, so that reads of this key wait until its directory is durable.
+      await this.#directories.sync([folderOf(key)]).catch((error) => {
         throw unknownFileOutcome("create", this.#pathOf(key), key, error);
       });
       return outcome;
     } finally {
-      // What cannot be removed now is removed when a store is opened here an hour later.
+      // If this fails, the file is removed when the store is next opened, once it is an hour old.
       await fs.rm(temporary, { force: true }).catch(() => undefined);
     }
   }
 
   async #writeAndLink(temporary: string, bytes: Uint8Array, key: string, progress: CreateProgress): Promise<"created" | "exists"> {
     try {
-      this.#folders.assertSound();
+      this.#directories.checkNoSyncFailed();
       await writeSynced(temporary, bytes);
       return await this.#link(temporary, key, progress);
     } catch (error) {
@@ -188,7 +185,7 @@ export class FileObjectStore implements ObjectStore {
   async #link(temporary: string, key: string, progress: CreateProgress): Promise<"created" | "exists"> {
     const path = this.#pathOf(key);
     for (let attempt = 1; ; attempt++) {
-      if (progress.isGivenUp) throw this.#lateness("create");
+      if (progress.isTimedOut) throw this.#timeoutError("create");
       progress.isLinking = true;
       try {
         await fs.link(temporary, path);
@@ -197,17 +194,17 @@ export class FileObjectStore implements ObjectStore {
         progress.isLinking = false;
         if (errnoOf(error) === "EEXIST") {
           if ((await fs.stat(path)).isFile()) return "exists";
-          throw new Error("a folder has this name");
+          throw new Error("a directory with this name exists");
         }
-        // No folder yet, or somebody has just removed it, empty.
+        // ENOENT: the directory does not exist yet, or was just removed because it was empty.
         if (errnoOf(error) !== "ENOENT" || attempt === LINK_ATTEMPTS_MAX) throw error;
-        await this.#folders.make(folderOf(key));
+        await this.#directories.make(folderOf(key));
       }
     }
   }
 
   async #read(key: string, range: { readonly start: number; readonly end: number } | undefined): Promise<Uint8Array | null> {
-    await this.#folders.settle(folderOf(key));
+    await this.#directories.settle(folderOf(key));
     const handle = await fs.open(this.#pathOf(key), "r").catch(nullIfAbsent);
     if (handle === null) return null;
     try {
@@ -218,7 +215,7 @@ export class FileObjectStore implements ObjectStore {
       let filled = 0;
       while (filled < bytes.length) {
         const { bytesRead } = await handle.read(bytes, filled, bytes.length - filled, start + filled);
-        if (bytesRead === 0) throw new Error(`the file ends at byte ${start + filled}, its size says ${stats.size}`);
+        if (bytesRead === 0) throw new Error(`the file ends at byte ${start + filled}, but its size is ${stats.size}`);
         filled += bytesRead;
       }
       return bytes;
@@ -228,40 +225,40 @@ export class FileObjectStore implements ObjectStore {
   }
 
   async #size(key: string): Promise<number | null> {
-    await this.#folders.settle(folderOf(key));
+    await this.#directories.settle(folderOf(key));
     const stats = await fs.stat(this.#pathOf(key)).catch(nullIfAbsent);
     return stats?.isFile() ? stats.size : null;
   }
 
   async #delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
-    const refusals = new Map<string, DeleteOutcome>();
+    const failures = new Map<string, DeleteOutcome>();
     for (const key of keys) {
       try {
         await this.#unlink(key);
       } catch (error) {
-        refusals.set(key, refusal(key, error));
+        failures.set(key, deleteFailure(key, error));
       }
     }
-    // A folder that refuses its own file must not refuse those of others.
-    const folders = [...new Set(keys.filter((key) => !refusals.has(key)).map(folderOf))];
+    // Skip the directories of failed keys, so that one bad directory does not fail the other keys.
+    const directories = [...new Set(keys.filter((key) => !failures.has(key)).map(folderOf))];
     try {
-      await this.#folders.sync(folders);
+      await this.#directories.sync(directories);
     } catch (error) {
-      return keys.map((key) => refusals.get(key) ?? refusal(key, error));
+      return keys.map((key) => failures.get(key) ?? deleteFailure(key, error));
     }
-    for (const folder of folders) await removeIfEmpty(this.#root, folder);
-    return keys.map((key) => refusals.get(key) ?? { key, deleted: true });
+    for (const directory of directories) await removeIfEmpty(this.#root, directory);
+    return keys.map((key) => failures.get(key) ?? { key, deleted: true });
   }
 
-  /** Removes the empty folders behind a list, which they would hold up: there may be a great many, at milliseconds each. */
+  /** Removes empty directories in the background. There may be many, at milliseconds each, so a list does not wait for this. */
   async #sweep(): Promise<void> {
     if (this.#isSweeping) return;
     this.#isSweeping = true;
-    // Those that another list finds meanwhile are gone through as well.
-    for (const folder of this.#emptyFolders) {
+    // The loop also visits directories that other lists add while it runs.
+    for (const directory of this.#emptyDirectories) {
       if (this.#isClosed) return;
-      await removeIfEmpty(this.#root, folder);
-      this.#emptyFolders.delete(folder);
+      await removeIfEmpty(this.#root, directory);
+      this.#emptyDirectories.delete(directory);
     }
     this.#isSweeping = false;
   }
@@ -272,13 +269,13 @@ export class FileObjectStore implements ObjectStore {
       await fs.unlink(path);
     } catch (error) {
       if (isAbsence(error)) return;
-      // Where a folder has the name, there is no object of that key.
+      // If the path is a directory, no object has this key.
       if ((await fs.stat(path)).isFile()) throw error;
     }
   }
 
   #checkOpen(operation: string): void {
-    if (this.#isClosed) throw new PicoError("storage_failed", `${operation} refused: the store is closed`, { operation });
+    if (this.#isClosed) throw new PicoError("storage_failed", `${operation} rejected: the store is closed`, { operation });
   }
 
   #checkCall(operation: string, key: string): void {
@@ -286,17 +283,17 @@ export class FileObjectStore implements ObjectStore {
     checkObjectKey(operation, key);
   }
 
-  /** Maps errors and the deadline of a call that changes nothing. */
-  #bounded<T>(operation: string, key: string | null, work: Promise<T>): Promise<T> {
+  /** Applies the timeout and error mapping to a read-only call. */
+  #withTimeout<T>(operation: string, key: string | null, work: Promise<T>): Promise<T> {
     const path = key === null ? this.#root : this.#pathOf(key);
     const mapped = work.catch((error: unknown) => {
       throw fileError(operation, path, key, error);
     });
-    return withDeadline(this.#clock, this.#timeoutMs, mapped, () => fileError(operation, path, key, this.#lateness(operation)));
+    return withTimeout(this.#clock, this.#timeoutMs, mapped, () => fileError(operation, path, key, this.#timeoutError(operation)));
   }
 
-  #lateness(operation: string): Error {
-    return new Error(`${operation} had no answer within ${this.#timeoutMs} ms`);
+  #timeoutError(operation: string): Error {
+    return new Error(`${operation} timed out after ${this.#timeoutMs} ms`);
   }
 
   #pathOf(key: string): string {
@@ -309,7 +306,7 @@ function nullIfAbsent(error: unknown): null {
   throw error;
 }
 
-function refusal(key: string, error: unknown): DeleteOutcome {
+function deleteFailure(key: string, error: unknown): DeleteOutcome {
   return { key, deleted: false, code: errnoOf(error) ?? "in_doubt", message: messageOf(error) };
 }
 
@@ -320,7 +317,7 @@ async function writeSynced(path: string, bytes: Uint8Array): Promise<void> {
     let written = 0;
     while (written < bytes.length) {
       const { bytesWritten } = await handle.write(bytes, written, bytes.length - written);
-      if (bytesWritten === 0) throw new Error(`no byte was taken at ${written} of ${bytes.length}`);
+      if (bytesWritten === 0) throw new Error(`write made no progress at byte ${written} of ${bytes.length}`);
       written += bytesWritten;
     }
     await handle.datasync();

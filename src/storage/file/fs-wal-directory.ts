@@ -1,11 +1,10 @@
 /**
- * The local-disk WAL's directory on `node:fs`. Writes are synchronous and go to the page cache; the sync
- * that makes them durable runs beside the event loop. Files are filled with zeros when they are made, so
- * that later writes change no size and a sync has no journal to wait for.
+ * The local-disk WAL directory on `node:fs`. Writes are synchronous and go to the page cache; the sync that makes them durable
+ * runs off the event loop. Files are zero-filled on creation, so later writes never change the size and a sync does not wait
+ * for the file system journal.
  *
- * Names that begin with `~` are this module's own: the lock, and files not yet complete. A file appears
- * under its name only when it is zero-filled and synced, so that a crash in between leaves none of wrong
- * size behind.
+ * Names that start with `~` are reserved for the lock and for incomplete files. A file gets its final name only after it is
+ * zero-filled and synced, so a crash never leaves a file of the wrong size.
  */
 import fs from "node:fs";
 import fsPromises, { type FileHandle } from "node:fs/promises";
@@ -19,11 +18,11 @@ import { errnoOf, fileError } from "./errors.ts";
 import { ProcessLock } from "./process-lock.ts";
 import type { LocalDirectory, LocalFile } from "./wal-directory.ts";
 
-const OWN_PREFIX = "~";
+const RESERVED_PREFIX = "~";
 const LOCK_NAME = "~lock";
 const INCOMPLETE_PREFIX = "~new-";
 
-/** Zeros written at a time when a file is made. */
+/** Chunk size for zero-filling a new file. */
 const FILL_BYTES = MIB;
 
 export class NodeLocalDirectory implements LocalDirectory {
@@ -35,7 +34,7 @@ export class NodeLocalDirectory implements LocalDirectory {
   }
 
   async lock(): Promise<void> {
-    assert(this.#lock === null, "the directory is locked once");
+    assert(this.#lock === null, "the directory is not already locked by this instance");
     await mapErrors("lock", this.path, async () => {
       await makeFolder(this.path);
       this.#lock = ProcessLock.acquire(join(this.path, LOCK_NAME));
@@ -56,17 +55,17 @@ export class NodeLocalDirectory implements LocalDirectory {
   async list(): Promise<readonly string[]> {
     const entries = await mapErrors("list", this.path, () => fsPromises.readdir(this.path, { withFileTypes: true }));
     return entries
-      .filter((entry) => entry.isFile() && !entry.name.startsWith(OWN_PREFIX))
+      .filter((entry) => entry.isFile() && !entry.name.startsWith(RESERVED_PREFIX))
       .map((entry) => entry.name)
       .sort();
   }
 
   async create(name: string, sizeBytes: number): Promise<LocalFile> {
-    assert(Number.isSafeInteger(sizeBytes) && sizeBytes >= 0, "a file has a whole number of bytes");
+    assert(Number.isSafeInteger(sizeBytes) && sizeBytes >= 0, "the file size is a non-negative integer");
     const path = this.#pathOf("create", name);
     const incomplete = join(this.path, INCOMPLETE_PREFIX + name);
     return mapErrors("create", path, async () => {
-      await this.#checkRoom(sizeBytes);
+      await this.#checkFreeSpace(sizeBytes);
       const handle = await fsPromises.open(incomplete, "w+");
       try {
         await fillWithZeros(handle, sizeBytes);
@@ -74,10 +73,10 @@ export class NodeLocalDirectory implements LocalDirectory {
         await fsPromises.link(incomplete, path);
         await fsPromises.unlink(incomplete);
         await syncFolder(this.path);
-        return new NodeLocalFile(name, path, sizeBytes, handle);
+        return new FsWalFile(name, path, sizeBytes, handle);
       } catch (error) {
         await handle.close();
-        // Gives the space back; what cannot be removed now goes at the next lock.
+        // Free the space. If this fails, the next `lock` removes the file.
         await fsPromises.rm(incomplete, { force: true }).catch(() => undefined);
         throw error;
       }
@@ -89,7 +88,7 @@ export class NodeLocalDirectory implements LocalDirectory {
     return mapErrors("open", path, async () => {
       const handle = await fsPromises.open(path, "r+");
       try {
-        return new NodeLocalFile(name, path, (await handle.stat()).size, handle);
+        return new FsWalFile(name, path, (await handle.stat()).size, handle);
       } catch (error) {
         await handle.close();
         throw error;
@@ -105,16 +104,16 @@ export class NodeLocalDirectory implements LocalDirectory {
       } catch (error) {
         if (errnoOf(error) !== "ENOENT") throw error;
       }
-      // Also where it is absent: an earlier removal may not be on the disk yet.
+      // Sync even if the file was missing, because an earlier unlink may not be on disk yet.
       await syncFolder(this.path);
     });
   }
 
-  /** Finds out without a write where it can: one that fills the disk is felt by all who use it. */
-  async #checkRoom(sizeBytes: number): Promise<void> {
+  /** Checks free space before writing, because filling the disk would affect all of its users. */
+  async #checkFreeSpace(sizeBytes: number): Promise<void> {
     const { blocks, bavail, bsize } = await fsPromises.statfs(this.path);
     const freeBytes = bavail * bsize;
-    // Some file systems tell nothing of their size.
+    // Some file systems do not report their size.
     if (blocks === 0 || freeBytes >= sizeBytes) return;
     throw Object.assign(new Error(`ENOSPC: ${sizeBytes} bytes are needed, ${freeBytes} are free`), { code: "ENOSPC" });
   }
@@ -127,7 +126,7 @@ export class NodeLocalDirectory implements LocalDirectory {
 
   #pathOf(operation: string, name: string): string {
     if (!isKeySegment(name)) {
-      throw new PicoError("storage_failed", `${operation} refused: ${JSON.stringify(name)} is not a file name (A-Z a-z 0-9 . _ -)`, {
+      throw new PicoError("storage_failed", `${operation} rejected: ${JSON.stringify(name)} is not a file name (A-Z a-z 0-9 . _ -)`, {
         operation,
         path: this.path,
       });
@@ -136,14 +135,14 @@ export class NodeLocalDirectory implements LocalDirectory {
   }
 }
 
-class NodeLocalFile implements LocalFile {
+class FsWalFile implements LocalFile {
   readonly name: string;
   readonly sizeBytes: number;
   readonly #path: string;
   readonly #handle: FileHandle;
-  /** Calls that still use the handle; its number must not go to another file under them. */
-  readonly #underWay = new Set<Promise<unknown>>();
-  /** Settles with the last sync asked for; never rejects. */
+  /** Calls that are using the handle. It stays open until they finish, or its descriptor could be reused for another file. */
+  readonly #inFlight = new Set<Promise<unknown>>();
+  /** Settles with the most recently requested sync. Never rejects. */
   #lastSync: Promise<void> = Promise.resolve();
   #syncFailure: unknown = null;
   #isClosed = false;
@@ -164,9 +163,9 @@ class NodeLocalFile implements LocalFile {
       let at = position;
       while (rest.length > 0) {
         const written = fs.writevSync(this.#handle.fd, rest, at);
-        if (written <= 0) throw new Error(`no byte was taken at ${at}`);
+        if (written <= 0) throw new Error(`write made no progress at byte ${at}`);
         at += written;
-        rest = withoutFirst(rest, written);
+        rest = skipBytes(rest, written);
       }
     } catch (error) {
       throw fileError("write", this.#path, null, error);
@@ -174,7 +173,7 @@ class NodeLocalFile implements LocalFile {
   }
 
   async sync(): Promise<void> {
-    // One at a time: of two that overlap the kernel tells only one of a failure that concerns both.
+    // Serialize syncs. If two overlap, the kernel reports a failure that affects both to only one of them.
     const turn = this.#lastSync.then(() => this.#syncOnce());
     this.#lastSync = turn.catch(() => undefined);
     try {
@@ -200,7 +199,7 @@ class NodeLocalFile implements LocalFile {
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    await Promise.allSettled(this.#underWay);
+    await Promise.allSettled(this.#inFlight);
     await mapErrors("close", this.#path, () => this.#handle.close());
   }
 
@@ -218,17 +217,17 @@ class NodeLocalFile implements LocalFile {
     let filled = 0;
     while (filled < bytes.length) {
       const { bytesRead } = await this.#handle.read(bytes, filled, bytes.length - filled, position + filled);
-      if (bytesRead === 0) throw new Error(`the file ends at byte ${position + filled}, its size was ${this.sizeBytes}`);
+      if (bytesRead === 0) throw new Error(`the file ends at byte ${position + filled}, but its size was ${this.sizeBytes}`);
       filled += bytesRead;
     }
   }
 
   async #track<T>(work: Promise<T>): Promise<T> {
-    this.#underWay.add(work);
+    this.#inFlight.add(work);
     try {
       return await work;
     } finally {
-      this.#underWay.delete(work);
+      this.#inFlight.delete(work);
     }
   }
 
@@ -239,7 +238,7 @@ class NodeLocalFile implements LocalFile {
   /** After a failed sync the kernel may have dropped what was written, and a second sync would succeed. */
   #checkWritable(): void {
     this.#checkOpen();
-    if (this.#syncFailure !== null) throw new Error("an earlier sync failed; open the WAL again and recover from what reads back");
+    if (this.#syncFailure !== null) throw new Error("an earlier sync failed; reopen the WAL to recover from its contents on disk");
   }
 }
 
@@ -248,20 +247,20 @@ async function fillWithZeros(handle: FileHandle, sizeBytes: number): Promise<voi
   let at = 0;
   while (at < sizeBytes) {
     const { bytesWritten } = await handle.write(zeros, 0, Math.min(zeros.length, sizeBytes - at), at);
-    if (bytesWritten === 0) throw new Error(`no byte was taken at ${at} of ${sizeBytes}`);
+    if (bytesWritten === 0) throw new Error(`write made no progress at byte ${at} of ${sizeBytes}`);
     at += bytesWritten;
   }
 }
 
-/** What is left of `parts` when their first `count` bytes are gone. */
-function withoutFirst(parts: readonly Uint8Array[], count: number): Uint8Array[] {
+/** Returns `parts` without their first `count` bytes. */
+function skipBytes(parts: readonly Uint8Array[], count: number): Uint8Array[] {
   let index = 0;
-  let gone = count;
-  for (let part = parts[index]; part !== undefined && gone >= part.length; part = parts[index]) {
-    gone -= part.length;
+  let toSkip = count;
+  for (let part = parts[index]; part !== undefined && toSkip >= part.length; part = parts[index]) {
+    toSkip -= part.length;
     index += 1;
   }
-  return parts.slice(index).map((part, i) => (i === 0 ? part.subarray(gone) : part));
+  return parts.slice(index).map((part, i) => (i === 0 ? part.subarray(toSkip) : part));
 }
 
 async function mapErrors<T>(operation: string, path: string, work: () => Promise<T>): Promise<T> {

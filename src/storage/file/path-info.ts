@@ -1,4 +1,4 @@
-/** What stands at a path of the file system, for whoever decides by that and opens nothing. */
+/** Inspects file system paths without opening them. */
 import fs from "node:fs/promises";
 import { inFiles, isAbsence } from "./errors.ts";
 
@@ -7,7 +7,7 @@ export interface PathFacts {
   readonly sizeBytes: number;
 }
 
-/** Null: nothing is there. Throws `storage_failed`. */
+/** Returns null if the path does not exist. Throws `storage_failed`. */
 export function lookAtPath(path: string): Promise<PathFacts | null> {
   return inFiles("open", path, async () => {
     try {
@@ -20,13 +20,13 @@ export function lookAtPath(path: string): Promise<PathFacts | null> {
   });
 }
 
-/** Nothing, or an empty file: what a start may make a file from. Throws `storage_failed`. */
+/** Whether the path is missing or an empty file, so that startup may initialize it. Throws `storage_failed`. */
 export async function isUnwritten(path: string): Promise<boolean> {
-  const facts = await lookAtPath(path);
-  return facts === null || (facts.kind === "file" && facts.sizeBytes === 0);
+  const info = await lookAtPath(path);
+  return info === null || (info.kind === "file" && info.sizeBytes === 0);
 }
 
-/** Unordered; none where there is no folder. Throws `storage_failed`. */
+/** Returns the entry names in no particular order, or none if the directory does not exist. Throws `storage_failed`. */
 export function namesInFolder(path: string): Promise<readonly string[]> {
   return inFiles("open", path, async () => {
     try {

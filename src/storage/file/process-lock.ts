@@ -1,10 +1,10 @@
 /**
- * A lock that one process holds on a path and that only its release or its death gives up: not a pause,
- * and no time-out. `node:fs` has no file locks, but SQLite takes one from the operating system: a database
- * in an exclusive transaction. The database stays empty; nothing is ever written to it.
+ * An exclusive lock on a path, held until it is released or the process exits. It has no timeout and survives a pause.
+ * `node:fs` has no file locks, so this uses the OS lock that SQLite takes for an exclusive transaction. Nothing is ever
+ * written to that database.
  *
- * Whoever opens and closes the lock's file otherwise, in the holding process, drops the lock: POSIX locks
- * belong to the process and the file. So the holder's process id is in a file beside it.
+ * POSIX locks belong to the process, so opening and closing the lock file anywhere else in the holding process drops the lock.
+ * The holder's process id is therefore stored in a separate file.
  */
 import { Database, SQLiteError } from "bun:sqlite";
 import fs from "node:fs";
@@ -13,7 +13,7 @@ import { fileError } from "./errors.ts";
 
 const HOLDER_SUFFIX = ".holder";
 
-/** A lock that nobody refers to would be collected as garbage, its database closed, and the lock dropped. */
+/** Keeps held locks reachable. Garbage collection would otherwise close the database and drop the lock. */
 const heldLocks = new Set<ProcessLock>();
 
 export class ProcessLock {
@@ -27,8 +27,8 @@ export class ProcessLock {
   }
 
   /**
-   * Takes the lock or throws at once: `locked`, with the holder's process id as the fact `holder` where it
-   * can be told, or `storage_failed` where the folder is missing or cannot be written.
+   * Takes the lock without waiting. Throws `locked`, with the holder's process id in the detail `holder` if it is known, or
+   * `storage_failed` if the directory is missing or not writable.
    */
   static acquire(path: string): ProcessLock {
     let database: Database | null = null;
@@ -36,7 +36,7 @@ export class ProcessLock {
       database = new Database(path, { create: true, readwrite: true });
       database.run("PRAGMA busy_timeout = 0");
       database.run("BEGIN EXCLUSIVE");
-      noteHolder(path);
+      recordHolder(path);
       const lock = new ProcessLock(path, database);
       heldLocks.add(lock);
       return lock;
@@ -46,7 +46,7 @@ export class ProcessLock {
     }
   }
 
-  /** Gives the lock up; again, it does nothing. The files stay, so that no two processes lock different ones. */
+  /** Releases the lock. Idempotent. The lock file is not deleted, so that two processes can never lock different files at this path. */
   release(): void {
     if (!this.#isHeld) return;
     this.#isHeld = false;
@@ -56,12 +56,12 @@ export class ProcessLock {
   }
 }
 
-/** For the message of a refusal only: on a full disk it is missing, and the lock holds all the same. */
-function noteHolder(path: string): void {
+/** Records the process id, which is used only in error messages. The lock works without it, for example on a full disk. */
+function recordHolder(path: string): void {
   try {
     fs.writeFileSync(path + HOLDER_SUFFIX, `${process.pid}\n`);
   } catch {
-    // Whoever is refused is told of another process.
+    // The error message then says "another process".
   }
 }
 
@@ -71,17 +71,17 @@ function isBusy(error: unknown): boolean {
 
 function lockedError(path: string, cause: unknown): PicoError {
   const holder = readHolder(path);
-  const who = holder === null ? "another process" : `process ${holder}`;
-  return new PicoError("locked", `${who} holds ${path}; stop it, or choose another folder`, { path, holder }, cause);
+  const holderName = holder === null ? "another process" : `process ${holder}`;
+  return new PicoError("locked", `${holderName} holds ${path}; stop it, or choose another directory`, { path, holder }, cause);
 }
 
-/** Null in the moment between the lock and the note of its holder, or where the note cannot be read. */
+/** Returns null if the holder has not recorded its id yet, or if the file is unreadable. */
 function readHolder(path: string): number | null {
   try {
     const holder = Number(fs.readFileSync(path + HOLDER_SUFFIX, "utf8"));
     return Number.isSafeInteger(holder) && holder > 0 ? holder : null;
   } catch {
-    // The refusal stands, whoever it is.
+    // The lock is held even though its holder is unknown.
     return null;
   }
 }

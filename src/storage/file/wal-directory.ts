@@ -1,23 +1,22 @@
 /**
- * The file seam: one flat directory of fixed-size files, for the local-disk WAL. Implemented on
- * `node:fs` in `fs-wal-directory.ts`, and by the simulator, which drops on a power cut whatever
- * was not synced, directory entries included.
+ * The file interface of the local-disk WAL: one flat directory of fixed-size files. `fs-wal-directory.ts` implements it on
+ * `node:fs`. The simulator's implementation drops everything unsynced, including directory entries, on a power failure.
  *
- * Errors: `storage_failed`, `storage_full`, `locked`. After a failed `sync` nothing is known about the
- * file; the caller must not write to it again (FAULTS W2).
+ * Methods throw `storage_failed`, `storage_full` or `locked`. After a failed `sync` the file's contents are unknown, and the
+ * caller must not write to it again.
  */
 
 export interface LocalFile {
   readonly name: string;
   readonly sizeBytes: number;
   /**
-   * Writes all of `parts` one behind the other at `position`, inside the file. Short writes are
-   * completed; on an error any part of it may be in the file.
+   * Writes `parts` contiguously at `position`, which must keep them within the file. Short writes are continued. After an
+   * error, any portion may have been written.
    */
   write(parts: readonly Uint8Array[], position: number): void;
   /** Resolves when everything written before the call is on the disk (`fdatasync`). */
   sync(): Promise<void>;
-  /** The bytes `[position, position + length)`, clipped to the file's size; in the memory of `buffer` where that is given and holds them. */
+  /** Reads `[position, position + length)`, clipped to the file's size. Reads into `buffer` if it is given and large enough. */
   read(position: number, length: number, buffer?: Uint8Array): Promise<Uint8Array>;
   close(): Promise<void>;
 }
@@ -26,16 +25,16 @@ export interface LocalDirectory {
   /** Absolute path, for messages. */
   readonly path: string;
   /**
-   * Makes the directory if missing and takes its OS lock, which only `unlock` or the death of the
-   * process releases. Throws `locked`, naming the directory and, where known, the holder's process id.
+   * Creates the directory if it is missing and takes its OS lock, which only `unlock` or process exit releases. Throws
+   * `locked` with the directory and, if known, the holder's process id.
    */
   lock(): Promise<void>;
   unlock(): Promise<void>;
-  /** Names of the files, sorted. The lock's own files are left out. */
+  /** Returns the sorted file names, excluding the lock files. */
   list(): Promise<readonly string[]>;
-  /** Creates a zero-filled file of `sizeBytes`, synced, its directory entry too. Fails if it exists. */
+  /** Creates a zero-filled file of `sizeBytes` and syncs it and its directory entry. Fails if the file exists. */
   create(name: string, sizeBytes: number): Promise<LocalFile>;
   open(name: string): Promise<LocalFile>;
-  /** Resolves when the file is gone and the directory synced; an absent one is no error. */
+  /** Resolves when the file is deleted and the directory is synced. A missing file is not an error. */
   remove(name: string): Promise<void>;
 }

@@ -1,55 +1,55 @@
 /**
- * What a bucket is set up to do with our objects: keep every deleted one as an old version, or delete or move them
- * behind our back.
+ * Reads the bucket settings that affect our objects: versioning, which retains deleted objects, and lifecycle rules, which
+ * delete or archive objects without our knowledge.
  */
 import { GetBucketLifecycleConfigurationCommand, GetBucketVersioningCommand, type LifecycleRule } from "@aws-sdk/client-s3";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
 import type { S3Connection } from "./transport/connection.ts";
-import { isRefusedAs } from "./transport/errors.ts";
-import type { S3Calls } from "./transport/retry.ts";
+import { hasS3Code } from "./transport/errors.ts";
+import type { S3Retrier } from "./transport/retry.ts";
 
 export interface BucketFacts {
-  /** Deletes leave the object behind as an old version. Null: the store does not tell. */
+  /** Whether deleted objects are retained as old versions. Null if the store does not report it. */
   readonly isVersioned: boolean | null;
-  /** Whether old versions are removed some day by a rule. */
+  /** Whether a lifecycle rule eventually removes old versions. */
   readonly removesOldVersions: boolean;
-  /** Rules that delete objects of ours, in words: `rule "clean" after 30 days`. Null: the store does not tell. */
+  /** Descriptions of rules that delete our objects, such as `rule "clean" after 30 days`. Null if the store does not report its rules. */
   readonly expiring: readonly string[] | null;
-  /** Rules that move them where they cannot be read at once. */
+  /** Rules that move our objects to a storage class that cannot be read immediately. */
   readonly archiving: readonly string[];
-  /** Why something is not told. */
+  /** Error messages for the settings that could not be read. */
   readonly untold: readonly string[];
 }
 
-/** Storage classes that need hours before a read. */
+/** Storage classes that take hours to restore before a read. */
 const ARCHIVES: ReadonlySet<string> = new Set(["GLACIER", "DEEP_ARCHIVE"]);
 
-/** `storePrefix`: of our keys, as the store sees them. */
-export async function readBucketFacts(
-  { calls, connection }: { readonly calls: S3Calls; readonly connection: S3Connection },
+/** `storePrefix` is the full prefix of our keys in the bucket. */
+export async function readBucketSettings(
+  { calls, connection }: { readonly calls: S3Retrier; readonly connection: S3Connection },
   storePrefix: string,
 ): Promise<BucketFacts> {
-  const Bucket = connection.place.bucket;
+  const Bucket = connection.config.bucket;
   const untold: string[] = [];
-  const ask = async <T>(operation: string, work: (signal: AbortSignal) => Promise<T>): Promise<T | null> => {
+  const tryRead = async <T>(operation: string, work: (signal: AbortSignal) => Promise<T>): Promise<T | null> => {
     try {
       return await calls.run({ operation, key: null, isWrite: false, bytes: 0 }, work);
     } catch (error) {
-      // No right to ask, or nobody to answer, says nothing against the bucket.
+      // A missing permission or an unreachable store does not mean that the bucket is misconfigured.
       if (!isPicoError(error)) throw error;
       untold.push(messageOf(error));
       return null;
     }
   };
-  const versioning = await ask("read the versioning", (abortSignal) =>
+  const versioning = await tryRead("read the versioning status", (abortSignal) =>
     connection.control((client) => client.send(new GetBucketVersioningCommand({ Bucket }), { abortSignal })),
   );
-  const rules = await ask("read the lifecycle rules", async (abortSignal) => {
+  const rules = await tryRead("read the lifecycle rules", async (abortSignal) => {
     try {
       const command = new GetBucketLifecycleConfigurationCommand({ Bucket });
       return (await connection.control((client) => client.send(command, { abortSignal }))).Rules ?? [];
     } catch (error) {
-      if (isRefusedAs(error, "NoSuchLifecycleConfiguration")) return [];
+      if (hasS3Code(error, "NoSuchLifecycleConfiguration")) return [];
       throw error;
     }
   });
@@ -60,13 +60,13 @@ export async function readBucketFacts(
   };
 }
 
-/** The rules that concern keys which begin with `storePrefix`. Rules for tagged objects do not: ours have no tags. */
+/** Classifies the rules that apply to keys under `storePrefix`. Rules that filter by tag never apply, because our objects have no tags. */
 export function judgeRules(
   rules: readonly LifecycleRule[] | null,
   storePrefix: string,
 ): Pick<BucketFacts, "expiring" | "archiving" | "removesOldVersions"> {
   if (rules === null) return { expiring: null, archiving: [], removesOldVersions: false };
-  const ours = rules.filter((rule) => rule.Status === "Enabled" && concerns(rule, storePrefix));
+  const ours = rules.filter((rule) => rule.Status === "Enabled" && appliesTo(rule, storePrefix));
   return {
     expiring: ours
       .filter(({ Expiration }) => Expiration?.Days !== undefined || Expiration?.Date !== undefined)
@@ -81,7 +81,7 @@ export function judgeRules(
   };
 }
 
-function concerns({ Filter, Prefix }: LifecycleRule, storePrefix: string): boolean {
+function appliesTo({ Filter, Prefix }: LifecycleRule, storePrefix: string): boolean {
   const { And, Tag } = Filter ?? {};
   if (Tag !== undefined || (And?.Tags?.length ?? 0) > 0) return false;
   const prefix = Filter?.Prefix ?? And?.Prefix ?? Prefix ?? "";
@@ -89,5 +89,5 @@ function concerns({ Filter, Prefix }: LifecycleRule, storePrefix: string): boole
 }
 
 function nameOf(id: string | undefined): string {
-  return id === undefined || id === "" ? "a rule without a name" : `rule ${JSON.stringify(id)}`;
+  return id === undefined || id === "" ? "an unnamed rule" : `rule ${JSON.stringify(id)}`;
 }

@@ -1,21 +1,21 @@
 /**
- * The object store in a bucket that speaks S3: AWS, MinIO and other vendors.
+ * An object store in an S3-compatible bucket: AWS, MinIO and others.
  *
- * Two ways over the same credentials, each where it is the better one (figures in `docs/benchmarks.md`): objects are
- * created and read by requests that we sign and send by `fetch`, lists and deletes go through the vendor's SDK.
+ * Two transports share the same credentials (see `docs/benchmarks.md`). Objects are created and read with requests that we
+ * sign and send with `fetch`. Lists and batch deletes use the AWS SDK.
  *
  * Invariants:
- * - The only write is a conditional create. A store that ignores the condition is found out by the probe at the start
- *   of a node (`object-store-probe.ts`).
- * - Every call has a deadline, and so has each attempt of it; tries are bounded (`storage/s3/transport/retry.ts`).
- * - Answers are believed as far as they prove themselves: lengths, parts that must be there, keys that are named.
+ * - The only write is a conditional create. The startup probe (`object-store-probe.ts`) detects a store that ignores the
+ *   condition.
+ * - Every call and every attempt has a timeout, and retries are bounded (`transport/retry.ts`).
+ * - Responses are validated, not trusted: their lengths, required fields and keys are checked.
  */
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey } from "../object-key.ts";
 import type { DeleteOutcome, ListPage, ObjectStore } from "../object-store.ts";
-import { type BucketFacts, readBucketFacts } from "./bucket-settings.ts";
+import { type BucketFacts, readBucketSettings } from "./bucket-settings.ts";
 import { createObject } from "./conditional-put.ts";
 import { S3Deleter } from "./delete.ts";
 import { readRange, readSize, readWhole } from "./get.ts";
@@ -23,7 +23,7 @@ import { S3Lister } from "./list.ts";
 import type { S3Place } from "./transport/config.ts";
 import { S3Connection } from "./transport/connection.ts";
 import { S3Error, storeError } from "./transport/errors.ts";
-import { S3Calls } from "./transport/retry.ts";
+import { S3Retrier } from "./transport/retry.ts";
 
 export interface S3ObjectStoreOptions {
   readonly place: S3Place;
@@ -36,27 +36,27 @@ export class S3ObjectStore implements ObjectStore {
   readonly description: string;
   readonly #random: Random;
   readonly #connection: S3Connection;
-  readonly #calls: S3Calls;
+  readonly #calls: S3Retrier;
   readonly #lister: S3Lister;
   readonly #deleter: S3Deleter;
 
   private constructor({ place, clock, random, log }: S3ObjectStoreOptions, connection: S3Connection) {
     this.#random = random;
     this.#connection = connection;
-    this.#calls = new S3Calls({ ...place, endpoint: connection.origin }, clock, random);
+    this.#calls = new S3Retrier({ ...place, endpoint: connection.origin }, clock, random);
     this.#lister = new S3Lister(this.#calls, connection, log);
     this.#deleter = new S3Deleter(this.#calls, connection, log);
     this.description = connection.description;
   }
 
-  /** Asks the store nothing. Throws `storage_failed` where environment or profile cannot be used. */
+  /** Sends no request. Throws `storage_failed` if the AWS environment variables or profile are unusable. */
   static async open(options: S3ObjectStoreOptions): Promise<S3ObjectStore> {
     const { place, clock } = options;
     try {
       return new S3ObjectStore(options, await S3Connection.open(place, clock));
     } catch (error) {
       if (!(error instanceof S3Error)) throw error;
-      throw storeError({ operation: "open", place, key: null, isInDoubt: false, error });
+      throw storeError({ operation: "open", config: place, key: null, isInDoubt: false, error });
     }
   }
 
@@ -67,11 +67,11 @@ export class S3ObjectStore implements ObjectStore {
 
   async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
     this.#check("read", key);
-    const channel = { calls: this.#calls, connection: this.#connection };
-    if (range === undefined) return readWhole(channel, key, this.#storeKey(key), null);
+    const deps = { calls: this.#calls, connection: this.#connection };
+    if (range === undefined) return readWhole(deps, key, this.#storeKey(key), null);
     const start = Math.max(0, range.start);
-    if (range.end > start) return readRange(channel, key, this.#storeKey(key), { start, end: range.end });
-    return (await readSize(channel, key, this.#storeKey(key))) === null ? null : new Uint8Array(0);
+    if (range.end > start) return readRange(deps, key, this.#storeKey(key), { start, end: range.end });
+    return (await readSize(deps, key, this.#storeKey(key))) === null ? null : new Uint8Array(0);
   }
 
   async size(key: string): Promise<number | null> {
@@ -91,14 +91,14 @@ export class S3ObjectStore implements ObjectStore {
     return keys.length === 0 ? [] : this.#deleter.delete(keys);
   }
 
-  /** What the bucket's own settings will do to objects below `prefix`. Throws `storage_failed` as reads do. */
+  /** Returns the bucket settings that affect objects under `prefix`. Throws `storage_failed` like a read. */
   bucketFacts(prefix: string): Promise<BucketFacts> {
-    return readBucketFacts({ calls: this.#calls, connection: this.#connection }, this.#storeKey(prefix));
+    return readBucketSettings({ calls: this.#calls, connection: this.#connection }, this.#storeKey(prefix));
   }
 
-  /** How far the store's clock is ahead of ours, in ms; null where it does not tell. */
+  /** Returns how far the store's clock is ahead of ours in ms, or null if the store does not report its time. */
   async clockSkewMs(): Promise<number | null> {
-    return this.#calls.run({ operation: "ask the time", key: null, isWrite: false, bytes: 0 }, (signal) =>
+    return this.#calls.run({ operation: "read the clock", key: null, isWrite: false, bytes: 0 }, (signal) =>
       this.#connection.readSkewMs(signal),
     );
   }
@@ -114,6 +114,6 @@ export class S3ObjectStore implements ObjectStore {
   }
 
   #storeKey(key: string): string {
-    return `${this.#connection.place.prefix}${key}`;
+    return `${this.#connection.config.prefix}${key}`;
   }
 }

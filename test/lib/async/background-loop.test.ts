@@ -3,7 +3,7 @@ import { BackgroundLoop } from "../../../src/lib/async/background-loop.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";
 import { silentLog } from "../../support/silent-log.ts";
 
-test("a loop whose rounds fail says why, and one whose round hangs has an old last success", async () => {
+test("stats show the error of a failing loop and the stale last success of a hanging one", async () => {
   const clock = new ManualClock();
   let round = async () => {};
   const loop = new BackgroundLoop({
@@ -32,7 +32,7 @@ test("a loop whose rounds fail says why, and one whose round hangs has an old la
   await loop.stop();
 });
 
-test("a wake ends the pause, a stop ends the loop, and neither leaves a timer", async () => {
+test("wake() ends the pause, stop() ends the loop, and neither leaks a timer", async () => {
   const clock = new ManualClock();
   let rounds = 0;
   const loop = new BackgroundLoop({

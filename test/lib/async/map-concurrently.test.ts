@@ -3,24 +3,24 @@ import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 
 const ITEMS = Array.from({ length: 20 }, (_, at) => at);
 
-test("all results come in the order of the items, with at most so many under way", async () => {
-  let underWay = 0;
+test("returns results in item order and respects the concurrency limit", async () => {
+  let inFlight = 0;
   let most = 0;
   const results = await mapConcurrently(ITEMS, 3, async (item) => {
-    most = Math.max(most, ++underWay);
+    most = Math.max(most, ++inFlight);
     for (let turn = 0; turn < (item * 7) % 5; turn++) await null;
-    underWay--;
+    inFlight--;
     return item * 2;
   });
   expect(results).toEqual(ITEMS.map((item) => item * 2));
   expect(most).toBe(3);
 });
 
-test("nothing gives nothing", async () => {
+test("returns an empty array for no items", async () => {
   expect(await mapConcurrently([], 3, async () => 1)).toEqual([]);
 });
 
-test("after a rejection none begins, and it is thrown once those under way have ended", async () => {
+test("after a rejection, starts no more calls and throws once those in flight have settled", async () => {
   const begun: number[] = [];
   let slowEnded = false;
   const running = mapConcurrently(ITEMS, 3, async (item) => {

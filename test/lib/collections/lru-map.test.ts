@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { RecentMap } from "../../../src/lib/collections/lru-map.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
-test("the entry set longest ago makes room, and setting it again makes it the youngest", () => {
+test("evicts the least recently set entry, and set() makes an entry the newest", () => {
   const map = new RecentMap<string, number>(2);
   map.set("a", 1);
   map.set("b", 2);
@@ -13,7 +13,7 @@ test("the entry set longest ago makes room, and setting it again makes it the yo
   expect(map.size).toBe(2);
 });
 
-test("what was deleted leaves room", () => {
+test("delete() frees capacity", () => {
   const map = new RecentMap<string, number>(2);
   map.set("a", 1);
   map.set("b", 2);
@@ -23,7 +23,7 @@ test("what was deleted leaves room", () => {
   expect([...map.values()]).toEqual([2, 3]);
 });
 
-test.each([1, 2, 5])("with room for %d it keeps the order of a plain list, whatever is set and deleted", (sizeMax) => {
+test.each([1, 2, 5])("with capacity %d, matches a list model under random sets and deletes", (sizeMax) => {
   const map = new RecentMap<number, number>(sizeMax);
   let list: [number, number][] = [];
   for (const [step, byte] of new SeededRandom(sizeMax).bytes(1000).entries()) {

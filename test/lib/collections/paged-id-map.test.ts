@@ -2,12 +2,12 @@ import { expect, test } from "bun:test";
 import { IdMap } from "../../../src/lib/collections/paged-id-map.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
-/** Few enough to meet again, in clusters that lie far apart, also beyond 32 bits. */
+/** Draws ids from small, widely separated clusters, some above 32 bits, so that ids repeat. */
 function drawId(random: SeededRandom): number {
   return random.below(4) * 2 ** 40 + random.below(8) * 255 + random.below(3);
 }
 
-test("holds what a Map holds", () => {
+test("behaves like a Map", () => {
   const random = new SeededRandom(1);
   const [map, model] = [new IdMap<number>(), new Map<number, number>()];
   for (let step = 0; step < 5000; step++) {
@@ -18,7 +18,7 @@ test("holds what a Map holds", () => {
   }
 });
 
-test("a walk beside changes meets each id that stays once, and none that is deleted", () => {
+test("iteration during changes visits each remaining id once and skips deleted ids", () => {
   for (let seed = 1; seed <= 100; seed++) {
     const random = new SeededRandom(seed);
     const map = new IdMap<number>();

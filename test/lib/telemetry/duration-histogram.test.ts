@@ -8,21 +8,21 @@ function recorded(...durationsMs: number[]): DurationHistogram {
   return histogram;
 }
 
-describe("a histogram of durations", () => {
-  test("counts a duration at a bound below it, and one just above it not", () => {
+describe("DurationHistogram", () => {
+  test("bucket upper bounds are inclusive", () => {
     const histogram = recorded(1, 1.001, 2, 0.25, 0.2501, 16_384);
     expect(histogram.cumulativeCounts([0.25, 0.5, 1, 2, 4, 16_384])).toEqual([1, 2, 3, 5, 5, 6]);
     expect(histogram.count).toBe(6);
     expect(histogram.sumMs).toBeCloseTo(16_388.5011);
   });
 
-  test("takes what is no duration for none, and anything longer than half an hour for that", () => {
+  test("clamps invalid durations to 0 and long ones to about half an hour", () => {
     const histogram = recorded(-5, Number.NaN, Number.POSITIVE_INFINITY, 1e12);
     expect(histogram.cumulativeCounts([2 ** -10, 2 ** 21])).toEqual([3, 4]);
     expect(histogram.sumMs).toBe(1e12);
   });
 
-  test("a window tells median, 99th percentile and maximum to a sixteenth, whatever the durations are", () => {
+  test("a window reports p50, p99 and maximum within 1/16 of the true value", () => {
     const random = new SeededRandom(7);
     const histogram = new DurationHistogram();
     const window = new DurationWindow(histogram);
@@ -43,7 +43,7 @@ describe("a histogram of durations", () => {
     }
   });
 
-  test("a window without durations has none, and begins anew at each look", () => {
+  test("an empty window has null percentiles, and take() starts a new window", () => {
     const histogram = recorded(5);
     const window = new DurationWindow(histogram);
     const nothing = { count: 0, p50Ms: null, p99Ms: null, maxMs: null };

@@ -22,7 +22,7 @@ function collect(format: LogFormat, level: LogLevel = "info"): { log: Logger; li
   return { log: createLogger({ format, level, clock, destination: { write: (line) => lines.push(line) } }), lines };
 }
 
-test("a JSON line has level, time, message and facts", () => {
+test("a JSON line has level, time, message and fields", () => {
   const { log, lines } = collect("json");
   log.info("ready", { streams: 3 });
   expect(lines.map((line) => JSON.parse(line))).toEqual([
@@ -31,13 +31,13 @@ test("a JSON line has level, time, message and facts", () => {
   expect(lines[0]?.endsWith("}\n")).toBe(true);
 });
 
-test("a text line has time, level, message and facts", () => {
+test("a text line has time, level, message and fields", () => {
   const { log, lines } = collect("text");
   log.child({ node: 1 }).warn("slow sync", { durationMs: 12.5, path: "/data dir/wal" });
   expect(lines).toEqual(['03:04:05.678 WARN  slow sync node=1 durationMs=12.5 path="/data dir/wal"\n']);
 });
 
-test("lines below the level are left out, and silent leaves out all", () => {
+test("omits lines below the level, and all lines at level silent", () => {
   const warnings = collect("json", "warn");
   warnings.log.info("no");
   warnings.log.warn("yes");
@@ -47,7 +47,7 @@ test("lines below the level are left out, and silent leaves out all", () => {
   expect(silent.lines).toHaveLength(0);
 });
 
-test("an expected error is told by code and facts, with its cause", () => {
+test("logs a PicoError with its code, details and cause", () => {
   const { log, lines } = collect("json");
   log.error("upload failed", { error: new PicoError("storage_failed", "store refused", { key: "a" }, new TypeError("socket")) });
   const { error } = JSON.parse(lines[0] ?? "");
@@ -60,7 +60,7 @@ test("an expected error is told by code and facts, with its cause", () => {
   expect(error.stack).toBeUndefined();
 });
 
-test("an unexpected error is told by its stack, also where something else than an Error was thrown", () => {
+test("logs other errors with their stack, and handles thrown values that are not Errors", () => {
   const { log, lines } = collect("text");
   log.error("loop failed", { error: new RangeError("bad length") });
   log.error("loop failed", { error: "just text" });
@@ -68,14 +68,14 @@ test("an unexpected error is told by its stack, also where something else than a
   expect(lines[1]).toBe("03:04:05.678 ERROR loop failed: just text\n");
 });
 
-test("control characters of a name cannot forge or hide a text line", () => {
+test("control characters in a value cannot forge or hide a text line", () => {
   const { log, lines } = collect("text");
   log.info("created", { name: "/a\n03:04:05 ERROR forged\u001b[2J" });
   expect(lines).toHaveLength(1);
   expect(lines[0]).toBe('03:04:05.678 INFO  created name="/a\\n03:04:05 ERROR forged\\u001b[2J"\n');
 });
 
-test("a destination that throws, or a fact that does when it is written, loses its line and nothing else", () => {
+test("drops only the affected line if the destination or a field's getter throws", () => {
   const lines: string[] = [];
   let isBroken = true;
   const write = (line: string) => {
@@ -90,7 +90,7 @@ test("a destination that throws, or a fact that does when it is written, loses i
     isBroken = false;
     const fact = {
       toJSON: () => {
-        throw new Error("a fact");
+        throw new Error("getter failed");
       },
     };
     log.warn("cannot be written", { fact });
@@ -100,7 +100,7 @@ test("a destination that throws, or a fact that does when it is written, loses i
   expect(lines.filter((line) => line.includes("next"))).toHaveLength(2);
 });
 
-test("of the lines that a full disk refuses a few are kept, and when there is space again the log goes on", () => {
+test("buffers a few lines on ENOSPC and resumes when space is free", () => {
   let isFull = false;
   let written = "";
   const writes = spyOn(fs, "writeSync").mockImplementation((_file: number, data: unknown) => {
@@ -126,7 +126,7 @@ test("of the lines that a full disk refuses a few are kept, and when there is sp
   }
 });
 
-test("names that each line has are no facts: the type check judges", () => {
+test("the type checker rejects reserved field names", () => {
   // @ts-expect-error
   silentLogger.info("compacted", { level: 1 });
   // @ts-expect-error

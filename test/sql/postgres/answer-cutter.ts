@@ -1,18 +1,18 @@
-/** A wire between a client and a server that loses an answer: what was asked is done, and the connection is cut. */
+/** A TCP proxy that loses a response: the server executes the request, and then the connection is closed. */
 import net from "node:net";
 
-export interface AnswerCutter {
+export interface ResponseDropper {
   readonly port: number;
-  /** The next bytes of the server, on any connection, are lost with it. */
+  /** Drops the server's next bytes on any connection, and closes that connection. */
   cutNext(): void;
-  /** The same for the next request that holds the text, then for one with the next text, and so on. Returns what is not cut yet. */
+  /** Drops the response to the next request that contains each text, in order. Returns a live list of the texts not yet matched. */
   cutAnswersTo(texts: readonly string[]): readonly string[];
   close(): void;
 }
 
-export async function startAnswerCutter(serverPort: number): Promise<AnswerCutter> {
-  let isCutting = false;
-  let awaited: string[] = [];
+export async function startAnswerCutter(serverPort: number): Promise<ResponseDropper> {
+  let isDropping = false;
+  let pendingTexts: string[] = [];
   const sockets = new Set<net.Socket>();
   const listener = net.createServer((client) => {
     const server = net.connect(serverPort, "127.0.0.1");
@@ -26,15 +26,15 @@ export async function startAnswerCutter(serverPort: number): Promise<AnswerCutte
       socket.on("close", end);
     }
     client.on("data", (bytes) => {
-      if (awaited[0] !== undefined && bytes.includes(awaited[0])) {
-        awaited.shift();
-        isCutting = true;
+      if (pendingTexts[0] !== undefined && bytes.includes(pendingTexts[0])) {
+        pendingTexts.shift();
+        isDropping = true;
       }
       server.write(bytes);
     });
     server.on("data", (bytes) => {
-      if (!isCutting) return client.write(bytes);
-      isCutting = false;
+      if (!isDropping) return client.write(bytes);
+      isDropping = false;
       end();
     });
   });
@@ -42,11 +42,11 @@ export async function startAnswerCutter(serverPort: number): Promise<AnswerCutte
   return {
     port: (listener.address() as net.AddressInfo).port,
     cutNext() {
-      isCutting = true;
+      isDropping = true;
     },
     cutAnswersTo(texts) {
-      awaited = [...texts];
-      return awaited;
+      pendingTexts = [...texts];
+      return pendingTexts;
     },
     close() {
       listener.close();

@@ -1,4 +1,4 @@
-/** What only a server has: others who hold its locks, connections that are cut, backends that freeze, and restarts. */
+/** Failures specific to a database server: contended locks, dropped connections, frozen backends and restarts. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import net from "node:net";
 import { join } from "node:path";
@@ -28,7 +28,7 @@ import { ManualClock, quiet } from "../../support/manual-clock.ts";
 import { describeOnPostgres, setStandbys } from "../../support/postgres.ts";
 import { startAnswerCutter } from "./answer-cutter.ts";
 import { blocksTouched, clearDatabase, testPlace } from "./test-database.ts";
-import { startSilentWire } from "./wire.ts";
+import { startHalfOpenProxy } from "./wire.ts";
 
 const IDENTITY = "c".repeat(32);
 const TEST_MS_MAX = 60_000;
@@ -54,21 +54,21 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
   return "resolved";
 }
 
-/** Inserts as a proposer does: the same batch again until its outcome is known. Returns its index. */
+/** Retries the batch until its outcome is known, as a proposer does. Returns its index. */
 async function insertUntilKnown(store: PostgresStore, insert: BatchInsert): Promise<number> {
   for (;;) {
     try {
       const outcome = await store.insertBatch(insert);
       if (outcome.inserted) return outcome.index;
       if (outcome.reason === "exists" && outcome.rowId === insert.rowId) return outcome.index;
-      throw new Error(`batch ${insert.batch} is another's`);
+      throw new Error(`batch ${insert.batch} belongs to another proposer`);
     } catch (error) {
       if (!isPicoError(error, "unknown_outcome") && !isPicoError(error, "database_failed")) throw error;
     }
   }
 }
 
-describeOnPostgres("Postgres in trouble", (server) => {
+describeOnPostgres("Postgres failures", (server) => {
   const stores: PostgresStore[] = [];
   let admin: postgres.Sql;
   beforeEach(async () => {
@@ -92,14 +92,14 @@ describeOnPostgres("Postgres in trouble", (server) => {
     return store;
   }
 
-  /** Processes of the server that work for these clients. */
+  /** Returns the pids of the backends that serve this application. */
   async function backendsOf(applicationName: string, query = "%"): Promise<number[]> {
     const rows = await admin<{ pid: number }[]>`
       SELECT pid FROM pg_stat_activity WHERE application_name = ${applicationName} AND query LIKE ${query} ORDER BY backend_start`;
     return rows.map(({ pid }) => pid);
   }
 
-  async function untilThereIsA(find: () => Promise<readonly number[]>): Promise<number> {
+  async function waitForPid(find: () => Promise<readonly number[]>): Promise<number> {
     for (;;) {
       const [first] = await find();
       if (first !== undefined) return first;
@@ -107,7 +107,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
     }
   }
 
-  /** Holds the row that orders all inserts, or what else is named, until it is let go of. */
+  /** Locks the row that serializes inserts, or runs the given statement, in an open transaction. Returns a function that ends it. */
   async function lock(statement = "SELECT 1 FROM pico.log_lock FOR UPDATE"): Promise<(end?: "COMMIT" | "ROLLBACK") => Promise<void>> {
     const client = server().client();
     await client`BEGIN`;
@@ -119,7 +119,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
   }
 
   test(
-    "of many proposers whose connections are killed at random each batch comes once, and a reader never sees a gap",
+    "with connections killed at random, each batch is inserted once and readers never see a gap",
     async () => {
       const proposers = await Promise.all(
         Array.from({ length: 6 }, (_, i) => openStore({ applicationName: "proposer", connectionsMax: 2 + (i % 2) })),
@@ -167,20 +167,20 @@ describeOnPostgres("Postgres in trouble", (server) => {
   );
 
   test(
-    "an insert whose connection is killed is an unknown outcome, a read a certain failure, and the repeat is inserted",
+    "a killed connection gives unknown_outcome for an insert and database_failed for a read, and retries succeed",
     async () => {
       const store = await openStore({ applicationName: "victim" });
       const release = await lock();
       const insert = batchOf(1, 0);
       const outcome = codeOf(store.insertBatch(insert));
-      const pid = await untilThereIsA(() => backendsOf("victim", "%insert_batch%"));
+      const pid = await waitForPid(() => backendsOf("victim", "%insert_batch%"));
       await admin`SELECT pg_terminate_backend(${pid})`;
       expect(await outcome).toBe("unknown_outcome");
       await release();
       expect(await store.insertBatch(insert)).toMatchObject({ inserted: true, index: 1 });
       const releaseLog = await lock("LOCK TABLE pico.log");
       const read = codeOf(store.readLog(0, 1));
-      const reading = await untilThereIsA(() => backendsOf("victim", "%WITH bounds%"));
+      const reading = await waitForPid(() => backendsOf("victim", "%WITH bounds%"));
       await admin`SELECT pg_terminate_backend(${reading})`;
       expect(await read).toBe("database_failed");
       await releaseLog();
@@ -189,24 +189,24 @@ describeOnPostgres("Postgres in trouble", (server) => {
     TEST_MS_MAX,
   );
 
-  test("an insert whose answer is lost is an unknown outcome, and is found under its number", async () => {
-    const wire = await startAnswerCutter(server().port);
+  test("an insert whose response is lost has an unknown outcome, and a retry finds its row", async () => {
+    const proxy = await startAnswerCutter(server().port);
     try {
-      const store = await openStore({ hosts: [{ host: "127.0.0.1", port: wire.port }] });
-      // Its connection knows the statement then, so that the next bytes are the answer.
+      const store = await openStore({ hosts: [{ host: "127.0.0.1", port: proxy.port }] });
+      // Prepare the statement first, so that the server's next bytes are the result.
       await store.insertBatch(batchOf(1, 0));
       const insert = batchOf(1, 1);
-      wire.cutNext();
+      proxy.cutNext();
       expect(await codeOf(store.insertBatch(insert))).toBe("unknown_outcome");
       expect(await store.insertBatch(insert)).toEqual({ inserted: false, reason: "exists", index: 2, rowId: insert.rowId });
     } finally {
       await Promise.all(stores.splice(0).map((store) => store.close()));
-      wire.close();
+      proxy.close();
     }
   });
 
   test(
-    "a node that freezes in a transaction does not hold the head row: the server gives the transaction up",
+    "the server aborts a frozen node's transaction and releases the log lock",
     async () => {
       const store = await openStore();
       const frozen = Bun.spawn([process.execPath, join(import.meta.dir, "frozen-client.ts"), JSON.stringify(testPlace(server()))], {
@@ -233,14 +233,14 @@ describeOnPostgres("Postgres in trouble", (server) => {
   );
 
   test(
-    "a lock that somebody else keeps makes inserts fail for certain; heartbeats and reads go on",
+    "a log lock held by another session fails inserts, but not reads or the lease",
     async () => {
       const store = await openStore();
       const release = await lock();
-      const refused = codeOf(store.insertBatch(batchOf(1, 0)));
+      const insertCode = codeOf(store.insertBatch(batchOf(1, 0)));
       expect((await store.readLog(0, 1)).head).toBe(0);
       expect((await store.acquireLease({ nodeId: 1, nodeEpoch: 1 }, 60_000)).held).toBe(true);
-      expect(await refused).toBe("database_failed");
+      expect(await insertCode).toBe("database_failed");
       await release();
       expect(await store.insertBatch(batchOf(1, 0))).toMatchObject({ inserted: true, index: 1 });
     },
@@ -248,7 +248,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
   );
 
   test(
-    "a backend that freezes costs the calls on it: unknown for a write, failed for a read; the others go on",
+    "a frozen backend fails only its own call: unknown_outcome for a write, database_failed for a read",
     async () => {
       const clock = new ManualClock();
       const store = await openStore({ applicationName: "freezing", connectionsMax: 2 }, clock);
@@ -278,7 +278,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
   );
 
   test(
-    "nodes that tail the log go on by themselves when the server was restarted, and when it crashed",
+    "nodes resume tailing the log after a server restart or crash",
     async () => {
       const fatal: unknown[] = [];
       const open = async () =>
@@ -299,7 +299,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
           await server().halt(signal);
           const created = writer.propose(createCommand(at + 1)).outcome;
           await server().resume();
-          // Refused for certain while nobody listens, or applied behind the restart.
+          // Either rejected while the server is down, or applied after the restart.
           const code = await codeOf(created);
           expect(["resolved", "unavailable"]).toContain(code);
           if (code === "unavailable") expect((await writer.propose(createCommand(at + 1)).outcome).applied).toBe(true);
@@ -316,7 +316,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
   );
 
   test(
-    "a connection that listens and is lost comes back and wakes, for what was said meanwhile too",
+    "a lost LISTEN connection reconnects and wakes subscribers for missed inserts",
     async () => {
       const store = await openStore({ applicationName: "listening" });
       const other = await openStore();
@@ -332,25 +332,25 @@ describeOnPostgres("Postgres in trouble", (server) => {
       };
       await wakes.next.promise;
       await nextWake(() => other.insertBatch(batchOf(1, 0)));
-      const pid = await untilThereIsA(() => backendsOf("listening", "LISTEN%"));
+      const pid = await waitForPid(() => backendsOf("listening", "LISTEN%"));
       await nextWake(async () => {
         await admin`SELECT pg_terminate_backend(${pid})`;
         await other.insertBatch(batchOf(1, 1));
       });
-      await untilThereIsA(async () => (await backendsOf("listening", "LISTEN%")).filter((found) => found !== pid));
+      await waitForPid(async () => (await backendsOf("listening", "LISTEN%")).filter((found) => found !== pid));
       await nextWake(() => other.insertBatch(batchOf(1, 2)));
     },
     TEST_MS_MAX,
   );
 
   test(
-    "a node whose notifications are lost without a word polls, and asks the connection whether it lives",
+    "a node with a frozen LISTEN connection polls the log and replaces the connection",
     async () => {
       const clock = new ManualClock();
       const store = storeAt(testPlace(server(), { applicationName: "deaf" }), clock);
       const other = await openStore();
       const log = await MetadataLog.open({ store, clock: systemClock, random: systemRandom, logger: silentLogger, onFatal: () => {} });
-      const pid = await untilThereIsA(() => backendsOf("deaf", "LISTEN%"));
+      const pid = await waitForPid(() => backendsOf("deaf", "LISTEN%"));
       process.kill(pid, "SIGSTOP");
       try {
         const writer = await MetadataLog.open({
@@ -365,8 +365,8 @@ describeOnPostgres("Postgres in trouble", (server) => {
         await writer.register(registerCommand(nodeName(1, 10)), null);
         while (log.view.node(1) === null) await Bun.sleep(20);
         await writer.stop();
-        // Another one has taken its place.
-        await untilThereIsA(async () => {
+        // Wait for the replacement connection.
+        await waitForPid(async () => {
           await clock.advance(POSTGRES_LISTEN_RETRY_MIN_MS);
           return (await backendsOf("deaf", "LISTEN%")).filter((found) => found !== pid);
         });
@@ -379,14 +379,14 @@ describeOnPostgres("Postgres in trouble", (server) => {
   );
 
   test(
-    "rows are inserted while another application keeps the server's queue of notifications full",
+    "inserts succeed while the server's notification queue is full",
     async () => {
       const full = await startPostgres(null, ["fsync=off", "max_notify_queue_pages=64"]);
       const [listener, notifier] = [full.client(), full.client()];
       const store = storeAt(testPlace(full));
       try {
         await store.open(IDENTITY);
-        // What was sent since its begin is kept for it.
+        // The server retains all notifications sent after this transaction begins.
         await listener`LISTEN other`;
         await listener`BEGIN`;
         await listener`SELECT 1`;
@@ -404,7 +404,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
     TEST_MS_MAX,
   );
 
-  test("a transaction that somebody leaves open in the database makes no insert and no poll dearer", async () => {
+  test("a long-running transaction does not make inserts or polls more expensive", async () => {
     const store = await openStore();
     const release = await lock("DECLARE kept CURSOR FOR SELECT 1");
     const count = 5000;
@@ -424,7 +424,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
     await release();
   }, 30_000);
 
-  test("a long log is truncated in parts, to the same end", async () => {
+  test("truncates a long log in chunks", async () => {
     const store = await openStore();
     const count = 2 * POSTGRES_TRUNCATE_ROWS + 100;
     await admin`INSERT INTO pico.log SELECT g, 0, md5(g::text), 1, 1, g, '' FROM generate_series(1, ${count}::bigint) AS g`;
@@ -435,12 +435,12 @@ describeOnPostgres("Postgres in trouble", (server) => {
     expect(await store.truncateLog(count, 60_000)).toBe(0);
   });
 
-  test("nodes that start together on an empty database make one schema, of one identity", async () => {
+  test("nodes that start concurrently on an empty database create one schema with one identity", async () => {
     const identities = await Promise.all(Array.from({ length: 6 }, (_, i) => storeAt(testPlace(server())).open(String(i).repeat(32))));
     expect(new Set(identities.map(({ clusterIdentity }) => clusterIdentity)).size).toBe(1);
   });
 
-  test("nodes that had looked before, and seen none, make one schema too", async () => {
+  test("nodes that previously saw no schema still create only one", async () => {
     for (let round = 0; round < 5; round++) {
       await clearDatabase(server());
       const stores = Array.from({ length: 6 }, () => storeAt(testPlace(server())));
@@ -450,14 +450,14 @@ describeOnPostgres("Postgres in trouble", (server) => {
     }
   });
 
-  test("a schema of a later program is refused by name, and not touched", async () => {
+  test("rejects a newer schema without changing it", async () => {
     const store = await openStore();
     await admin`UPDATE pico.pico_schema SET version = 2`;
     expect(await codeOf(store.open(IDENTITY))).toBe("incompatible");
     expect(await admin`SELECT version, cluster_identity FROM pico.pico_schema`).toMatchObject([{ version: 2, cluster_identity: IDENTITY }]);
   });
 
-  test("what the server refuses is named without a secret", async () => {
+  test("connection errors include the SQLSTATE but not the password", async () => {
     const place = testPlace(server());
     const wrong: Record<string, Partial<PostgresPlace>> = {
       "28P01": { password: "wrong-secret" },
@@ -473,7 +473,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
     expect(await codeOf(storeAt({ ...place, hosts: [{ host: "127.0.0.1", port: 1 }] }).insertBatch(batchOf(1, 0)))).toBe("database_failed");
   });
 
-  test("where none of several hosts will do, the error tells of each, and is final only if all refuse", async () => {
+  test("if all hosts fail, the error lists each one and is permanent only if all failures are", async () => {
     const { port } = server();
     const errorAt = (...ports: number[]) =>
       storeAt(testPlace(server(), { hosts: ports.map((port) => ({ host: "127.0.0.1", port })), database: "nowhere" }))
@@ -484,7 +484,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
     expect(errors.map(isRefusedForGood)).toEqual([false, false, true]);
   });
 
-  test("of several hosts the first that answers is taken", async () => {
+  test("connects to the first host that responds", async () => {
     const store = await openStore({
       hosts: [
         { host: "127.0.0.1", port: 1 },
@@ -495,7 +495,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
   });
 
   test(
-    "a host that is switched off leaves time for the next one",
+    "an unresponsive host leaves time to try the next one",
     async () => {
       const silent = net.createServer(() => undefined);
       await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
@@ -512,7 +512,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
   );
 
   test(
-    "a server that becomes read only is left for the next host, by calls under way and by whoever listens too",
+    "all connections, including reads in flight and LISTEN, leave a server that becomes read-only",
     async () => {
       const next = await startPostgres(null, ["fsync=off"]);
       const setReadOnly = async (value: "on" | "off") => {
@@ -525,7 +525,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
         const hosts = [server().port, next.port].map((port) => ({ host: "127.0.0.1", port }));
         const clock = new ManualClock();
         const store = await openStore({ hosts, applicationName: "left" }, clock);
-        // The first wake says that it listens.
+        // The first wake shows that LISTEN is active.
         await new Promise((resolve) => store.onAppended(() => resolve(null)));
         expect(await backendsOf("left", "LISTEN%")).toHaveLength(1);
         await store.insertBatch(batchOf(1, 0));
@@ -533,12 +533,12 @@ describeOnPostgres("Postgres in trouble", (server) => {
         await store.heartbeat(beat);
         const release = await lock("LOCK TABLE pico.log");
         const reading = codeOf(store.readLog(0, 1));
-        await untilThereIsA(() => backendsOf("left", "%WITH bounds%"));
+        await waitForPid(() => backendsOf("left", "%WITH bounds%"));
         await setReadOnly("on");
         expect(await codeOf(store.heartbeat(beat))).toBe("database_failed");
         expect(await store.heartbeat(beat)).toMatchObject({ refused: false });
         await release();
-        // It may lack what the next host has by now.
+        // The result could be stale compared with the new primary.
         expect(await reading).toBe("database_failed");
         expect((await store.readLog(0, 1)).head).toBe(0);
         await clock.advance(POSTGRES_LISTEN_CHECK_MS);
@@ -552,9 +552,9 @@ describeOnPostgres("Postgres in trouble", (server) => {
     TEST_MS_MAX,
   );
 
-  test("a call that waited long for a connection has time for its answer, and takes no busy server for a silent one", async () => {
+  test("time spent waiting for a connection does not count toward the query timeout", async () => {
     const clock = new ManualClock();
-    const pool = new PostgresPool({ place: testPlace(server(), { connectionsMax: 1 }), clock, onSession: () => undefined });
+    const pool = new PostgresPool({ config: testPlace(server(), { connectionsMax: 1 }), clock, onSession: () => undefined });
     const operation = { name: "waiting", mayCommit: false };
     const { promise: released, resolve: release } = Promise.withResolvers<void>();
     const first = pool.run(operation, () => released);
@@ -568,29 +568,29 @@ describeOnPostgres("Postgres in trouble", (server) => {
     await pool.close();
   });
 
-  test("a heartbeat does not wait behind calls that hold all connections", async () => {
+  test("a heartbeat proceeds while other calls hold all pool connections", async () => {
     const store = await openStore({ connectionsMax: 2 });
     const release = await lock();
     let isReleased = false;
     const inserts = [0, 1].map((batch) => store.insertBatch(batchOf(1, batch)));
     const beat = { registration: { nodeId: 1, nodeEpoch: 1 }, counter: 1, appliedIndex: 0, recovering: null, load: "{}" };
-    const answer = store.heartbeat(beat).then(({ refused }) => ({ refused, isReleased }));
-    await Promise.race([answer, Promise.allSettled(inserts)]);
+    const result = store.heartbeat(beat).then(({ refused }) => ({ refused, isReleased }));
+    await Promise.race([result, Promise.allSettled(inserts)]);
     isReleased = true;
     await release();
-    expect(await answer).toEqual({ refused: false, isReleased: false });
+    expect(await result).toEqual({ refused: false, isReleased: false });
     await Promise.allSettled(inserts);
   });
 
   test(
-    "a node whose connections die silently is not taken for dead: its heartbeats come over another one in time",
+    "heartbeats move to a new connection before half-open connections get the node fenced",
     async () => {
-      const wire = await startSilentWire(server().port);
+      const proxy = await startHalfOpenProxy(server().port);
       const watcher = await openStore();
-      const store = storeAt(testPlace(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] }));
+      const store = storeAt(testPlace(server(), { hosts: [{ host: "127.0.0.1", port: proxy.port }] }));
       const registration = { nodeId: 1, nodeEpoch: 1 };
       let counter = 0;
-      const beating = new BackgroundLoop({
+      const heartbeatLoop = new BackgroundLoop({
         name: "heartbeat",
         task: "the heartbeat",
         intervalMs: HEARTBEAT_INTERVAL_MS,
@@ -604,53 +604,53 @@ describeOnPostgres("Postgres in trouble", (server) => {
           throw error;
         },
       });
-      beating.start();
+      heartbeatLoop.start();
       try {
         while ((await watcher.readHeartbeats()).length === 0) await Bun.sleep(10);
-        wire.silence();
+        proxy.silence();
         const fixture = new StateFixture();
         fixture.register(registration);
         const entry = fixture.state.registration(registration);
-        if (entry === null) throw new Error("the fixture registers");
+        if (entry === null) throw new Error("the fixture did not register the node");
         const victim = { ...entry, failoverTimeoutMs: FAILOVER_TIMEOUT_MS_DEFAULT };
         const watch = { sql: watcher, clock: systemClock, log: silentLogger, signal: new AbortController().signal };
         expect(await codeOf(awaitStandstill(victim, watch))).toBe("locked");
       } finally {
-        await beating.stop();
+        await heartbeatLoop.stop();
         await Promise.all(stores.splice(0).map((open) => open.close()));
-        wire.close();
+        proxy.close();
       }
     },
     TEST_MS_MAX,
   );
 
   test(
-    "a fence is not kept waiting by connections that died silently, idle ones included",
+    "a fence completes in time when all connections, including idle ones, are half-open",
     async () => {
-      const wire = await startSilentWire(server().port);
+      const proxy = await startHalfOpenProxy(server().port);
       try {
-        const store = await openStore({ hosts: [{ host: "127.0.0.1", port: wire.port }] });
+        const store = await openStore({ hosts: [{ host: "127.0.0.1", port: proxy.port }] });
         await Promise.all([0, 1, 2, 3].map((batch) => store.insertBatch(batchOf(1, batch))));
-        wire.silence();
+        proxy.silence();
         const insert = { ...batchOf(2, 0), fences: [{ victim: { nodeId: 1, nodeEpoch: 1 }, counter: 0 }] };
-        const over = new AbortController();
-        const limit = sleep(systemClock, FAILOVER_TIMEOUT_MS_DEFAULT, over.signal).then(() => "too late");
+        const done = new AbortController();
+        const limit = sleep(systemClock, FAILOVER_TIMEOUT_MS_DEFAULT, done.signal).then(() => "too late");
         expect(await Promise.race([insertUntilKnown(store, insert), limit])).toBe(5);
-        over.abort();
+        done.abort();
       } finally {
         await Promise.all(stores.splice(0).map((open) => open.close()));
-        wire.close();
+        proxy.close();
       }
     },
     TEST_MS_MAX,
   );
 
-  test("the server asks within seconds whether the host of a silent client is there", async () => {
-    const session = await PostgresSession.open({ place: testPlace(server()), clock: systemClock });
+  test("sessions set server-side TCP keepalives of a few seconds", async () => {
+    const session = await PostgresSession.open({ config: testPlace(server()), clock: systemClock });
     try {
-      // The server reads them back from the socket.
+      // The server reads these values from the socket.
       const [probes] = await session.query<{ idle: string; interval: string; count: string }>(
-        { name: "looking", mayCommit: false },
+        { name: "readKeepalives", mayCommit: false },
         `SELECT current_setting('tcp_keepalives_idle') AS idle, current_setting('tcp_keepalives_interval') AS interval,
            current_setting('tcp_keepalives_count') AS count`,
       );
@@ -660,7 +660,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
     }
   });
 
-  test("settings of the database do not change what a session sees", async () => {
+  test("sessions override the database's default isolation level and bytea format", async () => {
     await admin.unsafe(`ALTER DATABASE ${POSTGRES_DATABASE} SET default_transaction_isolation = 'serializable'`);
     await admin.unsafe(`ALTER DATABASE ${POSTGRES_DATABASE} SET bytea_output = 'escape'`);
     try {
@@ -668,7 +668,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
       const insert = { ...batchOf(1, 0), payload: new TextEncoder().encode("a\\b") };
       const release = await lock("SELECT pico.insert_batch('other', 2, 1, 0, '', '{}', '{}', '{}')");
       const outcome = codeOf(store.insertBatch(insert));
-      await untilThereIsA(() => backendsOf("pico", "%insert_batch%"));
+      await waitForPid(() => backendsOf("pico", "%insert_batch%"));
       await release("COMMIT");
       expect(await outcome).toBe("resolved");
       expect((await store.readLog(1, 1)).rows[0]?.payload).toEqual(insert.payload);
@@ -678,7 +678,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
   });
 
   test(
-    "a commit whose wait for a standby is cancelled is an unknown outcome, and asked again it waits again",
+    "a cancelled wait for a standby is an unknown outcome, and the retry waits again",
     async () => {
       const store = await openStore({ applicationName: "waiting" });
       const waiting = async () => {
@@ -691,7 +691,7 @@ describeOnPostgres("Postgres in trouble", (server) => {
       try {
         for (let tries = 0; tries < 2; tries++) {
           const outcome = codeOf(store.insertBatch(insert));
-          await admin`SELECT pg_cancel_backend(${await untilThereIsA(waiting)})`;
+          await admin`SELECT pg_cancel_backend(${await waitForPid(waiting)})`;
           expect(await outcome).toBe("unknown_outcome");
         }
       } finally {

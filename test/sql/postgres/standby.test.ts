@@ -1,4 +1,4 @@
-/** A commit whose wait for a standby was cut short is seen on the server, and may be nowhere else. */
+/** A commit whose wait for a standby was interrupted is visible on the primary, but may not be replicated. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import postgres from "postgres";
 import { examineDatabase } from "../../../src/doctor/database.ts";
@@ -40,7 +40,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     return store;
   }
 
-  async function cutWaitShort(how: "cancel" | "crash"): Promise<void> {
+  async function interruptWait(how: "cancel" | "crash"): Promise<void> {
     const waiting = () => admin`SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%insert_batch%'`;
     await eventually("the insert waits for a standby", async () => (await waiting()).length > 0);
     if (how === "cancel") {
@@ -51,16 +51,16 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
       await server().resume();
       admin = server().client();
     }
-    await eventually("its row is seen", async () => (await admin`SELECT 1 FROM pico.log WHERE log_index = 2`).length > 0);
+    await eventually("the row is visible", async () => (await admin`SELECT 1 FROM pico.log WHERE log_index = 2`).length > 0);
   }
 
   test.each(["cancel", "crash"] as const)(
-    "behind a %s a command that no standby has is done for nobody",
+    "after a %s, no node sees a command that has not reached a standby",
     async (how) => {
       await setStandbys(server(), "nobody");
       const { outcome } = log.propose(createCommand(1));
-      await cutWaitShort(how);
-      // The other store has seen nothing fail.
+      await interruptWait(how);
+      // The second store has not observed any failure.
       const [own, others] = await Promise.allSettled([log.catchUp(), makeStore().readLog(1, 10)]);
       expect([Bun.peek.status(outcome), own.status, others]).toMatchObject([
         "pending",
@@ -73,7 +73,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     TEST_MS_MAX,
   );
 
-  test("the doctor finds that commits wait for a standby that is not there", async () => {
+  test("doctor fails if commits wait for a standby that is not connected", async () => {
     const levels = async (changes: Partial<PostgresPlace> = {}) => {
       const { findings } = await examineDatabase({ kind: "postgres", place: testPlace(server(), changes) }, systemClock);
       return findings.map(({ level }) => level);
@@ -84,7 +84,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     expect(await levels({ synchronousCommit: "local" })).not.toContain("fail");
   });
 
-  test("a replica that commits do not wait for is no standby", async () => {
+  test("an asynchronous replica does not count as a standby", async () => {
     await setStandbys(server(), "nobody");
     const replica = postgres(server().url(), { max: 1, fetch_types: false, connection: { replication: "database" } });
     try {
@@ -96,7 +96,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     }
   });
 
-  test("a read locks nothing where no standby is asked for, or it brings no row", async () => {
+  test("a read takes no lock if no standby is required or the page is empty", async () => {
     const lastLocker = async () => (await admin`SELECT xmax::text FROM pico.pico_schema`)[0]?.xmax;
     const before = await lastLocker();
     expect((await makeStore().readLog(0, 10)).rows).toHaveLength(1);

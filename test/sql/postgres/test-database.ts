@@ -1,9 +1,9 @@
-/** The database of a test. */
+/** Helpers for the Postgres test database. */
 import type { Sql } from "postgres";
 import { POSTGRES_DATABASE, POSTGRES_PASSWORD, POSTGRES_USER, type PostgresServer } from "../../../scripts/postgres.ts";
 import type { PostgresPlace } from "../../../src/sql/postgres/config.ts";
 
-/** As the command line would read it from the server's URL. */
+/** Returns the config that the CLI would parse from the server's URL. */
 export function testPlace(server: PostgresServer, changes: Partial<PostgresPlace> = {}): PostgresPlace {
   return {
     hosts: [{ host: "127.0.0.1", port: server.port }],
@@ -19,10 +19,13 @@ export function testPlace(server: PostgresServer, changes: Partial<PostgresPlace
   };
 }
 
-/** Blocks of our tables that the server has looked at: what its work costs, on any machine. It tells when the sessions end, which is waited for. */
+/**
+ * Returns how many blocks of our tables the server has accessed, a machine-independent measure of cost. Sessions flush their
+ * statistics on exit, so this waits for them to end.
+ */
 export async function blocksTouched(admin: Sql): Promise<number> {
   while ((await admin`SELECT 1 FROM pg_stat_activity WHERE application_name = 'pico'`).length > 0) await Bun.sleep(10);
-  // This session goes on.
+  // This session stays open, so flush its statistics explicitly.
   await admin`SELECT pg_stat_force_next_flush()`;
   const [sum] = await admin<{ blocks: string }[]>`
     SELECT sum(heap_blks_hit + heap_blks_read + coalesce(idx_blks_hit + idx_blks_read, 0)) AS blocks
@@ -30,7 +33,7 @@ export async function blocksTouched(admin: Sql): Promise<number> {
   return Number(sum?.blocks);
 }
 
-/** Sooner than a database for each test. */
+/** Drops the schema, which is faster than creating a database per test. */
 export async function clearDatabase(server: PostgresServer): Promise<void> {
   const client = server.client();
   try {

@@ -1,4 +1,4 @@
-/** Connections by TLS, to a server with a certificate of its own for `localhost`. */
+/** TLS connections to a server with a self-signed certificate for `localhost`. */
 import { beforeAll, describe, expect, test } from "bun:test";
 import { chmodSync, chownSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -10,17 +10,17 @@ import { PostgresSession } from "../../../src/sql/postgres/session.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { testPlace } from "./test-database.ts";
 
-const QUERY = { name: "asking", mayCommit: false };
+const QUERY = { name: "query", mayCommit: false };
 const NO_FILES = { rootCertificatePath: null, certificatePath: null, keyPath: null };
 
-/** Whether the connection is encrypted, or the message of what kept it from being made. */
+/** Returns whether the connection is encrypted, or the error message if connecting failed. */
 async function connect(server: PostgresServer, tls: Partial<PostgresTls>, changes: Partial<PostgresPlace> = {}): Promise<boolean | string> {
-  const place = testPlace(server, { tls: { mode: "prefer", ...NO_FILES, ...tls }, ...changes });
+  const config = testPlace(server, { tls: { mode: "prefer", ...NO_FILES, ...tls }, ...changes });
   try {
-    const session = await PostgresSession.open({ place, clock: systemClock });
+    const session = await PostgresSession.open({ config, clock: systemClock });
     const [row] = await session.query<{ ssl: boolean }>(QUERY, "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()");
     await session.close();
-    return row?.ssl ?? "no answer";
+    return row?.ssl ?? "no result";
   } catch (error) {
     if (isPicoError(error, "database_failed")) return error.message;
     throw error;
@@ -28,7 +28,7 @@ async function connect(server: PostgresServer, tls: Partial<PostgresTls>, change
 }
 
 describeOnPostgres("Postgres without TLS", (server) => {
-  test("is taken as it is, unless TLS is required", async () => {
+  test("connects unencrypted unless TLS is required", async () => {
     for (const mode of ["disable", "prefer"] as const) expect([mode, await connect(server(), { mode })]).toEqual([mode, false]);
     for (const mode of ["require", "verify-ca", "verify-full"] as const) {
       expect([mode, await connect(server(), { mode })]).toEqual([mode, expect.stringContaining("connecting failed")]);
@@ -36,22 +36,22 @@ describeOnPostgres("Postgres without TLS", (server) => {
   });
 });
 
-const hasTool = Bun.which("openssl") !== null || process.env.CI !== undefined;
-if (!hasTool) console.log("skipped: Postgres with TLS: no openssl to make a certificate with");
+const hasOpenssl = Bun.which("openssl") !== null || process.env.CI !== undefined;
+if (!hasOpenssl) console.log("skipped: Postgres with TLS: openssl is needed to create a certificate");
 
-const describeWithTls = hasTool ? describeOnPostgres : describe.skip;
+const describeWithTls = hasOpenssl ? describeOnPostgres : describe.skip;
 describeWithTls("Postgres with TLS", (server: () => PostgresServer) => {
   let rootCertificatePath = "";
   beforeAll(async () => {
     const admin = server().client();
     const [found] = await admin<{ data_directory: string }[]>`SHOW data_directory`;
-    const folder = found?.data_directory ?? "";
-    const [certificate, key] = [join(folder, "server.crt"), join(folder, "server.key")];
+    const directory = found?.data_directory ?? "";
+    const [certificate, key] = [join(directory, "server.crt"), join(directory, "server.key")];
     const subject = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"];
-    const words = ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2", ...subject];
-    const child = Bun.spawn(["openssl", ...words, "-keyout", key, "-out", certificate], { stdio: ["ignore", "ignore", "pipe"] });
+    const args = ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2", ...subject];
+    const child = Bun.spawn(["openssl", ...args, "-keyout", key, "-out", certificate], { stdio: ["ignore", "ignore", "pipe"] });
     if ((await child.exited) !== 0) throw new Error(`openssl failed: ${await child.stderr.text()}`);
-    const { uid, gid } = statSync(folder);
+    const { uid, gid } = statSync(directory);
     for (const path of [certificate, key]) chownSync(path, uid, gid);
     chmodSync(key, 0o600);
     await admin.unsafe("ALTER SYSTEM SET ssl = on");
@@ -63,39 +63,39 @@ describeWithTls("Postgres with TLS", (server: () => PostgresServer) => {
 
   const named = () => ({ hosts: [{ host: "localhost", port: server().port }] });
 
-  test("prefer and require take it without proof, disable goes without", async () => {
+  test("prefer and require use TLS without verification, and disable does not use it", async () => {
     expect(await connect(server(), { mode: "disable" })).toBe(false);
     for (const mode of ["prefer", "require"] as const) expect([mode, await connect(server(), { mode })]).toEqual([mode, true]);
   });
 
-  test("verify-full wants the host's name in a certificate of the authority", async () => {
+  test("verify-full requires a trusted certificate that matches the host name", async () => {
     expect(await connect(server(), { mode: "verify-full", rootCertificatePath }, named())).toBe(true);
     expect(await connect(server(), { mode: "verify-full", rootCertificatePath })).toContain("connecting failed");
     expect(await connect(server(), { mode: "verify-full" }, named())).toContain("connecting failed");
   });
 
-  test("verify-ca, and require with an authority, want a certificate of it for any name", async () => {
+  test("verify-ca, and require with a root certificate, accept a trusted certificate for any host name", async () => {
     for (const mode of ["verify-ca", "require"] as const)
       expect([mode, await connect(server(), { mode, rootCertificatePath })]).toEqual([mode, true]);
     expect(await connect(server(), { mode: "verify-ca" })).toContain("connecting failed");
   });
 
-  test("an encrypted connection that is killed, or given up, is over", async () => {
-    const place = testPlace(server(), { tls: { mode: "require", ...NO_FILES } });
+  test("an encrypted session ends when the server kills it or the client abandons it", async () => {
+    const config = testPlace(server(), { tls: { mode: "require", ...NO_FILES } });
     const closed = Promise.withResolvers<void>();
-    const session = await PostgresSession.open({ place, clock: systemClock, onClosed: closed.resolve });
-    const other = await PostgresSession.open({ place, clock: systemClock });
+    const session = await PostgresSession.open({ config, clock: systemClock, onClosed: closed.resolve });
+    const other = await PostgresSession.open({ config, clock: systemClock });
     const [row] = await session.query<{ pid: number }>(QUERY, "SELECT pg_backend_pid() AS pid");
     await other.query(QUERY, "SELECT pg_terminate_backend($1)", [row?.pid ?? 0]);
     await closed.promise;
-    expect(session.isOver).toBe(true);
+    expect(session.isEnded).toBe(true);
     const sleeping = other.query(QUERY, "SELECT pg_sleep(60)").catch((error: unknown) => error);
     other.end();
     expect(await sleeping).toMatchObject({ code: "database_failed" });
   });
 
-  test("a file that cannot be read is named", async () => {
-    const refusal = await connect(server(), { mode: "verify-full", rootCertificatePath: "/nonexistent/ca.pem" });
-    expect(refusal).toMatch(/sslrootcert .*\/nonexistent\/ca\.pem/);
+  test("the error names an unreadable certificate file", async () => {
+    const message = await connect(server(), { mode: "verify-full", rootCertificatePath: "/nonexistent/ca.pem" });
+    expect(message).toMatch(/sslrootcert .*\/nonexistent\/ca\.pem/);
   });
 });

@@ -1,4 +1,4 @@
-/** Wires between clients and a server, with the faults of real ones: slow, or dead without a word. */
+/** TCP proxies that simulate network faults: low bandwidth, high latency and half-open connections. */
 import net from "node:net";
 
 export interface Wire {
@@ -6,16 +6,16 @@ export interface Wire {
   close(): void;
 }
 
-export interface SilentWire extends Wire {
-  /** All connections of now are dead; later ones work. */
+export interface HalfOpenProxy extends Wire {
+  /** Makes all current connections drop their data. New connections work. */
   silence(): void;
 }
 
-/** Brings what one end of a connection sent to the other end, or does not. */
-type Carry = (bytes: Buffer, from: net.Socket, to: net.Socket) => void;
+/** Forwards, delays or drops the bytes that one end sent. */
+type Forward = (bytes: Buffer, from: net.Socket, to: net.Socket) => void;
 
 /** @param connect called once for each direction of each connection. */
-async function startWire(serverPort: number, connect: () => Carry): Promise<Wire> {
+async function startProxy(serverPort: number, connect: () => Forward): Promise<Wire> {
   const sockets = new Set<net.Socket>();
   const listener = net.createServer({ noDelay: true }, (client) => {
     const server = net.connect({ port: serverPort, host: "127.0.0.1", noDelay: true });
@@ -24,8 +24,8 @@ async function startWire(serverPort: number, connect: () => Carry): Promise<Wire
       [server, client],
     ] as const) {
       sockets.add(from);
-      const carry = connect();
-      from.on("data", (bytes: Buffer) => carry(bytes, from, to));
+      const forward = connect();
+      from.on("data", (bytes: Buffer) => forward(bytes, from, to));
       from.on("error", () => to.destroy());
       from.on("close", () => to.destroy());
     }
@@ -40,10 +40,10 @@ async function startWire(serverPort: number, connect: () => Carry): Promise<Wire
   };
 }
 
-/** A wire that brings so many bytes a second each way, on each connection. */
+/** Starts a proxy that limits each direction of each connection to `bytesPerSecond`. */
 export function startSlowWire(serverPort: number, bytesPerSecond: number): Promise<Wire> {
-  return startWire(serverPort, () => {
-    // By the clock, so that a busy machine makes it no slower.
+  return startProxy(serverPort, () => {
+    // Pace by elapsed time, so that a busy machine does not lower the rate.
     let freeAtMs = 0;
     return (bytes, from, to) => {
       to.write(bytes);
@@ -56,26 +56,26 @@ export function startSlowWire(serverPort: number, bytesPerSecond: number): Promi
   });
 }
 
-/** A wire on which all that the server sends is so long under way. */
+/** Starts a proxy that delays everything from the server by `delayMs`. */
 export function startLongWire(serverPort: number, delayMs: number): Promise<Wire> {
   let connected = 0;
-  return startWire(serverPort, () => {
-    const isOfServer = connected++ % 2 === 1;
+  return startProxy(serverPort, () => {
+    const isFromServer = connected++ % 2 === 1;
     return (bytes, _from, to) => {
-      // Timers of one length end in their order.
-      if (isOfServer) setTimeout(() => to.write(bytes), delayMs);
+      // Timers with equal delays fire in order.
+      if (isFromServer) setTimeout(() => to.write(bytes), delayMs);
       else to.write(bytes);
     };
   });
 }
 
-/** A wire on which a connection can die without a word: what is sent is lost, and nobody is told. */
-export async function startSilentWire(serverPort: number): Promise<SilentWire> {
+/** Starts a proxy whose connections can become half-open: data is dropped, and neither end is notified. */
+export async function startHalfOpenProxy(serverPort: number): Promise<HalfOpenProxy> {
   let generation = 0;
-  const wire = await startWire(serverPort, () => {
-    const born = generation;
+  const wire = await startProxy(serverPort, () => {
+    const openedIn = generation;
     return (bytes, _from, to) => {
-      if (born === generation) to.write(bytes);
+      if (openedIn === generation) to.write(bytes);
     };
   });
   return {

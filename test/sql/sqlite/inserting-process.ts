@@ -1,4 +1,4 @@
-/** Run as a process of its own: opens the file and inserts batches of one node; prints the indexes it got. */
+/** A child process that opens the file, inserts batches for one node, and prints their indexes. */
 import { systemClock } from "../../../src/lib/clock.ts";
 import { SqliteStore } from "../../../src/sql/sqlite/sqlite-store.ts";
 

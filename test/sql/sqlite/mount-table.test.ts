@@ -29,7 +29,7 @@ describe("mount table", () => {
     expect(mountKindOf(table, path)).toEqual({ kind, fileSystem });
   });
 
-  test("a table that says nothing gives nothing", () => {
+  test("returns null if no mount matches", () => {
     expect(mountKindOf("", "/data")).toBeNull();
     expect(mountKindOf("garbage\n1 2 3\n", "/data")).toBeNull();
   });

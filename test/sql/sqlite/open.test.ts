@@ -4,16 +4,16 @@ import { join } from "node:path";
 import { openSqliteFile } from "../../../src/sql/sqlite/open.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
-test("a commit is on the disk when it is answered: write-ahead journal, synced at each commit", async () => {
+test("opens the database in WAL mode with a sync on every commit", async () => {
   await using folder = await makeTemporaryFolder();
   const { database } = openSqliteFile(join(folder.path, "meta.db"));
   const settings = ["journal_mode", "synchronous", "fullfsync"].map((name) => database.query(`PRAGMA ${name}`).get());
   database.close();
-  // 2 is FULL; 1, NORMAL, would lose the last commits at a power cut.
+  // 2 is FULL. NORMAL (1) could lose the last commits in a power failure.
   expect(settings).toEqual([{ journal_mode: "wal" }, { synchronous: 2n }, { fullfsync: 1n }]);
 });
 
-test("folders that are made for the database are synced into the one that was there", async () => {
+test("syncs the directories created for the database, up to the first existing one", async () => {
   await using folder = await makeTemporaryFolder();
   const paths = new Map<number, string>();
   const synced: string[] = [];

@@ -26,7 +26,7 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
   return "resolved";
 }
 
-/** Another process that holds the write lock of the file, as far as the store can tell. */
+/** Holds the file's write lock, as another process would. */
 function lockFile(path: string): { release: () => void } {
   const database = new Database(path);
   database.run("BEGIN IMMEDIATE");
@@ -38,7 +38,7 @@ function lockFile(path: string): { release: () => void } {
   };
 }
 
-describe("SQLite store in trouble", () => {
+describe("SQLite store failures", () => {
   let folder: TemporaryFolder;
   let path: string;
   const RealWorker = globalThis.Worker;
@@ -59,7 +59,7 @@ describe("SQLite store in trouble", () => {
     await folder[Symbol.asyncDispose]();
   });
 
-  test("while another process holds the file a write fails as busy, the loop runs on, and later writes succeed", async () => {
+  test("while another process holds the lock, a write fails as busy without blocking the event loop, and later writes succeed", async () => {
     await using store = disposable(new SqliteStore({ path, clock: systemClock }));
     await store.open(identity);
     const lock = lockFile(path);
@@ -75,13 +75,13 @@ describe("SQLite store in trouble", () => {
     expect(await store.insertBatch(batchOf(0))).toMatchObject({ inserted: true, index: 1 });
   }, 20_000);
 
-  test("a write whose thread dies has an unknown outcome, a read fails, and the next call gets a new thread", async () => {
+  test("if the worker dies, a write has an unknown outcome, a read fails, and the next call starts a new worker", async () => {
     await using store = disposable(new SqliteStore({ path, clock: systemClock }));
     await store.open(identity);
     const lock = lockFile(path);
     const write = codeOf(store.insertBatch(batchOf(0)));
     const read = codeOf(store.readLog(0, 10));
-    // Both are under way when the thread is told to end.
+    // Both calls are in flight when the worker is terminated.
     await Promise.resolve();
     workers[0]?.terminate();
     expect(await write).toBe("unknown_outcome");
@@ -93,7 +93,7 @@ describe("SQLite store in trouble", () => {
     expect(workers).toHaveLength(2);
   }, 20_000);
 
-  test("a database in memory is lost with its thread, and no empty one takes its place", async () => {
+  test("an in-memory database lost with its worker is not replaced by an empty one", async () => {
     await using store = disposable(new SqliteStore({ path: SQLITE_MEMORY_PATH, clock: systemClock }));
     await store.open(identity);
     await store.insertBatch(batchOf(0));
@@ -104,7 +104,7 @@ describe("SQLite store in trouble", () => {
     expect(await codeOf(store.insertBatch(batchOf(1)))).toBe("database_failed");
   });
 
-  test("a call without an answer ends at its deadline, and its late answer disturbs nobody", async () => {
+  test("a call times out, and its late result is ignored", async () => {
     let expire: (() => void)[] = [];
     const clock: Clock = {
       ...systemClock,
@@ -128,7 +128,7 @@ describe("SQLite store in trouble", () => {
     expect(repeated.inserted || repeated.reason === "exists").toBe(true);
   }, 20_000);
 
-  test("a read of the snapshot that was given up before it began keeps no transaction open", async () => {
+  test("a snapshot read that times out before it starts leaves no transaction open", async () => {
     let expire: (() => void)[] = [];
     const clock: Clock = {
       ...systemClock,
@@ -141,7 +141,7 @@ describe("SQLite store in trouble", () => {
     await store.open(identity);
     expire = [];
     const lock = lockFile(path);
-    // The thread is busy with it until the lock is free.
+    // This call blocks the worker until the lock is released.
     const write = codeOf(store.insertBatch(batchOf(0)));
     const read = codeOf(store.readSnapshot(() => {}));
     await Promise.resolve();
@@ -151,11 +151,11 @@ describe("SQLite store in trouble", () => {
     expect(await read).toBe("database_failed");
     await store.insertBatch(batchOf(1));
     using database = new Database(path);
-    // Whoever still reads an older state keeps the log from being emptied.
+    // An open read transaction would keep the WAL from being truncated.
     expect(database.query("PRAGMA wal_checkpoint(TRUNCATE)").get()).toMatchObject({ busy: 0, log: 0 });
   }, 20_000);
 
-  test("a file that is no database fails the open by name, each time", async () => {
+  test("opening a file that is not a database always fails with its path", async () => {
     await writeFile(path, "this is not a database, though it is long enough to be read as one ".repeat(100));
     await using store = disposable(new SqliteStore({ path, clock: systemClock }));
     expect(await codeOf(store.open(identity))).toBe("corrupt");
@@ -164,7 +164,7 @@ describe("SQLite store in trouble", () => {
     expect(await store.open(identity)).toEqual({ clusterIdentity: identity });
   });
 
-  test("what was inserted is there for the next process", async () => {
+  test("inserted rows survive a reopen", async () => {
     {
       await using store = disposable(new SqliteStore({ path, clock: systemClock }));
       await store.open(identity);
@@ -175,7 +175,7 @@ describe("SQLite store in trouble", () => {
     expect((await store.readLog(0, 10)).rows).toHaveLength(1);
   });
 
-  test("processes that make and fill one file together get dense indexes, each once", async () => {
+  test("processes that create and write one file concurrently get unique, gapless indexes", async () => {
     const program = join(import.meta.dir, "inserting-process.ts");
     const indexes = await Promise.all(
       ["1", "2", "3"].map(async (nodeId) => {
@@ -186,7 +186,7 @@ describe("SQLite store in trouble", () => {
     expect(indexes.flat().sort((left, right) => left - right)).toEqual(Array.from({ length: 150 }, (_, i) => i + 1));
   }, 60_000);
 
-  test("a full disk refuses inserts whole and answers reads; with space again inserts succeed", async () => {
+  test("on a full disk, inserts fail atomically and reads work; inserts succeed once space is free", async () => {
     const disk = await mountSmallDisk(2048);
     if (typeof disk === "string") return void console.log(`skipped: ${disk}`);
     await using _ = disk;
@@ -204,7 +204,7 @@ describe("SQLite store in trouble", () => {
     expect(await store.insertBatch(batchOf(stored, 100_000))).toMatchObject({ inserted: true, index: stored + 1 });
   }, 30_000);
 
-  test("the worker is found in a compiled executable, started from another folder", async () => {
+  test("a compiled executable finds the worker when started from another directory", async () => {
     const root = join(folder.path, "src");
     await mkdir(join(root, "cli"), { recursive: true });
     for (const part of ["lib", "sql"]) await cp(join(import.meta.dir, "../../../src", part), join(root, part), { recursive: true });
@@ -223,7 +223,7 @@ describe("SQLite store in trouble", () => {
   }, 60_000);
 });
 
-/** The main entry of the compiled program: one insert, told on standard output. */
+/** The entry point of the compiled program. It inserts one batch and prints the result. */
 const probeProgram = `
 import { systemClock } from "../lib/clock.ts";
 import { SqliteStore } from "../sql/sqlite/sqlite-store.ts";
@@ -232,7 +232,7 @@ await store.open("${identity}");
 const outcome = await store.insertBatch({
   rowId: "0".repeat(32), proposer: { nodeId: 1, nodeEpoch: 1 }, batch: 0, payload: new Uint8Array(3), fences: [],
 });
-console.log(outcome.inserted ? "inserted " + outcome.index : "refused");
+console.log(outcome.inserted ? "inserted " + outcome.index : "rejected");
 await store.close();
 `;
 

@@ -22,7 +22,7 @@ function codeOf(call: () => unknown): string {
   return "returned";
 }
 
-describe("SQLite statements on a clock of the caller's", () => {
+describe("SQLite statements with an injected clock", () => {
   let database: Database;
   let statements: SqliteStatements;
   let nowMs: number;
@@ -36,14 +36,14 @@ describe("SQLite statements on a clock of the caller's", () => {
     database.close();
   });
 
-  test("the clock is the caller's", () => {
+  test("uses the injected clock", () => {
     expect(statements.nowMs()).toBe(1000);
     expect(statements.insertBatch(batchOf(0))).toMatchObject({ inserted: true, index: 1, atMs: 1000 });
     nowMs = 500;
     expect(statements.insertBatch(batchOf(1))).toMatchObject({ inserted: true, index: 2, atMs: 500 });
   });
 
-  test("truncation by age removes a prefix, also where the clock stepped back between rows", () => {
+  test("truncation by age removes only a prefix, even if the clock stepped back between rows", () => {
     for (const [batch, atMs] of [1000, 5000, 2000, 9000].entries()) {
       nowMs = atMs;
       statements.insertBatch(batchOf(batch));
@@ -60,7 +60,7 @@ describe("SQLite statements on a clock of the caller's", () => {
     expect(statements.readLog(0, 10)).toEqual({ rows: [], previousRowId: null, first: 5, head: 4 });
   });
 
-  test("a lease is held until its expiry and not a millisecond longer", () => {
+  test("a lease expires at exactly its expiry time", () => {
     expect(statements.acquireLease(node1, 100)).toEqual({ held: true, holder: node1, term: 1, expiresAtMs: 1100 });
     nowMs = 1099;
     expect(statements.acquireLease(node2, 100)).toEqual({ held: false, holder: node1, term: 1, expiresAtMs: 1100 });
@@ -70,24 +70,24 @@ describe("SQLite statements on a clock of the caller's", () => {
     expect(statements.acquireLease(node1, 100).held).toBe(false);
   });
 
-  test("numbers up to 2^53 - 1 are kept exactly, and fractions are a broken invariant", () => {
+  test("stores integers up to 2^53 - 1 exactly, and fails an assertion on fractions", () => {
     const proposer = { nodeId: -(2 ** 31), nodeEpoch: Number.MAX_SAFE_INTEGER };
     statements.insertBatch({ ...batchOf(0), proposer, batch: Number.MAX_SAFE_INTEGER });
     expect(statements.readLog(0, 1).rows[0]).toMatchObject({ proposer, batch: Number.MAX_SAFE_INTEGER });
     expect(() => statements.readLog(1.5, 1)).toThrow("broken invariant");
   });
 
-  test("a stored number beyond 2^53 is damage, never a rounded value", () => {
+  test("a stored number above 2^53 is reported as corrupt, not rounded", () => {
     database.run("UPDATE log_head SET head = 9007199254740993");
     expect(codeOf(() => statements.readLog(0, 1))).toBe("corrupt");
   });
 
-  test("a schema of a later program is refused before anything is written", () => {
+  test("rejects a newer schema before writing anything", () => {
     database.run("UPDATE pico_schema SET version = 2");
     expect(codeOf(() => statements.open(identity))).toBe("incompatible");
   });
 
-  test("a full database refuses the insert whole, reads on, and takes inserts again when there is space", () => {
+  test("a full database rejects inserts atomically, serves reads, and accepts inserts once space is free", () => {
     statements.insertBatch(batchOf(0));
     statements.heartbeat({ registration: node2, counter: 1, appliedIndex: 0, recovering: null, load: "{}" });
     database.run("PRAGMA max_page_count = 1");
@@ -100,7 +100,7 @@ describe("SQLite statements on a clock of the caller's", () => {
     expect(statements.readHeartbeats()[0]?.isMarked).toBe(true);
   });
 
-  test("a refused write leaves no transaction open and no trace", () => {
+  test("a rejected write leaves no changes and no open transaction", () => {
     database.run("DROP TABLE heartbeats");
     const fencing = { ...batchOf(0), fences: [{ victim: node2, counter: null }] };
     expect(codeOf(() => statements.insertBatch(fencing))).toBe("database_failed");
@@ -108,7 +108,7 @@ describe("SQLite statements on a clock of the caller's", () => {
     expect(statements.insertBatch(batchOf(0))).toMatchObject({ inserted: true, index: 1 });
   });
 
-  test("a transaction that a failed rollback left open keeps nothing out, and nothing of it stays", () => {
+  test("a transaction left open by a failed rollback is discarded and does not block later calls", () => {
     statements.insertBatch(batchOf(0));
     database.run("BEGIN IMMEDIATE");
     database.run("DELETE FROM log");
@@ -120,7 +120,7 @@ describe("SQLite statements on a clock of the caller's", () => {
     expect(statements.readLog(0, 10).rows).toHaveLength(2);
   });
 
-  test("a read-only database refuses every write by name and answers reads", () => {
+  test("a read-only database rejects every write, naming the operation, and serves reads", () => {
     statements.insertBatch(batchOf(0));
     database.run("PRAGMA query_only = ON");
     expect(codeOf(() => statements.insertBatch(batchOf(1)))).toBe("database_failed");
@@ -133,7 +133,7 @@ describe("SQLite statements on a clock of the caller's", () => {
     expect(statements.readLog(0, 10).head).toBe(1);
   });
 
-  test("a repeated batch of a truncated row is inserted again: only the log's reader can tell", () => {
+  test("a repeated batch is inserted again after its row is truncated, which only log readers can detect", () => {
     statements.insertBatch(batchOf(0));
     database.run("UPDATE snapshot_head SET snapshot_index = 2");
     nowMs += 1;

@@ -38,8 +38,8 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
   return "resolved";
 }
 
-/** Lets the directory syncs (not the syncs of contents) fail while `fails` says so. */
-function spyOnFolderSyncs(fails: () => boolean) {
+/** Fails directory syncs, but not file syncs, while `fails` returns true. */
+function spyOnDirectorySyncs(fails: () => boolean) {
   const real = fs.open;
   return spyOn(fs, "open").mockImplementation(async (...parameters) => {
     const handle = await real(...parameters);
@@ -64,14 +64,14 @@ describe("file object store", () => {
 
   const temporaries = (path = folder.path) => fs.readdir(join(path, "~temporary"));
 
-  test("an object is a file at its key, and no temporary file stays", async () => {
+  test("stores an object as a file at its key and leaves no temporary file", async () => {
     await store.create("a/b/c", bytesOf("x"));
     await store.create("a/b/c", bytesOf("y"));
     expect(await fs.readFile(join(folder.path, "a/b/c"), "utf8")).toBe("x");
     expect(await temporaries()).toEqual([]);
   });
 
-  test("temporary files are never listed; an old one goes at the next open, a young one stays", async () => {
+  test("never lists temporary files, and open removes only the old ones", async () => {
     await store.create("a", bytesOf("x"));
     const [old, young] = ["old", "young"].map((name) => join(folder.path, "~temporary", name)) as [string, string];
     await fs.writeFile(old, "half");
@@ -83,14 +83,14 @@ describe("file object store", () => {
     expect(await temporaries()).toEqual(["young"]);
   });
 
-  test("what others put into the folder is not listed", async () => {
+  test("does not list unrelated files", async () => {
     await fs.writeFile(join(folder.path, "a b"), "x");
     await fs.mkdir(join(folder.path, "lost+found"));
     await fs.symlink(join(folder.path, "nowhere"), join(folder.path, "dangling"));
     expect(await store.list("", { after: null, limit: 10 })).toEqual({ objects: [], next: null });
   });
 
-  test("a folder may be a link to another place", async () => {
+  test("follows a symlinked directory", async () => {
     await fs.mkdir(join(folder.path, "elsewhere"));
     await fs.symlink(join(folder.path, "elsewhere"), join(folder.path, "linked"));
     await store.create("linked/a", bytesOf("x"));
@@ -98,27 +98,27 @@ describe("file object store", () => {
     expect(objects.map((object) => object.key)).toEqual(["linked/a"]);
   });
 
-  test("a key that another one continues is refused, in either order", async () => {
+  test("rejects a key that is a directory of another key, in either order", async () => {
     await store.create("a/b", bytesOf("x"));
     expect(await codeOf(store.create("a", bytesOf("y")))).toBe("storage_failed");
     expect(await codeOf(store.create("a/b/c", bytesOf("y")))).toBe("storage_failed");
     expect(await temporaries()).toEqual([]);
   });
 
-  test("a folder removed by others is made again", async () => {
+  test("recreates a directory that another process removed", async () => {
     await store.create("a/b/c", bytesOf("x"));
     await fs.rm(join(folder.path, "a"), { recursive: true });
     expect(await store.create("a/b/d", bytesOf("y"))).toBe("created");
     expect(await store.read("a/b/d")).toEqual(bytesOf("y"));
   });
 
-  test("a root that went away fails lists and creates; it is not an empty store", async () => {
+  test("a missing root fails lists and creates instead of appearing empty", async () => {
     await fs.rm(folder.path, { recursive: true });
     expect(await codeOf(store.list("", { after: null, limit: 10 }))).toBe("storage_failed");
     expect(await codeOf(store.create("a", bytesOf("x")))).toBe("storage_failed");
   });
 
-  test("where contents cannot be synced nothing is created", async () => {
+  test("creates nothing if the file sync fails", async () => {
     const real = fs.open;
     const opened = spyOn(fs, "open").mockImplementation(async (...parameters) => {
       const handle = await real(...parameters);
@@ -135,7 +135,7 @@ describe("file object store", () => {
     expect(await store.create("a/b", bytesOf("y"))).toBe("created");
   });
 
-  test("folders that a create makes are on the disk with it, up to the one that was there", async () => {
+  test("a create syncs the directories that it creates, up to the first existing one", async () => {
     using entries = watchEntries();
     const fresh = await openStore(join(folder.path, "new/root"));
     await fresh.create("a/b/c", bytesOf("x"));
@@ -144,7 +144,7 @@ describe("file object store", () => {
     await fresh.close();
   });
 
-  test("folders that an earlier process made are synced before the first create in them is answered", async () => {
+  test("the first create syncs directories that an earlier process created", async () => {
     await fs.mkdir(join(folder.path, "a/b"), { recursive: true });
     using entries = watchEntries();
     await store.create("a/b/c", bytesOf("x"));
@@ -152,14 +152,14 @@ describe("file object store", () => {
   });
 
   test.each([
-    ["an object's folder", 1],
-    ["a folder above it", 2],
+    ["the object's directory", 1],
+    ["a parent directory", 2],
   ])(
-    "a failed sync of %s ends all creates and deletes, though the disk is well again, and what it leaves open is neither confirmed nor denied",
+    "a failed sync of %s permanently fails creates and deletes, and unsynced objects are reported as neither present nor absent",
     async (_, failing) => {
       await store.create("a/b/before", bytesOf("x"));
       let syncs = 0;
-      const opened = spyOnFolderSyncs(() => ++syncs === failing);
+      const opened = spyOnDirectorySyncs(() => ++syncs === failing);
       try {
         expect(await codeOf(store.create("a/c/d", bytesOf("x")))).toBe("unknown_outcome");
         expect(await codeOf(store.create("a/c/d", bytesOf("x")))).toBe("durability");
@@ -178,7 +178,7 @@ describe("file object store", () => {
     },
   );
 
-  test("a folder that cannot be opened for its sync is synced later: by the next create, or before its objects are told of", async () => {
+  test("a directory that cannot be opened for syncing is synced by the next create, or before its objects are reported", async () => {
     const real = fs.open;
     const opened = spyOn(fs, "open").mockImplementation(async (...parameters) => {
       if (parameters[1] === "r") throw Object.assign(new Error("EMFILE: too many open files"), { code: "EMFILE" });
@@ -195,7 +195,7 @@ describe("file object store", () => {
     expect(entries.synced).toHaveLength(3);
   });
 
-  test("the folder of a deleted object goes with it, unless it holds something else", async () => {
+  test("a delete removes the object's directory if it is empty", async () => {
     for (const key of ["data/1/a", "data/2/a", "data/2/b"]) await store.create(key, bytesOf("x"));
     expect(await store.delete(["data/1/a", "data/2/a", "data/3/a"])).toMatchObject([
       { deleted: true },
@@ -207,7 +207,7 @@ describe("file object store", () => {
     expect(await fs.readdir(join(folder.path, "data"))).toEqual([]);
   });
 
-  test("a list removes the empty folders that it comes by, and neither links nor folders with what is no object", async () => {
+  test("a list removes empty directories, but not symlinks or directories with other files", async () => {
     for (const name of ["data/1", "data/2", "data/3", "elsewhere"]) await fs.mkdir(join(folder.path, name), { recursive: true });
     await fs.writeFile(join(folder.path, "data/2/~note"), "x");
     await fs.symlink(join(folder.path, "elsewhere"), join(folder.path, "data/link"));
@@ -220,7 +220,7 @@ describe("file object store", () => {
     expect(await fs.readdir(join(folder.path, "elsewhere"))).toEqual([]);
   });
 
-  test("a create whose folder others remove just before the link makes it again, and is durable with all folders above it", async () => {
+  test("a create recreates and syncs a directory that is removed just before the link", async () => {
     let removals = 0;
     using entries = watchEntries(async () => {
       if (removals++ < 4) await fs.rm(join(folder.path, "a"), { recursive: true, force: true });
@@ -231,7 +231,7 @@ describe("file object store", () => {
     expect(await store.read("a/b/c")).toEqual(bytesOf("x"));
   });
 
-  test("a create in a folder that others have removed and made again since the last one is durable with that folder", async () => {
+  test("a create syncs a directory that was removed and recreated since the previous create", async () => {
     await store.create("a/b/1", bytesOf("x"));
     const twin = await openStore();
     await twin.delete(["a/b/1"]);
@@ -242,10 +242,10 @@ describe("file object store", () => {
     await twin.close();
   });
 
-  test("a loser of a race is told so only when the winner's object is durable", async () => {
+  test("a create returns exists only once the winner's object is durable", async () => {
     const twin = await openStore();
     await twin.create("a/b", bytesOf("x"));
-    const opened = spyOnFolderSyncs(() => true);
+    const opened = spyOnDirectorySyncs(() => true);
     try {
       expect(await codeOf(store.create("a/b", bytesOf("y")))).not.toBe("resolved");
     } finally {
@@ -254,11 +254,11 @@ describe("file object store", () => {
     }
   });
 
-  test("a delete whose folder sync fails confirms no key", async () => {
+  test("a delete reports no key as deleted if the directory sync fails", async () => {
     await store.create("a/1", bytesOf("x"));
     await store.create("b/1", bytesOf("x"));
     let syncs = 0;
-    const opened = spyOnFolderSyncs(() => ++syncs === 2);
+    const opened = spyOnDirectorySyncs(() => ++syncs === 2);
     try {
       expect(await store.delete(["a/1", "b/1"])).toMatchObject([
         { key: "a/1", deleted: false, code: "EIO" },
@@ -269,7 +269,7 @@ describe("file object store", () => {
     }
   });
 
-  test("a delete that the file system refuses is reported under its own name", async () => {
+  test("a failed unlink is reported with its errno for that key", async () => {
     await store.create("a", bytesOf("x"));
     await store.create("b", bytesOf("x"));
     const real = fs.unlink;
@@ -288,7 +288,7 @@ describe("file object store", () => {
     expect(await store.read("a")).toEqual(bytesOf("x"));
   });
 
-  test("an error at any folder fails the whole page", async () => {
+  test("an error in any directory fails the whole list page", async () => {
     await store.create("a/1", bytesOf("x"));
     await store.create("b/1", bytesOf("x"));
     const real = fs.readdir;
@@ -303,7 +303,7 @@ describe("file object store", () => {
     }
   });
 
-  test("calls that get no answer end at the deadline: a create not yet linked certainly failed, and never appears", async () => {
+  test("hanging calls time out, and a create that was not yet linked fails and never appears", async () => {
     const due: (() => void)[] = [];
     const clock: Clock = {
       ...systemClock,
@@ -340,7 +340,7 @@ describe("file object store", () => {
       opened.mockRestore();
       wake();
     }
-    // The file system answers again; the abandoned create runs to its end without a trace.
+    // The file system recovers. The abandoned create finishes and leaves no files.
     await isCleanedUp;
     removed.mockRestore();
     expect(await temporaries()).toEqual([]);
@@ -348,7 +348,7 @@ describe("file object store", () => {
     await slow.close();
   });
 
-  test("behind a create that had no answer in time others are refused at once, and hold no bytes, until it settles", async () => {
+  test("after a create times out, new creates are rejected immediately until it settles", async () => {
     const due: (() => void)[] = [];
     const clock: Clock = {
       ...systemClock,
@@ -380,7 +380,7 @@ describe("file object store", () => {
     await slow.close();
   });
 
-  test("a create that hangs while it links has an unknown outcome", async () => {
+  test("a create that hangs in link has an unknown outcome", async () => {
     const due: (() => void)[] = [];
     const clock: Clock = {
       ...systemClock,
@@ -417,7 +417,7 @@ describe("file object store", () => {
     await slow.close();
   });
 
-  test("a create whose folder sync hangs has an unknown outcome, and its object is not told of before it is synced", async () => {
+  test("a create whose directory sync hangs has an unknown outcome, and its object is not reported until synced", async () => {
     const due: (() => void)[] = [];
     const clock: Clock = {
       ...systemClock,
@@ -458,7 +458,7 @@ describe("file object store", () => {
     await slow.close();
   });
 
-  test("a full disk refuses an object whole and keeps no half of it; with space again it is created", async () => {
+  test("a create on a full disk leaves no partial object, and succeeds once space is free", async () => {
     const disk = await mountSmallDisk(2048);
     if (typeof disk === "string") return void console.log(`skipped: ${disk}`);
     await using _ = disk;

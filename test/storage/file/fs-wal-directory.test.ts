@@ -1,7 +1,6 @@
 /**
- * What these tests cannot show: a power cut. That a file's contents, its entry in the directory and the
- * directory's own entry are synced before an answer is asserted here by failing each of those syncs; that
- * a disk keeps what it confirmed is its own promise. The simulator drops whatever was not synced.
+ * These tests cannot simulate a power failure. They show that a file's contents, its directory entry and the directory's own
+ * entry are synced before a call resolves, by failing each of those syncs. The simulator covers the loss of unsynced data.
  */
 import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import fs from "node:fs";
@@ -26,7 +25,7 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);
 const diskError = () => Object.assign(new Error("EIO: i/o error"), { code: "EIO" });
 
-describe("local directory", () => {
+describe("FsWalDirectory", () => {
   let folder: TemporaryFolder;
   let directory: NodeLocalDirectory;
   beforeEach(async () => {
@@ -39,7 +38,7 @@ describe("local directory", () => {
     await folder[Symbol.asyncDispose]();
   });
 
-  test("a created file is zero-filled, of its size, and listed alone", async () => {
+  test("a new file is zero-filled, has the requested size and is the only one listed", async () => {
     const file = await directory.create("wal-1", 3_000_000);
     expect(file.sizeBytes).toBe(3_000_000);
     expect(Buffer.compare(await file.read(0, 4_000_000), new Uint8Array(3_000_000))).toBe(0);
@@ -49,7 +48,7 @@ describe("local directory", () => {
     expect(await directory.list()).toEqual(["empty", "wal-1"]);
   });
 
-  test("what was written reads back at its position, in the same and in a later opening", async () => {
+  test("written bytes read back at their position, before and after reopening", async () => {
     const file = await directory.create("a", 100);
     file.write([bytesOf("one"), new Uint8Array(0), bytesOf("two"), bytesOf("three")], 10);
     file.write([], 5);
@@ -64,7 +63,7 @@ describe("local directory", () => {
     await again.close();
   });
 
-  test("thousands of parts are written in one call", async () => {
+  test("writes thousands of buffers in one call", async () => {
     const parts = Array.from({ length: 5000 }, (_, i) => Uint8Array.of(i % 256, i >> 8, 7));
     const file = await directory.create("a", 15_000);
     file.write(parts, 0);
@@ -72,11 +71,11 @@ describe("local directory", () => {
     await file.close();
   });
 
-  test("short writes are completed, wherever they end", async () => {
+  test("continues short writes at any boundary", async () => {
     const file = await directory.create("a", 64);
     const real = fs.writevSync;
     const short = spyOn(fs, "writevSync").mockImplementation((fd, buffers, position) => {
-      // Takes at most five bytes at a time.
+      // Write at most five bytes per call.
       const all = Buffer.concat(buffers.map((part) => new Uint8Array(part.buffer, part.byteOffset, part.byteLength)));
       return real(fd, [all.subarray(0, 5)], position);
     });
@@ -90,7 +89,7 @@ describe("local directory", () => {
     await file.close();
   });
 
-  test("a write outside the file is a broken invariant and changes nothing", async () => {
+  test("a write past the end fails an assertion and changes nothing", async () => {
     const file = await directory.create("a", 10);
     expect(() => file.write([bytesOf("abc")], 8)).toThrow("broken invariant");
     expect(() => file.write([bytesOf("abc")], -1)).toThrow("broken invariant");
@@ -98,7 +97,7 @@ describe("local directory", () => {
     await file.close();
   });
 
-  test("a name is created once; a missing one cannot be opened; removing it twice is no error", async () => {
+  test("create rejects an existing name, open rejects a missing one, and remove is idempotent", async () => {
     const file = await directory.create("a", 10);
     file.write([bytesOf("kept")], 0);
     expect(await codeOf(directory.create("a", 10))).toBe("storage_failed");
@@ -110,13 +109,13 @@ describe("local directory", () => {
     expect(await directory.list()).toEqual([]);
   });
 
-  test.each(["", ".", "..", "a/b", "~lock", "a\0b"])("the name %j is refused", async (name) => {
+  test.each(["", ".", "..", "a/b", "~lock", "a\0b"])("rejects the file name %j", async (name) => {
     expect(await codeOf(directory.create(name, 1))).toBe("storage_failed");
     expect(await codeOf(directory.open(name))).toBe("storage_failed");
     expect(await codeOf(directory.remove(name))).toBe("storage_failed");
   });
 
-  test("a closed file refuses everything, and closing waits for what is under way", async () => {
+  test("a closed file rejects all calls, and close waits for calls in flight", async () => {
     const file = await directory.create("a", 10);
     file.write([bytesOf("x")], 0);
     const syncing = file.sync();
@@ -131,7 +130,7 @@ describe("local directory", () => {
     await file.close();
   });
 
-  test("after a failed sync the file takes no write and confirms no sync, though the disk is well again", async () => {
+  test("after a failed sync, writes and syncs keep failing even if the disk recovers", async () => {
     const real = fsPromises.open;
     let failures = 1;
     const opened = spyOn(fsPromises, "open").mockImplementation(async (...parameters) => {
@@ -146,7 +145,7 @@ describe("local directory", () => {
     try {
       const file = await directory.create("a", 10);
       file.write([bytesOf("x")], 0);
-      // The second is asked for while the first is under way, and must not pass for it.
+      // The second sync is requested while the first is in flight, and must fail too.
       expect(await Promise.all([codeOf(file.sync()), codeOf(file.sync())])).toEqual(["storage_failed", "storage_failed"]);
       expect(failures).toBe(0);
       expect(() => file.write([bytesOf("y")], 0)).toThrow("sync failed");
@@ -158,7 +157,7 @@ describe("local directory", () => {
     }
   });
 
-  test.each([1, 2])("where sync number %d of a create fails, the create fails", async (failing) => {
+  test.each([1, 2])("a create fails if its sync number %d fails", async (failing) => {
     const real = fsPromises.open;
     let syncs = 0;
     const opened = spyOn(fsPromises, "open").mockImplementation(async (...parameters) => {
@@ -172,14 +171,14 @@ describe("local directory", () => {
     });
     try {
       expect(await codeOf(directory.create("a", 10))).toBe("storage_failed");
-      // Once for the contents, once for the entry.
+      // One sync covers the contents, the other the directory entry.
       expect(syncs).toBe(failing);
     } finally {
       opened.mockRestore();
     }
   });
 
-  test("the folder is on the disk when its lock is taken, with the folders that were made for it", async () => {
+  test("lock durably creates the directory and its parents", async () => {
     using entries = watchEntries();
     const other = new NodeLocalDirectory(join(folder.path, "new/wal"));
     await other.lock();
@@ -188,7 +187,7 @@ describe("local directory", () => {
     await other.unlock();
   });
 
-  test("a removal whose directory sync fails is not confirmed", async () => {
+  test("remove fails if the directory sync fails", async () => {
     await (await directory.create("a", 10)).close();
     const opened = spyOn(fsPromises, "open").mockRejectedValue(diskError());
     try {
@@ -198,7 +197,7 @@ describe("local directory", () => {
     }
   });
 
-  test("a file whose creation was cut short is not listed, and goes at the next lock", async () => {
+  test("a partially created file is not listed and is removed by the next lock", async () => {
     const leftover = join(directory.path, "~new-a");
     fs.writeFileSync(leftover, "half");
     expect(await directory.list()).toEqual([]);
@@ -208,12 +207,12 @@ describe("local directory", () => {
     await (await directory.create("a", 10)).close();
   });
 
-  test("a second process is refused by name until the first dies, and the lock's files are never listed", async () => {
+  test("lock names the holding process until it exits, and lock files are never listed", async () => {
     await directory.unlock();
     const holder = await startLockHolder(join(directory.path, "~lock"));
     try {
-      const refusal = await directory.lock().catch((error: unknown) => error);
-      expect(refusal).toMatchObject({ code: "locked", facts: { holder: holder.pid } });
+      const lockError = await directory.lock().catch((error: unknown) => error);
+      expect(lockError).toMatchObject({ code: "locked", facts: { holder: holder.pid } });
       expect(await directory.list()).toEqual([]);
     } finally {
       await holder.kill();
@@ -226,7 +225,7 @@ describe("local directory", () => {
     expect(await codeOf(new NodeLocalDirectory(directory.path).lock())).toBe("locked");
   }, 20_000);
 
-  test("a full disk refuses a file whole and gives its space back; with space again it is created", async () => {
+  test("a create on a full disk fails without using space, and succeeds once space is free", async () => {
     const disk = await mountSmallDisk(4096);
     if (typeof disk === "string") return void console.log(`skipped: ${disk}`);
     await using _ = disk;
@@ -236,7 +235,7 @@ describe("local directory", () => {
     const opened = spyOn(fsPromises, "open");
     try {
       expect(await codeOf(small.create("second", 3_000_000))).toBe("storage_full");
-      // Not by filling the disk, which others would feel.
+      // It must fail without filling the disk, which would affect other users.
       expect(opened).not.toHaveBeenCalled();
     } finally {
       opened.mockRestore();

@@ -6,7 +6,7 @@ export interface LockHolder {
   readonly kill: () => Promise<void>;
 }
 
-/** Starts another process that holds the lock at `path`; resolves when it does. */
+/** Starts a child process and resolves once it holds the lock at `path`. */
 export async function startLockHolder(path: string): Promise<LockHolder> {
   const child = Bun.spawn([process.execPath, join(import.meta.dir, "process-lock-holder.ts"), path], { stdout: "pipe", stderr: "inherit" });
   const reader = child.stdout.getReader();

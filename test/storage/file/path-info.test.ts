@@ -4,7 +4,7 @@ import { isUnwritten, lookAtPath, namesInFolder } from "../../../src/storage/fil
 import { codeOf } from "../../support/code-of.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
-test("a path is told from nothing, a file, a folder and what is neither", async () => {
+test("distinguishes missing paths, files, directories and other entries", async () => {
   await using temporary = await makeTemporaryFolder();
   const { path } = temporary;
   await Bun.write(`${path}/empty`, "");
@@ -20,7 +20,7 @@ test("a path is told from nothing, a file, a folder and what is neither", async 
   expect(await namesInFolder(`${path}/none`)).toEqual([]);
 });
 
-test("a path that cannot be looked at is not taken for an absent one", async () => {
+test("a path that cannot be inspected throws instead of appearing missing", async () => {
   await using temporary = await makeTemporaryFolder();
   const loop = `${temporary.path}/loop`;
   await fs.symlink(loop, loop);

@@ -1,4 +1,4 @@
-/** Run as a process of its own: takes the lock named by its argument, says so, and stays until it is killed. */
+/** A child process that takes the lock given as its argument, prints a line, and waits to be killed. */
 import { ProcessLock } from "../../../src/storage/file/process-lock.ts";
 
 const lock = ProcessLock.acquire(process.argv[2] ?? "");

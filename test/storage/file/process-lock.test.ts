@@ -6,7 +6,7 @@ import { ProcessLock } from "../../../src/storage/file/process-lock.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
 import { startLockHolder } from "./lock-holder.ts";
 
-function refusalOf(path: string): PicoError {
+function acquireError(path: string): PicoError {
   try {
     ProcessLock.acquire(path).release();
   } catch (error) {
@@ -27,53 +27,53 @@ describe("process lock", () => {
     await folder[Symbol.asyncDispose]();
   });
 
-  test("a second holder in this process is refused, until the first releases", () => {
+  test("rejects a second holder in the same process until the first releases", () => {
     const lock = ProcessLock.acquire(path);
-    expect(refusalOf(path)).toMatchObject({ code: "locked", facts: { holder: process.pid } });
-    // The refusal itself must not have loosened it.
-    expect(refusalOf(path).code).toBe("locked");
+    expect(acquireError(path)).toMatchObject({ code: "locked", facts: { holder: process.pid } });
+    // The failed attempt must not have released the lock.
+    expect(acquireError(path).code).toBe("locked");
     lock.release();
     lock.release();
     ProcessLock.acquire(path).release();
   });
 
-  test("a note of the holder that cannot be written keeps nobody from the lock", () => {
+  test("acquires the lock even if the pid file cannot be written", () => {
     const note = `${path}.holder`;
     mkdirSync(note);
     const lock = ProcessLock.acquire(path);
-    expect(refusalOf(path)).toMatchObject({ code: "locked", facts: { holder: null } });
+    expect(acquireError(path)).toMatchObject({ code: "locked", facts: { holder: null } });
     rmdirSync(note);
     lock.release();
   });
 
-  test("another process that holds it is named, also while it is paused; its death frees the lock", async () => {
+  test("names the holding process, even while it is paused, and is freed when it dies", async () => {
     const holder = await startLockHolder(path);
     try {
-      expect(refusalOf(path)).toMatchObject({ code: "locked", facts: { holder: holder.pid, path } });
+      expect(acquireError(path)).toMatchObject({ code: "locked", facts: { holder: holder.pid, path } });
       holder.pause();
-      expect(refusalOf(path)).toMatchObject({ code: "locked", facts: { holder: holder.pid } });
+      expect(acquireError(path)).toMatchObject({ code: "locked", facts: { holder: holder.pid } });
     } finally {
       await holder.kill();
     }
-    // The note of the dead holder is still there; the lock is not.
+    // The dead holder's pid file remains, but the lock is free.
     expect(existsSync(`${path}.holder`)).toBe(true);
     const lock = ProcessLock.acquire(path);
-    expect(refusalOf(path)).toMatchObject({ facts: { holder: process.pid } });
+    expect(acquireError(path)).toMatchObject({ facts: { holder: process.pid } });
     lock.release();
   }, 20_000);
 
-  test("a lock that nobody refers to is held all the same", async () => {
+  test("an unreferenced lock survives garbage collection", async () => {
     let lock: ProcessLock | null = ProcessLock.acquire(path);
     const weak = new WeakRef(lock);
     lock = null;
     await Promise.resolve();
     for (let round = 0; round < 3; round++) Bun.gc(true);
-    expect(refusalOf(path).code).toBe("locked");
+    expect(acquireError(path).code).toBe("locked");
     weak.deref()?.release();
     ProcessLock.acquire(path).release();
   });
 
-  test("a folder that is missing is a failure, not a lock held by others", () => {
-    expect(refusalOf(join(folder.path, "absent", "lock")).code).toBe("storage_failed");
+  test("a missing directory is reported as a failure, not as a held lock", () => {
+    expect(acquireError(join(folder.path, "absent", "lock")).code).toBe("storage_failed");
   });
 });

@@ -1,16 +1,16 @@
-/** Watches which directory entries `node:fs` makes and which folders it syncs, to see what a power cut would take. */
+/** Records the directory entries that `node:fs` creates and the directories that it syncs, to show what a power failure would lose. */
 import { spyOn } from "bun:test";
 import fs from "node:fs/promises";
 import { dirname } from "node:path";
 
 export interface WatchedEntries extends Disposable {
-  /** Folders with an entry that is newer than their last sync. */
+  /** Directories with an entry that was created after their last sync. */
   readonly unsynced: ReadonlySet<string>;
-  /** Folders in the order of their syncs. */
+  /** Synced directories, in order. */
   readonly synced: readonly string[];
 }
 
-/** `beforeLink` runs before each link, as somebody else would. */
+/** `beforeLink` runs before each link, to simulate a concurrent process. */
 export function watchEntries(beforeLink: () => Promise<void> = async () => {}): WatchedEntries {
   const unsynced = new Set<string>();
   const synced: string[] = [];

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { openSqliteFile } from "../../../src/sql/sqlite/open.ts";
 import { SqliteSource } from "../../../src/sql/sqlite/read-only-source.ts";
 import { SqliteStatements } from "../../../src/sql/sqlite/statements.ts";
-import { DurableFolders } from "../../../src/storage/file/durable-mkdir.ts";
+import { DurableDirectories } from "../../../src/storage/file/durable-mkdir.ts";
 import { NodeLocalDirectory } from "../../../src/storage/file/fs-wal-directory.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -52,11 +52,11 @@ test("on Windows, the WAL directory is created and its files are added and remov
 
 test("on Windows, object directories are created, and a missing root is still an error", async () => {
   await using folder = await makeTemporaryFolder();
-  const folders = new DurableFolders(folder.path);
+  const folders = new DurableDirectories(folder.path);
   await folders.make("a/b");
   await folders.sync(["a/b"]);
   expect(fs.readdirSync(join(folder.path, "a"))).toEqual(["b"]);
-  await expect(new DurableFolders(join(folder.path, "missing")).sync([""])).rejects.toMatchObject({ code: "ENOENT" });
+  await expect(new DurableDirectories(join(folder.path, "missing")).sync([""])).rejects.toMatchObject({ code: "ENOENT" });
 });
 
 test("on Windows, a database is created in a new directory and copied for a backup", async () => {

@@ -1,4 +1,4 @@
-/** The contract of object stores on a real MinIO. */
+/** Runs the object store contract against a real MinIO. */
 import { expect, test } from "bun:test";
 import type { MinioServer } from "../../../scripts/minio.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
@@ -9,7 +9,7 @@ import { describeOnMinio } from "../../support/minio.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { describeObjectStore } from "../object-store-contract.ts";
 
-function placeOn(server: MinioServer, bucket: string, prefix = ""): S3Place {
+function configFor(server: MinioServer, bucket: string, prefix = ""): S3Place {
   return { bucket, prefix, region: null, endpoint: server.endpoint, isPathStyle: null, isExpress: false, encryption: null };
 }
 
@@ -26,7 +26,7 @@ describeOnMinio("S3 on MinIO", (server) => {
   };
 
   describeObjectStore("a prefix in a bucket", async () => {
-    const place = placeOn(server(), await newBucket(), "some/prefix/");
+    const place = configFor(server(), await newBucket(), "some/prefix/");
     const store = await openStore(place);
     const twin = await openStore(place);
     return {
@@ -39,12 +39,12 @@ describeOnMinio("S3 on MinIO", (server) => {
     };
   });
 
-  test("prefixes of one bucket do not see each other", async () => {
+  test("stores with different prefixes in one bucket are isolated", async () => {
     const bucket = await newBucket();
-    const [left, right] = [await openStore(placeOn(server(), bucket, "left/")), await openStore(placeOn(server(), bucket, "right/"))];
+    const [left, right] = [await openStore(configFor(server(), bucket, "left/")), await openStore(configFor(server(), bucket, "right/"))];
     await left.create("a/b", new Uint8Array([1]));
     expect(await right.read("a/b")).toBeNull();
     expect(await right.list("", { after: null, limit: 10 })).toEqual({ objects: [], next: null });
-    expect(await (await openStore(placeOn(server(), bucket))).size("left/a/b")).toBe(1);
+    expect(await (await openStore(configFor(server(), bucket))).size("left/a/b")).toBe(1);
   });
 });

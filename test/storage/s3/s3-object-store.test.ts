@@ -1,4 +1,4 @@
-/** The S3 store against a scripted double: what real stores and networks do when they are not well. */
+/** Tests the S3 store against a scripted fake that reproduces the faults of real stores and networks. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../src/lib/errors.ts";
@@ -32,7 +32,7 @@ afterEach(async () => {
 interface Options {
   readonly bucket?: string;
   readonly prefix?: string;
-  /** By how much time-outs are shorter. */
+  /** The factor by which timeouts are shortened. */
   readonly haste?: number;
   readonly clockAheadMs?: number;
   readonly log?: Logger;
@@ -74,7 +74,7 @@ async function keysOf(store: S3ObjectStore, prefix: string, pageSize: number): P
   return keys;
 }
 
-describeObjectStore("S3 on a double", async () => {
+describeObjectStore("fake S3", async () => {
   const fake = await FakeS3.start();
   const store = await openStore(fake);
   const twin = await openStore(fake);
@@ -89,15 +89,15 @@ describeObjectStore("S3 on a double", async () => {
   };
 });
 
-// What an answer to a create means (FAULTS S3).
+// Conditional creates.
 
-test("a conflict with another request is tried again", async () => {
+test("a create retries after a 409 conflict", async () => {
   const { fake, store } = await setUp();
   fake.plan(puts, { kind: "answer", answer: refusal(409, "ConditionalRequestConflict") });
   expect(await store.create("a/b", bytesOf("mine"))).toBe("created");
 });
 
-test("a conflict that another request won is exists", async () => {
+test("a create returns exists if another writer won the conflict", async () => {
   const { fake, store } = await setUp();
   await (await openStore(fake)).create("a/b", bytesOf("theirs"));
   fake.plan(puts, { kind: "answer", answer: refusal(409, "ConditionalRequestConflict") });
@@ -105,7 +105,7 @@ test("a conflict that another request won is exists", async () => {
   expect(await store.read("a/b")).toEqual(bytesOf("theirs"));
 });
 
-test("a create whose answer was lost is created, though its retry finds the key taken", async () => {
+test("a create returns created if its response was lost and the retry finds the key", async () => {
   const { fake, store } = await setUp();
   fake.plan(puts, { kind: "answer", answer: refusal(500, "InternalError") });
   fake.plan(puts, { kind: "change", change: () => refusal(500, "InternalError") });
@@ -113,7 +113,7 @@ test("a create whose answer was lost is created, though its retry finds the key 
   expect(fake.count(puts)).toBe(3);
 });
 
-test("what fetch repeats by itself over a connection that had been closed is no other's create", async () => {
+test("a create that fetch resends after a connection reset returns created", async () => {
   const { fake, store } = await setUp();
   await store.create("a/first", bytesOf("opens the connection"));
   fake.plan(puts, { kind: "reset", isDone: true });
@@ -121,14 +121,14 @@ test("what fetch repeats by itself over a connection that had been closed is no 
   expect(await store.create("a/b", bytesOf("mine"))).toBe("exists");
 });
 
-test("equal bytes of another's object are exists all the same", async () => {
+test("a create returns exists for another writer's object with identical bytes", async () => {
   const { fake, store } = await setUp();
   await (await openStore(fake)).create("a/b", bytesOf("same"));
   fake.plan(puts, { kind: "answer", answer: refusal(500, "InternalError") });
   expect(await store.create("a/b", bytesOf("same"))).toBe("exists");
 });
 
-test("where the store keeps no marks the bytes decide about an answer that was lost", async () => {
+test("if the store drops metadata, a lost response is resolved by comparing bytes", async () => {
   const { fake, store } = await setUp({ dropsMetadata: true });
   fake.plan(puts, { kind: "change", change: () => refusal(500, "InternalError") });
   expect(await store.create("a/b", bytesOf("mine"))).toBe("created");
@@ -137,20 +137,20 @@ test("where the store keeps no marks the bytes decide about an answer that was l
   expect(await store.create("a/b", bytesOf("others"))).toBe("exists");
 });
 
-test("where the store keeps no marks the bytes decide about what fetch repeated by itself, too", async () => {
+test("if the store drops metadata, a request that fetch resent is resolved by comparing bytes", async () => {
   const { fake, store } = await setUp({ dropsMetadata: true });
   await store.create("a/first", bytesOf("opens the connection"));
   fake.plan(puts, { kind: "reset", isDone: true });
   expect(await store.create("a/b", bytesOf("mine"))).toBe("created");
 });
 
-test("a key that was taken and is gone leaves the outcome open", async () => {
+test("a 412 for a key that is then absent is an unknown outcome", async () => {
   const { fake, store } = await setUp();
   fake.plan(puts, { kind: "answer", answer: refusal(412, "PreconditionFailed") });
   expect((await errorOf(store.create("a/b", bytesOf("mine")))).code).toBe("unknown_outcome");
 });
 
-test("a refusal whose cause cannot be looked at leaves the outcome open", async () => {
+test("a 412 is an unknown outcome if the existing object cannot be inspected", async () => {
   const { fake, store } = await setUp();
   await store.create("a/b", bytesOf("theirs"));
   fake.plan(heads, { kind: "answer", answer: { status: 403 } });
@@ -158,19 +158,19 @@ test("a refusal whose cause cannot be looked at leaves the outcome open", async 
 });
 
 test.each([
-  ["refused", { kind: "answer", answer: refusal(403, "AccessDenied") }, "storage_failed"],
-  ["too busy", { kind: "answer", answer: refusal(429, "SlowDown") }, "storage_failed"],
-  ["full", { kind: "answer", answer: refusal(507, "XMinioStorageFull") }, "storage_full"],
-  ["a server's fault", { kind: "answer", answer: refusal(503, "SlowDown") }, "unknown_outcome"],
-  ["cut off before", { kind: "reset", isDone: false }, "unknown_outcome"],
-] as const)("a create that is %s to the end rejects with what is known", async (_, fault, code) => {
+  ["AccessDenied", { kind: "answer", answer: refusal(403, "AccessDenied") }, "storage_failed"],
+  ["a 429", { kind: "answer", answer: refusal(429, "SlowDown") }, "storage_failed"],
+  ["a 507", { kind: "answer", answer: refusal(507, "XMinioStorageFull") }, "storage_full"],
+  ["a 503", { kind: "answer", answer: refusal(503, "SlowDown") }, "unknown_outcome"],
+  ["a connection reset", { kind: "reset", isDone: false }, "unknown_outcome"],
+] as const)("a create that always gets %s fails with the matching code", async (_, fault, code) => {
   const { fake, store } = await setUp();
   fake.plan(puts, fault, 100);
   expect((await errorOf(store.create("a/b", bytesOf("mine")))).code).toBe(code);
   expect(fake.objects.size).toBe(0);
 });
 
-test("a store that nobody reaches did nothing", async () => {
+test("a create on an unreachable store fails with a retryable storage_failed", async () => {
   const { fake, store } = await setUp();
   closing.shift();
   await fake.stop();
@@ -179,27 +179,27 @@ test("a store that nobody reaches did nothing", async () => {
   expect(error.facts.isRetryable).toBe(true);
 });
 
-// Success that is none (FAULTS S4).
+// Invalid success responses.
 
-/** Of an error's document in an answer that looks like a success. */
-const NAMED = { etag: '"x"', "content-type": "application/xml" };
+/** Headers that make an error document look like a successful response. */
+const SUCCESS_HEADERS = { etag: '"x"', "content-type": "application/xml" };
 
-test("a success with an error inside, or without a word about what was stored, is settled and never believed", async () => {
+test("a create retries a 200 response that has an error body or no ETag", async () => {
   const { fake, store } = await setUp();
   fake.plan(puts, { kind: "answer", answer: { ...refusal(200, "InternalError"), status: 200 } });
   expect(await store.create("a/inside", bytesOf("x"))).toBe("created");
   fake.plan(puts, { kind: "answer", answer: { status: 200 } });
   expect(await store.create("a/empty", bytesOf("x"))).toBe("created");
-  fake.plan(puts, { kind: "answer", answer: { ...refusal(200, "InternalError"), headers: NAMED } });
+  fake.plan(puts, { kind: "answer", answer: { ...refusal(200, "InternalError"), headers: SUCCESS_HEADERS } });
   expect(await store.create("a/named", bytesOf("x"))).toBe("created");
   expect([...fake.objects.keys()].sort()).toEqual(["a/empty", "a/inside", "a/named"]);
 });
 
-test("a read that is cut off, empty or an error inside is read again", async () => {
+test("a read retries a truncated, empty or error response", async () => {
   const { fake, store } = await setUp();
   const bytes = Uint8Array.from({ length: 100_000 }, (_, at) => at % 251);
   await store.create("a/b", bytes);
-  const partOf = (start: number, end: number) => ({
+  const rangeResponse = (start: number, end: number) => ({
     status: 206,
     headers: { etag: '"x"', "content-range": `bytes ${start}-${end - 1}/100000` },
     body: bytes.slice(start, end),
@@ -208,13 +208,13 @@ test("a read that is cut off, empty or an error inside is read again", async () 
     { kind: "cut" },
     { kind: "answer", answer: { status: 200 } },
     { kind: "answer", answer: { ...refusal(200, "InternalError"), status: 200 } },
-    { kind: "answer", answer: { ...refusal(200, "InternalError"), headers: NAMED } },
-    // Another range.
-    { kind: "change", change: () => partOf(0, 5) },
-    { kind: "change", change: () => partOf(11, 60_000) },
-    // Less than it says.
-    { kind: "change", change: () => ({ ...partOf(10, 60_000), body: bytes.slice(10, 50_000) }) },
-    { kind: "change", change: () => ({ ...partOf(0, 1), body: "" }) },
+    { kind: "answer", answer: { ...refusal(200, "InternalError"), headers: SUCCESS_HEADERS } },
+    // The wrong range.
+    { kind: "change", change: () => rangeResponse(0, 5) },
+    { kind: "change", change: () => rangeResponse(11, 60_000) },
+    // A body shorter than declared.
+    { kind: "change", change: () => ({ ...rangeResponse(10, 60_000), body: bytes.slice(10, 50_000) }) },
+    { kind: "change", change: () => ({ ...rangeResponse(0, 1), body: "" }) },
   ] as const;
   for (const fault of faults) {
     for (const range of [undefined, { start: 10, end: 60_000 }]) {
@@ -226,7 +226,7 @@ test("a read that is cut off, empty or an error inside is read again", async () 
   }
 });
 
-test("an answer without a length, or longer than anything that is stored, is not read to its end", async () => {
+test("a response without a length or over the size limit is not read to its end", async () => {
   const { fake, store } = await setUp();
   await store.create("a/b", bytesOf("0123456789"));
   const bytes = 64 * 1024 * 1024;
@@ -238,32 +238,36 @@ test("an answer without a length, or longer than anything that is stored, is not
   await store.create("a/c", bytesOf("x"));
   expect(fake.floodedBytes).toBeLessThan(bytes);
   const tooLong = { "content-length": String(S3_OBJECT_BYTES_MAX + 1) };
-  fake.plan(gets, { kind: "change", change: (answer) => ({ ...answer, headers: { ...answer.headers, ...tooLong } }) }, S3_ATTEMPTS_MAX);
+  fake.plan(
+    gets,
+    { kind: "change", change: (response) => ({ ...response, headers: { ...response.headers, ...tooLong } }) },
+    S3_ATTEMPTS_MAX,
+  );
   expect((await errorOf(store.read("a/b"))).facts.code).toBe("BadAnswer");
 });
 
-test("a list that is empty, an error inside or short of keys is asked for again", async () => {
+test("a list retries an empty, incomplete or error response", async () => {
   const { fake, store } = await setUp();
   for (const key of ["l/1", "l/2", "l/3"]) await store.create(key, bytesOf("x"));
-  const answers = [
+  const responses = [
     { status: 200 },
     { status: 200, body: "<ListBucketResult></ListBucketResult>" },
     { ...refusal(200, "InternalError"), status: 200 },
   ];
-  for (const answer of answers) {
+  for (const answer of responses) {
     fake.plan(lists, { kind: "answer", answer });
     expect(await keysOf(store, "l/", 1000)).toEqual(["l/1", "l/2", "l/3"]);
   }
   fake.plan(lists, { kind: "cut" });
   expect(await keysOf(store, "l/", 1000)).toEqual(["l/1", "l/2", "l/3"]);
   const lose = (text: string) => text.replace(/<Contents><Key>l\/2.*?<\/Contents>/, "");
-  fake.plan(lists, { kind: "change", change: (answer) => ({ ...answer, body: lose(String(answer.body)) }) });
+  fake.plan(lists, { kind: "change", change: (response) => ({ ...response, body: lose(String(response.body)) }) });
   expect(await keysOf(store, "l/", 1000)).toEqual(["l/1", "l/2", "l/3"]);
   fake.plan(lists, { kind: "answer", answer: { status: 200 } }, 100);
   expect((await errorOf(store.list("l/", { after: null, limit: 10 }))).code).toBe("storage_failed");
 });
 
-test("a delete whose answer names no key deletes each by itself", async () => {
+test("a batch delete whose response lists no keys falls back to single deletes", async () => {
   const { fake, store } = await setUp();
   for (const key of ["d/1", "d/2", "d/3"]) await store.create(key, bytesOf("x"));
   fake.plan(batches, { kind: "answer", answer: { status: 200 } });
@@ -271,7 +275,7 @@ test("a delete whose answer names no key deletes each by itself", async () => {
   expect(fake.objects.size).toBe(0);
 });
 
-test("an absence is believed only from a store: a missing bucket or an unknown path is an error", async () => {
+test("only NoSuchKey means absent; a missing bucket or unknown path is an error", async () => {
   const { fake, store } = await setUp();
   expect(await store.read("a/b")).toBeNull();
   for (const answer of [refusal(404, "NoSuchBucket"), { status: 404, body: "<html>not found</html>" }, { status: 404 }]) {
@@ -282,40 +286,40 @@ test("an absence is believed only from a store: a missing bucket or an unknown p
   }
 });
 
-// Lists (FAULTS W9).
+// Lists.
 
-test("a store that cuts lists without saying so gives all keys", async () => {
+test("lists all keys from a store that silently truncates listings", async () => {
   const { log, lines } = noted();
   const { fake, store } = await setUp({ cutsListsAt: 100 }, { log });
   const keys = Array.from({ length: 250 }, (_, at) => `w/${String(at).padStart(4, "0")}`);
   for (const key of keys) await store.create(key, bytesOf("x"));
   for (const pageSize of [1000, 70]) expect(await keysOf(store, "w/", pageSize)).toEqual(keys);
   expect(fake.count(lists)).toBeGreaterThan(3);
-  expect(lines.map(({ text }) => text)).toEqual([expect.stringContaining("the store cuts lists")]);
+  expect(lines.map(({ text }) => text)).toEqual([expect.stringContaining("silently truncates listings")]);
 });
 
-test("a store that cuts lists without saying so gives all keys, also while some of them are deleted", async () => {
+test("lists all keys from a silently truncating store while some are deleted", async () => {
   const { fake, store } = await setUp({ cutsListsAt: 100 });
   const keys = Array.from({ length: 250 }, (_, at) => `w/${String(at).padStart(4, "0")}`);
   for (const key of keys) await store.create(key, bytesOf("x"));
-  const change = (answer: FakeAnswer) => {
+  const change = (response: FakeAnswer) => {
     for (const key of keys.slice(0, 50)) fake.objects.delete(key);
-    return answer;
+    return response;
   };
   fake.plan(lists, { kind: "change", change });
   expect(await keysOf(store, "w/", 1000)).toEqual(keys);
 });
 
-test("a list ends although a key comes behind its end with each request, and the store is not said to cut lists", async () => {
+test("a list terminates and logs no truncation while keys keep being added", async () => {
   for (const pageSize of [1000, 7]) {
     const { log, lines } = noted();
     const { fake, store } = await setUp({}, { log });
     for (const key of ["w/100", "w/101"]) await store.create(key, bytesOf("x"));
     const [any] = fake.objects.values();
     if (any === undefined) throw new Error("nothing stored");
-    const change = (answer: FakeAnswer) => {
+    const change = (response: FakeAnswer) => {
       fake.objects.set(`w/${100 + fake.objects.size}`, any);
-      return answer;
+      return response;
     };
     fake.plan(lists, { kind: "change", change }, 100);
     expect(await keysOf(store, "w/", pageSize)).toEqual(["w/100", "w/101"]);
@@ -324,7 +328,7 @@ test("a list ends although a key comes behind its end with each request, and the
   }
 });
 
-test("a store that lists in no order gives keys in order, with pages of every size", async () => {
+test("lists keys in order from an unordered store, for every page size", async () => {
   const { store } = await setUp({ listsUnordered: true });
   const keys = Array.from({ length: 60 }, (_, at) => `u/${String(at).padStart(2, "0")}`);
   for (const key of keys) await store.create(key, bytesOf("x"));
@@ -332,7 +336,7 @@ test("a store that lists in no order gives keys in order, with pages of every si
   expect(await keysOf(store, "u/1", 3)).toEqual(keys.filter((key) => key.startsWith("u/1")));
 });
 
-test("a page without a key is not the last one while the store says that more come", async () => {
+test("a list continues past an empty page that has a continuation token", async () => {
   const { fake, store } = await setUp();
   const keys = ["w/1", "w/2", "w/3"];
   for (const key of keys) await store.create(key, bytesOf("x"));
@@ -341,12 +345,12 @@ test("a page without a key is not the last one while the store says that more co
       .replace(/<Contents>.*<\/Contents>/, "")
       .replace("<KeyCount>3<", "<KeyCount>0<")
       .replace("<IsTruncated>false</IsTruncated>", "<IsTruncated>true</IsTruncated><NextContinuationToken>w/</NextContinuationToken>");
-  fake.plan(lists, { kind: "change", change: (answer) => ({ ...answer, body: empty(String(answer.body)) }) }, 2);
+  fake.plan(lists, { kind: "change", change: (response) => ({ ...response, body: empty(String(response.body)) }) }, 2);
   expect(await keysOf(store, "w/", 1000)).toEqual(keys);
   expect(fake.count(lists)).toBe(4);
 });
 
-test("a page that is not the last and does not say where to go on is asked for again, whatever the order", async () => {
+test("a list retries a truncated page without a continuation token, ordered or not", async () => {
   for (const listsUnordered of [false, true]) {
     const { fake, store } = await setUp({ listsUnordered });
     const keys = Array.from({ length: 1200 }, (_, at) => `w/${String(at).padStart(4, "0")}`);
@@ -355,14 +359,14 @@ test("a page that is not the last and does not say where to go on is asked for a
     if (any === undefined) throw new Error("nothing stored");
     for (const key of keys) fake.objects.set(key, any);
     const lose = (text: string) => text.replace(/<NextContinuationToken>.*<\/NextContinuationToken>/, "");
-    // In no order this is asked for once the store has shown that it has none.
+    // Let the client detect an unordered store before the fault is injected.
     await store.list("w/", { after: null, limit: 1 });
-    fake.plan(lists, { kind: "change", change: (answer) => ({ ...answer, body: lose(String(answer.body)) }) });
+    fake.plan(lists, { kind: "change", change: (response) => ({ ...response, body: lose(String(response.body)) }) });
     expect(await keysOf(store, "w/", 1000)).toEqual(keys);
   }
 });
 
-test("an error of the second page fails the whole list", async () => {
+test("an error on the second page fails the whole list", async () => {
   const { fake, store } = await setUp();
   for (let at = 0; at < 20; at++) await store.create(`w/${String(at).padStart(2, "0")}`, bytesOf("x"));
   fake.plan(
@@ -373,7 +377,7 @@ test("an error of the second page fails the whole list", async () => {
   expect((await errorOf(keysOf(store, "w/", 7))).code).toBe("storage_failed");
 });
 
-test("keys of others that are none of ours are passed over", async () => {
+test("a list skips keys that are not valid object keys", async () => {
   const { fake, store } = await setUp();
   for (const key of ["x/a", "x/b", "x/c"]) await store.create(key, bytesOf("x"));
   const [any] = fake.objects.values();
@@ -382,21 +386,21 @@ test("keys of others that are none of ours are passed over", async () => {
   for (const pageSize of [1, 2, 1000]) expect(await keysOf(store, "x/", pageSize)).toEqual(["x/a", "x/b", "x/c"]);
 });
 
-test("a list without an end is an error of the store", async () => {
+test("an endless listing fails with EndlessList", async () => {
   const { fake, store } = await setUp({ listsUnordered: true });
   for (let at = 0; at < 5; at++) await store.create(`w/${at}`, bytesOf("x"));
-  const isEndless = (text: string) =>
+  const makeEndless = (text: string) =>
     text.replace("<IsTruncated>false</IsTruncated>", "<IsTruncated>true</IsTruncated><NextContinuationToken>w/0</NextContinuationToken>");
-  fake.plan(lists, { kind: "change", change: (answer) => ({ ...answer, body: isEndless(String(answer.body)) }) }, 100);
+  fake.plan(lists, { kind: "change", change: (response) => ({ ...response, body: makeEndless(String(response.body)) }) }, 100);
   const error = await errorOf(store.list("w/", { after: null, limit: 3 }));
   expect(error.code).toBe("storage_failed");
   expect(error.facts).toMatchObject({ operation: "list", bucket: FAKE_BUCKET, code: "EndlessList" });
 });
 
-// Deletes (FAULTS G4, S5).
+// Deletes.
 
 test.each(["ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "BadDigest"])(
-  "%s says nothing about deletes of many keys: they are tried again as such",
+  "a batch delete is retried as a batch after %s",
   async (code) => {
     const { fake, store } = await setUp();
     for (const key of ["d/1", "d/2"]) await store.create(key, bytesOf("x"));
@@ -406,7 +410,7 @@ test.each(["ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "Bad
   },
 );
 
-test("one refused key of a batch is refused with the store's word, and the others are deleted", async () => {
+test("a batch delete reports a rejected key with the store's code and deletes the others", async () => {
   const { fake, store } = await setUp({ locked: new Set(["d/2"]) });
   for (const key of ["d/1", "d/2", "d/3"]) await store.create(key, bytesOf("x"));
   expect(await store.delete(["d/3", "d/2", "d/1", "d/none"])).toEqual([
@@ -420,11 +424,11 @@ test("one refused key of a batch is refused with the store's word, and the other
 });
 
 test.each([
-  ["has no delete of many keys", { hasNoBatchDelete: true }],
-  ["wants Content-MD5", { wantsContentMd5: true }],
-  ["refuses the checksum that the SDK sends with it", { refusesChecksums: true }],
-  ["names errors only", { namesNoDeleted: true }],
-] as const)("a store that %s deletes all the same", async (_, habits) => {
+  ["has no DeleteObjects", { hasNoBatchDelete: true }],
+  ["requires Content-MD5", { wantsContentMd5: true }],
+  ["rejects the SDK's checksum", { refusesChecksums: true }],
+  ["reports only errors", { namesNoDeleted: true }],
+] as const)("deletes keys on a store that %s", async (_, habits) => {
   const { fake, store } = await setUp({ ...habits, locked: new Set(["d/1"]) });
   const keys = Array.from({ length: 30 }, (_, at) => `d/${at}`);
   for (const key of keys) await store.create(key, bytesOf("x"));
@@ -436,7 +440,7 @@ test.each([
   expect([...fake.objects.keys()]).toEqual(["d/1"]);
 });
 
-test.each([200, 202])("a delete that is answered %d has deleted", async (status) => {
+test.each([200, 202])("status %d confirms a delete", async (status) => {
   const { fake, store } = await setUp();
   await store.create("d/1", bytesOf("x"));
   fake.plan(({ method }) => method === "DELETE", { kind: "change", change: () => ({ status }) }, 100);
@@ -444,7 +448,7 @@ test.each([200, 202])("a delete that is answered %d has deleted", async (status)
   expect(fake.objects.size).toBe(0);
 });
 
-test("a delete that nobody answers is open, one that is refused is not", async () => {
+test("a delete without a response is an unknown outcome, and a rejected one is a failure", async () => {
   const { fake, store } = await setUp();
   await store.create("d/1", bytesOf("x"));
   fake.plan(all, { kind: "reset", isDone: false }, 100);
@@ -454,9 +458,9 @@ test("a delete that nobody answers is open, one that is refused is not", async (
   expect((await errorOf(other.store.delete(["d/1", "d/2"]))).code).toBe("storage_failed");
 });
 
-// Time.
+// Timeouts, clocks and credentials.
 
-test("a silent store: every call ends, a create with its outcome open", async () => {
+test("every call to an unresponsive store times out, and writes have an unknown outcome", async () => {
   const { fake, store } = await setUp({}, { haste: 20 });
   fake.plan(all, { kind: "silence" }, 1000);
   const [create, ...reads] = await Promise.all([
@@ -470,7 +474,7 @@ test("a silent store: every call ends, a create with its outcome open", async ()
   expect((await errorOf(store.delete(["a/b", "a/c"]))).code).toBe("unknown_outcome");
 });
 
-test("a long read that goes on coming is not cut off", async () => {
+test("a large read does not time out while bytes keep arriving", async () => {
   const { fake, store } = await setUp({}, { haste: 6 });
   await store.create("a/b", bytesOf("x"));
   const [small] = fake.objects.values();
@@ -481,7 +485,7 @@ test("a long read that goes on coming is not cut off", async () => {
   expect(fake.count(gets)).toBe(1);
 }, 60_000);
 
-test("the time of a read grows with its size: a whole object of 64 MiB may take longer than all attempts of a short one", async () => {
+test("reading a 64 MiB object may take longer than the call timeout", async () => {
   const haste = 4;
   const { fake, store } = await setUp({}, { haste });
   await store.create("a/b", bytesOf("x"));
@@ -493,21 +497,21 @@ test("the time of a read grows with its size: a whole object of 64 MiB may take 
   expect(slow.parts * slow.pauseMs * haste).toBeGreaterThan(S3_CALL_TIMEOUT_MS);
   fake.plan(gets, { kind: "slow", ...slow });
   expect(Buffer.compare((await store.read("a/long")) ?? new Uint8Array(), bytes)).toBe(0);
-  // Not by another attempt, which the fake answers at once.
+  // There was no retry, which the fake would have served immediately.
   expect(fake.count(gets)).toBe(1);
 }, 60_000);
 
-test("a read goes on for as long as bytes come, also over a line of half a megabyte a second", async () => {
+test("a read completes over a 0.5 MB/s link", async () => {
   const haste = 20;
   const { fake, store } = await setUp({}, { haste });
   const bytes = new Uint8Array(10 * 1024 * 1024).fill(7);
   await store.create("a/long", bytes);
-  // 21 s of the store's clock.
+  // This takes 21 s on the store's clock.
   fake.plan(gets, { kind: "slow", parts: 42, pauseMs: 25 }, S3_ATTEMPTS_MAX);
   expect((await store.read("a/long"))?.length).toBe(bytes.length);
 }, 60_000);
 
-test("a long read that is slow where the one before was quick is tried again, and then is not cut off", async () => {
+test("an unexpectedly slow read is retried with progress tracking and completes", async () => {
   const { fake, store } = await setUp({}, { haste: 2 });
   await store.create("a/b", bytesOf("x"));
   const [small] = fake.objects.values();
@@ -515,20 +519,20 @@ test("a long read that is slow where the one before was quick is tried again, an
   const bytes = new Uint8Array(16 * 1024 * 1024).fill(7);
   fake.objects.set("a/long", { ...small, bytes });
   const isWhole = async () => Buffer.compare((await store.read("a/long")) ?? new Uint8Array(), bytes) === 0;
-  // The first is watched, the second no more.
+  // Progress is tracked for the first read, but not for the second.
   for (let read = 0; read < 2; read++) expect(await isWhole()).toBe(true);
-  // Longer than the first time of an attempt.
+  // Longer than an attempt's initial timeout.
   const slow = { kind: "slow", parts: 40, pauseMs: 100 } as const;
   fake.plan(gets, slow, 2);
   expect(await isWhole()).toBe(true);
   expect(fake.count(gets)).toBe(4);
-  // From then on it is watched at once.
+  // Later reads track progress from their first attempt.
   fake.plan(gets, slow);
   expect(await isWhole()).toBe(true);
   expect(fake.count(gets)).toBe(5);
 }, 60_000);
 
-test("a long read that comes too slowly, or stops, ends", async () => {
+test("a large read times out if it is too slow or stalls", async () => {
   const { fake, store } = await setUp({}, { haste: 20 });
   await store.create("a/b", new Uint8Array(100_000));
   for (const pauseMs of [20, 100_000]) {
@@ -538,29 +542,29 @@ test("a long read that comes too slowly, or stops, ends", async () => {
   }
 }, 60_000);
 
-test("a way that is slower than any first time for a large object is found out, and the object gets through", async () => {
+test("the upload timeout grows until a large object gets through a slow link", async () => {
   const haste = 20;
   // A third of a megabyte a second.
   const { fake, store } = await setUp({ uploadMsPerKib: 3 / haste }, { haste });
   const bytes = new Uint8Array(10 * 1024 * 1024).fill(7);
   let calls = 1;
-  // As a write-ahead log does, and an upload.
+  // Retry, as the WAL and the uploader do.
   while ((await store.create("a/long", bytes).catch((error: PicoError) => error.code)) !== "created" && calls < 5) calls += 1;
   expect(fake.objects.get("a/long")?.bytes.length).toBe(bytes.length);
   expect(calls).toBeLessThan(4);
-  // What is known is used by the next one.
+  // The next create reuses the longer timeout.
   const before = fake.count(puts);
   expect(await store.create("a/next", bytes)).toBe("created");
   expect(fake.count(puts)).toBe(before + 1);
 }, 60_000);
 
-test("a create that was done and never answered is found to be our own", async () => {
+test("a create that succeeded without a response returns created", async () => {
   const { fake, store } = await setUp({}, { haste: 2 });
   fake.plan(puts, { kind: "silence" });
   expect(await store.create("a/b", bytesOf("mine"))).toBe("created");
 });
 
-test("tries are bounded", async () => {
+test("the number of attempts is bounded", async () => {
   const { fake, store } = await setUp();
   fake.plan(all, { kind: "answer", answer: refusal(503, "SlowDown") }, 1000);
   expect((await errorOf(store.read("a/b"))).facts).toMatchObject({
@@ -573,7 +577,7 @@ test("tries are bounded", async () => {
   expect(fake.requests.length).toBe(S3_ATTEMPTS_MAX);
 });
 
-test("close ends what is under way", async () => {
+test("close aborts calls in flight", async () => {
   const { fake, store } = await setUp();
   fake.plan(all, { kind: "silence" }, 1000);
   const reading = errorOf(store.read("a/b"));
@@ -582,7 +586,7 @@ test("close ends what is under way", async () => {
   expect((await reading).code).toBe("storage_failed");
 });
 
-test.each([20, -20])("a clock that is %d minutes off is corrected by each of 16 parallel calls", async (minutes) => {
+test.each([20, -20])("16 concurrent calls each recover from a clock skew of %d minutes", async (minutes) => {
   const { fake, store } = await setUp({ clockAheadMs: minutes * 60_000 });
   const outcomes = await Promise.all(Array.from({ length: 16 }, (_, at) => store.create(`c/${at}`, bytesOf("x"))));
   expect(outcomes).toEqual(Array.from({ length: 16 }, () => "created" as const));
@@ -592,7 +596,7 @@ test.each([20, -20])("a clock that is %d minutes off is corrected by each of 16 
   expect(fake.count(puts)).toBeLessThanOrEqual(32);
 });
 
-test("a clock that cannot be corrected is named", async () => {
+test("the error mentions the clock if the skew cannot be corrected", async () => {
   const { fake, store } = await setUp();
   fake.plan(all, { kind: "answer", answer: refusal(403, "RequestTimeTooSkewed") }, 1000);
   for (const call of [
@@ -608,7 +612,7 @@ test.each([
   ["ExpiredToken", 400],
   ["InvalidAccessKeyId", 403],
   ["SignatureDoesNotMatch", 403],
-] as const)("credentials that the store refuses as %s are read again from the profile, for every kind of call", async (code, status) => {
+] as const)("after %s, all calls use credentials reloaded from the profile", async (code, status) => {
   await using folder = await makeTemporaryFolder();
   const file = `${folder.path}/credentials`;
   const writeKey = (id: string) => Bun.write(file, `[default]\naws_access_key_id = ${id}\naws_secret_access_key = secret\n`);
@@ -627,24 +631,24 @@ test.each([
   fake.plan(isSignedWithFirst, { kind: "answer", answer: refusal(status, code) }, 1000);
   expect((await errorOf(store.create("a/3", bytesOf("x")))).facts).toMatchObject({ code });
   await writeKey("SECOND");
-  // A refusal that no other attempt follows has them read again for the next call.
-  while ((await store.create("a/3", bytesOf("x")).catch(() => "refused")) === "refused");
+  // Even a non-retryable rejection refreshes the credentials for the next call.
+  while ((await store.create("a/3", bytesOf("x")).catch(() => "rejected")) === "rejected");
   expect(await keysOf(store, "a/", 5)).toEqual(["a/1", "a/2", "a/3"]);
   expect((await store.delete(["a/1", "a/2"])).every(({ deleted }) => deleted)).toBe(true);
 });
 
-test("credentials of a role are renewed while the old ones are good, for every kind of call", async () => {
-  let given = 0;
-  // Nearly five minutes before their end: they are due at once, or nearly so.
+test("role credentials are refreshed before they expire, for all calls", async () => {
+  let issued = 0;
+  // The first credentials expire in just over five minutes, so a refresh is due almost immediately.
   const role = Bun.serve({
     hostname: "127.0.0.1",
     port: 0,
     fetch: () =>
       Response.json({
-        AccessKeyId: `ROLE${++given}`,
+        AccessKeyId: `ROLE${++issued}`,
         SecretAccessKey: "secret",
         Token: "token",
-        Expiration: new Date(Date.now() + (given === 1 ? 301_000 : 3_600_000)).toISOString(),
+        Expiration: new Date(Date.now() + (issued === 1 ? 301_000 : 3_600_000)).toISOString(),
       }),
   });
   const restoreEnvironment = setAwsEnvironment({
@@ -670,50 +674,52 @@ test("credentials of a role are renewed while the old ones are good, for every k
   expect((await keysOf(store, "a/", 1000)).length).toBeGreaterThan(1);
   expect((await store.delete(["a/1"])).every(({ deleted }) => deleted)).toBe(true);
   expect(new Set(fake.requests.map(signerOf))).toEqual(new Set(["ROLE2"]));
-  expect(given).toBe(2);
+  expect(issued).toBe(2);
 });
 
-// What a person reads.
+// Error messages.
 
 test.each([
-  ["NoSuchBucket", refusal(404, "NoSuchBucket"), "there is no bucket"],
+  ["NoSuchBucket", refusal(404, "NoSuchBucket"), "does not exist"],
   ["AccessDenied", refusal(403, "AccessDenied"), "s3:PutObject"],
   ["InvalidAccessKeyId", refusal(403, "InvalidAccessKeyId"), "AWS_ACCESS_KEY_ID"],
   ["PermanentRedirect", { ...refusal(301, "PermanentRedirect"), headers: { "x-amz-bucket-region": "eu-west-1" } }, "region=eu-west-1"],
   ["AuthorizationHeaderMalformed", refusal(400, "AuthorizationHeaderMalformed", "wrong", "<Region>eu-west-1</Region>"), "region=eu-west-1"],
-  ["NotImplemented", refusal(501, "NotImplemented"), "lacks"],
-] as const)("%s: operation, bucket, key and remedy, no secret, and no second try", async (code, answer, remedy) => {
+  ["NotImplemented", refusal(501, "NotImplemented"), "does not support"],
+] as const)("%s is not retried, and its error has the bucket, key and remedy but no secret", async (code, answer, remedy) => {
   const { fake, store } = await setUp();
   fake.plan(all, { kind: "answer", answer }, 1000);
   const call = code === "NotImplemented" ? store.create("a/b", bytesOf("x")) : store.read("a/b");
   const error = await errorOf(call);
   expect(error.code).toBe("storage_failed");
   expect(error.facts).toMatchObject({ bucket: FAKE_BUCKET, key: "a/b", code, isRetryable: false });
-  for (const word of [FAKE_BUCKET, "a/b", remedy]) expect(error.message).toContain(word);
+  for (const text of [FAKE_BUCKET, "a/b", remedy]) expect(error.message).toContain(text);
   expect(JSON.stringify([error.message, error.facts])).not.toContain("pico-test-secret");
   expect(fake.requests.length).toBe(1);
-  expect((await errorOf(store.list("a/", { after: null, limit: 1 }))).message).toContain(code === "NotImplemented" ? "lacks" : remedy);
+  expect((await errorOf(store.list("a/", { after: null, limit: 1 }))).message).toContain(
+    code === "NotImplemented" ? "does not support" : remedy,
+  );
 });
 
 test.each([
-  ["an answer 507", refusal(507, "XMinioStorageFull")],
-  ["a quota", refusal(403, "QuotaExceeded")],
-  ["a quota of MinIO", refusal(400, "XMinioAdminBucketQuotaExceeded")],
-] as const)("%s is a full store, which is tried again by whoever wants", async (_, answer) => {
+  ["status 507", refusal(507, "XMinioStorageFull")],
+  ["an exceeded quota", refusal(403, "QuotaExceeded")],
+  ["an exceeded MinIO quota", refusal(400, "XMinioAdminBucketQuotaExceeded")],
+] as const)("%s fails with storage_full and is not retried", async (_, answer) => {
   const { fake, store } = await setUp();
   fake.plan(puts, { kind: "answer", answer });
   expect((await errorOf(store.create("a/b", bytesOf("x")))).code).toBe("storage_full");
   expect(fake.count(puts)).toBe(1);
 });
 
-test("requests carry no key's secret, and their signature covers the body", async () => {
+test("requests use the key prefix and never contain the secret key", async () => {
   const { fake, store } = await setUp({}, { prefix: "p/" });
   await store.create("a/b", bytesOf("x"));
   expect([...fake.objects.keys()]).toEqual(["p/a/b"]);
   expect(JSON.stringify(fake.requests.map(({ headers }) => headers))).not.toContain("pico-test-secret");
 });
 
-test("what the store encrypts with is said in each create", async () => {
+test("a create sends the server-side encryption headers", async () => {
   const { fake } = await setUp();
   const encryption = { algorithm: "aws:kms", kmsKeyId: "some-key" } as const;
   const place = { bucket: FAKE_BUCKET, prefix: "", region: null, endpoint: fake.endpoint, isPathStyle: null, isExpress: false, encryption };
@@ -726,9 +732,9 @@ test("what the store encrypts with is said in each create", async () => {
   });
 });
 
-// The probe (FAULTS S2).
+// The startup probe.
 
-test("a probe leaves nothing behind", async () => {
+test("the probe leaves no objects", async () => {
   const { fake, store } = await setUp();
   await probeObjectStore(store, "cluster", systemRandom);
   expect(fake.objects.size).toBe(0);
@@ -736,8 +742,8 @@ test("a probe leaves nothing behind", async () => {
 
 test.each([
   ["ignores conditions", { ignoresConditions: true }],
-  ["has no conditions", { hasNoConditions: true }],
-] as const)("a store that %s is refused by the name of the feature, and nothing stays there", async (_, habits) => {
+  ["does not implement conditions", { hasNoConditions: true }],
+] as const)("the probe rejects a store that %s, names the feature and leaves no objects", async (_, habits) => {
   const { fake, store } = await setUp(habits);
   const error = await errorOf(probeObjectStore(store, "cluster", systemRandom));
   expect(error.code).toBe("settings");
@@ -745,32 +751,32 @@ test.each([
   expect(fake.objects.size).toBe(0);
 });
 
-test("a store that says yes to the create of a taken key is refused, though it keeps what was there", async () => {
+test("the probe rejects a store that reports success for an existing key, even without overwriting it", async () => {
   const { fake, store } = await setUp();
-  fake.plan(puts, { kind: "change", change: (answer) => answer });
+  fake.plan(puts, { kind: "change", change: (response) => response });
   fake.plan(puts, { kind: "change", change: () => ({ status: 200, headers: { etag: '"x"' } }) });
   expect((await errorOf(probeObjectStore(store, "cluster", systemRandom))).code).toBe("settings");
   expect(fake.count(puts)).toBe(2);
 });
 
-test("a probe of a store that keeps no marks passes", async () => {
+test("the probe accepts a store that drops metadata", async () => {
   const { fake, store } = await setUp({ dropsMetadata: true });
   await probeObjectStore(store, "cluster", systemRandom);
   expect(fake.objects.size).toBe(0);
 });
 
-test("a probe removes what earlier ones left, once it is old, and nothing else", async () => {
+test("the probe deletes only old leftovers of earlier probes", async () => {
   const { fake, store } = await setUp();
   fake.plan(({ method }) => method === "DELETE", { kind: "answer", answer: refusal(403, "AccessDenied") }, 2);
   await probeObjectStore(store, "cluster", systemRandom);
   await probeObjectStore(store, "cluster", systemRandom);
   expect(fake.objects.size).toBe(2);
   const [old, young] = [...fake.objects];
-  if (old === undefined || young === undefined) throw new Error("two probes left one key each");
+  if (old === undefined || young === undefined) throw new Error("expected one leftover key from each probe");
   fake.objects.set(old[0], { ...old[1], modifiedMs: old[1].modifiedMs - 2 * 3600_000 });
-  const foreign = `cluster/probe/${"0".repeat(32)}`;
-  fake.objects.set(foreign, { ...old[1], modifiedMs: 0 });
+  const unrelated = `cluster/probe/${"0".repeat(32)}`;
+  fake.objects.set(unrelated, { ...old[1], modifiedMs: 0 });
   fake.objects.set("cluster/probe/other", { ...old[1], modifiedMs: 0 });
   await probeObjectStore(store, "cluster", systemRandom);
-  expect([...fake.objects.keys()].sort()).toEqual([young[0], foreign, "cluster/probe/other"].sort());
+  expect([...fake.objects.keys()].sort()).toEqual([young[0], unrelated, "cluster/probe/other"].sort());
 });

@@ -1,36 +1,36 @@
-/** Where an S3 bucket is and how it wants to be spoken to, as one plain value. Credentials are no part of it. */
+/** The location and connection settings of an S3 bucket. Credentials are not included. */
 
 export interface S3Encryption {
   readonly algorithm: "AES256" | "aws:kms" | "aws:kms:dsse";
-  /** Null: the bucket's own key. */
+  /** Null uses the bucket's default key. */
   readonly kmsKeyId: string | null;
 }
 
 export interface S3Place {
   readonly bucket: string;
-  /** Stands before every key; empty, or with a slash at its end. */
+  /** Prepended to every key. Either empty or ends in a slash. */
   readonly prefix: string;
-  /** Null: as the environment or the profile says, else `us-east-1`. */
+  /** If null, taken from the environment or profile, with `us-east-1` as the fallback. */
   readonly region: string | null;
-  /** `http://` or `https://`, without a slash at its end. Null: as the environment or the profile says, else AWS. */
+  /** An `http://` or `https://` URL without a trailing slash. If null, taken from the environment or profile, with AWS as the fallback. */
   readonly endpoint: string | null;
-  /** The bucket in the path of the URL, not in the host. Null: where the host has no names below it. */
+  /** Whether the bucket goes in the URL path instead of the host name. If null, path style is used unless the host supports subdomains. */
   readonly isPathStyle: boolean | null;
-  /** A directory bucket (S3 Express One Zone): signed by sessions, lists in no order. */
+  /** Whether this is a directory bucket (S3 Express One Zone), which uses session credentials and lists keys unordered. */
   readonly isExpress: boolean;
-  /** How the store encrypts what it keeps; null: as the bucket says. */
+  /** Server-side encryption. Null uses the bucket's default. */
   readonly encryption: S3Encryption | null;
 }
 
-/** Networks of one's own: Kubernetes, mDNS (RFC 6762), homes (RFC 8375) and offices. */
+/** Private network suffixes: Kubernetes, mDNS (RFC 6762), home networks (RFC 8375) and office networks. */
 const PRIVATE_NAME = /\.(svc|local|localhost|internal|lan|home\.arpa)$/i;
 
-/** Whether a bucket may be a name below that of the endpoint: not below an address, nor below names like `minio` and `minio.storage.svc`. */
-export function hasNamesBelow(hostname: string): boolean {
+/** Whether a bucket can be a subdomain of this host. False for IP addresses and for names such as `minio` and `minio.storage.svc`. */
+export function supportsSubdomains(hostname: string): boolean {
   return /\.[a-z][^.]*$/i.test(hostname) && !PRIVATE_NAME.test(hostname);
 }
 
-/** Whether both name the same objects. */
+/** Whether both configs refer to the same objects. */
 export function sameS3Place(left: S3Place, right: S3Place): boolean {
   return left.bucket === right.bucket && left.prefix === right.prefix && left.endpoint === right.endpoint;
 }

@@ -1,13 +1,12 @@
 /**
- * Single attempts of requests to one bucket, in two ways over the same credentials: the vendor's SDK for control
- * calls, and requests that we sign and send by `fetch` for objects, at a quarter of the SDK's work.
+ * Sends single request attempts to one bucket. Control calls use the AWS SDK. Object requests are signed here and sent with
+ * `fetch`, which takes a quarter of the SDK's CPU time. Both use the same credentials.
  *
- * - What is no success is thrown as `S3Error`; nothing is tried again here, and time is the caller's.
- * - `fetch` repeats a request by itself where a connection that it kept turns out to be closed, a conditional create
- *   included. So a refusal never proves that another was first: `storage/s3/conditional-put.ts` settles that.
- * - Requests are signed with the store's time as far as it is known: each answer that refuses our time, and only
- *   such a one, says what it should be (FAULTS S6).
- * - A signature covers the body, so that a store never takes other bytes than those that were sent.
+ * - Every failure is thrown as an `S3Error`. Retries and timeouts are up to the caller.
+ * - `fetch` silently resends a request, even a conditional create, if a keep-alive connection turns out to be closed. A 412
+ *   therefore does not show that another writer came first; `storage/s3/conditional-put.ts` resolves that.
+ * - Requests are signed with our estimate of the store's time. Only a `RequestTimeTooSkewed` response updates the estimate.
+ * - The signature covers the body, so the store never accepts bytes that differ from those sent.
  */
 import { type S3Client, S3ServiceException } from "@aws-sdk/client-s3";
 import type { Clock } from "../../../lib/clock.ts";
@@ -17,18 +16,18 @@ import { formatS3Place, type S3Place } from "./config.ts";
 import { type CredentialProvider, type Credentials, standardCredentials } from "./credentials.ts";
 import { type ObjectEndpoint, openClient } from "./endpoint.ts";
 import { readErrorDocument } from "./error-xml.ts";
-import { badAnswer, connectionFailure, credentialFailure, refusalOf, S3Error } from "./errors.ts";
+import { badResponse, connectionFailure, credentialFailure, refusalOf, S3Error } from "./errors.ts";
 import { S3_OBJECT_BYTES_MAX } from "./limits.ts";
-import type { Receiving } from "./retry.ts";
+import type { DownloadProgress } from "./retry.ts";
 import { EMPTY_SHA256, hashBody } from "./sha256.ts";
 import { S3Signer } from "./sigv4.ts";
 
 /** The progress of responses larger than this is checked while they arrive. */
-const S3_WATCHED_BYTES_MIN = 64 * KIB;
-/** What is read of the body of an answer that is an error, or of one to a write. */
+const S3_TRACKED_BYTES_MIN = 64 * KIB;
+/** How much of the body is read for an error response or a response to a write. */
 const S3_ERROR_BYTES_MAX = 64 * KIB;
 
-/** Refusals that other credentials may get past: those that we have were replaced, or have expired. */
+/** Errors that refreshed credentials may fix, because ours were rotated or have expired. */
 const STALE_CREDENTIALS_CODES: ReadonlySet<string> = new Set([
   "ExpiredToken",
   "ExpiredTokenException",
@@ -40,58 +39,58 @@ const STALE_CREDENTIALS_CODES: ReadonlySet<string> = new Set([
 
 export interface ObjectRequest {
   readonly method: "GET" | "HEAD" | "PUT" | "DELETE";
-  /** With the prefix. */
+  /** The full key, including the prefix. */
   readonly key: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Uint8Array;
-  /** Of the body, as `hashBody` gives it. */
+  /** The result of `hashBody(body)`. */
   readonly bodySha256?: string;
   readonly signal: AbortSignal;
-  /** Told of a long answer while it comes. */
-  readonly receiving?: Receiving;
-  /** Most that a part (206) may have. @default S3_OBJECT_BYTES_MAX */
-  readonly partBytesMax?: number;
+  /** Receives progress reports for a large response. */
+  readonly progress?: DownloadProgress;
+  /** Maximum size of a 206 response. @default S3_OBJECT_BYTES_MAX */
+  readonly rangeBytesMax?: number;
 }
 
-export interface ObjectAnswer {
+export interface ObjectResponse {
   readonly status: number;
   readonly headers: Headers;
-  /** Of a read that succeeds whole, of another success its beginning; of anything else empty, since it is in the error. */
+  /** The full body of a successful GET, the start of the body for other successes, and empty for any other status. */
   readonly body: Uint8Array;
 }
 
 export class S3Connection {
-  readonly place: S3Place;
+  readonly config: S3Place;
   /** For messages: `s3://bucket/prefix at https://...`. */
   readonly description: string;
-  /** Where requests go, also where environment or profile say it. */
+  /** The resolved origin, which may come from the environment or profile. */
   readonly origin: string;
   readonly #clock: Clock;
   readonly #client: S3Client;
   readonly #credentials: CredentialProvider;
   readonly #objects: ObjectEndpoint;
   readonly #signer: S3Signer;
-  /** The store's time is this much ahead of ours. */
+  /** How far the store's clock is ahead of ours. */
   #skewMs = 0;
-  #isRenewing = false;
+  #isRefreshing = false;
 
-  private constructor(place: S3Place, clock: Clock, client: S3Client, credentials: CredentialProvider, objects: ObjectEndpoint) {
-    this.place = place;
+  private constructor(config: S3Place, clock: Clock, client: S3Client, credentials: CredentialProvider, objects: ObjectEndpoint) {
+    this.config = config;
     this.#clock = clock;
     this.#client = client;
     this.#credentials = credentials;
     this.#objects = objects;
     this.#signer = new S3Signer(objects.region, objects.service);
     this.origin = objects.url.origin;
-    this.description = `${formatS3Place(place)} at ${this.origin}`;
+    this.description = `${formatS3Place(config)} at ${this.origin}`;
   }
 
-  /** Finds out, from `place`, environment and profile, where requests go; sends none. Throws `S3Error` where that is not to be had. */
-  static async open(place: S3Place, clock: Clock): Promise<S3Connection> {
+  /** Resolves the endpoint from the config, environment and profile without sending a request. Throws `S3Error` on failure. */
+  static async open(config: S3Place, clock: Clock): Promise<S3Connection> {
     const credentials = standardCredentials();
     try {
-      const { client, objects } = await openClient(place, credentials);
-      return new S3Connection(place, clock, client, credentials, objects);
+      const { client, objects } = await openClient(config, credentials);
+      return new S3Connection(config, clock, client, credentials, objects);
     } catch (error) {
       if (isCredentialsError(error)) throw credentialFailure(error);
       const failure = { status: null, code: "BadSettings", message: messageOf(error), isRetryable: false, isInDoubt: false, region: null };
@@ -99,13 +98,13 @@ export class S3Connection {
     }
   }
 
-  /** For messages. `key` without the prefix. */
+  /** Formats a key for messages. `key` excludes the prefix. */
   describeKey(key: string): string {
-    return `${formatS3Place(this.place)}/${key}`;
+    return `${formatS3Place(this.config)}/${key}`;
   }
 
-  /** One request about an object. Throws `S3Error` for every status that is not in `expected`. */
-  async request(call: ObjectRequest, expected: readonly number[]): Promise<ObjectAnswer> {
+  /** Sends one object request. Throws `S3Error` if the status is not in `expected`. */
+  async request(call: ObjectRequest, expected: readonly number[]): Promise<ObjectResponse> {
     const { url, headers } = await this.#sign(call);
     let response: Response;
     let body: Uint8Array;
@@ -123,19 +122,19 @@ export class S3Connection {
       throw error instanceof S3Error ? error : connectionFailure(error);
     }
     if (isExpected) return { status: response.status, headers: response.headers, body: response.status < 300 ? body : new Uint8Array(0) };
-    throw this.#learn(refusalFrom(response, body));
+    throw this.#adjustForRetry(parseRejection(response, body));
   }
 
-  /** One call by the SDK. `run` sends a command with the signal that it is given elsewhere. */
+  /** Makes one SDK call. `run` must pass its own abort signal to the command. */
   async control<Output>(run: (client: S3Client) => Promise<Output>): Promise<Output> {
     try {
       return await run(this.#client);
     } catch (error) {
-      throw this.#learn(controlRefusal(error));
+      throw this.#adjustForRetry(classifySdkError(error));
     }
   }
 
-  /** How far the store's clock is ahead of ours, from an answer that need not be a success; null where it does not tell. */
+  /** Returns how far the store's clock is ahead of ours, from the `Date` header of any response, or null if there is none. */
   async readSkewMs(signal: AbortSignal): Promise<number | null> {
     let response: Response;
     try {
@@ -173,35 +172,35 @@ export class S3Connection {
   async #identity(): Promise<{ credentials: Credentials; headers: Record<string, string> }> {
     try {
       const credentials = await this.#credentials();
-      if (!this.place.isExpress) return { credentials, headers: {} };
-      const session = await this.#client.config.s3ExpressIdentityProvider.getS3ExpressIdentity(credentials, { Bucket: this.place.bucket });
+      if (!this.config.isExpress) return { credentials, headers: {} };
+      const session = await this.#client.config.s3ExpressIdentityProvider.getS3ExpressIdentity(credentials, { Bucket: this.config.bucket });
       const { accessKeyId, secretAccessKey, sessionToken } = session;
       return {
         credentials: { accessKeyId, secretAccessKey },
         headers: sessionToken === undefined ? {} : { "x-amz-s3session-token": sessionToken },
       };
     } catch (error) {
-      throw error instanceof S3ServiceException ? controlRefusal(error).error : credentialFailure(error);
+      throw error instanceof S3ServiceException ? classifySdkError(error).error : credentialFailure(error);
     }
   }
 
-  /** What a refusal says about our clock and credentials is used by the next attempt. */
-  #learn({ error, serverTimeMs }: Refusal): S3Error {
+  /** Uses an error response to correct the clock offset or refresh the credentials for the next attempt. */
+  #adjustForRetry({ error, serverTimeMs }: Rejection): S3Error {
     const { code } = error.failure;
     if (code === "RequestTimeTooSkewed" && serverTimeMs !== null) {
       this.#skewMs = serverTimeMs - this.#clock.nowMs();
       // The SDK reads the machine's clock.
       this.#client.config.systemClockOffset = serverTimeMs - Date.now();
     }
-    if (STALE_CREDENTIALS_CODES.has(code) && !this.#isRenewing) {
-      this.#isRenewing = true;
+    if (STALE_CREDENTIALS_CODES.has(code) && !this.#isRefreshing) {
+      this.#isRefreshing = true;
       void this.#credentials({ forceRefresh: true }).then(
         () => {
-          this.#isRenewing = false;
+          this.#isRefreshing = false;
         },
         () => {
-          // The next attempt says what is the matter.
-          this.#isRenewing = false;
+          // The next attempt reports the problem.
+          this.#isRefreshing = false;
         },
       );
     }
@@ -209,89 +208,89 @@ export class S3Connection {
   }
 }
 
-/** Throws `BadAnswer` for one that is longer than it can be, announced or not, and reads no further. */
-async function readAll(response: Response, { receiving, partBytesMax }: ObjectRequest): Promise<Uint8Array> {
-  const bytesMax = response.status === 206 ? (partBytesMax ?? S3_OBJECT_BYTES_MAX) : S3_OBJECT_BYTES_MAX;
+/** Reads the whole body. Stops and throws `BadAnswer` if its declared or actual size exceeds the limit. */
+async function readAll(response: Response, { progress, rangeBytesMax }: ObjectRequest): Promise<Uint8Array> {
+  const bytesMax = response.status === 206 ? (rangeBytesMax ?? S3_OBJECT_BYTES_MAX) : S3_OBJECT_BYTES_MAX;
   const length = response.headers.get("content-length");
-  const announced = length === null ? null : Number(length);
-  if (announced !== null && announced > bytesMax) {
+  const declared = length === null ? null : Number(length);
+  if (declared !== null && declared > bytesMax) {
     await response.body?.cancel();
     throw tooLong(response, bytesMax);
   }
-  if (announced !== null && (receiving === undefined || !(announced >= S3_WATCHED_BYTES_MIN))) return response.bytes();
-  // The runtime gathers a body at half the work that its parts take here.
-  if (announced !== null && receiving?.announce(announced) === false) return response.bytes();
-  const parts: Uint8Array[] = [];
+  if (declared !== null && (progress === undefined || !(declared >= S3_TRACKED_BYTES_MIN))) return response.bytes();
+  // `response.bytes()` takes half the CPU time of collecting the chunks here.
+  if (declared !== null && progress?.announce(declared) === false) return response.bytes();
+  const chunks: Uint8Array[] = [];
   let size = 0;
-  for await (const part of response.body ?? []) {
-    receiving?.receive();
-    parts.push(part);
-    size += part.length;
+  for await (const chunk of response.body ?? []) {
+    progress?.receive();
+    chunks.push(chunk);
+    size += chunk.length;
     // Leaving the loop ends the connection.
     if (size > bytesMax) throw tooLong(response, bytesMax);
   }
-  const whole = new Uint8Array(size);
+  const body = new Uint8Array(size);
   let at = 0;
-  for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
+  for (const chunk of chunks) {
+    body.set(chunk, at);
+    at += chunk.length;
   }
-  return whole;
+  return body;
 }
 
 function tooLong({ status }: Response, bytesMax: number): S3Error {
-  return badAnswer(status, `the answer has more than the ${bytesMax} bytes that it can have`);
+  return badResponse(status, `the response exceeds the limit of ${bytesMax} bytes`);
 }
 
-/** The beginning of a body that only says what went wrong, or nothing. */
+/** Reads about the first `bytesMax` bytes of a body that is empty or describes an error. */
 async function readStart(response: Response, bytesMax: number): Promise<Uint8Array> {
-  const parts: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let size = 0;
   const reader = response.body?.getReader();
   for (;;) {
-    const part = await reader?.read();
-    if (part === undefined || part.done) break;
-    parts.push(part.value);
-    size += part.value.length;
+    const chunk = await reader?.read();
+    if (chunk === undefined || chunk.done) break;
+    chunks.push(chunk.value);
+    size += chunk.value.length;
     if (size < bytesMax) continue;
     await reader?.cancel();
     break;
   }
-  return Buffer.concat(parts);
+  return Buffer.concat(chunks);
 }
 
-interface Refusal {
+interface Rejection {
   readonly error: S3Error;
   readonly serverTimeMs: number | null;
 }
 
-/** The error document of an answer, whatever its status. */
-function refusalFrom({ status, headers }: Response, body: Uint8Array): Refusal {
+/** Builds the error for a response with an unexpected status. */
+function parseRejection({ status, headers }: Response, body: Uint8Array): Rejection {
   const { code, message, region } = readErrorDocument(new TextDecoder().decode(body));
-  const given = region ?? headers.get("x-amz-bucket-region");
+  const bucketRegion = region ?? headers.get("x-amz-bucket-region");
   const serverTimeMs = Date.parse(headers.get("date") ?? "");
   return {
     error:
       status < 300
-        ? badAnswer(status, `the store answered ${status} to a request that has another answer`)
-        : refusalOf(status, code ?? codeWithoutDocument(status), message ?? `status ${status}`, given),
+        ? badResponse(status, `unexpected status ${status} for this request`)
+        : refusalOf(status, code ?? codeWithoutDocument(status), message ?? `status ${status}`, bucketRegion),
     serverTimeMs: Number.isNaN(serverTimeMs) ? null : serverTimeMs,
   };
 }
 
-/** A HEAD has no document; anything else without one comes from no S3 store. */
+/** Chooses a code for a response without an error document: either a HEAD response or one that is not from an S3 store. */
 function codeWithoutDocument(status: number): string {
   if (status === 301) return "PermanentRedirect";
   return status === 403 ? "Forbidden" : status === 404 ? "NotS3" : `Status${status}`;
 }
 
-/** The chain of credentials gave none. */
+/** Whether the credential chain found no credentials. */
 function isCredentialsError(error: unknown): boolean {
   return error instanceof Error && error.name === "CredentialsProviderError";
 }
 
-/** What the SDK throws: the store's word, a failed connection, or an answer that it could not read. */
-function controlRefusal(error: unknown): Refusal {
+/** Classifies an SDK error as an error response, a connection failure or an unparseable response. */
+function classifySdkError(error: unknown): Rejection {
   if (error instanceof S3Error) return { error, serverTimeMs: null };
   if (!(error instanceof Error)) return { error: connectionFailure(error), serverTimeMs: null };
   const { $metadata, $response, Region } = error as Error & {
@@ -309,7 +308,7 @@ function controlRefusal(error: unknown): Refusal {
   return {
     error:
       status < 300
-        ? badAnswer(status, `an answer that cannot be read: ${error.message}`)
+        ? badResponse(status, `cannot parse the response: ${error.message}`)
         : refusalOf(status, code, error.message, Region ?? headers["x-amz-bucket-region"] ?? null),
     serverTimeMs: Number.isNaN(serverTimeMs) ? null : serverTimeMs,
   };

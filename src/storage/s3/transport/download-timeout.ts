@@ -1,41 +1,41 @@
 import type { Clock } from "../../../lib/clock.ts";
 
-export interface TransferTimes {
-  /** Until the first look at what has come, in ms. */
+export interface DownloadTimeoutOptions {
+  /** Time until the first progress check. */
   readonly firstMs: number;
-  /** Between looks. */
+  /** Time between later checks. */
   readonly stepMs: number;
-  /** All looks together. */
+  /** Limit on the total time. */
   readonly limitMs: number;
 }
 
 /**
- * Time of one attempt whose answer may be long: it passes when nothing came between two looks, or at its limit. An
- * attempt that does not tell what it receives ends at the first look.
+ * The timeout of one attempt whose response may be large. It expires if no bytes arrive between two checks, or at the total
+ * limit. An attempt that does not report progress expires at the first check.
  */
-export class TransferDeadline {
+export class DownloadTimeout {
   readonly #clock: Clock;
-  readonly #times: TransferTimes;
-  readonly #expire: (afterMs: number) => void;
+  readonly #times: DownloadTimeoutOptions;
+  readonly #onTimeout: (afterMs: number) => void;
   #timer: { cancel(): void };
-  #spentMs: number;
+  #elapsedMs: number;
   #hasReceived = false;
   #isExtended = false;
 
-  constructor(clock: Clock, times: TransferTimes, expire: (afterMs: number) => void) {
+  constructor(clock: Clock, times: DownloadTimeoutOptions, onTimeout: (afterMs: number) => void) {
     this.#clock = clock;
     this.#times = times;
-    this.#expire = expire;
-    this.#spentMs = times.firstMs;
-    this.#timer = clock.schedule(times.firstMs, () => this.#look());
+    this.#onTimeout = onTimeout;
+    this.#elapsedMs = times.firstMs;
+    this.#timer = clock.schedule(times.firstMs, () => this.#checkProgress());
   }
 
-  /** Whether it was given more than its first time, since bytes go on coming. */
+  /** Whether the timeout was extended because bytes kept arriving. */
   get isExtended(): boolean {
     return this.#isExtended;
   }
 
-  /** Some bytes came. */
+  /** Records that bytes arrived. */
   receive(): void {
     this.#hasReceived = true;
   }
@@ -44,15 +44,15 @@ export class TransferDeadline {
     this.#timer.cancel();
   }
 
-  #look(): void {
-    const stepMs = Math.min(this.#times.stepMs, this.#times.limitMs - this.#spentMs);
+  #checkProgress(): void {
+    const stepMs = Math.min(this.#times.stepMs, this.#times.limitMs - this.#elapsedMs);
     if (!this.#hasReceived || stepMs <= 0) {
-      this.#expire(this.#spentMs);
+      this.#onTimeout(this.#elapsedMs);
       return;
     }
     this.#hasReceived = false;
     this.#isExtended = true;
-    this.#spentMs += stepMs;
-    this.#timer = this.#clock.schedule(stepMs, () => this.#look());
+    this.#elapsedMs += stepMs;
+    this.#timer = this.#clock.schedule(stepMs, () => this.#checkProgress());
   }
 }

@@ -1,46 +1,47 @@
 /**
- * Where requests go and what they are signed for, as the SDK finds it out: from the place, the environment
- * (`AWS_REGION`, `AWS_ENDPOINT_URL_S3`, ...) and the profile. No request is sent.
+ * Uses the SDK to resolve the endpoint and signing scope from the config, the environment (`AWS_REGION`,
+ * `AWS_ENDPOINT_URL_S3`, ...) and the profile. Sends no request.
  */
 import { HeadObjectCommand, S3Client } from "@aws-sdk/client-s3";
-import { hasNamesBelow, type S3Place } from "./config.ts";
+import { type S3Place, supportsSubdomains } from "./config.ts";
 import type { CredentialProvider } from "./credentials.ts";
 import { S3_CONTROL_SOCKETS_MAX } from "./limits.ts";
 
-/** For a store of its own that has no regions. */
+/** The fallback for self-hosted stores, which have no regions. */
 const REGION_DEFAULT = "us-east-1";
 
-/** Where requests about objects go, and what they are signed for. */
+/** The URL and signing scope of object requests. */
 export interface ObjectEndpoint {
-  /** With the bucket, without a slash at its end. */
+  /** Includes the bucket. Has no trailing slash. */
   readonly url: URL;
   readonly region: string;
   readonly service: string;
 }
 
-/** Throws where environment or profile cannot be used. */
+/** Throws if the environment variables or profile are unusable. */
 export async function openClient(
-  place: S3Place,
+  config: S3Place,
   credentials: CredentialProvider,
 ): Promise<{ readonly client: S3Client; readonly objects: ObjectEndpoint }> {
-  const region = await regionOf(place);
-  const client = makeClient(place, region, place.isPathStyle === true, credentials);
-  const objects = await findObjectEndpoint(client, place);
+  const region = await regionOf(config);
+  const client = makeClient(config, region, config.isPathStyle === true, credentials);
+  const objects = await findObjectEndpoint(client, config);
   const { hostname } = objects.url;
-  const isBelow = hostname.startsWith(`${place.bucket}.`);
-  if (place.isPathStyle !== null || !isBelow || hasNamesBelow(hostname.slice(place.bucket.length + 1))) return { client, objects };
+  const isVirtualHosted = hostname.startsWith(`${config.bucket}.`);
+  if (config.isPathStyle !== null || !isVirtualHosted || supportsSubdomains(hostname.slice(config.bucket.length + 1)))
+    return { client, objects };
   client.destroy();
-  return openClient({ ...place, isPathStyle: true }, credentials);
+  return openClient({ ...config, isPathStyle: true }, credentials);
 }
 
-function makeClient(place: S3Place, region: string, forcePathStyle: boolean, credentials: CredentialProvider): S3Client {
+function makeClient(config: S3Place, region: string, forcePathStyle: boolean, credentials: CredentialProvider): S3Client {
   return new S3Client({
     region,
     credentials,
     forcePathStyle,
-    ...(place.endpoint === null ? {} : { endpoint: place.endpoint }),
-    ...(place.isExpress ? {} : { disableS3ExpressSessionAuth: true }),
-    // Tries and time are counted in one place (retry.ts). Other vendors refuse checksums that they do not know (FAULTS S5).
+    ...(config.endpoint === null ? {} : { endpoint: config.endpoint }),
+    ...(config.isExpress ? {} : { disableS3ExpressSessionAuth: true }),
+    // `retry.ts` handles all retries and timeouts. Optional checksums are off because some vendors reject ones that they do not know.
     maxAttempts: 1,
     requestChecksumCalculation: "WHEN_REQUIRED",
     responseChecksumValidation: "WHEN_REQUIRED",
@@ -48,7 +49,7 @@ function makeClient(place: S3Place, region: string, forcePathStyle: boolean, cre
   });
 }
 
-/** As `place` says, else environment and profile, else the one that every store without regions takes. */
+/** Returns the region from the config, else from the environment or profile, else the default. */
 async function regionOf({ region }: S3Place): Promise<string> {
   if (region !== null) return region;
   const probe = new S3Client({});
@@ -61,7 +62,7 @@ async function regionOf({ region }: S3Place): Promise<string> {
   }
 }
 
-/** Has the SDK resolve a request about an object as it would send it, and keeps it from sending. */
+/** Lets the SDK build an object request, and intercepts it before it is sent. */
 async function findObjectEndpoint(client: S3Client, { bucket }: S3Place): Promise<ObjectEndpoint> {
   const key = "k";
   let found: ObjectEndpoint | null = null;
@@ -80,6 +81,6 @@ async function findObjectEndpoint(client: S3Client, { bucket }: S3Place): Promis
     { step: "build", priority: "low", name: "keepObjectEndpoint" },
   );
   await client.send(command);
-  if (found === null) throw new Error("the SDK did not say where requests go");
+  if (found === null) throw new Error("the SDK did not resolve an endpoint");
   return found;
 }

@@ -1,9 +1,9 @@
 /**
- * The `<Error>` document of an S3 store, read leniently: it is for people and for choosing what to do next. What looks
- * otherwise has no code, and comes from no S3 store.
+ * A lenient parser for the S3 `<Error>` document, which is used only for messages and retry decisions. Any other body yields
+ * no code and did not come from an S3 store.
  */
 
-/** Code, message and region of an `<Error>` document; nulls where there is none. */
+/** Returns the code, message and region of an `<Error>` document. Missing values are null. */
 export function readErrorDocument(text: string): {
   readonly code: string | null;
   readonly message: string | null;

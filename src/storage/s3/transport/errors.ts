@@ -1,22 +1,22 @@
 /**
- * One attempt of a call to an S3 store that did not succeed: what the store or the way to it said, whether another
- * attempt may help, and whether this one may have taken effect.
+ * Classifies a failed S3 attempt: what the store or network reported, whether a retry may help, and whether the attempt may
+ * have taken effect.
  *
- * Only a refusal that the store itself words is certain. What a gateway answers (5xx), what is no answer of an S3
- * store, and a connection that ended say nothing about the effect.
+ * Only a rejection from the store itself shows that nothing happened. After a 5xx, a malformed response or a dropped
+ * connection, the outcome is unknown.
  */
 import { messageOf, PicoError } from "../../../lib/errors.ts";
-import { formatS3Place, hasNamesBelow, type S3Place } from "./config.ts";
+import { formatS3Place, type S3Place, supportsSubdomains } from "./config.ts";
 
 export interface S3Failure {
-  /** Null where there was no answer. */
+  /** Null if there was no response. */
   readonly status: number | null;
-  /** The store's own word (`SlowDown`), or that of the connection (`ECONNRESET`). */
+  /** The S3 error code (`SlowDown`) or the network error code (`ECONNRESET`). */
   readonly code: string;
   readonly message: string;
   readonly isRetryable: boolean;
   readonly isInDoubt: boolean;
-  /** Where the bucket is, if the store said so. */
+  /** The bucket's region, if the store reported it. */
   readonly region: string | null;
 }
 
@@ -31,7 +31,7 @@ export class S3Error extends Error {
   }
 }
 
-/** Statuses and codes that another attempt may get past, and that say for certain that nothing was done. */
+/** Retryable statuses and codes that guarantee that the request had no effect. */
 const BUSY_STATUSES: ReadonlySet<number> = new Set([408, 425, 429]);
 const BUSY_CODES: ReadonlySet<string> = new Set([
   "ConditionalRequestConflict",
@@ -44,7 +44,7 @@ const BUSY_CODES: ReadonlySet<string> = new Set([
   "BadDigest",
   "XAmzContentSHA256Mismatch",
 ]);
-/** No connection came about, so nothing was sent. */
+/** Errors that mean no connection was established, so nothing was sent. */
 const UNREACHED_CODES: ReadonlySet<string> = new Set([
   "ConnectionRefused",
   "ECONNREFUSED",
@@ -53,11 +53,11 @@ const UNREACHED_CODES: ReadonlySet<string> = new Set([
   "ENETUNREACH",
   "ENOTFOUND",
 ]);
-/** Words of stores for a quota that is used up, with statuses of their own. */
+/** Vendor codes for an exceeded quota. Their statuses vary. */
 const FULL_CODES: ReadonlySet<string> = new Set(["QuotaExceeded", "XMinioAdminBucketQuotaExceeded"]);
 const CERTIFICATE_CODES = /CERT|SIGNATURE|ERR_TLS/;
 
-/** What an answer with an error's status means. */
+/** Classifies a response with an error status. */
 export function refusalOf(status: number, code: string, message: string, region: string | null = null): S3Error {
   const isFull = status === 507;
   const isServerFault = status >= 500 && !isFull && status !== 501;
@@ -71,17 +71,17 @@ export function refusalOf(status: number, code: string, message: string, region:
   });
 }
 
-/** An answer that no S3 store gives in good health: cut off, empty, or an error where success was announced. */
-export function badAnswer(status: number, message: string): S3Error {
+/** Builds the error for a response that a healthy store never sends: truncated, empty, or a success that contains an error. */
+export function badResponse(status: number, message: string): S3Error {
   return new S3Error({ status, code: "BadAnswer", message, region: null, isRetryable: true, isInDoubt: true });
 }
 
-export function lateAnswer(timeoutMs: number): S3Error {
-  const message = `no answer within ${Math.round(timeoutMs)} ms`;
+export function responseTimeout(timeoutMs: number): S3Error {
+  const message = `no response within ${Math.round(timeoutMs)} ms`;
   return new S3Error({ status: null, code: "TimeOut", message, region: null, isRetryable: true, isInDoubt: true });
 }
 
-/** What a failed connection means. */
+/** Classifies a connection error. */
 export function connectionFailure(error: unknown): S3Error {
   const code = error instanceof Error && "code" in error && typeof error.code === "string" ? error.code : "ConnectionFailed";
   const isUnreached = UNREACHED_CODES.has(code);
@@ -99,7 +99,7 @@ export function connectionFailure(error: unknown): S3Error {
   );
 }
 
-/** The chain of credentials gave none. A service that hands them out may only be away for a moment. */
+/** Builds the error for a credential chain that found nothing. The credential service may be only temporarily unreachable. */
 export function credentialFailure(error: unknown): S3Error {
   return new S3Error(
     { status: null, code: "NoCredentials", message: messageOf(error), region: null, isRetryable: false, isInDoubt: false },
@@ -107,52 +107,52 @@ export function credentialFailure(error: unknown): S3Error {
   );
 }
 
-export function isRefusedAs(error: unknown, ...codes: readonly string[]): error is S3Error {
+export function hasS3Code(error: unknown, ...codes: readonly string[]): error is S3Error {
   return error instanceof S3Error && codes.includes(error.failure.code);
 }
 
 /**
- * The error of a whole call. `isInDoubt`: one of its attempts may have changed something.
- * Names operation, bucket and key; facts hold the store's own code.
+ * Builds the error for a call whose attempts all failed. `isInDoubt` means that one of them may have taken effect. The message
+ * names the operation, bucket and key, and the details hold the store's error code.
  */
 export function storeError(call: {
   readonly operation: string;
-  readonly place: S3Place;
-  /** Without the prefix; null where the call is about the bucket. */
+  readonly config: S3Place;
+  /** The key without the prefix, or null for a bucket-level call. */
   readonly key: string | null;
   readonly isInDoubt: boolean;
   readonly error: S3Error;
 }): PicoError {
-  const { operation, place, key, isInDoubt, error } = call;
+  const { operation, config, key, isInDoubt, error } = call;
   const { status, code, message, isRetryable } = error.failure;
-  const where = `${formatS3Place(place)}${key === null || key === "" ? "" : `/${key}`}`;
-  const said = `${operation} at ${where} ${isInDoubt ? "may have taken effect" : "failed"}: ${code === message ? code : `${code}, ${message}`}`;
-  const remedy = remedyOf(error.failure, place);
-  const facts = { operation, bucket: place.bucket, key, status, code, isRetryable };
+  const where = `${formatS3Place(config)}${key === null || key === "" ? "" : `/${key}`}`;
+  const summary = `${operation} at ${where} ${isInDoubt ? "may have taken effect" : "failed"}: ${code === message ? code : `${code}, ${message}`}`;
+  const remedy = remedyOf(error.failure, config);
+  const details = { operation, bucket: config.bucket, key, status, code, isRetryable };
   const kind = isInDoubt ? "unknown_outcome" : status === 507 || FULL_CODES.has(code) ? "storage_full" : "storage_failed";
-  return new PicoError(kind, `${said.replace(/[.\s]+$/, "")}${remedy === null ? "" : `; ${remedy}`}`, facts, error.cause);
+  return new PicoError(kind, `${summary.replace(/[.\s]+$/, "")}${remedy === null ? "" : `; ${remedy}`}`, details, error.cause);
 }
 
-/** What a person can do about it; null where waiting is all. */
-export function remedyOf({ status, code, region }: S3Failure, place: Pick<S3Place, "bucket" | "endpoint" | "isPathStyle">): string | null {
-  const { endpoint, isPathStyle } = place;
-  // The bucket was looked for as a name below the endpoint's, which a store of one's own may not have.
+/** Returns advice for the operator, or null if the only remedy is to wait. */
+export function remedyOf({ status, code, region }: S3Failure, config: Pick<S3Place, "bucket" | "endpoint" | "isPathStyle">): string | null {
+  const { endpoint, isPathStyle } = config;
+  // The bucket was addressed as a subdomain of the endpoint, which a self-hosted store may not support.
   const orPathStyle =
-    endpoint !== null && isPathStyle === null && hasNamesBelow(new URL(endpoint).hostname) ? ", or give pathStyle=true" : "";
+    endpoint !== null && isPathStyle === null && supportsSubdomains(new URL(endpoint).hostname) ? ", or set pathStyle=true" : "";
   switch (code) {
     case "NoSuchBucket":
-      return `there is no bucket ${place.bucket}: create it, or name another one${orPathStyle}`;
+      return `bucket ${config.bucket} does not exist: create it, or use another bucket${orPathStyle}`;
     case "InvalidBucketName":
-      return `${place.bucket} is no name that this store takes for a bucket`;
+      return `${config.bucket} is not a valid bucket name for this store`;
     case "AccessDenied":
     case "AllAccessDisabled":
-      return "the credentials are good and lack the right: allow s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket on the bucket";
+      return "the credentials are valid but lack permission: allow s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket on the bucket";
     case "InvalidAccessKeyId":
     case "SignatureDoesNotMatch":
     case "InvalidToken":
-      return "the store does not know these credentials: check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE";
+      return "the store does not recognize these credentials: check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE";
     case "NoCredentials":
-      return "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, or run where a role gives credentials";
+      return "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, or run with an IAM role";
     case "ExpiredToken":
     case "ExpiredTokenException":
     case "TokenRefreshRequired":
@@ -163,18 +163,18 @@ export function remedyOf({ status, code, region }: S3Failure, place: Pick<S3Plac
     case "AuthorizationHeaderMalformed":
     case "IllegalLocationConstraintException":
       return region === null
-        ? "the bucket is in another region: give it with region=, or AWS_REGION"
-        : `the bucket is in the region ${region}: give region=${region}`;
+        ? "the bucket is in another region: set region= or AWS_REGION"
+        : `the bucket is in region ${region}: set region=${region}`;
     case "NotImplemented":
-      return "the store lacks this feature";
+      return "the store does not support this feature";
     case "ENOTFOUND":
     case "EAI_AGAIN":
     case "ConnectionRefused":
     case "ECONNREFUSED":
-      return `nothing answers at the endpoint${place.endpoint === null ? "" : ` ${place.endpoint}`}: check endpoint= or AWS_ENDPOINT_URL, and that the store runs${orPathStyle}`;
+      return `cannot connect to the endpoint${config.endpoint === null ? "" : ` ${config.endpoint}`}: check endpoint= or AWS_ENDPOINT_URL, and that the store is running${orPathStyle}`;
     case "NotS3":
-      return "is the endpoint that of an S3 store?";
+      return "check that the endpoint is an S3 store";
   }
-  if (CERTIFICATE_CODES.test(code)) return "its certificate is not trusted: NODE_EXTRA_CA_CERTS names a file of further authorities";
-  return status === 403 ? "the credentials lack the right, or are not known to the store" : null;
+  if (CERTIFICATE_CODES.test(code)) return "its certificate is not trusted: set NODE_EXTRA_CA_CERTS to a file with the CA certificate";
+  return status === 403 ? "the credentials lack permission or are unknown to the store" : null;
 }

@@ -2,17 +2,17 @@
 import { SEGMENT_BYTES_MAX } from "../../../lib/limits.ts";
 
 /**
- * One attempt of a request to an S3 store, and all attempts of a call; both and 1 ms for each KiB that goes over the
- * wire. A store that stalls is asked again over another connection before whoever waits is answered.
+ * Timeouts for one attempt and for all attempts of a call. Both grow by 1 ms per KiB transferred. A stalled request is retried
+ * on another connection before the call fails.
  */
 export const S3_ATTEMPT_TIMEOUT_MS = 6_000;
 export const S3_CALL_TIMEOUT_MS = 30_000;
 /** Time limit of a long read whose bytes keep arriving, however slowly. */
 export const S3_READ_TIMEOUT_MS_MAX = 4 * 60_000;
-/** Requests to an S3 store that are under way at once: reads, and beside them writes. The runtime takes 256 in all. */
+/** Concurrent reads and writes per store, limited separately. The runtime allows 256 requests in total. */
 export const S3_READS_MAX = 128;
 export const S3_WRITES_MAX = 64;
-/** Connections of the control calls: lists, deletes. */
+/** Connections for SDK calls (lists and batch deletes). */
 export const S3_CONTROL_SOCKETS_MAX = 32;
-/** Nothing that is stored is longer: an answer that is, or goes on beyond, is none of ours. */
+/** No stored object is larger than this, so a longer response is invalid. */
 export const S3_OBJECT_BYTES_MAX = 2 * SEGMENT_BYTES_MAX;

@@ -1,8 +1,8 @@
 /**
- * The one place where calls to a store are given time and are tried again: attempts with a time-out each, back-off
- * with jitter between them, a deadline over all, and so many requests at once.
+ * Timeouts, retries and concurrency limits for all S3 calls. Each attempt has a timeout, attempts are separated by backoff
+ * with jitter, and the call has an overall deadline.
  *
- * Data objects and WAL segments have places of their own beside reads, so that many reads never keep a write waiting.
+ * Writes have their own concurrency limit, so heavy reading never delays a data object or WAL segment.
  */
 import { backOffMs } from "../../../lib/async/backoff.ts";
 import { CallGate } from "../../../lib/async/semaphore.ts";
@@ -11,10 +11,10 @@ import { PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { transferMs } from "../../../lib/transfer-time.ts";
 import type { S3Place } from "./config.ts";
-import { TransferDeadline } from "./download-timeout.ts";
-import { connectionFailure, lateAnswer, S3Error, storeError } from "./errors.ts";
+import { DownloadTimeout } from "./download-timeout.ts";
+import { connectionFailure, responseTimeout, S3Error, storeError } from "./errors.ts";
 import { S3_ATTEMPT_TIMEOUT_MS, S3_CALL_TIMEOUT_MS, S3_READ_TIMEOUT_MS_MAX, S3_READS_MAX, S3_WRITES_MAX } from "./limits.ts";
-import { WriteTimes } from "./upload-timeout.ts";
+import { UploadTimeout } from "./upload-timeout.ts";
 
 /** Attempts of one call, and the backoff between them. */
 export const S3_ATTEMPTS_MAX = 5;
@@ -24,162 +24,162 @@ export const S3_RETRY_MS_MAX = 2_000;
 export interface S3Call {
   /** For messages: `create`. */
   readonly operation: string;
-  /** Without the prefix; null where the call is about the bucket. */
+  /** The key without the prefix, or null for a bucket-level call. */
   readonly key: string | null;
-  /** Whether an attempt without an answer may have changed something. */
+  /** Whether an attempt that got no response may have changed something. */
   readonly isWrite: boolean;
-  /** Bytes that go over the wire, as far as known: more take longer. */
+  /** Bytes to transfer, if known. Larger calls get longer timeouts. */
   readonly bytes: number;
 }
 
-/** What an attempt tells of its answer, to be given time for it. */
-export interface Receiving {
-  /** So many bytes will come. False where they are expected well within the time that they have: then nobody need be told of them. */
+/** Lets an attempt report download progress, which extends its timeout. */
+export interface DownloadProgress {
+  /** Reports the response size. Returns false if it should arrive well within the timeout, in which case `receive` need not be called. */
   announce(bytes: number): boolean;
-  /** Some of them came. */
+  /** Reports that more bytes arrived. */
   receive(): void;
 }
 
 interface Attempt {
-  deadline: TransferDeadline | null;
+  deadline: DownloadTimeout | null;
 }
 
-export class S3Calls {
-  readonly #place: S3Place;
+export class S3Retrier {
+  readonly #config: S3Place;
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #reads = new CallGate(S3_READS_MAX);
   readonly #writes = new CallGate(S3_WRITES_MAX);
-  readonly #writeTimes = new WriteTimes();
-  readonly #underWay = new Set<AbortController>();
-  /** Attempts of reads that have a place. */
-  #readsUnderWay = 0;
-  /** Of the last long answer; infinite while there was none, or where it did not come whole. */
-  #answerMsPerByte = Number.POSITIVE_INFINITY;
+  readonly #uploadTimeout = new UploadTimeout();
+  readonly #inFlight = new Set<AbortController>();
+  /** Read attempts that hold a permit. */
+  #readsInFlight = 0;
+  /** The pace of the last large response. Infinite if there was none or it was incomplete. */
+  #responseMsPerByte = Number.POSITIVE_INFINITY;
   #isClosed = false;
 
-  /** `place`: for messages. */
-  constructor(place: S3Place, clock: Clock, random: Random) {
-    this.#place = place;
+  /** `config` is used only in error messages. */
+  constructor(config: S3Place, clock: Clock, random: Random) {
+    this.#config = config;
     this.#clock = clock;
     this.#random = random;
   }
 
   /**
-   * Runs attempts until one resolves or none may help. `isInDoubt` tells an attempt whether one before it may have
-   * taken effect; one that tells what it receives is not cut off while that goes on coming. Throws `storage_failed`,
-   * `storage_full`, and of a write `unknown_outcome`.
+   * Retries `attempt` until it succeeds or a retry cannot help. `isInDoubt` says whether an earlier attempt may have taken
+   * effect. An attempt that reports progress is not cancelled while bytes keep arriving. Throws `storage_failed`,
+   * `storage_full` or, for writes, `unknown_outcome`.
    */
-  async run<T>(call: S3Call, attempt: (signal: AbortSignal, isInDoubt: boolean, receiving: Receiving) => Promise<T>): Promise<T> {
+  async run<T>(call: S3Call, attempt: (signal: AbortSignal, isInDoubt: boolean, progress: DownloadProgress) => Promise<T>): Promise<T> {
     this.checkOpen(call.operation);
-    const whole = new AbortController();
+    const callAbort = new AbortController();
     const current: Attempt = { deadline: null };
     let isLast = false;
     const timer = this.#clock.schedule(S3_CALL_TIMEOUT_MS + this.#bytesMs(call), () => {
-      // What goes on coming has a limit of its own, and no attempt after it.
+      // A download that is still making progress runs until its own limit, but is not retried.
       isLast = true;
-      if (current.deadline?.isExtended !== true) whole.abort();
+      if (current.deadline?.isExtended !== true) callAbort.abort();
     });
-    this.#underWay.add(whole);
+    this.#inFlight.add(callAbort);
     let isInDoubt = false;
     try {
       for (let number = 1; ; number++) {
         try {
-          return await this.#attempt(call, number, whole.signal, current, (signal, receiving) => attempt(signal, isInDoubt, receiving));
+          return await this.#attempt(call, number, callAbort.signal, current, (signal, progress) => attempt(signal, isInDoubt, progress));
         } catch (error) {
           const failed = error instanceof S3Error ? error : connectionFailure(error);
           if (call.isWrite && failed.failure.isInDoubt) isInDoubt = true;
-          const isOver = isLast || whole.signal.aborted || !failed.failure.isRetryable || number >= S3_ATTEMPTS_MAX;
-          if (!isOver) await sleep(this.#clock, backOffMs(this.#random, number, S3_RETRY_MS_MIN, S3_RETRY_MS_MAX), whole.signal);
-          if (isOver || whole.signal.aborted) throw this.#errorOf(call, isInDoubt, failed);
+          const isFinal = isLast || callAbort.signal.aborted || !failed.failure.isRetryable || number >= S3_ATTEMPTS_MAX;
+          if (!isFinal) await sleep(this.#clock, backOffMs(this.#random, number, S3_RETRY_MS_MIN, S3_RETRY_MS_MAX), callAbort.signal);
+          if (isFinal || callAbort.signal.aborted) throw this.#errorOf(call, isInDoubt, failed);
         }
       }
     } finally {
       timer.cancel();
-      this.#underWay.delete(whole);
+      this.#inFlight.delete(callAbort);
     }
   }
 
   checkOpen(operation: string): void {
-    if (this.#isClosed) throw new PicoError("storage_failed", `${operation} refused: the store is closed`, { operation });
+    if (this.#isClosed) throw new PicoError("storage_failed", `${operation} rejected: the store is closed`, { operation });
   }
 
-  /** Ends what is under way. */
+  /** Aborts all calls in flight. */
   close(): void {
     this.#isClosed = true;
-    for (const call of this.#underWay) call.abort();
+    for (const call of this.#inFlight) call.abort();
   }
 
   async #attempt<T>(
     call: S3Call,
     number: number,
-    whole: AbortSignal,
+    callSignal: AbortSignal,
     current: Attempt,
-    work: (signal: AbortSignal, receiving: Receiving) => Promise<T>,
+    work: (signal: AbortSignal, progress: DownloadProgress) => Promise<T>,
   ): Promise<T> {
     const { bytes, isWrite } = call;
-    const gate = isWrite ? this.#writes : this.#reads;
-    if (!(await gate.enter(whole))) throw waitedTooLong();
-    if (!isWrite) this.#readsUnderWay += 1;
+    const semaphore = isWrite ? this.#writes : this.#reads;
+    if (!(await semaphore.enter(callSignal))) throw queueTimeoutError();
+    if (!isWrite) this.#readsInFlight += 1;
     const attempt = new AbortController();
     const abort = () => attempt.abort();
-    whole.addEventListener("abort", abort);
-    const late = Promise.withResolvers<never>();
+    callSignal.addEventListener("abort", abort);
+    const timedOut = Promise.withResolvers<never>();
     const bytesMs = this.#bytesMs(call);
     const sentAtMs = this.#clock.monotonicMs();
     const deadline = this.#deadlineOf(bytesMs, (afterMs) => {
-      if (isWrite) this.#writeTimes.noteLate(bytes, bytesMs);
-      late.reject(lateAnswer(afterMs));
+      if (isWrite) this.#uploadTimeout.recordTimeout(bytes, bytesMs);
+      timedOut.reject(responseTimeout(afterMs));
       attempt.abort();
     });
     current.deadline = deadline;
-    const receiving = new AnswerWatch(this.#clock, deadline, (announcedBytes) => number > 1 || this.#isSlow(announcedBytes, bytes));
+    const progress = new DownloadTracker(this.#clock, deadline, (announcedBytes) => number > 1 || this.#isSlow(announcedBytes, bytes));
     try {
-      const result = await Promise.race([work(attempt.signal, receiving), late.promise]);
-      this.#answerMsPerByte = receiving.msPerByte() ?? this.#answerMsPerByte;
-      if (isWrite) this.#writeTimes.noteDone(bytes, bytesMs, this.#clock.monotonicMs() - sentAtMs);
+      const result = await Promise.race([work(attempt.signal, progress), timedOut.promise]);
+      this.#responseMsPerByte = progress.msPerByte() ?? this.#responseMsPerByte;
+      if (isWrite) this.#uploadTimeout.recordSuccess(bytes, bytesMs, this.#clock.monotonicMs() - sentAtMs);
       return result;
     } catch (error) {
-      if (receiving.msPerByte() !== null) this.#answerMsPerByte = Number.POSITIVE_INFINITY;
+      if (progress.msPerByte() !== null) this.#responseMsPerByte = Number.POSITIVE_INFINITY;
       throw error;
     } finally {
       deadline.cancel();
       current.deadline = null;
-      whole.removeEventListener("abort", abort);
-      if (!isWrite) this.#readsUnderWay -= 1;
-      gate.leave();
+      callSignal.removeEventListener("abort", abort);
+      if (!isWrite) this.#readsInFlight -= 1;
+      semaphore.leave();
     }
   }
 
-  /** Whether an answer may take more than half of its first time, if it comes as the last one did and all reads share the way. */
+  /** Whether a response may need more than half of its initial timeout, at the last observed pace with all reads sharing the link. */
   #isSlow(announcedBytes: number, bytes: number): boolean {
-    return !(this.#answerMsPerByte * announcedBytes * this.#readsUnderWay * 2 <= S3_ATTEMPT_TIMEOUT_MS + transferMs(bytes));
+    return !(this.#responseMsPerByte * announcedBytes * this.#readsInFlight * 2 <= S3_ATTEMPT_TIMEOUT_MS + transferMs(bytes));
   }
 
-  /** What a call, and each attempt of it, is given for its bytes. */
+  /** Returns the transfer time to add to the timeouts of the call and of each attempt. */
   #bytesMs({ isWrite, bytes }: S3Call): number {
-    return isWrite ? this.#writeTimes.bytesMs(bytes) : transferMs(bytes);
+    return isWrite ? this.#uploadTimeout.bytesMs(bytes) : transferMs(bytes);
   }
 
-  #deadlineOf(bytesMs: number, expire: (afterMs: number) => void): TransferDeadline {
+  #deadlineOf(bytesMs: number, onTimeout: (afterMs: number) => void): DownloadTimeout {
     const firstMs = S3_ATTEMPT_TIMEOUT_MS + bytesMs;
     const times = { firstMs, stepMs: S3_ATTEMPT_TIMEOUT_MS, limitMs: S3_READ_TIMEOUT_MS_MAX };
-    return new TransferDeadline(this.#clock, times, expire);
+    return new DownloadTimeout(this.#clock, times, onTimeout);
   }
 
   #errorOf({ operation, key }: S3Call, isInDoubt: boolean, error: S3Error): PicoError {
-    return storeError({ operation, place: this.#place, key, isInDoubt, error });
+    return storeError({ operation, config: this.#config, key, isInDoubt, error });
   }
 }
 
-/** One answer of a read while it comes. */
-class AnswerWatch implements Receiving {
+/** Tracks the download of one response. */
+class DownloadTracker implements DownloadProgress {
   #announcedBytes = 0;
   #announcedAtMs = 0;
 
   constructor(
     private readonly clock: Clock,
-    private readonly deadline: TransferDeadline,
+    private readonly deadline: DownloadTimeout,
     private readonly isSlow: (announcedBytes: number) => boolean,
   ) {}
 
@@ -193,18 +193,18 @@ class AnswerWatch implements Receiving {
     this.deadline.receive();
   }
 
-  /** Since it was announced; null where it was not. */
+  /** Returns the pace since `announce`, or null if it was not called. */
   msPerByte(): number | null {
     return this.#announcedBytes === 0 ? null : (this.clock.monotonicMs() - this.#announcedAtMs) / this.#announcedBytes;
   }
 }
 
-/** Nothing was sent. */
-function waitedTooLong(): S3Error {
+/** The error for a call that never got a permit, so nothing was sent. */
+function queueTimeoutError(): S3Error {
   return new S3Error({
     status: null,
     code: "Waited",
-    message: "too many requests are under way, or the store was closed",
+    message: "too many requests are in flight, or the store was closed",
     isRetryable: false,
     isInDoubt: false,
     region: null,

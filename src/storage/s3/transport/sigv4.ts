@@ -1,9 +1,9 @@
 /**
- * Signatures of requests about objects: AWS Signature Version 4 in headers
- * (https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html), for paths that need no escapes.
+ * Signs object requests with header-based AWS Signature Version 4
+ * (https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html). Supports only paths that need no escaping.
  *
- * The SDK's signer does the same for any request, and would be some 0.15 ms of each append to a bucket, a tenth of what
- * that costs on top of its PUT (`docs/benchmarks.md`). Tests hold this one to it, request by request.
+ * The SDK's general signer would add about 0.15 ms to each append to a bucket, a tenth of the append's overhead on top of its
+ * PUT (`docs/benchmarks.md`). Tests check that both signers produce the same signatures.
  */
 import type { Credentials } from "./credentials.ts";
 
@@ -11,9 +11,9 @@ const ALGORITHM = "AWS4-HMAC-SHA256";
 
 export interface SignableRequest {
   readonly method: string;
-  /** With its port, where that is not the scheme's own. */
+  /** Includes the port unless it is the scheme's default. */
   readonly host: string;
-  /** From its slash on: `A-Z a-z 0-9 . _ - ~ /`. No query. */
+  /** Starts with a slash, contains only `A-Z a-z 0-9 . _ - ~ /`, and has no query. */
   readonly path: string;
   /** Names in lower case. All are signed. */
   readonly headers: Readonly<Record<string, string>>;
@@ -21,22 +21,22 @@ export interface SignableRequest {
   readonly bodySha256: string;
 }
 
-/** A key that signs one day's requests with one secret. */
-interface DayKey {
+/** The signing key derived for one day and one secret. */
+interface SigningKey {
   readonly credentials: Credentials;
   readonly day: string;
   readonly key: Uint8Array;
 }
 
 export class S3Signer {
-  #dayKey: DayKey | null = null;
+  #signingKey: SigningKey | null = null;
 
   constructor(
     private readonly region: string,
     private readonly service: string,
   ) {}
 
-  /** The headers to send, those of the request included; `host` is left to whoever sends. `atMs`: the store's wall clock. */
+  /** Returns all headers to send except `host`, which the HTTP client adds. `atMs` is the store's wall-clock time. */
   sign({ method, host, path, headers, bodySha256 }: SignableRequest, credentials: Credentials, atMs: number): Record<string, string> {
     const time = new Date(atMs).toISOString().replace(/[-:]|\.\d+/g, "");
     const day = time.slice(0, 8);
@@ -55,15 +55,15 @@ export class S3Signer {
   }
 
   #keyOf(credentials: Credentials, day: string): Uint8Array {
-    if (this.#dayKey?.credentials === credentials && this.#dayKey.day === day) return this.#dayKey.key;
+    if (this.#signingKey?.credentials === credentials && this.#signingKey.day === day) return this.#signingKey.key;
     const parts = [day, this.region, this.service, "aws4_request"];
     const key = parts.reduce<Uint8Array | string>(hmac, `AWS4${credentials.secretAccessKey}`) as Uint8Array;
-    this.#dayKey = { credentials, day, key };
+    this.#signingKey = { credentials, day, key };
     return key;
   }
 }
 
-/** Blanks around are no part of a value, several inside count as one. */
+/** Trims a header value and collapses runs of whitespace, as SigV4 requires. */
 function canonicalValue(value: string): string {
   return value.trim().replace(/\s+/g, " ");
 }

@@ -5,7 +5,7 @@ import { remedyOf } from "../../../../src/storage/s3/transport/errors.ts";
 
 const CREDENTIALS = async () => ({ accessKeyId: "id", secretAccessKey: "secret" });
 
-function placeAt(endpoint: string | null, changes: Partial<S3Place> = {}): S3Place {
+function configFor(endpoint: string | null, changes: Partial<S3Place> = {}): S3Place {
   return { bucket: "picomq", prefix: "", region: "eu-west-1", endpoint, isPathStyle: null, isExpress: false, encryption: null, ...changes };
 }
 
@@ -16,15 +16,15 @@ test.each([
   ["http://minio.storage.svc.cluster.local:9000", "http://minio.storage.svc.cluster.local:9000/picomq"],
   ["https://s3.example.com", "https://picomq.s3.example.com/"],
 ])("requests to %s go to %s", async (endpoint, url) => {
-  const { client, objects } = await openClient(placeAt(endpoint), CREDENTIALS);
+  const { client, objects } = await openClient(configFor(endpoint), CREDENTIALS);
   client.destroy();
   expect(objects.url.href).toBe(url);
 });
 
-test("who looked for a bucket below a name of its own is told of the other way", () => {
+test("suggests pathStyle=true only if the bucket was addressed as a subdomain by default", () => {
   const failure = { status: null, message: "", region: null, isRetryable: true, isInDoubt: false };
-  const remedies = (place: S3Place) => ["ENOTFOUND", "NoSuchBucket"].map((code) => remedyOf({ ...failure, code }, place) ?? "");
-  for (const remedy of remedies(placeAt("https://s3.example.com"))) expect(remedy).toEndWith(", or give pathStyle=true");
-  const others = [placeAt(null), placeAt("http://minio:9000"), placeAt("https://s3.example.com", { isPathStyle: true })];
+  const remedies = (config: S3Place) => ["ENOTFOUND", "NoSuchBucket"].map((code) => remedyOf({ ...failure, code }, config) ?? "");
+  for (const remedy of remedies(configFor("https://s3.example.com"))) expect(remedy).toEndWith(", or set pathStyle=true");
+  const others = [configFor(null), configFor("http://minio:9000"), configFor("https://s3.example.com", { isPathStyle: true })];
   for (const remedy of others.flatMap(remedies)) expect(remedy).not.toContain("pathStyle");
 });

@@ -1,4 +1,4 @@
-/** Our signatures against those of the SDK's signer. */
+/** Compares our signatures with those of the SDK's signer. */
 import { expect, test } from "bun:test";
 import { SignatureV4 } from "@smithy/signature-v4";
 import { EMPTY_SHA256 } from "../../../../src/storage/s3/transport/sha256.ts";
@@ -11,7 +11,7 @@ const METHODS = ["GET", "HEAD", "PUT", "DELETE"];
 const HOSTS = ["bucket.s3.eu-central-1.amazonaws.com", "127.0.0.1:9000", "[::1]:9000"];
 const DAY_MS = 86_400_000;
 
-class OtherHash {
+class SdkHash {
   readonly #hasher: Bun.CryptoHasher;
 
   constructor(secret?: unknown) {
@@ -27,11 +27,11 @@ class OtherHash {
   }
 
   reset(): void {
-    throw new Error("a hash serves once");
+    throw new Error("a hash cannot be reused");
   }
 }
 
-test("every request is signed as the SDK's signer signs it", async () => {
+test("produces the same signature as the SDK for every request", async () => {
   const random = new SeededRandom(11);
   const region = "eu-central-1";
   for (const service of ["s3", "s3express"]) {
@@ -49,11 +49,11 @@ test("every request is signed as the SDK's signer signs it", async () => {
         headers: Object.fromEntries(NAMES.filter(() => random.below(2) === 0).map((name) => [name, random.pick(VALUES)])),
         bodySha256: random.below(2) === 0 ? EMPTY_SHA256 : new Bun.CryptoHasher("sha256").update(String(round)).digest("hex"),
       };
-      // Over the ends of days and years.
+      // Cross day and year boundaries.
       const atMs = 1_796_000_000_000 + random.below(400) * DAY_MS + random.below(DAY_MS);
       const ours = signer.sign(request, credentials, atMs);
       expect(ours).toEqual(await signedBySdk(request, { region, service, credentials, atMs }));
-      // By the key that is kept now.
+      // This signature uses the cached signing key.
       expect(signer.sign(request, credentials, atMs)).toEqual(ours);
       const nextDayMs = atMs + DAY_MS;
       expect(signer.sign(request, credentials, nextDayMs)).toEqual(
@@ -72,7 +72,7 @@ interface SdkOptions {
 
 async function signedBySdk({ method, host, path, headers, bodySha256 }: SignableRequest, options: SdkOptions) {
   const { region, service, credentials, atMs } = options;
-  const sdk = new SignatureV4({ service, region, credentials, sha256: OtherHash, uriEscapePath: false, applyChecksum: true });
+  const sdk = new SignatureV4({ service, region, credentials, sha256: SdkHash, uriEscapePath: false, applyChecksum: true });
   const request = {
     method,
     protocol: "https:",
