@@ -5,6 +5,7 @@
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
+import type { IncomingMessage } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -13,8 +14,10 @@ import { type Exchange, targetOf } from "../../src/protocol/http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../../src/protocol/http/listener.ts";
 import type { BodyPieces } from "../../src/protocol/http/request-body.ts";
 import { roomOf } from "../../src/protocol/http/response-budget.ts";
-import type { OwnerAnswer } from "../../src/protocol/proxy/connection.ts";
-import { OwnerConnections } from "../../src/protocol/proxy/connection-pool.ts";
+import { ConnectionPool } from "../../src/protocol/proxy/connection-pool.ts";
+import { responseHeaders } from "../../src/protocol/proxy/headers.ts";
+import { OwnerRequest } from "../../src/protocol/proxy/owner-request.ts";
+import { RelayedBody } from "../../src/protocol/proxy/relayed-body.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../src/protocol/wire/header-names.ts";
 import { type ServerProcess, startServer } from "../e2e/pico/server-process.ts";
 
@@ -91,7 +94,6 @@ async function countStreams(adminUrl: string, nodeId: number): Promise<number> {
 class Front {
   readonly address: string;
   readonly #listener: HttpListener;
-  readonly #connections = new OwnerConnections(systemClock);
 
   constructor(
     private readonly owner: string,
@@ -106,47 +108,37 @@ class Front {
   }
 
   async stop(): Promise<void> {
-    this.#connections.close();
     await this.#listener.stop(0);
   }
 
   async #answer(exchange: Exchange): Promise<Response> {
     const to = (await this.#isNew(exchange)) ? this.owner : this.other;
-    const { head, body } = await this.#pass(to, exchange, exchange.method, bodyOf(exchange));
-    const headers = new Headers();
-    for (const [name, value] of head.headers) {
-      if (!NOT_PASSED_ON.has(name) || (name === "content-length" && exchange.method === "HEAD")) headers.append(name, value);
+    const response = await this.#pass(to, exchange, exchange.method, bodyOf(exchange));
+    const init = { status: response.statusCode ?? 502, headers: responseHeaders(response, exchange.method === "HEAD") };
+    const hasBody = exchange.method !== "HEAD" && init.status !== 204 && init.status !== 304;
+    if (hasBody && response.headers["content-length"] === undefined) {
+      return new Response(new RelayedBody(response, roomOf(exchange), { onProgress() {}, onEnd() {} }).stream, init);
     }
-    return new Response(body instanceof Uint8Array ? new Uint8Array(body) : body, { status: head.status, headers });
+    const bytes = Buffer.concat(await response.toArray());
+    return new Response(bytes.length === 0 ? null : bytes, init);
   }
 
   /** Whether it creates a stream, which would be owned by whichever node it reaches. A fork is its source's owner's. */
   async #isNew(exchange: Exchange): Promise<boolean> {
     if (exchange.method !== "PUT" || exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined) return false;
-    const { head } = await this.#pass(this.owner, exchange, "HEAD", null);
-    return head.status === 404;
+    return (await this.#pass(this.owner, exchange, "HEAD", null)).resume().statusCode === 404;
   }
 
-  async #pass(to: string, exchange: Exchange, method: string, body: BodyPieces | null): Promise<OwnerAnswer> {
-    // A kept connection might be closed just then, and nothing here is to be sent twice.
-    const connection = await this.#connections.take(to, true);
-    const leave = () => connection.destroy();
-    exchange.request.signal.addEventListener("abort", leave, { once: true });
-    const lines = [`${method} ${targetOf(exchange)} HTTP/1.1`];
-    for (const [name, value] of Object.entries(exchange.headers)) if (!NOT_PASSED_ON.has(name)) lines.push(`${name}: ${value}`);
-    if (body !== null) lines.push(body.length === null ? "transfer-encoding: chunked" : `content-length: ${body.length}`);
-    return connection.exchange({
-      head: `${lines.join("\r\n")}\r\n\r\n`,
-      isHead: method === "HEAD",
-      body,
-      room: roomOf(exchange),
-      signal: exchange.request.signal,
-      onSent: () => undefined,
-      onEnd: () => {
-        exchange.request.signal.removeEventListener("abort", leave);
-        connection.destroy();
-      },
-    });
+  #pass(to: string, exchange: Exchange, method: string, body: BodyPieces | null): Promise<IncomingMessage> {
+    const headers = Object.fromEntries(Object.entries(exchange.headers).filter(([name]) => !NOT_PASSED_ON.has(name)));
+    if (body?.length === null) headers["transfer-encoding"] = "chunked";
+    else if (body !== null) headers["content-length"] = String(body.length);
+    // A closed pool keeps no connections, so none can be stale.
+    const pool = new ConnectionPool();
+    pool.close();
+    const request = new OwnerRequest(pool.request(new URL(to), { method, path: targetOf(exchange), headers }), body, systemClock, () => {});
+    exchange.request.signal.addEventListener("abort", () => request.abort("the client disconnected"), { once: true });
+    return request.response;
   }
 }
 

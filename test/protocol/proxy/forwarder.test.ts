@@ -15,10 +15,9 @@ import { RequestBodies } from "../../../src/protocol/http/request-body.ts";
 import { Traffic } from "../../../src/protocol/http/request-stats.ts";
 import { createPicoListener } from "../../../src/protocol/pico/listener.ts";
 import type { ProtocolContext } from "../../../src/protocol/pipeline/context.ts";
-import { FORWARD_BUFFER_BYTES } from "../../../src/protocol/proxy/connection.ts";
-import { FORWARD_CONNECT_MS } from "../../../src/protocol/proxy/connection-pool.ts";
-import { FORWARD_LOOK_MS, RequestForwarder } from "../../../src/protocol/proxy/forwarder.ts";
+import { FORWARD_CHECK_MS, RequestForwarder } from "../../../src/protocol/proxy/forwarder.ts";
 import { FORWARD_SILENCE_MS } from "../../../src/protocol/proxy/limits.ts";
+import { FORWARD_CONNECT_MS } from "../../../src/protocol/proxy/owner-request.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { openSocket } from "../../e2e/cluster/open-sockets.ts";
@@ -355,7 +354,8 @@ test("fields of one connection stay behind, and the owner is told the secret and
   const [head = "", body] = (raw.heads[0] ?? "").split("\r\n\r\n");
   const [first, ...fields] = head.split("\r\n");
   expect(first).toBe("POST /a%2Fb//c?x=%2B&y HTTP/1.1");
-  expect(fields.sort()).toEqual([
+  expect(fields.map((field) => field.toLowerCase()).sort()).toEqual([
+    "connection: keep-alive",
     "content-length: 3",
     `host: ${raw.address.slice("http://".length)}`,
     `pico-forwarded-base: http://localhost:1`,
@@ -573,7 +573,7 @@ test("an owner is not read while the client does not take, and not written while
   });
   closing.push(() => socket.terminate());
   socket.write("GET /s HTTP/1.1\r\nHost: localhost\r\n\r\n");
-  await eventually("the owner sends", async () => sentBytes > FORWARD_BUFFER_BYTES);
+  await eventually("the owner sends", async () => sentBytes > MIB / 4);
   let before = -1;
   await eventually("the owner can send no more", async () => {
     const last = before;
@@ -609,7 +609,7 @@ describe("a client that holds a large answer up", () => {
     for await (const part of answer) {
       taken += part.length;
       // The sockets run on real time: a hiccup of theirs must not add up to a silent owner.
-      if (++parts * FORWARD_LOOK_MS < FORWARD_SILENCE_MS) await clock.advance(FORWARD_LOOK_MS);
+      if (++parts * FORWARD_CHECK_MS < FORWARD_SILENCE_MS) await clock.advance(FORWARD_CHECK_MS);
     }
     expect(taken).toBe(size);
   }, 30_000);
