@@ -48,8 +48,10 @@ export function detectWideEncoding(bytes: Uint8Array): WideEncoding | null {
   const withLineEnds = texts.filter(({ units }) => units.includes(LINE_FEED));
   const candidates = withLineEnds.length > 0 ? withLineEnds : texts;
   const alphabetic = candidates.find(({ units }) => units.filter((unit) => unit < ALPHABETS_END).length * 2 > units.length);
-  // Chinese, Japanese and Korean text shows only in its line ends, and in not being UTF-8.
-  const other = startsAsUtf8(sample) ? undefined : withLineEnds[0];
+  // Chinese, Japanese and Korean text shows only in its line ends. If it is also valid UTF-8, there must be several, all with a NUL.
+  const lineEnds = sample.filter((byte) => byte === LINE_FEED).length;
+  const isWideOnly = (units: readonly number[]) => lineEnds >= 2 && units.filter((unit) => unit === LINE_FEED).length === lineEnds;
+  const other = withLineEnds.find(({ units }) => isWideOnly(units) || !startsAsUtf8(sample));
   return (alphabetic ?? other)?.encoding ?? null;
 }
 

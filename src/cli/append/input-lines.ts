@@ -1,6 +1,7 @@
 /** Turns the input of `pico append` into numbered lines of valid UTF-8. Holds at most one unfinished line. */
 import { isUtf8 } from "node:buffer";
 import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
 import {
   couldBeWindows1252,
   decodeWindows1252,
@@ -59,6 +60,7 @@ export class InputLines {
       for (const line of this.#splitter.split(this.#skipLines(bytes))) yield this.#check(line);
       const rest = isEnd ? this.#splitter.rest() : null;
       if (rest !== null) yield this.#check(rest);
+      if (isEnd) this.#checkFromLineReached();
     } catch (error) {
       if (!(error instanceof LineTooLong)) throw error;
       const lastLine = this.#number + 1;
@@ -73,6 +75,15 @@ export class InputLines {
     const message = `the input is ${encoding.toUpperCase()}, not ${(given ?? "utf-8").toUpperCase()}`;
     const isSupported = encoding === "utf-16le" || encoding === "utf-16be";
     throw new InvalidInput(message, isSupported ? { kind: "decode", line, encoding } : { kind: "convert", line, encoding });
+  }
+
+  /** Resuming just after the last line is allowed, whether or not that line ends with a line feed. */
+  #checkFromLineReached(): void {
+    const { fromLine } = this.#options;
+    if (fromLine <= this.#number + 2) return;
+    throw new PicoError("settings", `--from-line ${fromLine} is past the end of the input; give the whole original input`, {
+      flag: "--from-line",
+    });
   }
 
   #skipLines(bytes: Uint8Array): Uint8Array {

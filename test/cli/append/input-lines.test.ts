@@ -27,7 +27,7 @@ test("a broken UTF-16 character is rejected by line number", () => {
   }
 });
 
-test.each(["hi\n", "Привет\nмир\n", "你好，世界\n上海\n", "こんにちは\r\n", '{"a":1}'])(
+test.each(["hi\n", "Привет\nмир\n", "你好，世界\n上海\n", "你好\n世界\n", "こんにちは\r\n", '{"a":1}'])(
   "%j in UTF-16 is detected without a mark",
   (text) => {
     expect(detectWideEncoding(Buffer.from(text, "utf16le"))).toBe("utf-16le");
@@ -55,4 +55,9 @@ test("UTF-8 with a character cut short is not taken for Latin-1", () => {
   expect(() => linesOf(Buffer.from("café €").subarray(0, -1), 100)).toThrow(
     "line 1 is not UTF-8: it holds binary data or a broken character",
   );
+});
+
+test("--from-line may name the line after the last, but not one far beyond it", () => {
+  for (const text of ["a\nb", "a\nb\n"]) expect(linesOf(Buffer.from(text), 100, { fromLine: 3 })).toEqual([]);
+  expect(() => linesOf(Buffer.from("a\nb\n"), 100, { fromLine: 9 })).toThrow("--from-line 9 is past the end of the input");
 });
