@@ -1,27 +1,27 @@
-/** A node waits at its start for a database that is away, and refuses one that will not have it. */
+/** At startup, waits for an unreachable database and fails immediately if the database rejects this node. */
 import { backOffMs } from "../lib/async/backoff.ts";
 import { sleep } from "../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
 import { isRefusedForGood } from "../sql/postgres/errors.ts";
-import type { StartSeams } from "./missing-database.ts";
+import type { RetryDeps } from "./missing-database.ts";
 
 /**
- * `call` is tried until it succeeds; `flag` names the database. Throws `settings` where a server refuses user, password or
- * database; `incompatible` for an old server or a pooler; `unavailable` at a stop; `database_failed` for a file that cannot be
- * used; and what else `call` throws.
+ * Retries `call` until it succeeds. `flag` is the flag that configures the database. Throws `settings` if the server rejects the
+ * user, password or database name, `incompatible` for an old server or a connection pooler, `unavailable` if the node is stopping,
+ * and `database_failed` for an unusable file. Other errors from `call` are rethrown.
  */
-export async function awaitDatabase<Result>(flag: string, call: () => Promise<Result>, seams: StartSeams): Promise<Result> {
-  const { clock, random, log, stopping } = seams;
-  const warn = retryLog(log, "the database cannot be reached yet; it is tried again");
+export async function awaitDatabase<Result>(flag: string, call: () => Promise<Result>, deps: RetryDeps): Promise<Result> {
+  const { clock, random, log, stopping } = deps;
+  const warn = retryLog(log, "cannot reach the database yet; retrying");
   for (let attempt = 1; ; attempt++) {
     try {
       return await call();
     } catch (error) {
       if (isRefusedForGood(error)) throw new PicoError("settings", messageOf(error), { flag, isStartup: true }, error);
-      if (!isAway(error)) throw error;
-      // A stop closes the database under a call.
+      if (!isTransientFailure(error)) throw error;
+      // Stopping closes the database under the call in flight, which is not worth a warning.
       if (!stopping.aborted) warn(error);
     }
     await sleep(clock, backOffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
@@ -29,8 +29,8 @@ export async function awaitDatabase<Result>(flag: string, call: () => Promise<Re
   }
 }
 
-/** A server comes back. A file does where another process holds it; what else SQLite fails with stays. */
-function isAway(error: unknown): boolean {
+/** A server failure is transient. A SQLite failure is transient only if another process has locked the file. */
+function isTransientFailure(error: unknown): boolean {
   if (!isPicoError(error, "database_failed") && !isPicoError(error, "unknown_outcome")) return false;
   const { sqlite } = error.facts;
   return sqlite === undefined || (typeof sqlite === "string" && sqlite.startsWith("SQLITE_BUSY"));

@@ -1,24 +1,23 @@
 /**
- * Proof, before a node changes anything, that its database and its stores belong together.
+ * Verifies that a node's database and stores belong together, before the node changes anything.
  *
- * An emptied, restored or mistaken database knows neither the records that were acknowledged since nor their
- * streams: it would answer for them that they never were, and use their numbers again (FAULTS L2, D1).
- * Registering comes before the first byte of a WAL, and preparing comes before a data object. So a
- * registration that has left a WAL is known, and an empty database has no objects beside it.
+ * An emptied, restored or wrong database lacks acknowledged records and their streams. It would report that they never existed, and
+ * reuse their ids and offsets. A node registers before it writes to a WAL, and prepares a data object before it creates one. So the
+ * database must know every registration that has a WAL, and an empty database must have no data objects.
  *
- * The markers in the store say how far the log once was, and under which row id (`engine/gc/markers.ts`).
- * Whatever was deleted was deleted behind a marker, and a node whose database loses commands leaves one. So a log that lacks what
- * the marker names is not started on; or on an operator's word (`lost-history.ts`).
+ * Markers in the store record an index that the command log once reached, with its row id (`engine/gc/markers.ts`). A marker is
+ * written before any delete, and by a node that sees its database lose commands. A node refuses to start on a log that lacks a
+ * marked row, unless `--accept-missing` is given (`core/lost-history.ts`).
  *
- * An emptied or mistaken store is as bad: a WAL without segments looks like one whose writer died before its
- * first, so the records in the real one would be given up without a word, and new data would go beside the old.
- * A life on local disk keeps files in its WAL from before its first entry until its end, and a live object stays.
- * A WAL elsewhere leaves nothing before its first entry; but its registration says where it is. So a life that has
- * not ended is given up only from the place that it names, or from one that has something of it; or on an operator's word.
+ * An emptied or wrong store is just as dangerous. A WAL without segments looks like one whose writer died before its first write,
+ * so the records in the real WAL would be silently abandoned and new data would go to a different store than the old. A local WAL
+ * has files from before its first entry until its registration ends, and a live data object is never deleted. A remote WAL has
+ * nothing before its first entry, but its registration records its location. So an unended registration is recovered only from the
+ * recorded location, from a location that contains part of its WAL, or with `--accept-missing`.
  *
- * A bucket is copied, replicated and set back by itself. Where it is older than the database it lacks the newest data
- * objects: the start then waits for them, since whoever copies or replicates may still bring them. On a machine's own disk
- * a missing file is damage, and costs its own range alone.
+ * A bucket can be copied, replicated or rolled back independently of the database. If it is older than the database, it lacks the
+ * newest data objects. Startup then waits, because the copy or the replication may still deliver them. On a local disk a missing
+ * file is corruption, which affects only the records in that file.
  */
 import { findLostMarkers } from "../engine/gc/lost-markers.ts";
 import { highestMarker, listMarkers, markerKey } from "../engine/gc/markers.ts";
@@ -30,55 +29,55 @@ import type { Metadata } from "../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey, type RegistrationEntry } from "../metadata/state/entries.ts";
 import type { View } from "../metadata/state/view.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
-import { STORED_TRACES } from "./cluster-artifacts.ts";
+import { CLUSTER_ARTIFACTS } from "./cluster-artifacts.ts";
 
-/** Newest data objects that a start looks for in its bucket. */
-export const WITNESS_OBJECTS = 8;
+/** How many of the newest data objects startup looks for in the bucket. */
+export const NEWEST_OBJECTS_CHECKED = 8;
 
-export interface StoresOfCluster {
+export interface ConsistencyCheckDeps {
   readonly metadata: Metadata;
   readonly wal: WalStore;
   readonly store: ObjectStore;
   readonly clusterId: string;
-  /** Of the database, 32 hex digits. */
+  /** The identity of the database, 32 hex digits. */
   readonly clusterIdentity: string;
-  /** Whose WAL is meant to be here. */
+  /** The node whose WAL is expected in `wal`. */
   readonly nodeId: number;
-  /** The last segment of a life's WAL that was durable when it sent its last heartbeat; 0 where that is not known. */
-  readonly toldNumber: (name: RegistrationName) => Promise<number>;
-  /** Rejects with `locked` where the life goes on: then it is not its WAL that is missing, but a node id given twice. */
+  /** Returns the last durable WAL segment that a registration reported in a heartbeat, or 0 if unknown. */
+  readonly lastReportedSegment: (name: RegistrationName) => Promise<number>;
+  /** Rejects with `locked` if the registration's process is still running: the problem is then a duplicate node id, not a missing WAL. */
   readonly assertDead: (entry: RegistrationEntry) => Promise<unknown>;
-  /** An operator gives up what is not here: of a former life's WAL, of the newest data objects, or of the command log. @default false */
+  /** Accept the loss of a previous incarnation's WAL, the newest data objects or part of the command log. @default false */
   readonly acceptsMissing?: boolean;
 }
 
 /**
- * Resolves with the commands that the database lacks and an operator gives up, in words; null: it lacks none. Throws `corrupt`, naming
- * what the one knows and the other does not; `unavailable` while the bucket lacks the newest data objects; and as the stores do.
- * Writes nothing.
+ * Returns a description of the missing commands whose loss the operator has accepted, or null if none are missing. Throws `corrupt`
+ * if the database and the stores disagree, and `unavailable` while the bucket lacks the newest data objects. Store errors are
+ * rethrown. Writes nothing.
  */
-export async function assertDatabaseFitsStores(cluster: StoresOfCluster): Promise<string | null> {
+export async function assertDatabaseFitsStores(cluster: ConsistencyCheckDeps): Promise<string | null> {
   const { metadata, wal, store, clusterId } = cluster;
-  let lostHistory = await findGivenUpHistory(cluster);
-  // Listed first: what another node registers meanwhile is then known below.
+  let lostHistory = await checkMarkers(cluster);
+  // List before catching up, so that the view includes any node that registers in the meantime.
   const registrations = await wal.registrations();
-  const object = await STORED_TRACES.dataObject(cluster);
+  const object = await CLUSTER_ARTIFACTS.dataObject(cluster);
   await metadata.catchUp();
   const { view } = metadata;
   const unknown = registrations.find(({ nodeId, nodeEpoch }) => nodeEpoch > (view.node(nodeId)?.lastEpoch ?? -1));
   if (unknown !== undefined && lostHistory === null) {
-    // Where each node has a WAL of its own, nobody but this one can tell.
+    // If each node has its own WAL store, only this node can detect the loss.
     lostHistory = `the registration ${formatRegistration(unknown)}, whose WAL is in ${wal.description}`;
-    const isGivenUp = cluster.acceptsMissing === true && view.appliedIndex > 0;
-    if (!isGivenUp) throw mismatch(`it does not know ${lostHistory}`, GIVE_UP);
+    const isLossAccepted = cluster.acceptsMissing === true && view.appliedIndex > 0;
+    if (!isLossAccepted) throw mismatch(`it does not know ${lostHistory}`, ACCEPT_LOSS_REMEDY);
   }
   if (view.appliedIndex === 0 && object !== null) throw mismatch(`it is empty, and ${object}`);
-  if (cluster.acceptsMissing !== true) await assertWalIsHere(cluster, registrations);
-  // Listed again: the first object of all may have come meanwhile.
-  if (object === null && hasLiveObject(view) && (await STORED_TRACES.dataObject(cluster)) === null) {
+  if (cluster.acceptsMissing !== true) await assertWalPresent(cluster, registrations);
+  // List again: the cluster's first object may have been created in the meantime.
+  if (object === null && hasLiveObject(view) && (await CLUSTER_ARTIFACTS.dataObject(cluster)) === null) {
     throw new PicoError(
       "corrupt",
-      `the database knows data objects, and ${store.description} has none of cluster ${clusterId}; name the node's own with --data-dir, --storage and --cluster-id, or restore a backup`,
+      `the database references data objects, but ${store.description} has none for cluster ${clusterId}; check --data-dir, --storage and --cluster-id, or restore a backup`,
       { where: "the data objects" },
     );
   }
@@ -86,96 +85,99 @@ export async function assertDatabaseFitsStores(cluster: StoresOfCluster): Promis
   return lostHistory;
 }
 
-async function assertNewestObjects({ metadata, store, clusterId }: StoresOfCluster): Promise<void> {
+async function assertNewestObjects({ metadata, store, clusterId }: ConsistencyCheckDeps): Promise<void> {
   const newest = newestObjects(metadata.view);
   const sizes = await Promise.all(newest.map((entry) => store.size(objectKey(clusterId, entry))));
   const absent = newest.filter((_, at) => sizes[at] === null);
   if (absent.length === 0) return;
-  // One that was replaced meanwhile may be gone.
+  // An object may have been replaced and deleted in the meantime.
   await metadata.catchUp();
   const missing = absent.filter(({ objectId }) => metadata.view.object(objectId)?.state === "live");
   if (missing.length === 0) return;
   const keys = missing.map((entry) => objectKey(clusterId, entry)).join(", ");
   throw new PicoError(
     "unavailable",
-    `${store.description} is older than the database: of the ${newest.length} newest data objects it lacks ${keys}. Stop this node, copy the bucket again from where it is whole, and start it; if they are gone for good, start once with --accept-missing`,
+    `${store.description} is older than the database: of the ${newest.length} newest data objects it lacks ${keys}. Stop this node, copy the bucket again from a complete source, and restart; if the objects are permanently lost, start once with --accept-missing`,
     { retryAfterSeconds: 60 },
   );
 }
 
-/** The last to become live. */
+/** Returns the objects that became live most recently. */
 function newestObjects(view: View): ObjectEntry[] {
   const newest: ObjectEntry[] = [];
   for (const entry of view.objects()) {
     if (entry.state !== "live") continue;
     const at = newest.findIndex((other) => (other.liveIndex ?? 0) < (entry.liveIndex ?? 0));
     newest.splice(at < 0 ? newest.length : at, 0, entry);
-    if (newest.length > WITNESS_OBJECTS) newest.pop();
+    if (newest.length > NEWEST_OBJECTS_CHECKED) newest.pop();
   }
   return newest;
 }
 
-async function assertWalIsHere(cluster: StoresOfCluster, present: readonly RegistrationName[]): Promise<void> {
+async function assertWalPresent(cluster: ConsistencyCheckDeps, present: readonly RegistrationName[]): Promise<void> {
   const { nodeId, wal, assertDead } = cluster;
   const { view } = cluster.metadata;
   const absent = wal.kind === "local" ? await walWithoutFiles(cluster, present) : null;
   const elsewhere = walElsewhere(view, nodeId, wal, present);
   const missing = absent ?? elsewhere;
   if (missing !== null) await assertDead(missing);
-  if (absent !== null) throw missingWal(absent, wal.description, "; if they are gone for good, start once with --accept-missing");
-  if (elsewhere !== null) throw otherWal(elsewhere, wal);
-}
-
-/** Nothing is deleted before a marker is stored, and nobody writes a marker above what was applied: the log must hold what it names. */
-async function findGivenUpHistory(cluster: StoresOfCluster): Promise<string | null> {
-  const { metadata, store, clusterId, clusterIdentity, acceptsMissing } = cluster;
-  const marker = await highestMarker(store, clusterId);
-  if (marker === null) return null;
-  const tells = (index: number) => `${markerKey(clusterId, index)} in ${store.description}`;
-  if (marker.clusterIdentity !== clusterIdentity)
-    throw mismatch(`its identity is ${clusterIdentity}, and ${tells(marker.index)} is of database ${marker.clusterIdentity}`);
-  await metadata.catchUp();
-  // A node that has not seen the loss may have gone on, and have left a higher one.
-  const [found] = await findLostMarkers(cluster, await listMarkers(store, clusterId));
-  if (found === undefined) return null;
-  if (acceptsMissing === true) return found.lost;
-  throw mismatch(`its command log lacks ${found.lost}, of which ${tells(found.index)} tells`, GIVE_UP);
+  if (absent !== null) throw missingWal(absent, wal.description, "; if the records are permanently lost, start once with --accept-missing");
+  if (elsewhere !== null) throw walLocationChanged(elsewhere, wal);
 }
 
 /**
- * A life of the node that has not ended, whose WAL was another one than `wal`, and of which nothing is in `wal`:
- * from here it would look as if it had written nothing. One that was moved as a whole has something here.
+ * Checks that the log contains every marked row: a marker is stored before any delete, and only for an applied command. Returns a
+ * description of the lost commands if the operator accepts the loss, or null if none are lost.
+ */
+async function checkMarkers(cluster: ConsistencyCheckDeps): Promise<string | null> {
+  const { metadata, store, clusterId, clusterIdentity, acceptsMissing } = cluster;
+  const marker = await highestMarker(store, clusterId);
+  if (marker === null) return null;
+  const describeMarker = (index: number) => `${markerKey(clusterId, index)} in ${store.description}`;
+  if (marker.clusterIdentity !== clusterIdentity)
+    throw mismatch(`its identity is ${clusterIdentity}, but ${describeMarker(marker.index)} belongs to database ${marker.clusterIdentity}`);
+  await metadata.catchUp();
+  // Check every marker: a node that did not notice the loss may have continued and written a higher one.
+  const [found] = await findLostMarkers(cluster, await listMarkers(store, clusterId));
+  if (found === undefined) return null;
+  if (acceptsMissing === true) return found.lost;
+  throw mismatch(`its command log lacks ${found.lost}, recorded by ${describeMarker(found.index)}`, ACCEPT_LOSS_REMEDY);
+}
+
+/**
+ * Finds an unended registration of the node that wrote its WAL to another location and has nothing in `wal`. From here it would
+ * appear to have written nothing. A WAL that was moved as a whole is not reported, because its segments are here.
  */
 function walElsewhere(view: View, nodeId: number, wal: WalStore, present: readonly RegistrationName[]): RegistrationEntry | null {
   for (const entry of view.registrations()) {
     const { name, state } = entry;
     if (name.nodeId !== nodeId || state === "ended" || present.some((other) => sameRegistration(other, name))) continue;
-    if (!namesPlace(entry, wal)) return entry;
+    if (!hasWalLocation(entry, wal)) return entry;
   }
   return null;
 }
 
-/** Whether the life wrote its WAL here, by the name that this place has today. */
-export function namesPlace({ wal: { kind, description } }: RegistrationEntry, wal: WalStore): boolean {
+/** Returns true if the registration recorded the current location of `wal` as its WAL location. */
+export function hasWalLocation({ wal: { kind, description } }: RegistrationEntry, wal: WalStore): boolean {
   return kind === wal.kind && isSameWal(description, wal.description);
 }
 
-/** A life of the node that has not ended, has surely written a WAL, and has nothing here. */
-async function walWithoutFiles(cluster: StoresOfCluster, present: readonly RegistrationName[]): Promise<RegistrationEntry | null> {
-  const { nodeId, toldNumber } = cluster;
+/** Finds an unended registration of the node that is known to have written a WAL, but has no files here. */
+async function walWithoutFiles(cluster: ConsistencyCheckDeps, present: readonly RegistrationName[]): Promise<RegistrationEntry | null> {
+  const { nodeId, lastReportedSegment } = cluster;
   for (const entry of cluster.metadata.view.registrations()) {
     const { name, state } = entry;
     if (name.nodeId !== nodeId || state === "ended" || present.some((other) => sameRegistration(other, name))) continue;
-    if (hasSurelyWritten(entry) || (await toldNumber(name)) > 0) return entry;
+    if (hasUploaded(entry) || (await lastReportedSegment(name)) > 0) return entry;
   }
   return null;
 }
 
 /**
- * A part of its WAL is uploaded. Before its first upload a life looks like one that died before the first file,
- * or that never had room for it: also such a one may own streams.
+ * Returns true if part of the registration's WAL has been uploaded. Before its first upload, a registration looks like one that
+ * died before creating its first file or never had disk space for it. Even such a registration can own streams.
  */
-export function hasSurelyWritten({ committedNumber }: RegistrationEntry): boolean {
+export function hasUploaded({ committedNumber }: RegistrationEntry): boolean {
   return committedNumber > 0;
 }
 
@@ -184,31 +186,31 @@ function hasLiveObject(view: View): boolean {
   return false;
 }
 
-/** For a life on local disk that has written, and of whose WAL there is no file at `place`. */
-export function missingWal({ name, wal }: RegistrationEntry, place: string, remedy = ""): PicoError {
+/** The error for a registration that wrote a local WAL of which no file exists at `location`. */
+export function missingWal({ name, wal }: RegistrationEntry, location: string, remedy = ""): PicoError {
   const where = `WAL ${formatRegistration(name)}`;
   return new PicoError(
     "corrupt",
-    `${where} may hold acknowledged records, and ${place} has nothing of it (it was written to ${wal.description}); name the node's own places with --data-dir, --storage and --wal, or restore a backup${remedy}`,
+    `${where} may hold acknowledged records, but it is missing from ${location} (it was written to ${wal.description}); check --data-dir, --storage and --wal, or restore a backup${remedy}`,
     { where },
   );
 }
 
-function otherWal({ name, wal }: RegistrationEntry, { description }: WalStore): PicoError {
+function walLocationChanged({ name, wal }: RegistrationEntry, { description }: WalStore): PicoError {
   const where = `WAL ${formatRegistration(name)}`;
   return new PicoError(
     "corrupt",
-    `${where} may hold acknowledged records: the last life of this node wrote it to ${wal.description} and was not ended, and ${description} has nothing of it. Start once with the former --wal and --storage and stop the node with SIGTERM; then change them. If that place is gone, or this one is a whole copy of it, start once with --accept-missing`,
+    `${where} may hold acknowledged records, but it is missing from ${description}: the previous incarnation of this node wrote it to ${wal.description} and did not shut down cleanly. Start once with the previous --wal and --storage and stop the node with SIGTERM; then change them. If that location is gone, or this one is a complete copy of it, start once with --accept-missing`,
     { where },
   );
 }
 
-const GIVE_UP = "; if that is gone for good, start each node once with --accept-missing, which gives up what the database lacks";
+const ACCEPT_LOSS_REMEDY = "; if that database is permanently lost, start each node once with --accept-missing to accept the loss";
 
 function mismatch(what: string, remedy = ""): PicoError {
   return new PicoError(
     "corrupt",
-    `the database is older than what is stored, or another one: ${what}. Nothing was changed; restore the newest database, or name the right one with --meta-url and --cluster-id${remedy}`,
+    `the database is older than the stored data, or belongs to another cluster: ${what}. Nothing was changed; restore the newest database, or select the right one with --meta-url and --cluster-id${remedy}`,
     { where: "the database" },
   );
 }

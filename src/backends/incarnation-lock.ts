@@ -1,19 +1,19 @@
-/** What a lock that death alone releases says about earlier lives of a node id. */
-export interface LifeLock {
-  /** Whether the process of that life is certainly dead: it held the lock, which is ours now. */
+/** A lock that the operating system releases when its holder dies. Holding it can prove that a previous incarnation is dead. */
+export interface IncarnationLock {
+  /** Returns true if the process with that epoch is certainly dead, because it held the lock that this process now holds. */
   provesDeathOf(nodeEpoch: number): boolean;
-  /** This process lives as that epoch from now on, and says so where the next holder looks. */
+  /** Records this process's epoch for the next holder of the lock. */
   noteLife(nodeEpoch: number): Promise<void>;
 }
 
-/** Where no lock tells: another host may have taken the node id. Whoever lived before is watched, and fenced where it stands still. */
-export const UNPROVEN_LIFE: LifeLock = {
+/** Used if there is no lock, so another host may be running this node id. The predecessor is fenced once its heartbeats stop. */
+export const UNPROVEN_LIFE: IncarnationLock = {
   provesDeathOf: () => false,
   noteLife: async () => {},
 };
 
-/** Of a lock without which nobody goes on, such as that of a WAL's directory: whoever lived there before held it. */
-export const EXCLUSIVE_LIFE: LifeLock = {
+/** Used if a node cannot run without the lock, such as that of a local WAL directory. Every previous incarnation there held it. */
+export const EXCLUSIVE_LIFE: IncarnationLock = {
   provesDeathOf: () => true,
   noteLife: async () => {},
 };

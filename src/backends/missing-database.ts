@@ -1,7 +1,7 @@
 /**
- * A database that is not there, or empty, beside stores that are not. A node that made a new one would know nothing of what
- * they hold, and refuses (`consistency-check.ts`). A file that such a start has made would only be in the way of the one
- * that belongs there: so this is asked before any is made.
+ * Detects a missing or empty database whose stores already contain data. A new database would not know that data, so the node would
+ * refuse to start (`consistency-check.ts`). The new file would also be in the way of the right one, so this check runs before a
+ * database is created.
  */
 import { backOffMs } from "../lib/async/backoff.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
@@ -10,51 +10,52 @@ import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
-import { STORED_TRACES, type TracedStores } from "./cluster-artifacts.ts";
+import { CLUSTER_ARTIFACTS, type ClusterStores } from "./cluster-artifacts.ts";
 
-export interface StoresBeside extends TracedStores {
-  /** The node mirrors its log, and so refuses a mirror that is not its own. */
+export interface ExistingStores extends ClusterStores {
+  /** The node mirrors its command log, and therefore rejects the mirror of another database. */
   readonly isMirrored: boolean;
 }
 
-/** What the stores hold of a cluster, and no new database knows. */
-export interface StoredTrace {
-  /** `s3://bucket holds picomq/data/…`. */
+/** Existing cluster data that a new database would not know about. */
+export interface ClusterArtifact {
+  /** For example `s3://bucket holds picomq/data/…`. */
   readonly what: string;
-  /** There is a mirror that a database can be built from. */
+  /** True if there is a mirror from which the database can be restored. */
   readonly isRestorable: boolean;
 }
 
-/** The database that a start is to have. */
-export interface SoughtDatabase {
-  /** What is known where it is missing: `there is no database at data/meta.db`. */
-  readonly lack: string;
+/** The database that the node is configured to use. */
+export interface ExpectedDatabase {
+  /** The message to use if it is missing, for example `there is no database at data/meta.db`. */
+  readonly absence: string;
   readonly isMissing: () => Promise<boolean>;
 }
 
-export interface StartSeams {
+/** What a startup step needs in order to retry until it succeeds. */
+export interface RetryDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
-  /** Ends the waiting. */
+  /** Aborts when the node is stopping, which ends the retries. */
   readonly stopping: AbortSignal;
 }
 
 /**
- * Throws `corrupt` where there is no database and the stores need one; `unavailable` at a stop. Writes nothing, and
- * waits for stores that are away.
+ * Throws `corrupt` if the database is missing but the stores contain data, and `unavailable` if the node is stopping. Waits for
+ * unreachable stores. Writes nothing.
  */
-export async function assertDatabaseNotMissing(database: SoughtDatabase, stores: StoresBeside, seams: StartSeams): Promise<void> {
-  const { clock, random, log, stopping } = seams;
-  const { lack, isMissing } = database;
+export async function assertDatabaseNotMissing(database: ExpectedDatabase, stores: ExistingStores, deps: RetryDeps): Promise<void> {
+  const { clock, random, log, stopping } = deps;
+  const { absence, isMissing } = database;
   if (!(await isMissing())) return;
-  const warn = retryLog(log, "there is no database yet, and what the store holds cannot be found out; it is tried again");
+  const warn = retryLog(log, "there is no database yet and the store cannot be checked for existing data; retrying");
   for (let attempt = 1; ; attempt++) {
     try {
-      const trace = await findTrace(stores);
-      // Another process may have made it meanwhile, and its first objects with it.
-      if (trace === null || !(await isMissing())) return;
-      throw new PicoError("corrupt", `${describeMissing(lack, trace)}. Nothing was made or changed`, {
+      const artifact = await findArtifact(stores);
+      // Another process may have created the database and its first objects in the meantime.
+      if (artifact === null || !(await isMissing())) return;
+      throw new PicoError("corrupt", `${describeMissing(absence, artifact)}. Nothing was created or changed`, {
         where: "the database",
       });
     } catch (error) {
@@ -66,21 +67,21 @@ export async function assertDatabaseNotMissing(database: SoughtDatabase, stores:
   }
 }
 
-/** Null: a new database may begin here. Throws as the stores do. */
-export async function findTrace(stores: StoresBeside): Promise<StoredTrace | null> {
-  for (const [kind, find] of Object.entries(STORED_TRACES)) {
-    // One that is not kept up is in nobody's way.
+/** Returns null if it is safe to create a new database. Store errors are rethrown. */
+export async function findArtifact(stores: ExistingStores): Promise<ClusterArtifact | null> {
+  for (const [kind, find] of Object.entries(CLUSTER_ARTIFACTS)) {
+    // A leftover mirror is harmless if mirroring is off.
     if (kind === "mirror" && !stores.isMirrored) continue;
     const what = await find(stores);
-    if (what !== null) return { what, isRestorable: (await STORED_TRACES.mirror(stores)) !== null };
+    if (what !== null) return { what, isRestorable: (await CLUSTER_ARTIFACTS.mirror(stores)) !== null };
   }
   return null;
 }
 
-/** `lack`: what is known of the database. */
-export function describeMissing(lack: string, { what, isRestorable }: StoredTrace): string {
+/** Formats the error message. `absence` says which database is missing or empty. */
+export function describeMissing(absence: string, { what, isRestorable }: ClusterArtifact): string {
   const remedy = isRestorable
-    ? "stop the old node, if it still runs somewhere, and build the database from there: pico restore with the same flags"
-    : "put back the database, or restore a backup";
-  return `${lack}, and ${what}, of which a new one would know nothing. If that is this node's, ${remedy}; else name other places with --data-dir, --meta-url, --storage or --cluster-id`;
+    ? "stop the old node if it is still running, and rebuild the database by running pico restore with the same flags"
+    : "put the database back, or restore a backup";
+  return `${absence}, but ${what}, which a new database would not know about. If that data belongs to this node, ${remedy}; otherwise choose other locations with --data-dir, --meta-url, --storage or --cluster-id`;
 }

@@ -1,40 +1,40 @@
 /**
- * The lock of a node id, beside the SQLite file that its processes share: while it is held no other process of
- * this id lives on the host, so a start that takes it knows its predecessor dead.
+ * A lock per node id, stored next to the SQLite file that the node's processes share. Only one process on the host can hold it, so
+ * a node that acquires it at startup knows that its predecessor is dead.
  *
- * Where a WAL can be taken over, a start goes on without it, since a process that is only paused holds it as
- * well, and is fenced instead. The lock is then taken as soon as it is free. Until then a third process may come
- * first: so a holder leaves its epoch in the locked folder, and the lock proves the death of such lives only.
+ * If the WAL can be taken over, startup continues without the lock, because a paused process also holds it; that process is fenced
+ * instead. The lock is then acquired as soon as it is free. A third process may acquire it first, so each holder records its epoch
+ * in the locked directory, and the lock proves the death of recorded epochs only.
  *
  * ```
- * <database>.nodes/<node id>/<epoch>.life    the life of that epoch held, or holds, the lock
+ * <database>.nodes/<node id>/<epoch>.life    the incarnation with that epoch held, or holds, the lock
  * ```
  */
 import type { Clock, Timer } from "../lib/clock.ts";
 import { isPicoError } from "../lib/errors.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LocalDirectory } from "../storage/file/wal-directory.ts";
-import type { LifeLock } from "./incarnation-lock.ts";
+import type { IncarnationLock } from "./incarnation-lock.ts";
 
-/** Between two tries to take the lock of a node id that a process which was replaced still holds. */
+/** Interval between attempts to acquire a lock that a replaced process still holds. */
 export const NODE_ID_LOCK_RETRY_MS = 1000;
 
 export interface NodeIdLockOptions {
   readonly directory: LocalDirectory;
   readonly clock: Clock;
   readonly log: Logger;
-  /** False: a lock that another process holds refuses the start. */
-  readonly canGoWithout: boolean;
+  /** If false, startup fails when another process holds the lock. */
+  readonly isOptional: boolean;
 }
 
-const LIFE_SUFFIX = ".life";
+const EPOCH_FILE_SUFFIX = ".life";
 
-export class NodeIdLock implements LifeLock {
+export class NodeIdLock implements IncarnationLock {
   readonly #options: NodeIdLockOptions;
   #isHeld = false;
-  /** Lives that held the lock before. */
-  #lives: ReadonlySet<number> = new Set();
-  /** This process's own. */
+  /** The epochs of the incarnations that held the lock before. */
+  #previousEpochs: ReadonlySet<number> = new Set();
+  /** The epoch of this process. */
   #epoch: number | null = null;
   #isClosed = false;
   #retry: Timer | null = null;
@@ -44,15 +44,15 @@ export class NodeIdLock implements LifeLock {
     this.#options = options;
   }
 
-  /** Throws `locked` where another process holds it and the start cannot go without; and as the directory does. */
+  /** Throws `locked` if another process holds the lock and the lock is required. Directory errors are rethrown. */
   static async take(options: NodeIdLockOptions): Promise<NodeIdLock> {
     const lock = new NodeIdLock(options);
     try {
       await options.directory.lock();
       lock.#isHeld = true;
-      lock.#lives = await lock.#readLives();
+      lock.#previousEpochs = await lock.#readEpochs();
     } catch (error) {
-      if (!options.canGoWithout || !isPicoError(error, "locked")) throw error;
+      if (!options.isOptional || !isPicoError(error, "locked")) throw error;
       lock.#retryLater();
     }
     return lock;
@@ -63,12 +63,12 @@ export class NodeIdLock implements LifeLock {
   }
 
   provesDeathOf(nodeEpoch: number): boolean {
-    return this.#isHeld && this.#lives.has(nodeEpoch);
+    return this.#isHeld && this.#previousEpochs.has(nodeEpoch);
   }
 
   async noteLife(nodeEpoch: number): Promise<void> {
     this.#epoch = nodeEpoch;
-    if (this.#isHeld) await this.#writeLife(nodeEpoch);
+    if (this.#isHeld) await this.#writeEpoch(nodeEpoch);
   }
 
   async close(): Promise<void> {
@@ -91,29 +91,31 @@ export class NodeIdLock implements LifeLock {
     try {
       await directory.lock();
       this.#isHeld = true;
-      if (this.#epoch !== null) await this.#writeLife(this.#epoch);
-      log.info("the lock of this node id was free and is taken", { directory: directory.path });
+      if (this.#epoch !== null) await this.#writeEpoch(this.#epoch);
+      log.info("acquired the node id lock", { directory: directory.path });
     } catch (error) {
-      if (!isPicoError(error, "locked")) log.warn("the lock of this node id cannot be taken", { error });
+      if (!isPicoError(error, "locked")) log.warn("failed to acquire the node id lock", { error });
       this.#retryLater();
     }
   }
 
-  async #readLives(): Promise<ReadonlySet<number>> {
+  async #readEpochs(): Promise<ReadonlySet<number>> {
     const names = await this.#options.directory.list();
-    return new Set(names.filter((name) => name.endsWith(LIFE_SUFFIX)).map((name) => Number(name.slice(0, -LIFE_SUFFIX.length))));
+    return new Set(
+      names.filter((name) => name.endsWith(EPOCH_FILE_SUFFIX)).map((name) => Number(name.slice(0, -EPOCH_FILE_SUFFIX.length))),
+    );
   }
 
-  /** Without it the next start waits for a standstill, and nothing worse. */
-  async #writeLife(nodeEpoch: number): Promise<void> {
+  /** A failure is harmless: the next startup only has to wait for the failover timeout. */
+  async #writeEpoch(nodeEpoch: number): Promise<void> {
     const { directory, log } = this.#options;
     try {
-      const own = `${nodeEpoch}${LIFE_SUFFIX}`;
+      const own = `${nodeEpoch}${EPOCH_FILE_SUFFIX}`;
       const names = await directory.list();
       if (!names.includes(own)) await (await directory.create(own, 0)).close();
-      for (const name of names) if (name !== own && name.endsWith(LIFE_SUFFIX)) await directory.remove(name);
+      for (const name of names) if (name !== own && name.endsWith(EPOCH_FILE_SUFFIX)) await directory.remove(name);
     } catch (error) {
-      log.warn("the folder of this node id's lock cannot be written", { directory: directory.path, error });
+      log.warn("failed to record the epoch in the node id lock directory", { directory: directory.path, error });
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Opens the seams that the settings name, and closes them in the other order. */
+/** Opens the backends that the settings describe, and closes them in reverse order. */
 import { join } from "node:path";
 import type { MetadataSettings, Settings, StorageSettings } from "../config/settings.ts";
 import { LocalDiskWal } from "../engine/wal/stores/local.ts";
@@ -21,54 +21,61 @@ import type { ObjectStore } from "../storage/object-store.ts";
 import { openS3ObjectStore } from "../storage/s3/open.ts";
 import { type S3Place, sameS3Place } from "../storage/s3/transport/config.ts";
 import { awaitDatabase } from "./await-database.ts";
-import { admitBucket } from "./bucket-check.ts";
-import { EXCLUSIVE_LIFE, type LifeLock, UNPROVEN_LIFE } from "./incarnation-lock.ts";
-import { assertDatabaseNotMissing, type StartSeams } from "./missing-database.ts";
+import { checkBucket } from "./bucket-check.ts";
+import { EXCLUSIVE_LIFE, type IncarnationLock, UNPROVEN_LIFE } from "./incarnation-lock.ts";
+import { assertDatabaseNotMissing, type RetryDeps } from "./missing-database.ts";
 import { NodeIdLock } from "./node-id-lock.ts";
 import { openPostgresWal } from "./postgres-wal.ts";
 
-export interface NodeParts {
+/** Where a node keeps its state. */
+export interface Backends {
   readonly sql: SqlStore;
   readonly store: ObjectStore;
   readonly wal: WalStore;
-  /** Calls to buckets and the directory of data objects; a WAL on local disk is no store of objects. */
+  /** Unless this lock proves the predecessor dead, startup waits until its heartbeats have stopped for the failover timeout. */
+  readonly lifeLock: IncarnationLock;
+}
+
+export interface OpenedBackends extends Backends {
+  /** Counts the calls to buckets and to the data object directory. A local WAL is not an object store and is not counted. */
   readonly storeFigures: StoreFigures;
-  readonly lifeLock: LifeLock;
   close(): Promise<void>;
 }
 
 /**
- * The lock comes first: held, it proves that no other process of this node id lives on this host, and nothing
- * is touched before. The database comes last: where it is missing none is made beside stores that need another one.
- * Throws `locked`, `storage_failed`, `storage_full`, and what `admitBucket`, `awaitDatabase` and `assertDatabaseNotMissing` throw.
+ * Acquires the lock before touching anything else, because it proves that no other process with this node id runs on this host.
+ * Opens the database last, so that a missing one is not created if the stores already contain data.
+ *
+ * Throws `locked`, `storage_failed`, `storage_full`, and the errors of `checkBucket`, `awaitDatabase` and
+ * `assertDatabaseNotMissing`.
  */
-export async function openParts(settings: Settings, log: Logger, stopping: AbortSignal): Promise<NodeParts> {
+export async function openBackends(settings: Settings, log: Logger, stopping: AbortSignal): Promise<OpenedBackends> {
   const opened: { close(): Promise<void> }[] = [];
   const close = closerOf(opened);
   let lock: NodeIdLock | null = null;
   try {
     if (settings.metadata.kind === "sqlite-file" && settings.wal.kind !== "local") {
       const directory = new NodeLocalDirectory(join(`${settings.metadata.path}.nodes`, String(settings.nodeId)));
-      // A WAL in memory is nobody's to take over.
-      lock = await NodeIdLock.take({ directory, clock: systemClock, log, canGoWithout: settings.wal.kind !== "memory" });
+      // An in-memory WAL cannot be taken over, so the lock is required.
+      lock = await NodeIdLock.take({ directory, clock: systemClock, log, isOptional: settings.wal.kind !== "memory" });
       opened.push(lock);
     }
     const stores = await openStores(settings, log, stopping, opened);
     const { clusterId, isMirrored, metadata, wal } = settings;
-    const beside = { ...stores, clusterId, isMirrored };
-    const seams = { clock: systemClock, random: systemRandom, log, stopping };
+    const existing = { ...stores, clusterId, isMirrored };
+    const deps = { clock: systemClock, random: systemRandom, log, stopping };
     if (metadata.kind === "sqlite-file") {
       const { path } = metadata;
-      await assertDatabaseNotMissing({ lack: `there is no database at ${path}`, isMissing: () => isUnwritten(path) }, beside, seams);
+      await assertDatabaseNotMissing({ absence: `there is no database at ${path}`, isMissing: () => isUnwritten(path) }, existing, deps);
     }
     const sql = await openSql(metadata, log);
     opened.push(sql);
     if (!(sql instanceof SqliteStore)) {
-      const isMissing = () => awaitDatabase("--meta-url", async () => (await sql.schemaVersion()) === null, seams);
-      await assertDatabaseNotMissing({ lack: `the database ${sql.description} is empty`, isMissing }, beside, seams);
+      const isMissing = () => awaitDatabase("--meta-url", async () => (await sql.schemaVersion()) === null, deps);
+      await assertDatabaseNotMissing({ absence: `the database ${sql.description} is empty`, isMissing }, existing, deps);
     }
-    // Behind the refusals: the WAL may share the database that one of them wants restored.
-    await prepareWal(stores.wal, seams);
+    // This must follow the checks above: the WAL may share a database that they ask the operator to restore.
+    await prepareWal(stores.wal, deps);
     if (sql instanceof SqliteStore) return { sql, ...stores, lifeLock: lock ?? EXCLUSIVE_LIFE, close };
     return { sql, ...stores, lifeLock: wal.kind === "local" ? EXCLUSIVE_LIFE : UNPROVEN_LIFE, close };
   } catch (error) {
@@ -78,14 +85,14 @@ export async function openParts(settings: Settings, log: Logger, stopping: Abort
 }
 
 type StoreSettings = Pick<Settings, "clusterId" | "storage" | "wal">;
-type StoreParts = Pick<NodeParts, "store" | "wal" | "storeFigures">;
+type Stores = Pick<OpenedBackends, "store" | "wal" | "storeFigures">;
 
-/** Object store and WAL alone. Throws as `openParts`; a WAL on local disk is locked. */
-export async function openStoresAlone(
+/** Opens only the object store and the WAL, and locks a local WAL. Throws the same errors as `openBackends`. */
+export async function openStoresOnly(
   settings: StoreSettings,
   log: Logger,
   stopping: AbortSignal,
-): Promise<StoreParts & { close(): Promise<void> }> {
+): Promise<Stores & { close(): Promise<void> }> {
   const opened: { close(): Promise<void> }[] = [];
   const close = closerOf(opened);
   try {
@@ -98,18 +105,18 @@ export async function openStoresAlone(
   }
 }
 
-/** What it opens goes to `opened` at once, to be closed in the other order. */
+/** Adds each resource to `opened` immediately, so that the caller can close it even if a later step fails. */
 async function openStores(
   settings: StoreSettings,
   log: Logger,
   stopping: AbortSignal,
   opened: { close(): Promise<void> }[],
-): Promise<StoreParts> {
+): Promise<Stores> {
   const counts = new StoreCounts(systemClock);
   const openBucket = async (place: S3Place): Promise<ObjectStore> => {
     const bucket = await openS3ObjectStore({ place, clock: systemClock, random: systemRandom, log });
     opened.push(bucket);
-    await admitBucket({ store: bucket, clusterId: settings.clusterId, clock: systemClock, random: systemRandom, log, stopping });
+    await checkBucket({ store: bucket, clusterId: settings.clusterId, clock: systemClock, random: systemRandom, log, stopping });
     return new CountedObjectStore(bucket, counts, log);
   };
   const { storage, wal: walSettings } = settings;
@@ -126,15 +133,15 @@ async function openStores(
 
 type OpenBucket = (place: S3Place) => Promise<ObjectStore>;
 
-async function openWal({ wal, clusterId }: StoreSettings, openBucket: OpenBucket, seams: StartSeams): Promise<WalStore> {
-  if (wal.kind === "postgres") return openPostgresWal(wal, clusterId, seams);
+async function openWal({ wal, clusterId }: StoreSettings, openBucket: OpenBucket, deps: RetryDeps): Promise<WalStore> {
+  if (wal.kind === "postgres") return openPostgresWal(wal, clusterId, deps);
   if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.place), clusterId, wal.parameters.inFlightMax);
   if (wal.kind === "memory") return new ObjectWal(new MemoryObjectStore(systemClock), clusterId, wal.parameters.inFlightMax);
   return LocalDiskWal.open({ directory: new NodeLocalDirectory(wal.directory), random: systemRandom });
 }
 
-function prepareWal(wal: WalStore, seams: StartSeams): Promise<void> {
-  return awaitDatabase("--wal", async () => wal.prepare?.(), seams);
+function prepareWal(wal: WalStore, deps: RetryDeps): Promise<void> {
+  return awaitDatabase("--wal", async () => wal.prepare?.(), deps);
 }
 
 async function openStore(storage: Exclude<StorageSettings, { kind: "s3" }>): Promise<ObjectStore> {
@@ -151,11 +158,11 @@ async function openSql(metadata: MetadataSettings, log: Logger): Promise<SqliteS
   return new SqliteStore({ path, clock: systemClock, onWarning });
 }
 
-/** Closes what was opened, the last first and so the locks last: once, whoever asks for it meanwhile. */
+/** Returns an idempotent function that closes the resources in reverse order, so that locks are released last. */
 function closerOf(opened: readonly { close(): Promise<void> }[]): () => Promise<void> {
   let closing: Promise<void> | null = null;
   const closeAll = async () => {
-    for (const part of opened.toReversed()) await part.close();
+    for (const resource of opened.toReversed()) await resource.close();
   };
   return () => {
     closing ??= closeAll();

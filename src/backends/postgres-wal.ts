@@ -6,26 +6,29 @@ import type { Clock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import type { PostgresSegmentTable } from "../sql/postgres/segment-table.ts";
 import { awaitDatabase } from "./await-database.ts";
-import type { StartSeams } from "./missing-database.ts";
+import type { RetryDeps } from "./missing-database.ts";
 
 type PostgresWalSettings = Extract<WalSettings, { kind: "postgres" }>;
 
-/** Waits for a server that is away; makes no table. Throws `settings` for one that may lose what it committed, and as `awaitDatabase` does. */
-export async function openPostgresWal(settings: PostgresWalSettings, clusterId: string, seams: StartSeams): Promise<WalStore> {
+/**
+ * Waits for an unreachable server, and creates no table. Throws `settings` if the server can lose committed data, as well as the
+ * errors of `awaitDatabase`.
+ */
+export async function openPostgresWal(settings: PostgresWalSettings, clusterId: string, deps: RetryDeps): Promise<WalStore> {
   const { PostgresWal } = await import("../engine/wal/stores/postgres.ts");
-  const table = await makeTable(settings, clusterId, seams.clock);
+  const table = await openTable(settings, clusterId, deps.clock);
   try {
-    const server = await awaitDatabase("--wal", () => table.describeServer(), seams);
+    const server = await awaitDatabase("--wal", () => table.describeServer(), deps);
     if (!server.isAdmitted) {
       throw new PicoError(
         "settings",
-        `--wal refused: ${table.description} runs with fsync = off, and a power cut would lose what was acknowledged; set it to on, or take the risk with allowUnsafe=true`,
+        `cannot use --wal: ${table.description} runs with fsync = off, so a power failure would lose acknowledged records; set fsync = on, or accept the risk with allowUnsafe=true`,
         { flag: "--wal", isStartup: true },
       );
     }
     if (!server.waitsForStandby) {
-      const remedy = "name one in synchronous_standby_names, and leave synchronousCommit=local out";
-      seams.log.warn(`commits of the write-ahead log wait for no standby, so that a fail-over may lose what was acknowledged; ${remedy}`, {
+      const remedy = "list a standby in synchronous_standby_names, and do not set synchronousCommit=local";
+      deps.log.warn(`WAL commits do not wait for a standby, so a database failover may lose acknowledged records; ${remedy}`, {
         database: table.description,
       });
     }
@@ -36,13 +39,13 @@ export async function openPostgresWal(settings: PostgresWalSettings, clusterId: 
   }
 }
 
-/** What a new database would have to know of; no table is made. */
-export async function lookAtPostgresWal(
+/** Lists the registrations that have a WAL in Postgres, without creating the table. */
+export async function inspectPostgresWal(
   settings: PostgresWalSettings,
   clusterId: string,
   clock: Clock,
 ): Promise<Pick<WalStore, "description" | "registrations">> {
-  const table = await makeTable(settings, clusterId, clock);
+  const table = await openTable(settings, clusterId, clock);
   try {
     const found = await table.registrations();
     return { description: table.description, registrations: async () => found };
@@ -51,7 +54,7 @@ export async function lookAtPostgresWal(
   }
 }
 
-async function makeTable({ place, isUnsafeAllowed }: PostgresWalSettings, clusterId: string, clock: Clock): Promise<PostgresSegmentTable> {
+async function openTable({ place, isUnsafeAllowed }: PostgresWalSettings, clusterId: string, clock: Clock): Promise<PostgresSegmentTable> {
   const { PostgresSegmentTable } = await import("../sql/postgres/segment-table.ts");
   return new PostgresSegmentTable({ place, clusterId, clock, isUnsafeAllowed });
 }

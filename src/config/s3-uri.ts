@@ -1,37 +1,38 @@
 /**
  * Bucket URIs with the scheme `s3`: `s3://bucket[/prefix][?region=&endpoint=&pathStyle=&s3Express=&sse=&kmsKeyId=]`.
  *
- * Values are taken as written, unknown names are ignored. What is not said comes from the environment and the profile
- * (`AWS_*`), credentials always do.
+ * Values are not percent-decoded, and unknown names are ignored. Omitted settings come from the environment (`AWS_*`) and the AWS
+ * profile. Credentials always come from there.
  */
 import { PicoError } from "../lib/errors.ts";
 import { isObjectKey } from "../storage/object-key.ts";
 import type { S3Encryption, S3Place } from "../storage/s3/transport/config.ts";
 import { type BucketUri, hideCredentials } from "./bucket-uri.ts";
 
-/** A store's limit for keys is 1,024 bytes, ours 512. */
+/** S3 allows keys of 1,024 bytes, and our own keys take up to 512. */
 const PREFIX_BYTES_MAX = 256;
 const BUCKET = /^[A-Za-z0-9][A-Za-z0-9._-]{1,253}[A-Za-z0-9]$/;
-/** A directory bucket's name says so. */
+/** The name suffix of an S3 Express directory bucket. */
 const EXPRESS_BUCKET = /--x-s3$/;
 const REGION = /^[A-Za-z0-9-]{1,64}$/;
 const KMS_KEY = /^[A-Za-z0-9:/_.-]{1,2048}$/;
 const ALGORITHMS: readonly S3Encryption["algorithm"][] = ["AES256", "aws:kms", "aws:kms:dsse"];
 
 /** Throws `settings`, naming `flag`. */
-export function s3PlaceFromUri(uri: BucketUri, flag: string): S3Place {
+export function s3ConfigFromUri(uri: BucketUri, flag: string): S3Place {
   const read = new ParameterReader(uri, flag);
   const [bucket = "", ...segments] = uri.path.split("/");
   if (uri.path.includes("@")) {
-    throw read.refuse(
-      "a bucket has no user and no password; leave out what is before the @, and give credentials by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+    throw read.invalid(
+      "a bucket URI cannot contain a user or password; remove the part before the @, and set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
     );
   }
-  if (!BUCKET.test(bucket)) throw read.refuse(`${JSON.stringify(bucket)} is no name of a bucket; write s3://BUCKET or s3://BUCKET/PREFIX`);
+  if (!BUCKET.test(bucket))
+    throw read.invalid(`${JSON.stringify(bucket)} is not a valid bucket name; expected s3://BUCKET or s3://BUCKET/PREFIX`);
   const prefix = segments.join("/").replace(/\/$/, "");
   if (prefix !== "" && (!isObjectKey(prefix) || prefix.length > PREFIX_BYTES_MAX)) {
-    throw read.refuse(
-      `the prefix ${JSON.stringify(prefix)} cannot be used; take segments of A-Z a-z 0-9 . _ - with / between, at most ${PREFIX_BYTES_MAX} bytes`,
+    throw read.invalid(
+      `the prefix ${JSON.stringify(prefix)} is invalid; expected segments of A-Z a-z 0-9 . _ - separated by /, at most ${PREFIX_BYTES_MAX} bytes`,
     );
   }
   return {
@@ -39,8 +40,8 @@ export function s3PlaceFromUri(uri: BucketUri, flag: string): S3Place {
     prefix: prefix === "" ? "" : `${prefix}/`,
     region: read.matching("region", REGION, "a region, for example eu-central-1"),
     endpoint: readEndpoint(read),
-    isPathStyle: read.truth("pathStyle"),
-    isExpress: read.truth("s3Express") ?? EXPRESS_BUCKET.test(bucket),
+    isPathStyle: read.boolean("pathStyle"),
+    isExpress: read.boolean("s3Express") ?? EXPRESS_BUCKET.test(bucket),
     encryption: readEncryption(read),
   };
 }
@@ -50,7 +51,7 @@ function readEndpoint(read: ParameterReader): string | null {
   if (text === null) return null;
   const url = /^https?:\/\//i.test(text) && URL.canParse(text) ? new URL(text) : null;
   if (url === null || url.username !== "" || url.password !== "" || url.hash !== "") {
-    throw read.refuseValue("endpoint", hideCredentials(text), "an address without a user, for example http://127.0.0.1:9000");
+    throw read.invalidValue("endpoint", hideCredentials(text), "an address without a user, for example http://127.0.0.1:9000");
   }
   return text.replace(/\/+$/, "");
 }
@@ -59,8 +60,8 @@ function readEncryption(read: ParameterReader): S3Encryption | null {
   const text = read.text("sse");
   const kmsKeyId = read.matching("kmsKeyId", KMS_KEY, "the id or ARN of a key");
   const algorithm = ALGORITHMS.find((known) => known === text);
-  if (text !== null && algorithm === undefined) throw read.refuseValue("sse", text, ALGORITHMS.join(", "));
-  if (algorithm === "AES256" && kmsKeyId !== null) throw read.refuse("sse=AES256 takes no kmsKeyId; leave one of them out");
+  if (text !== null && algorithm === undefined) throw read.invalidValue("sse", text, ALGORITHMS.join(", "));
+  if (algorithm === "AES256" && kmsKeyId !== null) throw read.invalid("sse=AES256 cannot be combined with kmsKeyId; remove one of them");
   if (algorithm === undefined && kmsKeyId === null) return null;
   return { algorithm: algorithm ?? "aws:kms", kmsKeyId };
 }
@@ -73,28 +74,28 @@ class ParameterReader {
 
   text(name: string): string | null {
     const text = this.uri.parameters.get(name);
-    if (text === "") throw this.refuse(`its parameter ${name} is empty; give a value or leave it out`);
+    if (text === "") throw this.invalid(`parameter ${name} is empty; give a value or omit it`);
     return text ?? null;
   }
 
   matching(name: string, form: RegExp, what: string): string | null {
     const text = this.text(name);
-    if (text !== null && !form.test(text)) throw this.refuseValue(name, text, what);
+    if (text !== null && !form.test(text)) throw this.invalidValue(name, text, what);
     return text;
   }
 
-  truth(name: string): boolean | null {
+  boolean(name: string): boolean | null {
     const text = this.text(name);
     if (text === null) return null;
-    if (text !== "true" && text !== "false") throw this.refuseValue(name, text, "true or false");
+    if (text !== "true" && text !== "false") throw this.invalidValue(name, text, "true or false");
     return text === "true";
   }
 
-  refuseValue(name: string, text: string, remedy: string): PicoError {
-    return this.refuse(`its parameter ${name} is ${JSON.stringify(text)}; give ${remedy}`);
+  invalidValue(name: string, text: string, expected: string): PicoError {
+    return this.invalid(`parameter ${name} is ${JSON.stringify(text)}; expected ${expected}`);
   }
 
-  refuse(what: string): PicoError {
+  invalid(what: string): PicoError {
     return new PicoError("settings", `${this.flag} ${hideCredentials(`s3://${this.uri.path}`)}: ${what}`, {
       flag: this.flag,
       isStartup: true,

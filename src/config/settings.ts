@@ -1,7 +1,6 @@
 /**
- * Everything that decides how a node runs, as one plain value. The command line makes it from flags and the
- * environment, tests make it by hand; a node reads no other source. Values are checked where they are made
- * and not again.
+ * All settings of a node, as one plain value. The CLI builds it from flags and the environment, and tests build it directly. A node
+ * reads no other configuration. Values are validated once, when the settings are built.
  */
 import { dirname, isAbsolute, join, relative } from "node:path";
 import { PicoError } from "../lib/errors.ts";
@@ -10,20 +9,20 @@ import type { RoutingMode } from "../ownership/router.ts";
 import type { PostgresPlace } from "../sql/postgres/config.ts";
 import type { S3Place } from "../storage/s3/transport/config.ts";
 import { BUCKET_ID_MIN, type BucketUri, readWalParameters, type WalParameters } from "./bucket-uri.ts";
-import { s3PlaceFromUri } from "./s3-uri.ts";
+import { s3ConfigFromUri } from "./s3-uri.ts";
 
 /** Where a listener binds. */
 export interface ListenAddress {
   /** Name or address, IPv6 without brackets. */
   readonly host: string;
-  /** 0: any free one. */
+  /** 0 picks any free port. */
   readonly port: number;
 }
 
 /** One listener for streams. */
 export interface StreamListenerSettings {
   readonly listen: ListenAddress;
-  /** URL that redirects and other nodes name, without a slash at its end; null: `http://` and the bound address. @default null */
+  /** The URL that redirects and peers use, without a trailing slash. If null, `http://` plus the bound address. @default null */
   readonly advertisedUrl: string | null;
 }
 
@@ -43,15 +42,15 @@ export type StorageSettings =
 
 export type WalSettings = { readonly id: number; readonly parameters: WalParameters } & (
   | { readonly kind: "local"; readonly directory: string }
-  /** Segments as objects in a bucket: that of the storage, or another one. */
+  /** Segments are objects in the storage bucket or in a separate one. */
   | { readonly kind: "s3"; readonly place: S3Place }
-  /** Segments as rows. `isUnsafeAllowed`: also where the server may lose what it committed. */
+  /** Segments are rows. `isUnsafeAllowed` permits a server that can lose committed data. */
   | { readonly kind: "postgres"; readonly place: PostgresPlace; readonly isUnsafeAllowed: boolean }
-  /** Segments as objects of a memory store of its own. */
+  /** Segments are objects in a separate in-memory store. */
   | { readonly kind: "memory"; readonly label: string }
 );
 
-/** Which web pages and hosts the stream listeners and the admin listener answer (DESIGN 7). */
+/** The origins and hosts that a listener accepts requests from (see `docs/http.md`). */
 export interface OriginSettings {
   /** Allowed besides loopback ones and the advertised one; `*` allows all. @default [] */
   readonly allowedOrigins: readonly string[];
@@ -62,30 +61,30 @@ export interface OriginSettings {
 export interface Settings {
   /** Unique in the cluster and stable over restarts; 32-bit signed. @default 1 */
   readonly nodeId: number;
-  /** Null: max(now, last registered + 1). @default null */
+  /** If null, the epoch is max(now, last registered epoch + 1). @default null */
   readonly nodeEpoch: number | null;
   /**
-   * Capacity weight: streams are shared out by it. Higher ones mean more streams and clients; 0: none. What an operator has set
-   * since goes on to hold while a node is started with the same. @default 1
+   * The capacity weight by which streams are distributed. A higher value attracts more streams and clients, and 0 attracts none. A
+   * value that an operator set at run time overrides it until the node starts with a different one. @default 1
    */
   readonly slots: number;
   /**
-   * Other nodes take this one for dead when its heartbeats stand still for so long. Less means shorter pauses for the clients of a
-   * dead node; more outlives longer pauses of the host, the database or the way to it. @default 5000
+   * Peers consider this node dead after this long without a heartbeat. A lower value shortens the outage for a dead node's clients;
+   * a higher one tolerates longer pauses of the host, the database or the network. @default 5000
    */
   readonly failoverTimeoutMs: number;
   /** First segment of all keys in the object store. @default "picomq" */
   readonly clusterId: string;
 
-  /** Absolute; the default places of metadata, objects and WAL are in it. @default ./data */
+  /** An absolute path that contains the metadata, objects and WAL by default. @default ./data */
   readonly dataDirectory: string;
   readonly metadata: MetadataSettings;
   readonly storage: StorageSettings;
   readonly wal: WalSettings;
 
   /**
-   * The node starts though the write-ahead log of a former life, or the newest data objects, are not, or not wholly, where they
-   * should be: what was acknowledged and only there is lost. For one start, where nothing brings it back. @default false
+   * Start even if a previous incarnation's WAL or the newest data objects are partly or entirely missing. Acknowledged records that
+   * existed only there are lost. Meant for a single start, when the data cannot be recovered. @default false
    */
   readonly acceptsMissing: boolean;
 
@@ -93,27 +92,27 @@ export interface Settings {
   readonly isMirrored: boolean;
 
   /**
-   * What becomes of a request for a stream of another node: the client is sent there, or its answer is fetched there, which
-   * costs the hop over this node each time and asks nothing of the client. @default "redirect"
+   * How to handle a request for a stream that another node owns: redirect the client, or proxy the request. Proxying adds a hop to
+   * every request but needs no client support. @default "redirect"
    */
   readonly routing: RoutingMode;
 
-  /** Listener of the Pico protocol; null: none. @default 127.0.0.1:4437 */
+  /** The Pico protocol listener, or null if disabled. @default 127.0.0.1:4437 */
   readonly pico: StreamListenerSettings | null;
-  /** Listener of the Durable Streams protocol; null: none. @default 127.0.0.1:4438 */
+  /** The Durable Streams listener, or null if disabled. @default 127.0.0.1:4438 */
   readonly durableStreams: StreamListenerSettings | null;
-  /** Listener for operators; null: none. @default 127.0.0.1:9090 */
+  /** The admin listener, or null if disabled. @default 127.0.0.1:9090 */
   readonly admin: { readonly listen: ListenAddress } | null;
   readonly streamOrigins: OriginSettings;
   readonly adminOrigins: OriginSettings;
-  /** Connections that wait to be accepted, on each listener. Without effect: the runtime offers no such setting. @default 1024 */
+  /** The accept queue length of each listener. It has no effect, because the runtime has no such setting. @default 1024 */
   readonly acceptQueueMax: number;
 
-  /** A long poll without data answers after this. @default 25 */
+  /** How long a long poll waits for data. @default 25 */
   readonly longPollSeconds: number;
-  /** An SSE response ends after this, for the client to come back. @default 55 */
+  /** How long an SSE response lasts before the client must reconnect. @default 55 */
   readonly sseSeconds: number;
-  /** Page of a read that asks for none, and chunk of SSE. @default 65536 */
+  /** The page size of a read that specifies none, and the SSE chunk size. @default 65536 */
   readonly pageBytesDefault: number;
   /** Size of a Durable Streams catch-up response. Null: one page, because `--max-chunk-size` was given. */
   readonly catchUpBytes: number | null;
@@ -124,23 +123,23 @@ export interface Settings {
   readonly logCacheBytes: number;
   /** Blocks of data objects kept in memory. @default 104857600 */
   readonly blockCacheBytes: number;
-  /** Not yet uploaded bytes that start an upload; at most 2/5 of the WAL's backlog. @default 104857600 */
+  /** An upload starts when this many bytes are pending. Capped at 2/5 of the WAL's backlog limit. @default 104857600 */
   readonly uploadBytes: number;
-  /** Age of the oldest not uploaded entry that starts an upload; null: no such trigger. @default 60000 */
+  /** An upload starts when the oldest pending entry reaches this age. Null disables this trigger. @default 60000 */
   readonly uploadIntervalMs: number | null;
 
   /**
-   * Between two comparisons of store and metadata by the node that runs maintenance; 0: none by themselves. Each lists
-   * every key of the cluster once: a list request for a thousand keys. @default 86400
+   * Interval between scheduled scrubs, in which the lease holder compares the store with the metadata; 0 disables them. Each scrub
+   * lists every key of the cluster, at one request per thousand keys. @default 86400
    */
   readonly scrubIntervalSeconds: number;
 
-  /** Time between "not ready" and the end of accepting, at a graceful stop. @default 0 */
+  /** During a graceful stop, how long the node keeps accepting requests after it reports "not ready". @default 0 */
   readonly shutdownDrainSeconds: number;
   /** A graceful stop that takes longer ends as a crash would. @default 30 */
   readonly stopTimeoutSeconds: number;
 
-  /** Null: text on a terminal, JSON otherwise. @default null */
+  /** If null, logs are text on a terminal and JSON otherwise. @default null */
   readonly logFormat: LogFormat | null;
   /** @default "info" */
   readonly logLevel: LogLevel;
@@ -157,7 +156,7 @@ export function storageFromUri(uri: BucketUri, resolvePath: (path: string) => st
     case "mem":
       return { kind: "memory", id: uri.id, label: uri.path };
     case "s3":
-      return { kind: "s3", id: uri.id, place: s3PlaceFromUri(uri, flag) };
+      return { kind: "s3", id: uri.id, place: s3ConfigFromUri(uri, flag) };
   }
 }
 
@@ -169,13 +168,13 @@ export function walFromUri(uri: BucketUri, resolvePath: (path: string) => string
     case "mem":
       return { kind: "memory", id: uri.id, label: uri.path, parameters: readWalParameters(uri, "object", flag) };
     case "s3":
-      return { kind: "s3", id: uri.id, place: s3PlaceFromUri(uri, flag), parameters: readWalParameters(uri, "object", flag) };
+      return { kind: "s3", id: uri.id, place: s3ConfigFromUri(uri, flag), parameters: readWalParameters(uri, "object", flag) };
   }
 }
 
 /**
- * The WAL of a node that names none: the storage's id minus 1 and its parameters; beside a directory, in
- * the folder `wal`; in the same bucket; in memory for memory.
+ * Returns the default WAL. It has the storage's parameters and the storage's id minus 1. It is in a sibling directory named `wal`
+ * for file storage, in the same bucket for S3, and in memory for memory storage.
  */
 export function walBesideStorage(uri: BucketUri, resolvePath: (path: string) => string, flag: string): WalSettings {
   const id = walIdBeside(uri);
@@ -187,7 +186,7 @@ export function walIdBeside(storage: BucketUri): number {
   return Math.max(storage.id - 1, BUCKET_ID_MIN);
 }
 
-/** A WAL's files and the objects are not told apart inside one directory. Throws `settings`. */
+/** Throws `settings` if the directories overlap, because WAL files and objects could not be distinguished. */
 export function assertPlacesDiffer(storage: StorageSettings, wal: WalSettings): void {
   if (storage.kind !== "file" || wal.kind !== "local") return;
   if (!contains(storage.directory, wal.directory) && !contains(wal.directory, storage.directory)) return;
@@ -198,7 +197,7 @@ export function assertPlacesDiffer(storage: StorageSettings, wal: WalSettings): 
   );
 }
 
-/** Whether only this machine reaches an address: 127.0.0.0/8, `::1` and `localhost`. */
+/** Returns true if only this machine can reach the host: 127.0.0.0/8, `::1` or `localhost`. */
 export function isLoopback(host: string): boolean {
   const name = host.toLowerCase().replace(/^::ffff:/, "");
   return name === "localhost" || name === "::1" || /^127(\.\d{1,3}){3}$/.test(name);
@@ -210,37 +209,41 @@ export function formatListenAddress(address: ListenAddress): string {
 }
 
 /**
- * Where pages of the admin listener itself come from: the address that it listens on, and its port on the hosts that the
- * stream listeners are advertised with. An address that stands for all of a machine's names none of them.
+ * Returns the origins of the admin listener's own pages: its listen address, and its port on each advertised stream host. A
+ * wildcard listen address is left out, because it names no host.
  */
 export function adminUrlsOf({ admin, pico, durableStreams }: Pick<Settings, "admin" | "pico" | "durableStreams">): readonly string[] {
   if (admin === null) return [];
   const { host, port } = admin.listen;
   const advertised = [pico, durableStreams].map((listener) => listener?.advertisedUrl ?? null).filter((url) => url !== null);
-  const own = isEveryAddress(host) ? [] : [formatListenAddress(admin.listen)];
+  const own = isWildcardAddress(host) ? [] : [formatListenAddress(admin.listen)];
   return [...own, ...advertised.map((url) => `${new URL(url).hostname}:${port}`)].map((authority) => `http://${authority}`);
 }
 
 /**
- * What is wrong where clients and other nodes would be sent to an address that stands for all of a machine's; null: nothing.
- * Nobody is sent to a node that shares its database with none, so only one on Postgres is looked at.
+ * Returns a warning if this node would advertise a wildcard address, or null otherwise. Only a node on Postgres is checked, because
+ * clients are never redirected to a node that does not share its database.
  */
-export function findUnreachable({ metadata, pico, durableStreams }: Pick<Settings, "metadata" | "pico" | "durableStreams">): string | null {
+export function unreachableAddressWarning({
+  metadata,
+  pico,
+  durableStreams,
+}: Pick<Settings, "metadata" | "pico" | "durableStreams">): string | null {
   if (metadata.kind !== "postgres") return null;
   const listeners = [
     { settings: pico, flag: "--http-address" },
     { settings: durableStreams, flag: pico === null ? "--http-address" : "--ds-http-address" },
   ];
   const unreachable = listeners.flatMap(({ settings, flag }) =>
-    settings !== null && settings.advertisedUrl === null && isEveryAddress(settings.listen.host)
+    settings !== null && settings.advertisedUrl === null && isWildcardAddress(settings.listen.host)
       ? [`http://${formatListenAddress(settings.listen)} (${flag})`]
       : [],
   );
   if (unreachable.length === 0) return null;
-  return `other nodes, and the clients that they send here, cannot reach this one at ${unreachable.join(" and ")}; name an address that they can with each flag`;
+  return `other nodes and redirected clients cannot reach this node at ${unreachable.join(" and ")}; set each flag to a reachable address`;
 }
 
-function isEveryAddress(host: string): boolean {
+function isWildcardAddress(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }
 

@@ -9,10 +9,10 @@ import { describeOnPostgres } from "../support/postgres.ts";
 import { silentLog } from "../support/silent-log.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
-test("a node that meets another process at the making of the database file waits for it", async () => {
-  await using folder = await makeTemporaryFolder();
-  const path = `${folder.path}/meta.db`;
-  // SQLite waits for no writer where a file is to get its write-ahead journal.
+test("startup waits for another process that is creating the database file", async () => {
+  await using directory = await makeTemporaryFolder();
+  const path = `${directory.path}/meta.db`;
+  // SQLite ignores its busy timeout when it switches a file to WAL mode.
   using other = new Database(path);
   other.run("BEGIN IMMEDIATE");
   const waits: string[] = [];
@@ -25,18 +25,18 @@ test("a node that meets another process at the making of the database file waits
   };
   await using node = await MemoryNode.start({ metadata: { kind: "sqlite-file", path } }, log);
   expect((await fetch(`${node.admin}/ready`)).status).toBe(200);
-  expect(waits).toEqual([expect.stringMatching(/tried again.+another process holds the database/)]);
+  expect(waits).toEqual([expect.stringMatching(/retrying.+another process/)]);
 });
 
-test("a node whose database file cannot be made ends", async () => {
-  await using folder = await makeTemporaryFolder();
-  await Bun.write(`${folder.path}/file`, "");
-  const start = MemoryNode.start({ metadata: { kind: "sqlite-file", path: `${folder.path}/file/meta.db` } });
+test("startup fails if the database file cannot be created", async () => {
+  await using directory = await makeTemporaryFolder();
+  await Bun.write(`${directory.path}/file`, "");
+  const start = MemoryNode.start({ metadata: { kind: "sqlite-file", path: `${directory.path}/file/meta.db` } });
   expect(await start.then(() => null, String)).toMatch(/file/);
 });
 
 describeOnPostgres("a node that loads its metadata from Postgres", (server) => {
-  test("starts, whichever answers are lost on the way", async () => {
+  test("starts even if a response is lost at each step", async () => {
     const wire = await startAnswerCutter(server().port);
     try {
       const { log, lines } = noted();
@@ -46,7 +46,7 @@ describeOnPostgres("a node that loads its metadata from Postgres", (server) => {
       await using node = await MemoryNode.start({ metadata: { kind: "postgres", place } }, log);
       expect((await fetch(`${node.admin}/ready`)).status).toBe(200);
       expect(uncut).toEqual([]);
-      expect(lines.filter(({ text }) => text.includes("cannot be reached yet")).length).toBeGreaterThan(1);
+      expect(lines.filter(({ text }) => text.includes("cannot reach the database yet")).length).toBeGreaterThan(1);
     } finally {
       wire.close();
     }

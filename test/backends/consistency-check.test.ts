@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { assertDatabaseFitsStores, WITNESS_OBJECTS } from "../../src/backends/consistency-check.ts";
+import { assertDatabaseFitsStores, NEWEST_OBJECTS_CHECKED } from "../../src/backends/consistency-check.ts";
 import { encodeMarker, markerKey, type StoreMarker } from "../../src/engine/gc/markers.ts";
 import type { Command } from "../../src/metadata/commands/command.ts";
 import { objectKey } from "../../src/metadata/state/entries.ts";
@@ -20,49 +20,49 @@ function setUp() {
     clusterId: "picomq",
     clusterIdentity: IDENTITY,
     nodeId: OWNER.nodeId,
-    toldNumber: async () => 0,
+    lastReportedSegment: async () => 0,
     assertDead: async () => null,
   };
   stores.metadata.walLocation = { kind: "object", description: "memory" };
-  return { ...stores, verdict: () => codeOf(assertDatabaseFitsStores(stores)) };
+  return { ...stores, check: () => codeOf(assertDatabaseFitsStores(stores)) };
 }
 
-test("an empty database beside empty stores is a new cluster", async () => {
-  expect(await setUp().verdict()).toBe("none");
+test("accepts an empty database with empty stores as a new cluster", async () => {
+  expect(await setUp().check()).toBe("none");
 });
 
-test("a WAL of a registration that the database knows, or of one before it, is no contradiction", async () => {
-  const { metadata, wal, verdict } = setUp();
+test("accepts the WAL of a known registration or of an earlier epoch", async () => {
+  const { metadata, wal, check } = setUp();
   metadata.register(OWNER);
   await wal.create(OWNER, 1, segmentBytes(1, "body"));
   await wal.create({ ...OWNER, nodeEpoch: OWNER.nodeEpoch - 1 }, 1, segmentBytes(1, "body"));
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
 });
 
-test("a WAL of a later life of a known node, or of an unknown node, is: the database is older than it", async () => {
+test("rejects a database that does not know the epoch or the node of a WAL", async () => {
   for (const unknown of [
     { ...OWNER, nodeEpoch: OWNER.nodeEpoch + 1 },
     { nodeId: OWNER.nodeId + 1, nodeEpoch: 1 },
   ]) {
-    const { metadata, wal, verdict } = setUp();
+    const { metadata, wal, check } = setUp();
     metadata.register(OWNER);
     await wal.create(unknown, 1, segmentBytes(1, "body"));
-    expect(await verdict()).toBe("corrupt");
+    expect(await check()).toBe("corrupt");
   }
 });
 
-test("data objects of the cluster beside an empty database are, those of another cluster are not", async () => {
-  const { metadata, store, verdict } = setUp();
+test("rejects an empty database if the store has data objects of this cluster, but not of another", async () => {
+  const { metadata, store, check } = setUp();
   await store.create("other/data/0000000000000001/1", Uint8Array.of(1));
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
   await store.create("picomq/data/0000000000000001/1", Uint8Array.of(1));
-  expect(await verdict()).toBe("corrupt");
+  expect(await check()).toBe("corrupt");
   metadata.register(OWNER);
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
 });
 
-/** A life on local disk behind one before it; `commit` says that the first segment of its WAL is uploaded. */
-function lifeOnDisk() {
+/** A registration with a local WAL, and one before it. `commit` records that its first segment is uploaded. */
+function withLocalWal() {
   const stores = setUp();
   const wal = Object.assign(stores.wal, { kind: "local" as const });
   const { metadata } = stores;
@@ -79,57 +79,57 @@ function lifeOnDisk() {
   };
 }
 
-test("a life on local disk without a file is no contradiction, with streams or without, until a commit or a heartbeat says that it wrote", async () => {
-  const stores = lifeOnDisk();
-  const { wal, create, commit, verdict } = stores;
+test("accepts a local WAL without files until a commit or a heartbeat shows that it was written", async () => {
+  const stores = withLocalWal();
+  const { wal, create, commit, check } = stores;
   await create();
-  expect(await verdict()).toBe("none");
-  expect(await codeOf(assertDatabaseFitsStores({ ...stores, toldNumber: async () => 1 }))).toBe("corrupt");
+  expect(await check()).toBe("none");
+  expect(await codeOf(assertDatabaseFitsStores({ ...stores, lastReportedSegment: async () => 1 }))).toBe("corrupt");
   await commit();
-  expect(await verdict()).toBe("corrupt");
+  expect(await check()).toBe("corrupt");
   wal.of(OWNER);
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
 });
 
-test("nor is one that has ended, that is another node's, or whose WAL is in an object store and trimmed", async () => {
-  const { metadata, commit, end, verdict } = lifeOnDisk();
+test("accepts a missing WAL if its registration has ended, belongs to a peer, or used an object store", async () => {
+  const { metadata, commit, end, check } = withLocalWal();
   await commit();
-  expect(await codeOf(assertDatabaseFitsStores({ ...lifeOnDisk(), metadata, nodeId: OWNER.nodeId + 1 }))).toBe("none");
-  expect(await verdict()).toBe("corrupt");
+  expect(await codeOf(assertDatabaseFitsStores({ ...withLocalWal(), metadata, nodeId: OWNER.nodeId + 1 }))).toBe("none");
+  expect(await check()).toBe("corrupt");
   await end();
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
   const inStore = setUp();
   inStore.metadata.register(OWNER);
   await inStore.metadata.propose({ type: "commit", wal: OWNER, from: 0, to: 1, objects: [], closedStreams: [] }).outcome;
-  expect(await inStore.verdict()).toBe("none");
+  expect(await inStore.check()).toBe("none");
 });
 
-test("live objects in the database beside a store without any of the cluster are: it is another store", async () => {
-  const { metadata, store, verdict } = setUp();
+test("rejects a store without any of the cluster's data objects if the database has live ones", async () => {
+  const { metadata, store, check } = setUp();
   metadata.register(OWNER);
   const expiresAtMs = Number.MAX_SAFE_INTEGER;
   expect((await metadata.propose({ type: "prepare_objects", randoms: ["0000000000000001"], expiresAtMs }).outcome).applied).toBe(true);
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
   const [object] = metadata.view.objects();
   const summary = summaryOf(object?.objectId ?? 0);
   const commit = { type: "commit", wal: OWNER, from: 0, to: 1, objects: [summary], closedStreams: [] } as const;
   expect((await metadata.propose(commit).outcome).applied).toBe(true);
   await store.create("other/data/0000000000000001/1", Uint8Array.of(1));
-  expect(await verdict()).toBe("corrupt");
-  // The first object of all may come between the list and what the log says of it.
+  expect(await check()).toBe("corrupt");
+  // The first object may be created between the listing and catching up with the log.
   const catchUp = metadata.catchUp.bind(metadata);
   metadata.catchUp = async () => {
     await store.create("picomq/data/0000000000000001/1", Uint8Array.of(1));
     await catchUp();
   };
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
 });
 
-test("a bucket without one of the newest objects is older than the database: the start waits, unless an operator gives them up", async () => {
+test("startup waits if the bucket lacks one of the newest objects, unless the loss is accepted", async () => {
   const stores = setUp();
-  const { metadata, store, verdict } = stores;
+  const { metadata, store, check } = stores;
   metadata.register(OWNER);
-  const randoms = Array.from({ length: WITNESS_OBJECTS + 2 }, (_, at) => String(at).padStart(16, "0"));
+  const randoms = Array.from({ length: NEWEST_OBJECTS_CHECKED + 2 }, (_, at) => String(at).padStart(16, "0"));
   const expiresAtMs = Number.MAX_SAFE_INTEGER;
   expect((await metadata.propose({ type: "prepare_objects", randoms, expiresAtMs }).outcome).applied).toBe(true);
   for (const [from, { objectId }] of [...metadata.view.objects()].entries()) {
@@ -138,14 +138,14 @@ test("a bucket without one of the newest objects is older than the database: the
   }
   const keys = [...metadata.view.objects()].map((entry) => objectKey("picomq", entry));
   for (const key of keys) await store.create(key, Uint8Array.of(1));
-  expect(await verdict()).toBe("none");
-  // Damage of an old one costs its own range.
+  expect(await check()).toBe("none");
+  // A missing older object affects only its own records.
   await store.delete([keys[0] ?? ""]);
-  expect(await verdict()).toBe("none");
-  await store.delete([keys.at(-WITNESS_OBJECTS) ?? ""]);
-  expect(await verdict()).toBe("unavailable");
+  expect(await check()).toBe("none");
+  await store.delete([keys.at(-NEWEST_OBJECTS_CHECKED) ?? ""]);
+  expect(await check()).toBe("unavailable");
   expect(await codeOf(assertDatabaseFitsStores({ ...stores, acceptsMissing: true }))).toBe("none");
-  // It was merged into another between the look at the view and the look at the store.
+  // The object is compacted away between reading the view and checking the store.
   const [, , missing] = [...metadata.view.objects()];
   const catchUp = metadata.catchUp.bind(metadata);
   const size = store.size.bind(store);
@@ -157,13 +157,13 @@ test("a bucket without one of the newest objects is older than the database: the
     };
     return size(key);
   };
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
 });
 
-test("a store that cannot be listed is no proof: its error passes", async () => {
-  const { wal, verdict } = setUp();
+test("rethrows the error if a store cannot be listed", async () => {
+  const { wal, check } = setUp();
   wal.registrations = () => Promise.reject(new TypeError("not now"));
-  await expect(verdict()).rejects.toThrow("not now");
+  await expect(check()).rejects.toThrow("not now");
 });
 
 async function withMarker(index: number, changes: Partial<StoreMarker> = {}) {
@@ -176,85 +176,85 @@ async function withMarker(index: number, changes: Partial<StoreMarker> = {}) {
   return stores;
 }
 
-test("a log that reaches the highest marker, with the row id that it names, is no contradiction", async () => {
-  for (const index of [1, 4, 5]) expect(await (await withMarker(index)).verdict()).toBe("none");
+test("accepts a log that contains the row of the highest marker", async () => {
+  for (const index of [1, 4, 5]) expect(await (await withMarker(index)).check()).toBe("none");
 });
 
-test("a log that ends below the highest marker is older than what is stored, however good a lower marker is", async () => {
-  const { store, verdict } = await withMarker(6);
-  expect(await verdict()).toBe("corrupt");
+test("rejects a log that ends before the highest marker, even if a lower marker matches", async () => {
+  const { store, check } = await withMarker(6);
+  expect(await check()).toBe("corrupt");
   await store.create(
     markerKey("picomq", 2),
     encodeMarker({ index: 2, rowId: "0".repeat(31).concat("2"), clusterIdentity: IDENTITY, clusterId: "picomq" }),
   );
-  expect(await verdict()).toBe("corrupt");
+  expect(await check()).toBe("corrupt");
 });
 
-test("another row at the marker's index is another history; a truncated one cannot be compared", async () => {
+test("rejects a different row at the marker's index, but accepts a truncated one", async () => {
   const stores = await withMarker(4, { rowId: "f".repeat(32) });
-  expect(await stores.verdict()).toBe("corrupt");
+  expect(await stores.check()).toBe("corrupt");
   stores.metadata.rowIdAt = async () => null;
-  expect(await stores.verdict()).toBe("none");
+  expect(await stores.check()).toBe("none");
 });
 
-test("commands that a marker names and the log lacks can be given up, with lives that they began; another database's cannot", async () => {
+test("--accept-missing covers lost commands and their registrations, but not a different database", async () => {
   const older = await withMarker(9);
   const other = await withMarker(4, { rowId: "f".repeat(32) });
-  const whole = await withMarker(4);
-  const foreign = await withMarker(9, { clusterIdentity: "f".repeat(32) });
+  const complete = await withMarker(4);
+  const unrelated = await withMarker(9, { clusterIdentity: "f".repeat(32) });
   const later = { ...OWNER, nodeEpoch: OWNER.nodeEpoch + 1 };
   await older.wal.create(later, 1, segmentBytes(1, "body"));
   expect(await assertDatabaseFitsStores({ ...older, acceptsMissing: true })).toBe("commands 6 to 9");
   expect(await assertDatabaseFitsStores({ ...other, acceptsMissing: true })).toContain("command 4");
-  expect(await assertDatabaseFitsStores({ ...whole, acceptsMissing: true })).toBeNull();
-  expect(await codeOf(assertDatabaseFitsStores({ ...foreign, acceptsMissing: true }))).toBe("corrupt");
-  await whole.wal.create(later, 1, segmentBytes(1, "body"));
-  expect(await whole.verdict()).toBe("corrupt");
-  expect(await assertDatabaseFitsStores({ ...whole, acceptsMissing: true })).toContain("registration");
+  expect(await assertDatabaseFitsStores({ ...complete, acceptsMissing: true })).toBeNull();
+  expect(await codeOf(assertDatabaseFitsStores({ ...unrelated, acceptsMissing: true }))).toBe("corrupt");
+  await complete.wal.create(later, 1, segmentBytes(1, "body"));
+  expect(await complete.check()).toBe("corrupt");
+  expect(await assertDatabaseFitsStores({ ...complete, acceptsMissing: true })).toContain("registration");
   const empty = setUp();
   await empty.wal.create(later, 1, segmentBytes(1, "body"));
   expect(await codeOf(assertDatabaseFitsStores({ ...empty, acceptsMissing: true }))).toBe("corrupt");
 });
 
-test("a marker of another database, a damaged one, and one that cannot be read each refuse the start", async () => {
-  expect(await (await withMarker(3, { clusterIdentity: "f".repeat(32) })).verdict()).toBe("corrupt");
-  const damaged = await withMarker(3);
-  await damaged.store.create(markerKey("picomq", 4), Uint8Array.of(1));
-  expect(await damaged.verdict()).toBe("corrupt");
-  const silent = await withMarker(3);
-  silent.store.read = () => Promise.reject(new TypeError("not now"));
-  await expect(silent.verdict()).rejects.toThrow("not now");
+test("startup fails on a marker that is another database's, corrupt or unreadable", async () => {
+  expect(await (await withMarker(3, { clusterIdentity: "f".repeat(32) })).check()).toBe("corrupt");
+  const corrupted = await withMarker(3);
+  await corrupted.store.create(markerKey("picomq", 4), Uint8Array.of(1));
+  expect(await corrupted.check()).toBe("corrupt");
+  const unreadable = await withMarker(3);
+  unreadable.store.read = () => Promise.reject(new TypeError("not now"));
+  await expect(unreadable.check()).rejects.toThrow("not now");
 });
 
-test("an empty database beside a marker is older than what is stored, though there is no object", async () => {
-  const { store, verdict } = setUp();
+test("rejects an empty database if the store has a marker, even without data objects", async () => {
+  const { store, check } = setUp();
   await store.create(
     markerKey("picomq", 1),
     encodeMarker({ index: 1, rowId: "1".repeat(32), clusterIdentity: IDENTITY, clusterId: "picomq" }),
   );
-  expect(await verdict()).toBe("corrupt");
+  expect(await check()).toBe("corrupt");
 });
 
-test("a life that was not ended is given up from the place of its WAL only, or where something of it is", async () => {
+test("an unended registration requires its recorded WAL location, or one that contains its WAL", async () => {
   const stores = setUp();
-  const { metadata, wal, verdict } = stores;
+  const { metadata, wal, check } = stores;
   metadata.register(OWNER);
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
   Object.assign(wal, { description: "somewhere else" });
-  expect(await verdict()).toBe("corrupt");
+  expect(await check()).toBe("corrupt");
   expect(await codeOf(assertDatabaseFitsStores({ ...stores, acceptsMissing: true }))).toBe("none");
   Object.assign(wal, { kind: "local", description: "memory" });
-  expect(await verdict()).toBe("corrupt");
+  expect(await check()).toBe("corrupt");
   wal.of(OWNER);
-  expect(await verdict()).toBe("none");
+  expect(await check()).toBe("none");
 });
 
-test("a life that was ended, or another node's, is no reason to look for its WAL", async () => {
+test("ignores the WAL location of ended registrations and of peers", async () => {
   const stores = setUp();
   stores.metadata.register(OWNER);
   Object.assign(stores.wal, { description: "somewhere else" });
-  expect(await stores.verdict()).toBe("corrupt");
+  expect(await stores.check()).toBe("corrupt");
   expect(await codeOf(assertDatabaseFitsStores({ ...stores, nodeId: OWNER.nodeId + 1 }))).toBe("none");
   expect((await stores.metadata.propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null }).outcome).applied).toBe(true);
-  expect(await stores.verdict()).toBe("none");
+  expect(await stores.check()).toBe("none");
 });

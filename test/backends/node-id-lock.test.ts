@@ -9,19 +9,19 @@ import { codeOf } from "../support/code-of.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { silentLog } from "../support/silent-log.ts";
 
-describe("the lock of a node id", () => {
-  let folder: string;
+describe("the node id lock", () => {
+  let directory: string;
   const clock = new ManualClock();
-  const take = (canGoWithout: boolean) =>
-    NodeIdLock.take({ directory: new NodeLocalDirectory(join(folder, "1")), clock, log: silentLog, canGoWithout });
+  const take = (isOptional: boolean) =>
+    NodeIdLock.take({ directory: new NodeLocalDirectory(join(directory, "1")), clock, log: silentLog, isOptional });
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), "pico-id-lock-"));
+    directory = mkdtempSync(join(tmpdir(), "pico-id-lock-"));
   });
 
-  afterEach(() => rmSync(folder, { recursive: true, force: true }));
+  afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-  test("a second process is refused where it cannot go without", async () => {
+  test("rejects a second process if the lock is required", async () => {
     const first = await take(false);
     expect(first.isHeld).toBe(true);
     expect(await codeOf(() => take(false))).toBe("locked");
@@ -31,7 +31,7 @@ describe("the lock of a node id", () => {
     await second.close();
   });
 
-  test("a process that went on without it takes it once it is free, and keeps a third one out", async () => {
+  test("a process that started without the lock acquires it once it is free, and excludes a third", async () => {
     const first = await take(true);
     const second = await take(true);
     expect(second.isHeld).toBe(false);
@@ -44,12 +44,12 @@ describe("the lock of a node id", () => {
     expect(clock.timerCount).toBe(0);
   });
 
-  test("it proves the death of lives that held it, and of no other", async () => {
+  test("proves the death only of incarnations that held it", async () => {
     const first = await take(true);
     await first.noteLife(100);
     const second = await take(true);
     await second.noteLife(200);
-    // The first ends, and a third comes before the second takes the lock.
+    // The first process exits, and a third acquires the lock before the second does.
     await first.close();
     const third = await take(true);
     expect([third.isHeld, third.provesDeathOf(100), third.provesDeathOf(200)]).toEqual([true, true, false]);
@@ -61,7 +61,7 @@ describe("the lock of a node id", () => {
     await fourth.close();
   });
 
-  /** Locking is real work of the file system, which the manual clock does not wait for. */
+  /** Locking is real file system I/O, which the manual clock does not wait for. */
   async function untilHeld(lock: NodeIdLock): Promise<void> {
     await eventually("the lock is held", async () => {
       await clock.advance(NODE_ID_LOCK_RETRY_MS);

@@ -6,16 +6,16 @@ import { systemRandom } from "../../src/lib/random.ts";
 import { noted } from "../support/noted-log.ts";
 import { describeOnPostgres, setStandbys } from "../support/postgres.ts";
 
-const NO_STANDBY = expect.stringMatching(/^warn: .*wait for no standby/);
+const NO_STANDBY = expect.stringMatching(/^warn: .*do not wait for a standby/);
 
 describeOnPostgres("a write-ahead log in Postgres", (server) => {
-  test("says at its start whether a fail-over may lose what was acknowledged", async () => {
+  test("warns at startup if a database failover could lose acknowledged records", async () => {
     const linesWith = async (parameters: string) => {
       const settings = postgresWalFromUri(`${server().url()}?allowUnsafe=true${parameters}`, 2, "--wal", (path) => path);
-      if (settings === null) throw new Error("it is a Postgres");
+      if (settings === null) throw new Error("expected a Postgres URL");
       const { log, lines } = noted();
-      const seams = { clock: systemClock, random: systemRandom, log, stopping: new AbortController().signal };
-      await (await openPostgresWal(settings, "test", seams)).close();
+      const deps = { clock: systemClock, random: systemRandom, log, stopping: new AbortController().signal };
+      await (await openPostgresWal(settings, "test", deps)).close();
       return lines.map(({ text }) => text);
     };
     try {

@@ -15,7 +15,7 @@ function thrownBy(run: () => unknown): unknown {
   return null;
 }
 
-test("a bucket URI has id, scheme, path and parameters", () => {
+test("parses the id, scheme, path and parameters of a bucket URI", () => {
   expect(parse("-2@file://./objects")).toEqual({ id: -2, scheme: "file", path: "./objects", parameters: new Map() });
   expect(parse("1@file:///var/lib/pico/objects?linger=3&linger=4&x")).toEqual({
     id: 1,
@@ -36,7 +36,7 @@ test("a bucket URI has id, scheme, path and parameters", () => {
   expect(parse("1@file:///a@b").path).toBe("/a@b");
 });
 
-test("ids reach over 16 signed bits and no further", () => {
+test("accepts only signed 16-bit integers as bucket ids", () => {
   expect(parse("-32768@mem://a").id).toBe(-32768);
   expect(parse("32767@mem://a").id).toBe(32767);
   for (const id of ["-32769", "32768", "", "1.5", "0x1", "1e3", " 1", "99999999999999999999"]) {
@@ -49,13 +49,13 @@ test("ids reach over 16 signed bits and no further", () => {
   }
 });
 
-test("a bucket of S3 needs no id", () => {
+test("the id is optional in an S3 URI", () => {
   expect(parse("s3://bucket?endpoint=http://127.0.0.1:9000&x=a@b")).toMatchObject({ id: -2, scheme: "s3", path: "bucket" });
   expect(parseBucketUri("s3://bucket", "--wal", -7).id).toBe(-7);
   expect(parseBucketUri("0@s3://bucket", "--wal", -7).id).toBe(0);
 });
 
-test("what is no bucket URI is refused with the flag's name", () => {
+test("rejects an invalid bucket URI and names the flag", () => {
   for (const text of [
     "",
     "objects",
@@ -73,7 +73,7 @@ test("what is no bucket URI is refused with the flag's name", () => {
   }
 });
 
-test("a password is in no message", () => {
+test("error messages never contain a password", () => {
   expect(hideCredentials("postgres://u:p@ss/word@host/db")).toBe("postgres://***");
   expect(hideCredentials("user:p@ss@host")).toBe("***");
   expect(hideCredentials("/var/lib/pico")).toBe("/var/lib/pico");
@@ -92,7 +92,7 @@ test("a password is in no message", () => {
   }
 });
 
-test("WAL parameters: absent, not digits, 0, default and beyond the greatest", () => {
+test("WAL parameters default if absent or not numeric, are raised to the minimum, and are rejected above the maximum", () => {
   const read = (query: string, medium: "local" | "object" = "object") => readWalParameters(parse(`1@mem://w?${query}`), medium, "--wal");
   const defaults = { lingerMs: 0, batchBytesMax: 8_388_608, inFlightMax: 16, backlogBytesMax: 268_435_456 };
   expect(read("")).toEqual(defaults);
@@ -118,12 +118,12 @@ test("WAL parameters: absent, not digits, 0, default and beyond the greatest", (
   ).toBe(true);
 });
 
-test("batchInterval is another name of linger, which wins", () => {
+test("batchInterval is an alias of linger, and linger takes precedence", () => {
   const read = (query: string) => readWalParameters(parse(`1@mem://w?${query}`), "object", "--wal").lingerMs;
   expect(read("batchInterval=5")).toBe(5);
   expect(read("batchInterval=5&linger=0")).toBe(0);
 });
 
-test("a local-disk WAL has its two files in flight, whatever the URI says", () => {
+test("a local WAL always has two segments in flight, regardless of the URI", () => {
   expect(readWalParameters(parse("1@file:///w?maxInflightUploadCount=50"), "local", "--wal").inFlightMax).toBe(2);
 });

@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
 import { parseBucketUri } from "../../src/config/bucket-uri.ts";
-import { s3PlaceFromUri } from "../../src/config/s3-uri.ts";
+import { s3ConfigFromUri } from "../../src/config/s3-uri.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 
-const place = (text: string) => s3PlaceFromUri(parseBucketUri(text, "--storage"), "--storage");
+const parse = (text: string) => s3ConfigFromUri(parseBucketUri(text, "--storage"), "--storage");
 
-function refusal(text: string): string {
+function errorOf(text: string): string {
   try {
-    place(text);
+    parse(text);
   } catch (error) {
     if (isPicoError(error, "settings") && error.facts.flag === "--storage") return error.message;
     throw error;
@@ -15,8 +15,8 @@ function refusal(text: string): string {
   return "taken";
 }
 
-test("a bucket alone leaves all to the environment", () => {
-  expect(place("s3://my-bucket")).toEqual({
+test("a URI with only a bucket name leaves all other settings to the environment", () => {
+  expect(parse("s3://my-bucket")).toEqual({
     bucket: "my-bucket",
     prefix: "",
     region: null,
@@ -27,28 +27,28 @@ test("a bucket alone leaves all to the environment", () => {
   });
 });
 
-test("prefix, region, endpoint, path style and unknown names", () => {
-  expect(place("s3://b2b/a/b.c/?region=eu-central-1&endpoint=http://127.0.0.1:9000/&pathStyle=true&x=y&region=other")).toMatchObject({
+test("parses prefix, region, endpoint and path style, and ignores unknown parameters", () => {
+  expect(parse("s3://b2b/a/b.c/?region=eu-central-1&endpoint=http://127.0.0.1:9000/&pathStyle=true&x=y&region=other")).toMatchObject({
     bucket: "b2b",
     prefix: "a/b.c/",
     region: "eu-central-1",
     endpoint: "http://127.0.0.1:9000",
     isPathStyle: true,
   });
-  expect(place("s3://b2b?pathStyle=false").isPathStyle).toBe(false);
+  expect(parse("s3://b2b?pathStyle=false").isPathStyle).toBe(false);
 });
 
-test("a directory bucket is told by its name, or by the parameter", () => {
-  expect(place("s3://logs--use1-az4--x-s3").isExpress).toBe(true);
-  expect(place("s3://logs--use1-az4--x-s3?s3Express=false").isExpress).toBe(false);
-  expect(place("s3://logs?s3Express=true").isExpress).toBe(true);
+test("detects a directory bucket by its name, unless s3Express overrides that", () => {
+  expect(parse("s3://logs--use1-az4--x-s3").isExpress).toBe(true);
+  expect(parse("s3://logs--use1-az4--x-s3?s3Express=false").isExpress).toBe(false);
+  expect(parse("s3://logs?s3Express=true").isExpress).toBe(true);
 });
 
-test("encryption by the store's keys, or by one that is named", () => {
-  expect(place("s3://b2b?sse=AES256").encryption).toEqual({ algorithm: "AES256", kmsKeyId: null });
+test("parses encryption with store-managed keys or a KMS key", () => {
+  expect(parse("s3://b2b?sse=AES256").encryption).toEqual({ algorithm: "AES256", kmsKeyId: null });
   const arn = "arn:aws:kms:eu-central-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab";
-  expect(place(`s3://b2b?kmsKeyId=${arn}`).encryption).toEqual({ algorithm: "aws:kms", kmsKeyId: arn });
-  expect(place(`s3://b2b?sse=aws:kms:dsse&kmsKeyId=${arn}`).encryption).toEqual({ algorithm: "aws:kms:dsse", kmsKeyId: arn });
+  expect(parse(`s3://b2b?kmsKeyId=${arn}`).encryption).toEqual({ algorithm: "aws:kms", kmsKeyId: arn });
+  expect(parse(`s3://b2b?sse=aws:kms:dsse&kmsKeyId=${arn}`).encryption).toEqual({ algorithm: "aws:kms:dsse", kmsKeyId: arn });
 });
 
 test.each([
@@ -67,8 +67,8 @@ test.each([
   ["s3://bucket?sse=rot13", "AES256"],
   ["s3://bucket?sse=AES256&kmsKeyId=a", "kmsKeyId"],
   ["s3://bucket?kmsKeyId=a b", "kmsKeyId"],
-])("%s is refused, with what is wrong", (text, word) => {
-  expect(refusal(text)).toContain(word);
+])("rejects %s and names the invalid part", (text, part) => {
+  expect(errorOf(text)).toContain(part);
 });
 
 test.each([
@@ -76,14 +76,14 @@ test.each([
   "s3://AK:top/secret@bucket?region=",
   "s3://bucket/AK:topsecret@a",
   "s3://bucket?endpoint=AK:topsecret@host",
-])("no message about %s has the secret", (text) => {
-  const message = refusal(text);
+])("the error for %s does not contain the secret", (text) => {
+  const message = errorOf(text);
   expect(message).toContain("***");
   expect(message).not.toContain("secret");
 });
 
-test("a password in an endpoint is refused and shown nowhere", () => {
-  const message = refusal("s3://bucket?endpoint=http://user:secret@host");
+test("rejects an endpoint with a password without revealing it", () => {
+  const message = errorOf("s3://bucket?endpoint=http://user:secret@host");
   expect(message).toContain("endpoint");
   expect(message).not.toContain("secret");
 });

@@ -3,11 +3,11 @@ import { parseBucketUri } from "../../src/config/bucket-uri.ts";
 import {
   adminUrlsOf,
   assertPlacesDiffer,
-  findUnreachable,
   formatListenAddress,
   isLoopback,
   type StorageSettings,
   storageFromUri,
+  unreachableAddressWarning,
   type WalSettings,
   walBesideStorage,
   walFromUri,
@@ -19,7 +19,7 @@ const fromRoot = (path: string) => (path.startsWith("/") ? path : `/base/${path}
 const uri = (text: string) => parseBucketUri(text, "--storage");
 const storage = (text: string): StorageSettings => storageFromUri(uri(text), fromRoot, "--storage");
 const wal = (text: string): WalSettings => walFromUri(uri(text), fromRoot, "--wal");
-const beside = (text: string): WalSettings => walBesideStorage(uri(text), fromRoot, "--storage");
+const defaultWal = (text: string): WalSettings => walBesideStorage(uri(text), fromRoot, "--storage");
 
 test("only loopback hosts count as loopback", () => {
   for (const host of ["127.0.0.1", "127.8.9.10", "localhost", "LOCALHOST", "::1", "::ffff:127.0.0.1"]) expect(isLoopback(host)).toBe(true);
@@ -27,26 +27,26 @@ test("only loopback hosts count as loopback", () => {
     expect(isLoopback(host)).toBe(false);
 });
 
-test("an address is written with brackets around IPv6", () => {
+test("formats an IPv6 listen address with brackets", () => {
   expect(formatListenAddress({ host: "::1", port: 80 })).toBe("[::1]:80");
   expect(formatListenAddress({ host: "localhost", port: 0 })).toBe("localhost:0");
 });
 
-test("a WAL that is not named is beside the storage, with the id below and the storage's parameters", () => {
-  expect(beside("-2@file://data/objects")).toMatchObject({ kind: "local", id: -3, directory: "/base/data/wal" });
-  expect(beside("1@mem://d?linger=7")).toMatchObject({ kind: "memory", id: 0, label: "d", parameters: { lingerMs: 7 } });
-  expect(beside("-32768@mem://d").id).toBe(-32768);
+test("the default WAL is next to the storage, with its id minus 1 and its parameters", () => {
+  expect(defaultWal("-2@file://data/objects")).toMatchObject({ kind: "local", id: -3, directory: "/base/data/wal" });
+  expect(defaultWal("1@mem://d?linger=7")).toMatchObject({ kind: "memory", id: 0, label: "d", parameters: { lingerMs: 7 } });
+  expect(defaultWal("-32768@mem://d").id).toBe(-32768);
 });
 
-test("a file WAL is a local one, with an absolute directory", () => {
+test("a file URI gives a local WAL with an absolute directory", () => {
   expect(wal("2@file://w")).toMatchObject({ kind: "local", directory: "/base/w" });
   expect(storage("2@file:///o")).toEqual({ kind: "file", id: 2, directory: "/o" });
 });
 
-test("a bucket that is not named again holds the WAL too, with the storage's parameters", () => {
+test("with S3 storage, the default WAL uses the same bucket and parameters", () => {
   const place = { bucket: "b2b", prefix: "p/", region: "r", endpoint: null, isPathStyle: null, isExpress: false, encryption: null };
   expect(storage("5@s3://b2b/p?region=r&linger=7")).toEqual({ kind: "s3", id: 5, place });
-  expect(beside("5@s3://b2b/p?region=r&linger=7")).toMatchObject({
+  expect(defaultWal("5@s3://b2b/p?region=r&linger=7")).toMatchObject({
     kind: "s3",
     id: 4,
     place,
@@ -68,7 +68,7 @@ test("storage and WAL may not share or contain each other's directory", () => {
   expect(isPicoError(thrown, "settings")).toBe(true);
 });
 
-test("pages of the admin listener come from where it listens, and from its port on the advertised hosts", () => {
+test("the admin origins are its listen address and its port on the advertised hosts", () => {
   const urls = (host: string, advertisedUrl: string | null) =>
     adminUrlsOf({ admin: { listen: { host, port: 9090 } }, pico: { listen: { host, port: 4437 }, advertisedUrl }, durableStreams: null });
   expect(urls("10.0.0.5", null)).toEqual(["http://10.0.0.5:9090"]);
@@ -79,14 +79,18 @@ test("pages of the admin listener come from where it listens, and from its port 
   expect(adminUrlsOf({ admin: null, pico: null, durableStreams: null })).toEqual([]);
 });
 
-test("an address that stands for all of a machine's leads nobody to a node that others may share the database with", () => {
+test("warns about advertising a wildcard address only if the node is on Postgres", () => {
   const postgres = { kind: "postgres", place: {} as PostgresPlace } as const;
   const on = (host: string, advertisedUrl: string | null = null) => ({ listen: { host, port: 80 }, advertisedUrl });
-  const every = on("0.0.0.0");
-  expect(findUnreachable({ metadata: postgres, pico: every, durableStreams: on("10.0.0.1") })).toContain(
+  const wildcard = on("0.0.0.0");
+  expect(unreachableAddressWarning({ metadata: postgres, pico: wildcard, durableStreams: on("10.0.0.1") })).toContain(
     "http://0.0.0.0:80 (--http-address)",
   );
-  expect(findUnreachable({ metadata: postgres, pico: null, durableStreams: on("::") })).toContain("http://[::]:80 (--http-address)");
-  expect(findUnreachable({ metadata: postgres, pico: on("0.0.0.0", "http://n1"), durableStreams: null })).toBeNull();
-  expect(findUnreachable({ metadata: { kind: "sqlite-file", path: "/meta.db" }, pico: every, durableStreams: every })).toBeNull();
+  expect(unreachableAddressWarning({ metadata: postgres, pico: null, durableStreams: on("::") })).toContain(
+    "http://[::]:80 (--http-address)",
+  );
+  expect(unreachableAddressWarning({ metadata: postgres, pico: on("0.0.0.0", "http://n1"), durableStreams: null })).toBeNull();
+  expect(
+    unreachableAddressWarning({ metadata: { kind: "sqlite-file", path: "/meta.db" }, pico: wildcard, durableStreams: wildcard }),
+  ).toBeNull();
 });
