@@ -1,6 +1,6 @@
 /**
- * What the life of a node is built on: the metadata log with its mirror, and the engine over WAL and store.
- * All of it is there before the node is registered, and writes nothing until then.
+ * The components that a node builds from its dependencies: the metadata log with its mirror, and the engine on top of the WAL and
+ * the object store. They are created before the node registers, and write nothing until then.
  */
 
 import { Engine } from "../engine/engine.ts";
@@ -13,28 +13,31 @@ import { Mirror } from "../mirror/mirror.ts";
 import { StreamIds } from "../streams/service/id-allocator.ts";
 import type { NodeCoreComponents } from "./options.ts";
 
-export interface NodeUnits extends NodeCoreComponents {
+export interface NodeComponents {
   readonly metadata: MetadataLog;
-  /** The copy of the command log in the store; null: there is none. */
+  /** The copy of the command log in the object store, or null if mirroring is off. */
   readonly mirror: Mirror | null;
-  /** What every delete in the store asks first. */
+  /** Every delete in the object store must pass this guard first. */
   readonly removalGate: RemovalGate;
   readonly uploader: Uploader;
   readonly blockCache: BlockCache;
   readonly engine: Engine;
-  /** None before the node is registered. */
+  /** Has no ids to allocate until the node is registered. */
   readonly ids: StreamIds;
-  /** Aborts when the node stops. The reason is what ended the node by itself; null: it was told to stop. */
+  /** Aborts when the node stops. The reason is the fatal error, or null for a requested stop. */
   readonly stopping: AbortSignal;
-  /** Ends the node. */
+  /** Stops the node after a fatal error. */
   readonly onFatal: (error: unknown) => void;
 }
 
-export function createUnits(
-  components: NodeCoreComponents,
-  { metadata, stopping, onFatal }: Pick<NodeUnits, "metadata" | "stopping" | "onFatal">,
-): NodeUnits {
-  const { clock, random, log, sql, store, wal, settings } = components;
+/** A node's dependencies and components. Only `NodeCore` holds all of it; other modules `Pick` the members that they use. */
+export type NodeContext = NodeCoreComponents & NodeComponents;
+
+export function createComponents(
+  deps: NodeCoreComponents,
+  { metadata, stopping, onFatal }: Pick<NodeComponents, "metadata" | "stopping" | "onFatal">,
+): NodeComponents {
+  const { clock, random, log, sql, store, wal, settings } = deps;
   const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes } = settings;
   const common = { clusterId, clock, random, log, store, metadata, onFatal };
   const mirror = isMirrored ? new Mirror({ ...common, sql, ...(snapshotLogBytes === undefined ? {} : { snapshotLogBytes }) }) : null;
@@ -49,5 +52,5 @@ export function createUnits(
   const isCleaner = () => metadata.isLeaseHeld;
   const engine = new Engine({ ...common, wal, readers, uploader, gate: removalGate, isCleaner, settings });
   const ids = new StreamIds(metadata);
-  return { ...components, metadata, mirror, removalGate, uploader, blockCache, engine, ids, stopping, onFatal };
+  return { metadata, mirror, removalGate, uploader, blockCache, engine, ids, stopping, onFatal };
 }

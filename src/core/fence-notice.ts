@@ -1,10 +1,11 @@
 /**
- * Word of a fence, for an owner that is cut off from the database and keeps writing. A tombstone would tell it, but must win the
- * race for its next number: the writer takes each within one round trip, and a takeover needs three to aim at one. So a takeover
- * that keeps losing leaves a notice in the store, `<cluster>/fence/<node>/<epoch>`, and an owner whose heartbeats fail looks for its own.
+ * Notifies an owner that it has been fenced when it cannot reach the database and keeps writing. A tombstone would stop it, but the
+ * tombstone must win the race for the next segment number: the writer claims a number in one round trip, while a takeover needs
+ * three. So a takeover that keeps losing the race stores a notice at `<cluster>/fence/<node>/<epoch>`, and an owner whose
+ * heartbeats are failing polls for its own notice.
  *
- * A notice decides nothing: where the WAL ends is the tombstone's word alone. It is written only behind an applied fence, so that
- * whoever finds one stops as it would on hearing from the database.
+ * A notice decides nothing: only the tombstone determines where the WAL ends. A notice is written only after the fence has been
+ * applied, so a node that finds one stops just as if it had read the fence from the database.
  */
 
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
@@ -14,48 +15,54 @@ import { fencedNode } from "../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
-import type { NodeUnits } from "./components.ts";
+import type { NodeContext } from "./components.ts";
 import { canBeTakenOver } from "./options.ts";
 
-/** Between two looks for that notice, by a node whose heartbeats have failed for its failover limit. */
-const FENCE_NOTICE_LOOK_MS = 500;
+/** Interval at which a node polls for its notice once its heartbeats have been failing for the failover timeout. */
+const FENCE_NOTICE_POLL_MS = 500;
 
-/** For whoever comes across one; no program reads it. */
+type NoticeDeps = Pick<NodeContext, "log" | "settings" | "store" | "wal">;
+type NoticeWatchDeps = NoticeDeps & Pick<NodeContext, "clock" | "engine" | "metadata" | "onFatal">;
+
+/** The content is for operators who come across the object; no program reads it. */
 const NOTICE_BYTES = utf8Encoder.encode("This run of a PicoMQ node is fenced.\n");
 
-/** What stores the notice, each time it is called; `victim` must be fenced by then. Nobody waits for it: the tombstone may win without. */
-export function fenceNoticePoster(units: NodeUnits, victim: RegistrationName): () => void {
-  const warn = retryLog(units.log, "a fenced node keeps writing its WAL, and the notice that would stop it cannot be stored");
-  return () => void storeOf(units).create(keyOf(units, victim), NOTICE_BYTES).catch(warn);
+/**
+ * Returns a function that stores the notice. `victim` must be fenced before it is called. The write is not awaited, because the
+ * tombstone may win without it.
+ */
+export function createFenceNotifier(deps: NoticeDeps, victim: RegistrationName): () => void {
+  const warn = retryLog(deps.log, "failed to store the notice that stops a fenced node from writing its WAL");
+  return () => void storeOf(deps).create(keyOf(deps, victim), NOTICE_BYTES).catch(warn);
 }
 
-/** Ends the node with `fenced_node` where it finds its notice. Asks the store nothing while heartbeats are taken. */
-export function createFenceNoticeWatch(units: NodeUnits): BackgroundLoop {
+/** Stops the node with `fenced_node` if it finds its notice. Makes no store requests while heartbeats succeed. */
+export function createFenceNoticeWatch(deps: NoticeWatchDeps): BackgroundLoop {
   return new BackgroundLoop({
     name: "fence_notice",
-    task: "looking in the store whether this node is fenced",
-    intervalMs: FENCE_NOTICE_LOOK_MS,
-    clock: units.clock,
-    logger: units.log,
-    round: () => lookForNotice(units),
-    onFatal: units.onFatal,
+    task: "polling the store for a fence notice",
+    intervalMs: FENCE_NOTICE_POLL_MS,
+    clock: deps.clock,
+    logger: deps.log,
+    round: () => pollForNotice(deps),
+    onFatal: deps.onFatal,
   });
 }
 
-async function lookForNotice(units: NodeUnits): Promise<void> {
-  const { clock, metadata, engine, settings, onFatal } = units;
+async function pollForNotice(deps: NoticeWatchDeps): Promise<void> {
+  const { clock, metadata, engine, settings, onFatal } = deps;
   const { registration: self, lastHeartbeat } = metadata;
   const silentMs = lastHeartbeat === null ? engine.uptimeMs : ageMs(lastHeartbeat, clock);
-  if (self === null || !canBeTakenOver(units) || silentMs < settings.failoverTimeoutMs) return;
-  const [store, key] = [storeOf(units), keyOf(units, self)];
-  if ((await store.size(key)) !== null) onFatal(fencedNode(self, null, `${key} in ${store.description} says so`));
+  if (self === null || !canBeTakenOver(deps) || silentMs < settings.failoverTimeoutMs) return;
+  const [store, key] = [storeOf(deps), keyOf(deps, self)];
+  if ((await store.size(key)) !== null) onFatal(fencedNode(self, null, `found the fence notice ${key} in ${store.description}`));
 }
 
-/** Whoever outruns a takeover reaches the bucket of its WAL. */
-function storeOf({ wal, store }: NodeUnits): ObjectStore {
+/** Prefers the WAL's bucket: a writer that keeps winning the race against a takeover can certainly reach it. */
+function storeOf({ wal, store }: NoticeDeps): ObjectStore {
   return wal.objects ?? store;
 }
 
-function keyOf({ settings }: NodeUnits, { nodeId, nodeEpoch }: RegistrationName): string {
+function keyOf({ settings }: NoticeDeps, { nodeId, nodeEpoch }: RegistrationName): string {
   return `${settings.clusterId}/fence/${nodeId}/${nodeEpoch}`;
 }

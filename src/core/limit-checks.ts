@@ -71,80 +71,89 @@ import {
 import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "../streams/service/limits.ts";
 import { END_NOTICE_MS } from "./limits.ts";
 
-/** The relations; checked once by a test and at start. */
+/** Asserts the relations. Called at startup and by a test. */
 export function assertLimitsAgree(): void {
   assert(PAGE_BYTES_DEFAULT <= PAGE_BYTES_MAX, "a default page fits the largest page");
   assert(REQUEST_BYTES_DEFAULT <= REQUEST_BYTES_MAX, "the default request fits the largest request");
-  assert(REQUEST_BYTES_MAX * 2 <= REQUEST_BODIES_BYTES_MAX, "one maximal request leaves room for others");
+  assert(REQUEST_BYTES_MAX * 2 <= REQUEST_BODIES_BYTES_MAX, "the largest request leaves capacity for other requests");
   assert(REQUEST_BYTES_MAX * 2 <= SEGMENT_BYTES_MAX, "one maximal entry and its tail state fit a segment");
   assert(
     REQUEST_BYTES_MAX * 1.5 + 16 * MIB <= SEGMENT_BYTES_MAX,
-    "a maximal array of one-digit values, 3 bytes for each 2, fits a segment",
+    "the largest JSON array of one-digit values, which grows by half when stored, fits a segment",
   );
   assert(SEGMENT_BYTES_DEFAULT <= SEGMENT_BYTES_MAX, "a default segment fits the largest segment");
-  // Beside its id a producer is stored as two numbers of 8 bytes, one of 6 and a length of 2.
-  assert(PRODUCERS_MAX * (PRODUCER_PLACE_BYTES + 24) < MIB, "the first append behind an upload takes no more than a request of usual size");
+  // In addition to its id, a producer is stored as two 8-byte numbers, a 6-byte number and a 2-byte length.
+  assert(PRODUCERS_MAX * (PRODUCER_PLACE_BYTES + 24) < MIB, "the tail state in the first append after an upload is smaller than 1 MiB");
   assert(REQUEST_BYTES_MAX < BACKLOG_BYTES_DEFAULT, "one maximal entry fits the backlog");
   assert(UPLOAD_BYTES_DEFAULT < BACKLOG_BYTES_DEFAULT, "an upload starts before the backlog is full");
-  assert(FAILOVER_TIMEOUT_MS_MIN <= FAILOVER_TIMEOUT_MS_DEFAULT, "the default failover limit is allowed");
-  assert(HEARTBEAT_INTERVAL_MS * 2 <= OWNER_SILENCE_MS, "nobody is held for silent between two heartbeats");
-  assert(OWNER_SILENCE_MS <= FAILOVER_TIMEOUT_MS_MIN, "clients are told to wait before the failover begins");
+  assert(FAILOVER_TIMEOUT_MS_MIN <= FAILOVER_TIMEOUT_MS_DEFAULT, "the default failover timeout is at least the minimum");
+  assert(HEARTBEAT_INTERVAL_MS * 2 <= OWNER_SILENCE_MS, "a node is not considered unresponsive between two heartbeats");
+  assert(OWNER_SILENCE_MS <= FAILOVER_TIMEOUT_MS_MIN, "clients are asked to retry before a failover begins");
   assert(LOG_POLL_MS < TRANSFER_NOTICE_MS, "the target of a transfer has read the log before clients are sent there");
-  assert(HEARTBEAT_INTERVAL_MS * 2 <= FAILOVER_TIMEOUT_MS_MIN, "a failover limit spans two heartbeats");
+  assert(HEARTBEAT_INTERVAL_MS * 2 <= FAILOVER_TIMEOUT_MS_MIN, "the failover timeout spans two heartbeats");
   assert(COMMAND_BATCH_BYTES_MAX <= LOG_PAGE_BYTES, "one batch of commands fits a page of the log");
   assert(
-    // Two calls, each of which may wait for a connection and for its answer.
+    // A poll makes two calls, each of which may wait for a connection and for its result.
     PREDECESSOR_LOOK_MS + 4 * SQL_CALL_TIMEOUT_MS < PREDECESSOR_WATCH_MS_MAX / 2,
-    "no look that the database answers begins the longest watch anew",
+    "a successful poll is never slow enough to restart the longest predecessor watch",
   );
   assert(
     2 * HEARTBEAT_INTERVAL_MS + POSTGRES_FAILOVER_CALL_MS < FAILOVER_TIMEOUT_MS_DEFAULT - FENCE_DOUBT_MARGIN_MS,
-    "a heartbeat that is lost with its connection is followed by another before the node doubts that it lives",
+    "a heartbeat lost with its connection is retried before the node assumes that it may be fenced",
   );
-  assert(SQLITE_BUSY_MS < SQL_CALL_TIMEOUT_MS, "a busy database is told apart from a silent one");
-  assert(POSTGRES_IDLE_TRANSACTION_MS < POSTGRES_LOCK_TIMEOUT_MS, "who waits for a frozen node's lock gets it");
-  assert(POSTGRES_LOCK_TIMEOUT_MS < POSTGRES_STATEMENT_TIMEOUT_MS, "a wait for a lock is told apart from a slow statement");
-  assert(POSTGRES_STATEMENT_TIMEOUT_MS < SQL_CALL_TIMEOUT_MS, "a slow server is told apart from a silent one");
-  assert(POSTGRES_STATEMENT_TIMEOUT_MS < POSTGRES_TRANSACTION_TIMEOUT_MS, "a statement is given up before its session");
-  assert(FILE_CALL_TIMEOUT_MS <= OBJECT_CREATE_MS_MAX, "a create that was begun in time ends before the object expires");
+  assert(SQLITE_BUSY_MS < SQL_CALL_TIMEOUT_MS, "a busy database can be distinguished from an unresponsive one");
+  assert(
+    POSTGRES_IDLE_TRANSACTION_MS < POSTGRES_LOCK_TIMEOUT_MS,
+    "a transaction that waits for a paused node's lock acquires it before timing out",
+  );
+  assert(POSTGRES_LOCK_TIMEOUT_MS < POSTGRES_STATEMENT_TIMEOUT_MS, "a lock timeout can be distinguished from a slow statement");
+  assert(POSTGRES_STATEMENT_TIMEOUT_MS < SQL_CALL_TIMEOUT_MS, "a slow server can be distinguished from an unresponsive one");
+  assert(POSTGRES_STATEMENT_TIMEOUT_MS < POSTGRES_TRANSACTION_TIMEOUT_MS, "a statement times out before its transaction");
+  assert(FILE_CALL_TIMEOUT_MS <= OBJECT_CREATE_MS_MAX, "a file create that starts in time finishes before the prepared object expires");
   assert(OBJECT_CREATE_MS_MAX * 2 <= PREPARED_OBJECT_TTL_MS, "a prepared object lives long enough to be created and committed");
-  assert(S3_ATTEMPT_TIMEOUT_MS < STALL_ANSWER_MS, "a stalled store is asked again before appends are answered");
+  assert(S3_ATTEMPT_TIMEOUT_MS < STALL_ANSWER_MS, "a stalled store request is retried before waiting appends fail");
   assert(S3_ATTEMPT_TIMEOUT_MS * 2 < S3_CALL_TIMEOUT_MS, "a call to a store has time for a second attempt");
   assert(S3_CALL_TIMEOUT_MS < S3_READ_TIMEOUT_MS_MAX, "a long read may take longer than all attempts of a short one");
-  assert(OBJECT_BYTES_TARGET + SEGMENT_BYTES_MAX <= S3_OBJECT_BYTES_MAX, "what is stored can be read back");
+  assert(OBJECT_BYTES_TARGET + SEGMENT_BYTES_MAX <= S3_OBJECT_BYTES_MAX, "the largest stored object can be read back");
   assert(S3_READS_MAX + S3_WRITES_MAX + S3_CONTROL_SOCKETS_MAX < 256, "requests to a store do not wait inside the runtime");
-  assert(FILE_CALL_TIMEOUT_MS * 2 <= LATE_WRITE_MS, "a call of a store is over before its effect is held to be settled");
-  assert(REMOVAL_DELAY_MS < LATE_WRITE_MS, "an object is deleted a first time before the last");
+  assert(FILE_CALL_TIMEOUT_MS * 2 <= LATE_WRITE_MS, "a store call finishes before its outcome is assumed to be final");
+  assert(REMOVAL_DELAY_MS < LATE_WRITE_MS, "the first delete of an object precedes the final one");
   assert(
     Math.max(OBJECT_CREATE_MS_MAX, S3_READ_TIMEOUT_MS_MAX) <= RECOVERY_ATTEMPT_MS,
-    "a call of a store ends before a recovery is given up",
+    "a store call times out before the recovery attempt does",
   );
-  assert(OBJECT_CREATE_MS_MAX < LATE_WRITE_MS, "an object that was begun in time is there before it is deleted for the last time");
-  // The create, the question whose object it is, and the reading back of it where the store keeps no marks.
+  assert(OBJECT_CREATE_MS_MAX < LATE_WRITE_MS, "an object create that starts in time finishes before the final delete");
+  // Three calls: the create, the check of which writer won, and a read-back if the store does not keep object metadata.
   const s3CreateMs = 3 * S3_CALL_TIMEOUT_MS + 2 * (OBJECT_BYTES_TARGET / KIB);
-  assert(s3CreateMs <= OBJECT_CREATE_MS_MAX, "a create in a bucket that was begun in time ends before the object expires");
-  assert(COMPACTION_DEPTH_MAX <= COMPACTION_INPUTS_MAX, "one merge takes all that cover a place");
-  assert(COMPACTION_DEPTH_MAX * OBJECT_BYTES_TARGET <= COMPACTION_INPUT_BYTES_MAX, "one merge takes all that cover a place");
+  assert(s3CreateMs <= OBJECT_CREATE_MS_MAX, "a bucket create that starts in time finishes before the prepared object expires");
+  assert(COMPACTION_DEPTH_MAX <= COMPACTION_INPUTS_MAX, "one compaction can take all overlapping objects, by count");
+  assert(
+    COMPACTION_DEPTH_MAX * OBJECT_BYTES_TARGET <= COMPACTION_INPUT_BYTES_MAX,
+    "one compaction can take all overlapping objects, by size",
+  );
   assert(FILE_CALL_TIMEOUT_MS * 2 <= TEMPORARY_FILE_KEEP_MS, "a temporary file outlives the call that writes it");
   assert(MAINTENANCE_COMMANDS_PER_ROUND < PROPOSALS_WAITING_MAX, "a round of maintenance does not fill the queue of proposals");
-  assert(HEARTBEAT_LOOK_MS * 2 <= FAILOVER_TIMEOUT_MS_MIN / 2, "a look that is not slow begins no watch anew");
-  assert(HEARTBEAT_INTERVAL_MS + HEARTBEAT_LOOK_MS < RECOVERY_UNNAMED_MS, "a recovery that goes on is named in time");
-  assert(ANSWER_PROOF_MS < RECOVERY_END_MS, "what a proof allows is answered before another node answers");
+  assert(HEARTBEAT_LOOK_MS * 2 <= FAILOVER_TIMEOUT_MS_MIN / 2, "a heartbeat poll of normal duration does not reset the failure detector");
+  assert(
+    HEARTBEAT_INTERVAL_MS + HEARTBEAT_LOOK_MS < RECOVERY_UNNAMED_MS,
+    "a recovery in progress is reported in a heartbeat before peers consider it abandoned",
+  );
+  assert(ANSWER_PROOF_MS < RECOVERY_END_MS, "an ownership check expires before a successor starts serving");
   assert(TRANSFERS_PROPOSED_MAX <= COMMANDS_PER_BATCH_MAX, "the commands of a transfer share a batch");
-  assert(TRANSFER_CUT_MS + TRANSFER_HOLD_OFF_MS < TRANSFER_TIMEOUT_MS, "a transfer has time for its cuts");
-  assert(TRANSFER_HOLD_OFF_MS < PROPOSAL_WAIT_MS, "a request outlasts the time for which a stream takes none");
-  assert(DRAIN_MOVES_MAX <= TRANSFERS_PER_CUT_MAX, "one cut serves what the balancer has on its way");
-  assert(LOG_POLL_MS * 2 <= END_NOTICE_MS, "a node that has ended answers until others know");
-  assert(HEARTBEAT_INTERVAL_MS * 2 <= HEARTBEAT_LIVE_MS, "a node that lives is seen to live");
+  assert(TRANSFER_CUT_MS + TRANSFER_HOLD_OFF_MS < TRANSFER_TIMEOUT_MS, "a transfer has time for its cutovers");
+  assert(TRANSFER_HOLD_OFF_MS < PROPOSAL_WAIT_MS, "a request can wait out the pause of a stream during a transfer");
+  assert(DRAIN_MOVES_MAX <= TRANSFERS_PER_CUT_MAX, "one cutover covers all transfers that the balancer has in flight");
+  assert(LOG_POLL_MS * 2 <= END_NOTICE_MS, "an ended node keeps responding until its peers have read the end");
+  assert(HEARTBEAT_INTERVAL_MS * 2 <= HEARTBEAT_LIVE_MS, "a running node is seen as alive");
   assert(
     SCRUB_AGE_SECONDS_MIN * 1000 >= PREPARED_OBJECT_TTL_MS + PREPARED_OBJECT_GRACE_MS + FILE_CALL_TIMEOUT_MS,
-    "an orphan is older than any write that may still be under way",
+    "an orphan is older than any write that may still be in flight",
   );
   assert(PAGE_BYTES_DEFAULT + 2 * BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "a default page of small records waits for no large read");
   assert(PRODUCERS_MAX * (PRODUCER_PLACE_BYTES + 24) + BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "no append waits for a large read");
-  assert(REQUEST_BYTES_MAX * 2 <= LARGE_READS_BYTES_MAX, "reading one maximal record leaves room for others");
-  assert(PAGE_BYTES_MAX * 2 <= READ_AHEAD_WINDOW_BYTES, "half of what is ahead of a reader is a whole page");
-  assert(READ_AHEAD_WINDOW_BYTES <= READ_AHEAD_BYTES_MAX, "one sequential reader leaves room for others");
+  assert(REQUEST_BYTES_MAX * 2 <= LARGE_READS_BYTES_MAX, "reading the largest record leaves capacity for other reads");
+  assert(PAGE_BYTES_MAX * 2 <= READ_AHEAD_WINDOW_BYTES, "half of the read-ahead window holds the largest page");
+  assert(READ_AHEAD_WINDOW_BYTES <= READ_AHEAD_BYTES_MAX, "one sequential reader leaves read-ahead capacity for others");
   assert(LIST_LIMIT_DEFAULT <= LIST_LIMIT_MAX, "a default list fits the largest list");
-  assert(SSE_HEARTBEAT_MS * 2 < FORWARD_SILENCE_MS, "an event stream that lives is passed on");
+  assert(SSE_HEARTBEAT_MS * 2 < FORWARD_SILENCE_MS, "a forwarded event stream does not time out between heartbeats");
 }

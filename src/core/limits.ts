@@ -3,5 +3,5 @@ import { MIB } from "../lib/limits.ts";
 
 /** Bytes of a failed node's WAL that are uploaded together, on top of the recovering node's own backlog. */
 export const RECOVERY_BATCH_BYTES = 32 * MIB;
-/** A stopping node of a cluster answers `503` for this long behind its end: others may send clients here until they have read of it. */
+/** How long a stopping cluster node responds with `503` after its registration ends. Peers redirect here until they read the end. */
 export const END_NOTICE_MS = 1000;

@@ -1,13 +1,14 @@
 /**
- * Going on with a database that lacks commands which its cluster had: an operator gives them up, where no newer database is left.
+ * Starts a node on a database that has lost commands, when no newer database exists and the operator accepts the loss.
  *
- * 1. Lives that the commands began, and whose WAL is there, are registered again, as behind a restore.
- * 2. The registration of this node comes with ids above all that the commands can have given out, in one row of the log; so does each of those.
- * 3. A marker of the log as it is now takes the place of those that name the lost commands, which go last. So the database that was
- *    given up is refused from then on.
+ * 1. Registrations that the lost commands created, and whose WAL still exists, are registered again, as in a restore.
+ * 2. Each of those registrations, and this node's own, shares a log row with a command that raises the ids above any that the lost
+ *    commands could have assigned.
+ * 3. A marker for the current log is written, and then the markers of the lost commands are deleted. From then on, nodes refuse to
+ *    start on the abandoned database.
  *
- * Until the last of these markers is gone a start is refused that does not give them up as well, and every step can be repeated.
- * Nothing is recovered or served before.
+ * Until the last old marker is deleted, a node starts only with `--accept-missing`, and every step can be repeated. Nothing is
+ * recovered or served before that.
  */
 import { findLostMarkers } from "../engine/gc/lost-markers.ts";
 import { listMarkers, markerKey } from "../engine/gc/markers.ts";
@@ -18,20 +19,27 @@ import { isPicoError, PicoError } from "../lib/errors.ts";
 import type { Command } from "../metadata/commands/command.ts";
 import { compareObjects } from "../restore/objects.ts";
 import { raiseIds } from "../restore/registrations.ts";
-import type { NodeUnits } from "./components.ts";
+import type { NodeContext } from "./components.ts";
 
 /**
- * What goes with the registration, so that no id is given out again: the ids that it comes with itself may have been. Tells of data objects
- * that are gone: since the state that the database has they were merged into others, which it does not know.
+ * Returns the commands to apply together with the registration so that no id is reused; the ids that the registration itself
+ * reserves may already have been used. Also logs missing data objects, which were compacted into objects that this database does
+ * not know.
  */
-export async function idsBehindLostHistory({ wal, metadata, store, settings, log }: NodeUnits): Promise<readonly Command[]> {
+export async function skipPossiblyUsedIds({
+  wal,
+  metadata,
+  store,
+  settings,
+  log,
+}: Pick<NodeContext, "wal" | "metadata" | "store" | "settings" | "log">): Promise<readonly Command[]> {
   const { clusterId } = settings;
   const { objectIdMax, losses } = await compareObjects({ store, clusterId, onProgress: () => undefined }, { metadata });
-  for (const lost of losses) log.error("data objects that the database names are gone, and the records in them cannot be read", { lost });
+  for (const lost of losses) log.error("data objects that the database references are missing; their records cannot be read", { lost });
   return [raiseIds(metadata, { streamIdMax: await highestStreamId(wal), objectIdMax }), { type: "reserve_ids" }];
 }
 
-/** Of the streams in any WAL that is here. What cannot be read is the recovery's to judge. */
+/** Returns the highest stream id in any WAL in the store. Skips corrupt segments, which recovery deals with. */
 async function highestStreamId(wal: WalStore): Promise<number> {
   let highest = 0;
   for (const registration of await wal.registrations()) {
@@ -49,15 +57,20 @@ async function highestStreamId(wal: WalStore): Promise<number> {
   return highest;
 }
 
-/** Rejects as the stores do: to be called again then. */
-export async function replaceLostMarkers({ metadata, removalGate, store, settings: { clusterId } }: NodeUnits): Promise<void> {
+/** Store errors are rethrown; the caller retries. */
+export async function replaceLostMarkers({
+  metadata,
+  removalGate,
+  store,
+  settings: { clusterId },
+}: Pick<NodeContext, "metadata" | "removalGate" | "store" | "settings">): Promise<void> {
   const indexes = await listMarkers(store, clusterId);
-  // A marker is created once: ours goes to an index where none of the lost history stands.
+  // A marker cannot be overwritten, so advance the log to an index that has no marker from the lost history.
   while (indexes.includes(metadata.view.appliedIndex)) {
     await metadata.propose({ type: "raise_ids", nextStreamId: 0, nextObjectId: 0 }).outcome;
   }
   if (!(await removalGate.mark())) {
-    throw new PicoError("unavailable", "the command log is not in its mirror yet", { retryAfterSeconds: 1 });
+    throw new PicoError("unavailable", "the command log has not been mirrored yet", { retryAfterSeconds: 1 });
   }
   const { clusterIdentity } = metadata;
   const found = await findLostMarkers({ store, clusterId, clusterIdentity, metadata }, await listMarkers(store, clusterId));
@@ -65,13 +78,9 @@ export async function replaceLostMarkers({ metadata, removalGate, store, setting
   for (const outcome of lost.length === 0 ? [] : await store.delete(lost)) {
     if (outcome.deleted) continue;
     const { key, code, message } = outcome;
-    throw new PicoError(
-      "storage_failed",
-      `${store.description} does not delete ${key}, which names commands that are given up: ${message}`,
-      {
-        key,
-        code,
-      },
-    );
+    throw new PicoError("storage_failed", `failed to delete ${key}, a marker of the lost commands, from ${store.description}: ${message}`, {
+      key,
+      code,
+    });
   }
 }

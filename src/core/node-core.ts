@@ -1,15 +1,15 @@
 /**
- * A node without its sockets: metadata log, engine and streams, joined over the seams that it is given.
- * The product and the simulator run the same one.
+ * A node without its listeners: the metadata log, the engine and the streams, built on the injected dependencies. The server and
+ * the simulator both run this class.
  *
  * ```
  *  open ─▶ start ─▶ serving ─▶ stop
- *            └─────────┴─────────┴──▶ abandon, by order or when the node fails by itself
+ *            └─────────┴─────────┴──▶ abandon, on request or after a fatal error
  * ```
  *
- * `open` loads the metadata, and nothing is written. `start` registers and recovers what earlier lives of this node left
- * (`startup.ts`); then the background loops begin, and the node serves. `stop` uploads everything and ends the
- * registration. `abandon` gives up as a crash would: the next life recovers.
+ * `open` loads the metadata and writes nothing. `start` registers the node and recovers its previous incarnations (`startup.ts`),
+ * then starts the background loops and serves. `stop` uploads everything and ends the registration. `abandon` stops as a crash
+ * would, and leaves recovery to the next incarnation.
  */
 
 import type { Engine } from "../engine/engine.ts";
@@ -38,21 +38,21 @@ import { ViewRouter } from "../ownership/view-router.ts";
 import type { AnswerGate } from "../streams/ownership-gate.ts";
 import { CommittedReads } from "../streams/service/committed-reads.ts";
 import { Streams } from "../streams/service/streams.ts";
-import { createUnits, type NodeUnits } from "./components.ts";
+import { createComponents, type NodeContext } from "./components.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
 import type { NodeCoreComponents } from "./options.ts";
-import { NodeStart, type StartPhase } from "./startup.ts";
+import { NodeStartup, type StartPhase } from "./startup.ts";
 import { StoreMaintenance } from "./store-maintenance.ts";
-import { createAnswerGate, createFailover, createWaiterProof } from "./takeover.ts";
+import { createFailover, createOwnershipCheckLoop, createOwnershipGate } from "./takeover.ts";
 
-/** How long a node whose database lost commands tries to leave word of them before it ends. */
+/** How long a node whose database lost commands tries to write a marker before it stops. */
 export const LOST_HISTORY_MARK_MS = 5000;
 
 export type NodePhase = StartPhase | "serving" | "stopping" | "stopped";
 
 export class NodeCore {
   readonly metadata: MetadataLog;
-  /** The copy of the command log in the store; null: there is none. */
+  /** The copy of the command log in the object store, or null if mirroring is off. */
   readonly mirror: Mirror | null;
   readonly engine: Engine;
   readonly blockCache: BlockCache;
@@ -60,52 +60,54 @@ export class NodeCore {
   readonly committed: CommittedReads;
   readonly router: Router;
   readonly liveness: OwnerLiveness;
-  /** What answers pass that tell what this node knows as an owner. */
+  /** The ownership check that a response must pass if it relies on this node being the owner. */
   readonly gate: AnswerGate;
-  /** Of other nodes. */
+  /** Takes over from failed peers. */
   readonly failover: Failover;
-  /** What became of nodes and streams since the start, for operators. */
+  /** Node and stream events since startup, for operators. */
   readonly history: ClusterHistory;
   readonly maintenance: StoreMaintenance;
-  /** Resolves when the node had to stop by itself, and has left word of a history that its database lost; with the reason. */
+  /** Resolves with the error after a fatal failure. If the database lost commands, the node first tries to write a marker. */
   readonly failed: Promise<unknown>;
-  readonly #units: NodeUnits;
-  readonly #start: NodeStart;
+  readonly #context: NodeContext;
+  readonly #start: NodeStartup;
   readonly #transfers: Transfers;
   readonly #fenceNoticeWatch: BackgroundLoop;
-  /** Work of a node that serves. */
+  /** The background loops that run while the node is serving. */
   readonly #loops: readonly Pick<BackgroundLoop, "start" | "stop" | "record">[];
-  /** Registrations whose streams are served here, by `formatRegistration`. */
+  /** The registrations whose streams this node serves, keyed by `formatRegistration`. */
   readonly #own = new Set<string>();
-  /** Its reason is what ended the node by itself; null where it was told to stop. */
+  /** The abort reason is the fatal error, or null for a requested stop. */
   readonly #stopping: AbortController;
-  /** Behind the start; null before. */
+  /** Null until startup has finished. */
   #phase: Exclude<NodePhase, StartPhase> | null = null;
 
-  /** Loads the metadata. Rejects with `corrupt` or `incompatible` where it cannot be trusted, and as the database does. */
-  static async open(components: NodeCoreComponents): Promise<NodeCore> {
-    const { sql, clock, random, log } = components;
+  /** Loads the metadata. Rejects with `corrupt` or `incompatible` if it cannot be trusted. Database errors are rethrown. */
+  static async open(deps: NodeCoreComponents): Promise<NodeCore> {
+    const { sql, clock, random, log } = deps;
     const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
     const metadata = await MetadataLog.open({ store: sql, clock, random, logger: log, onFatal });
     const stopping = new AbortController();
-    return new NodeCore(createUnits(components, { metadata, stopping: stopping.signal, onFatal }), stopping, failed);
+    const built = createComponents(deps, { metadata, stopping: stopping.signal, onFatal });
+    return new NodeCore({ ...deps, ...built }, stopping, failed);
   }
 
-  private constructor(units: NodeUnits, stopping: AbortController, failed: Promise<unknown>) {
-    const { clock, log, metadata, mirror, engine, blockCache, ids, settings, onFatal } = units;
+  private constructor(context: NodeContext, stopping: AbortController, failed: Promise<unknown>) {
+    const { clock, log, metadata, mirror, engine, blockCache, ids, settings, onFatal } = context;
     const isAllowed = () => metadata.isLeaseHeld && this.isReady;
     const isOwn = (name: RegistrationName) => this.#own.has(formatRegistration(name));
     const silentForMs = (name: RegistrationName) => metadata.heartbeatWatch?.silentForMs(name) ?? 0;
     const isSelf = (name: RegistrationName) => sameRegistration(name, metadata.registration);
-    const isHeard = (name: RegistrationName) => silentForMs(name) < OWNER_SILENCE_MS;
+    const isResponsive = (name: RegistrationName) => silentForMs(name) < OWNER_SILENCE_MS;
     this.liveness = {
       silentForMs,
-      isServing: (name) => (isSelf(name) ? this.isReady : isHeard(name) && metadata.heartbeatWatch?.isServing(name) === true),
-      takesStreams: (name) => (isSelf(name) ? this.#takesStreams : isHeard(name) && metadata.heartbeatWatch?.takesStreams(name) === true),
+      isServing: (name) => (isSelf(name) ? this.isReady : isResponsive(name) && metadata.heartbeatWatch?.isServing(name) === true),
+      takesStreams: (name) =>
+        isSelf(name) ? this.#takesStreams : isResponsive(name) && metadata.heartbeatWatch?.takesStreams(name) === true,
     };
-    this.#units = units;
+    this.#context = context;
     this.#stopping = stopping;
-    // From the first sign that the node is over nothing is acknowledged any more.
+    // Stop acknowledging as soon as a fatal error is reported.
     this.failed = failed.then(async (error) => {
       stopping.abort(error);
       this.abandon();
@@ -116,9 +118,9 @@ export class NodeCore {
     this.mirror = mirror;
     this.engine = engine;
     this.blockCache = blockCache;
-    this.maintenance = new StoreMaintenance(units, isAllowed);
-    this.gate = createAnswerGate(units);
-    this.failover = createFailover(units);
+    this.maintenance = new StoreMaintenance(context, isAllowed);
+    this.gate = createOwnershipGate(context);
+    this.failover = createFailover(context);
     this.history = new ClusterHistory(metadata);
     this.streams = new Streams({ clock, log, metadata, engine, ids, isOwn, gate: this.gate, takesStreams: this.liveness.takesStreams });
     this.committed = new CommittedReads(metadata, engine);
@@ -139,16 +141,16 @@ export class NodeCore {
       release: (streamIds) => this.streams.release(streamIds),
       onFatal,
     });
-    this.#fenceNoticeWatch = createFenceNoticeWatch(units);
+    this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,
-      createWaiterProof(units, this.gate, this.streams),
+      createOwnershipCheckLoop(context, this.gate, this.streams),
       this.#fenceNoticeWatch,
       ...this.maintenance.loops,
       ...this.#transfers.loops,
       new Balancer({ clock, log, metadata, liveness: this.liveness, isAllowed, onFatal }).loop,
     ];
-    this.#start = new NodeStart(units, (name) => this.#own.add(formatRegistration(name)));
+    this.#start = new NodeStartup(context, (name) => this.#own.add(formatRegistration(name)));
   }
 
   get phase(): NodePhase {
@@ -163,19 +165,19 @@ export class NodeCore {
     return this.isReady && this.engine.isHealthy;
   }
 
-  /** Of earlier lives of this node, in its start; null: there was none. */
+  /** Progress of the recovery of previous incarnations during startup, or null if there was none. */
   get recovery(): RecoveryProgress | null {
-    return this.#start.formerLives.progress;
+    return this.#start.previousIncarnations.progress;
   }
 
-  /** Other nodes are live, as far as this one knows. */
+  /** True if this node's view contains another live node. */
   get hasPeers(): boolean {
     const { view, registration } = this.metadata;
     for (const { name, state } of view.registrations()) if (state === "live" && !sameRegistration(name, registration)) return true;
     return false;
   }
 
-  /** What its heartbeats tell. */
+  /** The load that this node reports in its heartbeats. */
   get load(): NodeLoad {
     const { backlogBytes, durableNumber } = this.engine;
     return {
@@ -193,7 +195,7 @@ export class NodeCore {
     return [...this.metadata.loops, ...this.engine.loops, ...this.streams.loops, ...(this.mirror?.loops ?? []), ...own];
   }
 
-  /** Resolves when the node serves. Rejects where it never will: `fenced_node`, `corrupt`, `incompatible`; or when it is stopped. */
+  /** Resolves once the node is serving. Rejects on a permanent failure (`fenced_node`, `corrupt`, `incompatible`) or a stop. */
   async start(addresses: Addresses): Promise<void> {
     try {
       await this.#start.run(addresses, (self) => this.#serve(self));
@@ -204,7 +206,7 @@ export class NodeCore {
   }
 
   #serve(self: RegistrationName): void {
-    // A stop or an end may have come while the start waited for a store: no loop may begin behind it.
+    // The node may have stopped or failed while startup waited for a store. No loop may start after that.
     if (this.#stopping.signal.aborted) {
       this.engine.abandon();
       throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
@@ -225,13 +227,14 @@ export class NodeCore {
     for (const loop of this.#loops) loop.start();
   }
 
-  /** Uploads everything and ends the registration. Rejects where that cannot be done; then `abandon`. */
+  /** Uploads everything and ends the registration. If this rejects, the caller must call `abandon`. */
   async stop(): Promise<void> {
     const { reason } = this.#stopping.signal;
     if (reason != null) throw reason;
     const wasServing = this.isReady;
     this.#phase = "stopping";
-    // Clients of streams on their way wait at the other node: these leave while everything is uploaded. The WAL is written until then, too.
+    // Transfers keep running during the final upload, because their clients are waiting at the target node. The fence notice watch
+    // does too, because the WAL is still being written.
     this.#stopLoops(wasServing ? [...this.#transfers.loops, this.#fenceNoticeWatch] : []);
     if (wasServing) await this.#end();
     this.streams.stop();
@@ -241,17 +244,17 @@ export class NodeCore {
     this.#phase = "stopped";
   }
 
-  /** Leaves nothing for another life to recover. */
+  /** Leaves nothing for a successor to recover. */
   async #end(): Promise<void> {
-    // Most of it while appends are taken still, so that they are refused for a moment only.
+    // Upload most of the backlog while still accepting appends, so that they are rejected only briefly.
     await this.engine.uploadNow();
     this.#stopLoops();
     const lastNumber = await this.engine.stop();
-    // What is answered from here on would not be this node's to answer.
+    // This node is giving up ownership, so it must not serve streams from here on.
     this.streams.abandon();
     await this.#storeDeadlines();
     const outcome = await this.#endRegistration(lastNumber);
-    if (!outcome.applied) throw new PicoError("internal", `the end of the registration was refused (${outcome.code})`);
+    if (!outcome.applied) throw new PicoError("internal", `the command to end the registration was rejected (${outcome.code})`);
     const self = this.metadata.registration;
     if (self !== null) await this.engine.removeWal(self);
     await this.#mirrorEnd();
@@ -266,15 +269,15 @@ export class NodeCore {
       await this.streams.storeDeadlines();
     } catch (error) {
       if (!isPicoError(error)) throw error;
-      this.#units.log.warn("could not store the deadlines of TTL streams; they live one TTL from this stop", { error });
+      this.#context.log.warn("failed to store the deadlines of TTL streams; they expire one TTL after this stop", { error });
     }
   }
 
-  /** Asks for as long as the database refuses for certain: a live registration would keep its streams from everybody until it is recovered. */
+  /** Retries while the command has definitely failed: a registration left live keeps its streams unavailable until it is recovered. */
   async #endRegistration(lastNumber: number): Promise<Outcome> {
-    const { clock, random, log } = this.#units;
+    const { clock, random, log } = this.#context;
     const { signal } = this.#stopping;
-    const warn = retryLog(log, "all is uploaded, and the end of this node cannot be told to the database yet; it is tried again");
+    const warn = retryLog(log, "upload completed, but failed to end the registration in the database; retrying");
     for (let attempt = 1; ; attempt++) {
       try {
         return await this.metadata.end(lastNumber);
@@ -286,51 +289,51 @@ export class NodeCore {
     }
   }
 
-  /** So that the bucket alone has all of it; the next start makes up for a failure. */
+  /** Mirrors the last commands, so that the bucket alone is a complete copy. If this fails, the next startup catches up. */
   async #mirrorEnd(): Promise<void> {
     if (this.mirror === null) return;
     await this.mirror.stop();
     await this.mirror.cover(this.metadata.view.appliedIndex).catch((error) => {
-      this.#units.log.warn("the end of this node is not in the mirror of the command log", { error });
+      this.#context.log.warn("failed to mirror the end of the registration", { error });
     });
   }
 
-  /** Gives up at once: nothing is acknowledged or uploaded from here on. */
+  /** Stops immediately: nothing is acknowledged or uploaded from here on. */
   abandon(): void {
     this.#phase = "stopped";
     this.#stopping.abort(null);
     this.#stopLoops();
-    this.#units.removalGate.close();
+    this.#context.removalGate.close();
     this.streams.abandon();
     this.engine.abandon();
     void this.mirror?.stop();
-    this.metadata.stop().catch((error) => this.#units.log.warn("the metadata log did not stop cleanly", { error }));
+    this.metadata.stop().catch((error) => this.#context.log.warn("the metadata log did not stop cleanly", { error }));
   }
 
   /**
-   * The database lacks commands that were applied here, or by another node while this one went on without them. The next start has forgotten
-   * what was applied, and would take a database without it for whole: a marker in the store tells it. Where the log is mirrored the mirror
-   * does, and a marker above that would refuse what a restore makes of it.
+   * Called when the database has lost commands that this node applied, or that a peer applied while this node continued without
+   * them. The next startup would not remember them and would accept the database as complete, so a marker records the loss. A
+   * mirror already records it, and a marker beyond the end of the mirror would make a restored database unusable.
    */
   async #markLostHistory(): Promise<void> {
-    const { mirror, removalGate, clock, log } = this.#units;
+    const { mirror, removalGate, clock, log } = this.#context;
     if (mirror !== null) return;
     const marked = removalGate.markLostHistory().catch((error) => {
-      log.warn("no marker of the newest command could be stored: a start may take this database for whole", { error });
+      log.warn("failed to write the log marker; the next start may not detect lost commands", { error });
     });
     await settlesWithin(clock, marked, LOST_HISTORY_MARK_MS);
   }
 
-  /** A call under way may go on: a delete that was allowed stays so. */
-  #stopLoops(kept: readonly Pick<BackgroundLoop, "stop">[] = []): void {
-    // The call of the store that it is in may take its time: a stop waits for that at its end.
+  /** Calls in flight may finish: a delete that was already approved remains safe. */
+  #stopLoops(except: readonly Pick<BackgroundLoop, "stop">[] = []): void {
+    // The scrubber's current store call may be slow, so `stop` awaits it last.
     void this.maintenance.scrubber.stop();
-    for (const loop of this.#loops) if (!kept.includes(loop)) void loop.stop();
+    for (const loop of this.#loops) if (!except.includes(loop)) void loop.stop();
   }
 
-  /** For the composition root: ends the node as if it had failed. */
+  /** Stops the node with a fatal error that the composition root detected. */
   fail(error: unknown): void {
-    this.#units.log.error("the node stops", { reason: messageOf(error) });
-    this.#units.onFatal(error);
+    this.#context.log.error("stopping the node", { reason: messageOf(error) });
+    this.#context.onFatal(error);
   }
 }

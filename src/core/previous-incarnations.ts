@@ -1,38 +1,43 @@
 /**
- * Earlier lives of this node that have not ended. What they acknowledged and did not upload is in their WALs, and the next life
- * that is registered recovers it and inherits their streams. Until it can write, what they left can be read.
+ * Recovers this node's previous incarnations that have not ended. Their WALs hold records that were acknowledged but not uploaded.
+ * The next incarnation to register recovers those records and inherits the streams. Until it can write, it can serve reads of them.
  */
 import { Recovery, type RecoveryProgress } from "../engine/recovery/self-recovery.ts";
 import { sleep } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { HEARTBEAT_LOOK_MS, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
-import type { NodeUnits } from "./components.ts";
-import { fenceNoticePoster } from "./fence-notice.ts";
+import type { NodeContext } from "./components.ts";
+import { createFenceNotifier } from "./fence-notice.ts";
 import { RECOVERY_BATCH_BYTES } from "./limits.ts";
-import { toldNumberOf } from "./takeover.ts";
+import { lastReportedSegment } from "./takeover.ts";
 
-export class FormerLives {
-  readonly #units: NodeUnits;
+type PreviousIncarnationsDeps = Pick<
+  NodeContext,
+  "clock" | "random" | "log" | "sql" | "store" | "wal" | "lifeLock" | "settings" | "metadata" | "engine" | "uploader" | "stopping"
+>;
+
+export class PreviousIncarnations {
+  readonly #deps: PreviousIncarnationsDeps;
   readonly #onUploadFailed: () => Promise<void>;
-  /** Of all that were begun, by `formatRegistration`: none replays twice what it holds. */
+  /** Every recovery that was started, keyed by `formatRegistration`, so that a retry does not replay the same WAL twice. */
   readonly #recoveries = new Map<string, Recovery>();
   #progress: RecoveryProgress | null = null;
 
-  /** `onUploadFailed` is called, and waited for, while what a life left is replayed and cannot be uploaded. */
-  constructor(units: NodeUnits, onUploadFailed: () => Promise<void>) {
-    this.#units = units;
+  /** `onUploadFailed` is called and awaited when a WAL has been replayed but cannot be uploaded. */
+  constructor(deps: PreviousIncarnationsDeps, onUploadFailed: () => Promise<void>) {
+    this.#deps = deps;
     this.#onUploadFailed = onUploadFailed;
   }
 
-  /** Of the recovery that got on last; null: there was none. */
+  /** The most recently reported progress, or null if there was no recovery. */
   get progress(): RecoveryProgress | null {
     return this.#progress;
   }
 
   /** Oldest first. */
   get names(): readonly RegistrationName[] {
-    const { metadata, settings } = this.#units;
+    const { metadata, settings } = this.#deps;
     const names: RegistrationName[] = [];
     for (const { name, state } of metadata.view.registrations()) {
       if (name.nodeId === settings.nodeId && state !== "ended" && !sameRegistration(name, metadata.registration)) names.push(name);
@@ -40,52 +45,52 @@ export class FormerLives {
     return names.sort((left, right) => left.nodeEpoch - right.nodeEpoch);
   }
 
-  /** Replays what the life left, without writing. Valid only while the lock of its WAL is held. */
+  /** Replays a registration's WAL without writing. Valid only while this process holds the WAL's lock. */
   async inspect(name: RegistrationName): Promise<void> {
-    const entry = this.#units.metadata.view.registration(name);
+    const entry = this.#deps.metadata.view.registration(name);
     await this.#recoveryOf(name).inspect(entry?.fencedNumber ?? entry?.committedNumber ?? 0);
   }
 
-  /** Ends the life, with `self` as its heir; or another node does, which may be recovering it too: whoever is first. */
+  /** Ends `victim` with `self` as its successor. A peer may be recovering it too; the first to finish wins. */
   async recover(victim: RegistrationName, self: RegistrationName): Promise<void> {
-    const { metadata, lifeLock } = this.#units;
+    const { metadata, lifeLock } = this.#deps;
     const endMs = lifeLock.provesDeathOf(victim.nodeEpoch) ? 0 : RECOVERY_END_MS;
     metadata.tellRecovering([victim]);
     try {
       await this.#recoveryOf(victim).run(self, endMs);
     } catch (error) {
       const isAtHead = await this.#catchUp();
-      const isFaster = isPicoError(error, "fenced_node") && metadata.view.registration(self)?.state === "live";
-      if (isFaster) await this.#leaveToOther(victim);
-      const isOver = metadata.view.registration(victim)?.state === "ended";
-      if (!isOver && isFaster) {
+      const hasLostRace = isPicoError(error, "fenced_node") && metadata.view.registration(self)?.state === "live";
+      if (hasLostRace) await this.#awaitPeerRecovery(victim);
+      const isEnded = metadata.view.registration(victim)?.state === "ended";
+      if (!isEnded && hasLostRace) {
         throw new PicoError(
           "unavailable",
-          `another node is recovering ${formatRegistration(victim)}, too`,
+          `another node is also recovering ${formatRegistration(victim)}`,
           { retryAfterSeconds: 1 },
           error,
         );
       }
-      // Who was faster has trimmed what it ended, which looks like damage.
-      if (!isOver && !isAtHead && isPicoError(error, "corrupt")) {
+      // A peer that won the race has trimmed the WAL, which looks like corruption.
+      if (!isEnded && !isAtHead && isPicoError(error, "corrupt")) {
         throw new PicoError(
           "unavailable",
-          `the WAL of ${formatRegistration(victim)} is damaged, or another node has recovered it, of which the database cannot tell now`,
+          `the WAL of ${formatRegistration(victim)} is corrupt or was recovered by another node; cannot determine which until the database responds`,
           { retryAfterSeconds: 1 },
           error,
         );
       }
-      if (!isOver) throw error;
+      if (!isEnded) throw error;
     } finally {
       metadata.tellRecovering([]);
     }
   }
 
   /**
-   * Lets go of all that was replayed, once every former life has ended. Other nodes may have ended some between two tries, and have
-   * gone on with their streams: what is cached of those here holds nothing any more.
+   * Releases all replayed data once every previous incarnation has ended. Peers may have ended some of them between two attempts
+   * and appended to their streams, which makes the data cached here stale.
    */
-  letGo(): void {
+  release(): void {
     for (const recovery of this.#recoveries.values()) recovery.letGo();
     this.#recoveries.clear();
   }
@@ -94,27 +99,27 @@ export class FormerLives {
     const key = formatRegistration(victim);
     const known = this.#recoveries.get(key);
     if (known !== undefined) return known;
-    const { engine, settings } = this.#units;
+    const { engine, settings } = this.#deps;
     const { cache, trimmer } = engine;
     const { backlogBytesMax, recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = settings;
-    const toldNumber = (name: RegistrationName) => toldNumberOf(name, this.#units);
+    const toldNumber = (name: RegistrationName) => lastReportedSegment(name, this.#deps);
     const report = (progress: RecoveryProgress) => {
       this.#progress = progress;
     };
-    const limits = { backlogBytesMax, batchBytes, signal: this.#units.stopping };
-    const onOutrun = fenceNoticePoster(this.#units, victim);
+    const limits = { backlogBytesMax, batchBytes, signal: this.#deps.stopping };
+    const onOutrun = createFenceNotifier(this.#deps, victim);
     const own = { cache, trimmer, toldNumber, onOutrun, ...limits, onUploadFailed: this.#onUploadFailed, report };
-    const recovery = new Recovery({ ...this.#units, ...own }, victim);
+    const recovery = new Recovery({ ...this.#deps, ...own }, victim);
     this.#recoveries.set(key, recovery);
     return recovery;
   }
 
   /**
-   * Another node recovers the registration, too, and was faster. Resolves when it has ended it, is not heard of any more, or has
-   * not got on for a while: who read the WAL again meanwhile would make both slower.
+   * Waits for a peer that won the race to recover the registration, because reading the WAL concurrently would slow both nodes
+   * down. Resolves when the peer has ended the registration, stops reporting the recovery, or makes no progress for a while.
    */
-  async #leaveToOther(victim: RegistrationName): Promise<void> {
-    const { clock, metadata, stopping } = this.#units;
+  async #awaitPeerRecovery(victim: RegistrationName): Promise<void> {
+    const { clock, metadata, stopping } = this.#deps;
     metadata.tellRecovering([]);
     let known = metadata.view.registration(victim);
     for (let sinceMs = clock.monotonicMs(); clock.monotonicMs() - sinceMs < RECOVERY_RETRY_MS && !stopping.aborted; ) {
@@ -124,25 +129,28 @@ export class FormerLives {
       const current = metadata.view.registration(victim);
       if (current?.committedNumber !== known.committedNumber) sinceMs = clock.monotonicMs();
       known = current;
-      if (clock.monotonicMs() - Math.max(sinceMs, await this.#namedMs(victim)) >= RECOVERY_UNNAMED_MS) return;
+      if (clock.monotonicMs() - Math.max(sinceMs, await this.#lastReportedMs(victim)) >= RECOVERY_UNNAMED_MS) return;
     }
   }
 
-  /** When another node's heartbeat last said that it recovers the registration; 0: none did. Until this node serves, nothing else looks. */
-  async #namedMs(victim: RegistrationName): Promise<number> {
-    const { metadata, log } = this.#units;
-    await metadata.heartbeatWatch?.look().catch((error) => log.debug("the heartbeats could not be read", { error }));
+  /**
+   * Returns when a peer's heartbeat last reported that it is recovering the registration, or 0 if none has. Polls the heartbeats
+   * itself, because nothing else does until this node is serving.
+   */
+  async #lastReportedMs(victim: RegistrationName): Promise<number> {
+    const { metadata, log } = this.#deps;
+    await metadata.heartbeatWatch?.look().catch((error) => log.debug("failed to read the heartbeats", { error }));
     return metadata.heartbeatWatch?.recovery(victim)?.seenMs ?? 0;
   }
 
-  /** Brings the view to the head of the log; false where the database does not answer. */
+  /** Catches up with the command log. Returns false if the database does not respond. */
   async #catchUp(): Promise<boolean> {
-    const { metadata, log } = this.#units;
+    const { metadata, log } = this.#deps;
     try {
       await metadata.catchUp();
       return true;
     } catch (error) {
-      log.debug("the view could not be brought to the head", { error });
+      log.debug("failed to catch up with the command log", { error });
       return false;
     }
   }

@@ -1,6 +1,7 @@
 /**
- * Registering a node: a life of it begins, and the one before is fenced in the same command. So this comes behind the proof that
- * database and stores belong together, and that the process of the life before is dead or stands still.
+ * Registers a node. One command starts the new incarnation and fences the previous one. Registration therefore comes after
+ * verifying that the database and the stores belong together, and that the previous process is dead or has stopped sending
+ * heartbeats.
  */
 
 import { assertDatabaseFitsStores } from "../backends/consistency-check.ts";
@@ -13,24 +14,30 @@ import { keptSlots } from "../metadata/membership/persisted-slots.ts";
 import { alive, awaitStandstill } from "../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import { takeBack } from "../restore/registrations.ts";
-import type { NodeUnits } from "./components.ts";
-import { idsBehindLostHistory } from "./lost-history.ts";
-import { assertStoresShared, signRoster } from "./shared-store-check.ts";
+import type { NodeContext } from "./components.ts";
+import { skipPossiblyUsedIds } from "./lost-history.ts";
+import { assertStoresShared, writeNodeMarkers } from "./shared-store-check.ts";
+
+type RegistrationDeps = Pick<
+  NodeContext,
+  "clock" | "random" | "log" | "sql" | "store" | "wal" | "lifeLock" | "settings" | "metadata" | "mirror" | "ids" | "stopping"
+>;
 
 /**
- * Resolves with the name of this life. `isHistoryLost`: the database lacks commands that an operator gives up. Rejects with `locked` where
- * another process of this node id is alive, with `settings` for an epoch that is not above the last one, and with `incompatible`.
+ * Returns the name of the new registration. `isHistoryLost` means that the operator has accepted the loss of commands. Rejects with
+ * `locked` if another process with this node id is alive, `settings` if the epoch is not above the last one, and `incompatible` if
+ * this program is too old.
  */
-export async function registerNode(units: NodeUnits, addresses: Addresses, isHistoryLost: boolean): Promise<RegistrationName> {
-  const { clock, settings, wal, metadata, lifeLock, ids } = units;
+export async function registerNode(deps: RegistrationDeps, addresses: Addresses, isHistoryLost: boolean): Promise<RegistrationName> {
+  const { clock, settings, wal, metadata, lifeLock, ids } = deps;
   const { nodeId, slots, failoverTimeoutMs } = settings;
-  const raised = isHistoryLost ? await idsBehindLostHistory(units) : [];
-  if (isHistoryLost) await takeBack(units, units, raised);
+  const raised = isHistoryLost ? await skipPossiblyUsedIds(deps) : [];
+  if (isHistoryLost) await takeBack(deps, deps, raised);
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
   const predecessor = metadata.view.currentRegistration(nodeId);
-  const counter = await standstillOf(predecessor, units);
-  // Not sooner: a process that is refused as a twin must leave no entry under the id of the living.
-  await signRoster(units);
+  const counter = await awaitPredecessor(predecessor, deps);
+  // Not earlier: a process rejected as a duplicate must not leave a node marker under the running node's id.
+  await writeNodeMarkers(deps);
   const register = (node: RegistrationName) =>
     metadata.register(
       {
@@ -48,14 +55,14 @@ export async function registerNode(units: NodeUnits, addresses: Addresses, isHis
     );
   let node = { nodeId, nodeEpoch: settings.nodeEpoch ?? Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
   let outcome = await register(node);
-  // A command that was refused has taken its name in the log all the same, and a clock that stands behind would offer it for ever.
+  // A rejected command still uses up its epoch in the log, and a clock that is running behind would propose that epoch forever.
   while (settings.nodeEpoch === null && isNameTaken(outcome, node)) {
     node = { nodeId, nodeEpoch: node.nodeEpoch + 1 };
     outcome = await register(node);
   }
   if (!outcome.applied && outcome.code === "node_alive" && predecessor !== null) throw alive(predecessor);
-  if (!outcome.applied && outcome.code === "epoch_conflict" && settings.nodeEpoch === null) throw overtaken(nodeId);
-  if (!outcome.applied) throw refusedRegistration(node, outcome.code, outcome.facts.lastEpoch);
+  if (!outcome.applied && outcome.code === "epoch_conflict" && settings.nodeEpoch === null) throw concurrentRegistration(nodeId);
+  if (!outcome.applied) throw registrationRejected(node, outcome.code, outcome.facts.lastEpoch);
   await lifeLock.noteLife(node.nodeEpoch);
   const firstStreamId = metadata.view.registration(node)?.streamIdBlocks.at(-1);
   if (firstStreamId !== undefined) ids.add(firstStreamId);
@@ -66,72 +73,74 @@ function isNameTaken(outcome: Outcome, { nodeEpoch }: RegistrationName): boolean
   return !outcome.applied && outcome.code === "epoch_conflict" && outcome.facts.lastEpoch === nodeEpoch;
 }
 
-/** To be called before the node is registered. Resolves as `assertDatabaseFitsStores`, and rejects as that and `assertStoresShared`. */
-export async function assertStoresFit(units: NodeUnits): Promise<string | null> {
-  const { metadata, mirror, sql, settings } = units;
+/** Call before registering. Returns the result of `assertDatabaseFitsStores`, and throws its errors and those of `assertStoresShared`. */
+export async function assertStoresFit(deps: RegistrationDeps): Promise<string | null> {
+  const { metadata, mirror, sql, settings } = deps;
   await mirror?.check();
   const { clusterId, nodeId, acceptsMissing = false } = settings;
   const lostHistory = await assertDatabaseFitsStores({
-    ...units,
+    ...deps,
     clusterId,
     clusterIdentity: metadata.clusterIdentity,
     nodeId,
-    toldNumber: (name) => lastToldNumber(sql, name),
-    assertDead: (entry) => standstillOf(entry, units),
+    lastReportedSegment: (name) => lastToldNumber(sql, name),
+    assertDead: (entry) => awaitPredecessor(entry, deps),
     acceptsMissing,
   });
-  await assertStoresShared(units);
+  await assertStoresShared(deps);
   return lostHistory;
 }
 
 /**
- * To be called once the node is registered, before it recovers or serves: another one may have registered since `assertStoresFit`.
- * A node that is refused ends its registration, which has written nothing, so that it keeps nobody else from starting.
+ * Call after registering and before recovering or serving, because a peer may have registered since `assertStoresFit`. A node that
+ * fails the check ends its registration, which has written nothing, so that it does not block other nodes from starting.
  */
-export async function assertPeersFit(units: NodeUnits): Promise<void> {
+export async function assertPeersFit(deps: RegistrationDeps): Promise<void> {
   try {
-    await assertStoresShared(units);
+    await assertStoresShared(deps);
   } catch (error) {
     if (isPicoError(error, "settings")) {
-      await units.metadata.end(0).catch((failure) => units.log.warn("the refused node could not end its registration", { error: failure }));
+      await deps.metadata
+        .end(0)
+        .catch((failure) => deps.log.warn("failed to end the registration after the shared-store check failed", { error: failure }));
     }
     throw error;
   }
 }
 
-/** The heartbeat counter that the registration names; null where a lock proves that nobody sends them any more. */
-async function standstillOf(predecessor: RegistrationEntry | null, units: NodeUnits): Promise<number | null> {
-  if (predecessor === null || predecessor.state !== "live" || (await isProvenDead(predecessor.name, units))) return null;
-  const { clock, log, sql, stopping: signal } = units;
-  log.warn("another process of this node id may live; it is replaced if its heartbeat stands still", {
+/** Waits until the predecessor's heartbeats stop, and returns its last counter. Returns null if it is not live or a lock proves it dead. */
+async function awaitPredecessor(predecessor: RegistrationEntry | null, deps: RegistrationDeps): Promise<number | null> {
+  if (predecessor === null || predecessor.state !== "live" || (await isProvenDead(predecessor.name, deps))) return null;
+  const { clock, log, sql, stopping: signal } = deps;
+  log.warn("another process with this node id may be running; waiting for its heartbeats to stop", {
     registration: formatRegistration(predecessor.name),
     waitMs: predecessor.failoverTimeoutMs,
   });
   return awaitStandstill(predecessor, { sql, clock, log, signal });
 }
 
-/** The lock of a WAL's directory tells of those who wrote there: another process of this node id may hold another directory. */
-async function isProvenDead(name: RegistrationName, { lifeLock, wal }: NodeUnits): Promise<boolean> {
+/** A local WAL's lock covers only incarnations that wrote to that directory. Another process with this node id may use another one. */
+async function isProvenDead(name: RegistrationName, { lifeLock, wal }: RegistrationDeps): Promise<boolean> {
   if (!lifeLock.provesDeathOf(name.nodeEpoch)) return false;
   return wal.kind !== "local" || (await wal.registrations()).some((other) => sameRegistration(other, name));
 }
 
-/** What an earlier process of the node had sent took effect behind its death, or another one starts as well: the next try sees it. */
-function overtaken(nodeId: number): PicoError {
-  const message = `another process registered node ${nodeId} while this one was about to`;
+/** A command from a previous process was applied after its death, or another process is starting too. The next attempt sees it. */
+function concurrentRegistration(nodeId: number): PicoError {
+  const message = `another process registered node ${nodeId} concurrently`;
   return new PicoError("unavailable", message, { retryAfterSeconds: 1 });
 }
 
-function refusedRegistration(node: RegistrationName, code: string, lastEpoch: number | undefined): PicoError {
+function registrationRejected(node: RegistrationName, code: string, lastEpoch: number | undefined): PicoError {
   if (code === "epoch_conflict") {
     return new PicoError(
       "settings",
-      `node epoch ${node.nodeEpoch} of node ${node.nodeId} is not above ${lastEpoch ?? 0}, the last one registered: leave --node-epoch out or raise it`,
+      `node epoch ${node.nodeEpoch} of node ${node.nodeId} is not above ${lastEpoch ?? 0}, the last one registered: omit --node-epoch or raise it`,
       { flag: "--node-epoch", isStartup: true },
     );
   }
   if (code === "stale_version") {
-    return new PicoError("incompatible", "this program is older than what the cluster speaks: start the newer one");
+    return new PicoError("incompatible", "this program is too old for the cluster's command version: run a newer version");
   }
-  return new PicoError("internal", `the registration of node ${node.nodeId} was refused (${code})`);
+  return new PicoError("internal", `the registration of node ${node.nodeId} was rejected (${code})`);
 }

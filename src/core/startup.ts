@@ -1,16 +1,16 @@
 /**
- * The start of a node: from metadata that is loaded to a WAL of its own that takes appends. Each step needs the one before.
+ * Node startup: from loaded metadata to a WAL that accepts appends. Each step depends on the previous one.
  *
  * ```
- *  register ─▶ its registration is mirrored ─▶ former lives, and all fenced nodes where no other lives, are recovered ─▶ the WAL begins
+ *  register ─▶ mirror the registration ─▶ recover previous incarnations (and fenced peers, if none is live) ─▶ start the WAL
  * ```
  *
- * - Registering fences the last life of this node: only what is fenced is recovered.
- * - The mirror comes before all that is acknowledged, so that a restore fences this life too.
- * - Former lives come before the WAL: what they wrote may fill the disk, and goes once it is uploaded.
+ * - Registering fences the previous incarnation. Only fenced registrations are recovered.
+ * - The registration is mirrored before anything is acknowledged, so that a restore fences this incarnation too.
+ * - Previous incarnations are recovered before the WAL starts: their files may fill the disk, and are deleted once uploaded.
  *
- * Where a step cannot write (full disk, database away) the start is tried again until it can, or the upload within it; what is done
- * already is not done twice. Where the WAL's lock proves that nobody else writes it, reads are served from the replay meanwhile (FAULTS W10).
+ * If a step cannot write (full disk, unreachable database), startup or the upload within it is retried, without repeating finished
+ * work. Meanwhile reads are served from the replayed WAL, if its lock proves that no other process is writing to it.
  */
 import { backOffMs } from "../lib/async/backoff.ts";
 import { sleep } from "../lib/clock.ts";
@@ -20,41 +20,40 @@ import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
 import { isPassing } from "../lib/transient-error.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
-import type { NodeUnits } from "./components.ts";
+import type { NodeContext } from "./components.ts";
 import { replaceLostMarkers } from "./lost-history.ts";
-import { FormerLives } from "./previous-incarnations.ts";
+import { PreviousIncarnations } from "./previous-incarnations.ts";
 import { assertPeersFit, assertStoresFit, registerNode } from "./registration.ts";
 import { recoverAllFenced } from "./takeover.ts";
 
-/** `degraded`: reads only, until the start can write. */
+/** `degraded` means read-only until startup can write. */
 export type StartPhase = "starting" | "degraded" | "recovering";
 
-export class NodeStart {
-  readonly formerLives: FormerLives;
-  readonly #units: NodeUnits;
+type StartupDeps = Omit<NodeContext, "blockCache">;
+
+export class NodeStartup {
+  readonly previousIncarnations: PreviousIncarnations;
+  readonly #deps: StartupDeps;
   readonly #onReadable: (name: RegistrationName) => void;
   #phase: StartPhase = "starting";
-  /** The database lacks commands that an operator gives up, and markers in the store still name them. */
+  /** The operator has accepted the loss of commands, and markers in the store still refer to them. */
   #isHistoryLost = false;
 
-  /** `onReadable` is called with each registration whose streams can be read before the start is over. */
-  constructor(units: NodeUnits, onReadable: (name: RegistrationName) => void) {
-    this.#units = units;
+  /** `onReadable` is called with each registration whose streams can be read before startup finishes. */
+  constructor(deps: StartupDeps, onReadable: (name: RegistrationName) => void) {
+    this.#deps = deps;
     this.#onReadable = onReadable;
-    this.formerLives = new FormerLives(units, () => this.#serveReads());
+    this.previousIncarnations = new PreviousIncarnations(deps, () => this.#serveReads());
   }
 
   get phase(): StartPhase {
     return this.#phase;
   }
 
-  /**
-   * Calls `serve` once the registration's WAL takes appends, in the same turn, and resolves. Rejects where it never will, and
-   * when the node stops.
-   */
+  /** Calls `serve` in the same tick in which the WAL starts accepting appends, then resolves. Rejects on a permanent failure or a stop. */
   async run(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
-    const { clock, random, log, stopping } = this.#units;
-    const warn = retryLog(log, "the node cannot start yet and tries again; reads may be served meanwhile");
+    const { clock, random, log, stopping } = this.#deps;
+    const warn = retryLog(log, "the node cannot start yet; retrying, and serving reads if possible");
     for (let attempt = 1; ; attempt++) {
       try {
         return await this.#tryOnce(addresses, serve);
@@ -69,63 +68,67 @@ export class NodeStart {
   }
 
   async #tryOnce(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
-    const { metadata, wal, engine } = this.#units;
+    const { metadata, wal, engine } = this.#deps;
     const self = metadata.registration ?? (await this.#register(addresses));
-    await assertPeersFit(this.#units);
-    if (this.#isHistoryLost) await replaceLostMarkers(this.#units);
+    await assertPeersFit(this.#deps);
+    if (this.#isHistoryLost) await replaceLostMarkers(this.#deps);
     this.#isHistoryLost = false;
     await this.#mirrorRegistration();
     this.#phase = "recovering";
-    for (const victim of this.formerLives.names) await this.formerLives.recover(victim, self);
-    this.formerLives.letGo();
-    await recoverAllFenced(this.#units, self);
-    if (wal.kind === "local") await this.#makeRoom();
+    for (const victim of this.previousIncarnations.names) await this.previousIncarnations.recover(victim, self);
+    this.previousIncarnations.release();
+    await recoverAllFenced(this.#deps, self);
+    if (wal.kind === "local") await this.#freeDiskSpace();
     await engine.start(self);
     serve(self);
   }
 
   async #register(addresses: Addresses): Promise<RegistrationName> {
-    const lost = await assertStoresFit(this.#units);
+    const lost = await assertStoresFit(this.#deps);
     this.#isHistoryLost = lost !== null;
-    if (lost !== null) this.#units.log.warn("the database is older than what is stored: --accept-missing gives up what it lacks", { lost });
-    return registerNode(this.#units, addresses, this.#isHistoryLost);
+    if (lost !== null)
+      this.#deps.log.warn("the database is older than the stored data; accepting the loss because of --accept-missing", { lost });
+    return registerNode(this.#deps, addresses, this.#isHistoryLost);
   }
 
   /**
-   * Whoever acknowledges anything is known to a restore of the mirror, which fences it and reads its WAL: a process that
-   * goes on beside a restored database must not be able to.
+   * Every registration that acknowledges appends must be in the mirror, so that a restore fences it and reads its WAL. Otherwise
+   * its process could keep acknowledging after the database has been restored.
    */
   async #mirrorRegistration(): Promise<void> {
-    const { mirror, metadata } = this.#units;
+    const { mirror, metadata } = this.#deps;
     if (mirror === null || (await mirror.cover(metadata.view.appliedIndex))) return;
-    throw new PicoError("unavailable", "the registration is not in the mirror of the command log yet", { retryAfterSeconds: 1 });
+    throw new PicoError("unavailable", "the registration has not been mirrored yet", { retryAfterSeconds: 1 });
   }
 
-  /** Files of earlier lives may fill the disk that those of this one need. Not for long: a trim may have to wait for more than the disk. */
-  async #makeRoom(): Promise<void> {
-    const { clock, log, engine, stopping } = this.#units;
+  /**
+   * Trims the WALs of previous incarnations, which may fill the disk. The wait is bounded, because a trim can block on more than
+   * the disk.
+   */
+  async #freeDiskSpace(): Promise<void> {
+    const { clock, log, engine, stopping } = this.#deps;
     const trimmed = engine.trimmer.trimNow().catch((error) => {
-      log.debug("the WAL of an ended registration could not be removed yet", { error });
+      log.debug("cannot delete the WAL of an ended registration yet", { error });
     });
     await Promise.race([trimmed, sleep(clock, START_RETRY_MS_MAX, stopping)]);
   }
 
   /**
-   * Replays what earlier lives left, without writing, and answers reads of their streams. This life has written
-   * nothing: what it inherited from those that are ended is in data objects.
+   * Replays the WALs of previous incarnations without writing, and serves reads of their streams. This incarnation has written
+   * nothing yet, and everything that it inherited from ended ones is in data objects.
    */
   async #serveReads(): Promise<void> {
-    const { metadata, log, wal } = this.#units;
+    const { metadata, log, wal } = this.#deps;
     if (wal.kind !== "local") return;
     try {
-      for (const name of this.formerLives.names) {
-        await this.formerLives.inspect(name);
+      for (const name of this.previousIncarnations.names) {
+        await this.previousIncarnations.inspect(name);
         this.#onReadable(name);
       }
       if (metadata.registration !== null) this.#onReadable(metadata.registration);
       this.#phase = "degraded";
     } catch (error) {
-      log.warn("what earlier lives of this node left cannot be read yet", { error });
+      log.warn("cannot read the WAL of a previous incarnation yet", { error });
     }
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What keeps the cluster's store in order behind the writes of all nodes: it merges data objects, deletes destroyed ones, and
- * scrubs what is there. Each node that serves has it, and that of the lease holder works.
+ * Background maintenance of the cluster's object store: compaction, garbage collection and scrubs. Every serving node runs these
+ * loops, but only the lease holder does the work.
  */
 import { CompactionLoop } from "../engine/compaction/loop.ts";
 import { COMPACTION_SETTINGS } from "../engine/compaction/settings.ts";
@@ -8,12 +8,17 @@ import { ObjectRemoval } from "../engine/gc/collector.ts";
 import { ScrubSchedule } from "../engine/scrub/schedule.ts";
 import { Scrubber } from "../engine/scrub/scrubber.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
-import type { NodeUnits } from "./components.ts";
+import type { NodeContext } from "./components.ts";
 
-/** How often it is looked whether one is due. */
-const SCRUB_LOOK_MS = 60_000;
+/** Interval between checks of whether a scrub is due. */
+const SCRUB_POLL_MS = 60_000;
 /** Pause between rounds that delete destroyed objects. */
-const REMOVAL_INTERVAL_MS = 10_000;
+const GC_INTERVAL_MS = 10_000;
+
+type MaintenanceDeps = Pick<
+  NodeContext,
+  "clock" | "random" | "log" | "store" | "wal" | "settings" | "metadata" | "removalGate" | "onFatal"
+>;
 
 export class StoreMaintenance {
   readonly compaction: CompactionLoop;
@@ -21,9 +26,9 @@ export class StoreMaintenance {
   readonly scrubber: Scrubber;
   readonly loops: readonly Pick<BackgroundLoop, "start" | "stop" | "record">[];
 
-  /** `isAllowed`: this node serves and holds the lease. */
-  constructor(units: NodeUnits, isAllowed: () => boolean) {
-    const { clock, random, log, store, wal, metadata, removalGate: gate, settings, onFatal } = units;
+  /** `isAllowed` returns true while this node is serving and holds the lease. */
+  constructor(deps: MaintenanceDeps, isAllowed: () => boolean) {
+    const { clock, random, log, store, wal, metadata, removalGate: gate, settings, onFatal } = deps;
     const { clusterId, scrubIntervalMs: intervalMs, compaction = COMPACTION_SETTINGS } = settings;
     const common = { clusterId, clock, random, log, metadata, store, gate };
     this.removal = new ObjectRemoval({
@@ -38,8 +43,8 @@ export class StoreMaintenance {
     this.loops = [
       new BackgroundLoop({
         name: "removal",
-        task: "removing destroyed objects",
-        intervalMs: REMOVAL_INTERVAL_MS,
+        task: "deleting destroyed objects",
+        intervalMs: GC_INTERVAL_MS,
         clock,
         logger: log,
         round: () => this.removal.round(),
@@ -47,8 +52,8 @@ export class StoreMaintenance {
       }),
       new BackgroundLoop({
         name: "scrub",
-        task: "looking whether a scrub is due",
-        intervalMs: SCRUB_LOOK_MS,
+        task: "checking whether a scrub is due",
+        intervalMs: SCRUB_POLL_MS,
         clock,
         logger: log,
         round: async () => scrubs.look(),

@@ -1,6 +1,6 @@
 /**
- * Takeover between nodes, from both sides: this one fences others and goes on with their WALs, and knows that others may do so
- * with its own. A WAL on a local disk, or in the memory of its process, is taken over by nobody.
+ * Wires up both sides of a takeover: this node fences failed peers and takes over their WALs, and guards against peers doing the
+ * same to it. A WAL on a local disk or in memory is never taken over.
  */
 import { warmCache } from "../engine/recovery/cache-warming.ts";
 import { type RecoveredWal, type RecoveryAttempt, recoverForeign } from "../engine/recovery/peer-recovery.ts";
@@ -17,25 +17,46 @@ import { AnswerProof } from "../ownership/ownership-check.ts";
 import { whileGettingOn } from "../ownership/recovery-attempt.ts";
 import { type AnswerGate, OPEN_GATE } from "../streams/ownership-gate.ts";
 import type { Streams } from "../streams/service/streams.ts";
-import type { NodeUnits } from "./components.ts";
-import { fenceNoticePoster } from "./fence-notice.ts";
+import type { NodeContext } from "./components.ts";
+import { createFenceNotifier } from "./fence-notice.ts";
 import { RECOVERY_BATCH_BYTES } from "./limits.ts";
 import { canBeTakenOver, type NodeCoreComponents } from "./options.ts";
 
+type TakeoverDeps = Pick<
+  NodeContext,
+  | "clock"
+  | "random"
+  | "log"
+  | "sql"
+  | "store"
+  | "wal"
+  | "settings"
+  | "metadata"
+  | "engine"
+  | "uploader"
+  | "removalGate"
+  | "stopping"
+  | "onFatal"
+>;
+
 /**
- * How far the WAL of the dead must reach. One on a local disk is copied together with a file of the database, in any order;
- * one in memory is gone with its process. Null: an operator gives up what is missing, which is this node's own.
+ * Returns the segment number that a dead registration's WAL must reach, according to its heartbeats. Returns 0 for a local WAL,
+ * which may have been copied before or after the database file, and for an in-memory WAL, which is lost with its process. Returns
+ * null if the WAL is this node's own and the operator accepts missing data.
  */
-export async function toldNumberOf(victim: RegistrationName, components: NodeCoreComponents): Promise<number | null> {
-  const { sql, settings } = components;
+export async function lastReportedSegment(
+  victim: RegistrationName,
+  deps: Pick<NodeCoreComponents, "sql" | "wal" | "settings">,
+): Promise<number | null> {
+  const { sql, settings } = deps;
   if (settings.acceptsMissing === true && victim.nodeId === settings.nodeId) return null;
-  return canBeTakenOver(components) ? lastToldNumber(sql, victim) : 0;
+  return canBeTakenOver(deps) ? lastToldNumber(sql, victim) : 0;
 }
 
-/** What answers pass that tell what this node knows as an owner. */
-export function createAnswerGate(units: NodeUnits): AnswerGate {
-  if (!canBeTakenOver(units)) return OPEN_GATE;
-  const { clock, metadata, engine, settings } = units;
+/** Creates the ownership check that a response must pass if it relies on this node being the owner. */
+export function createOwnershipGate(deps: Pick<NodeContext, "clock" | "wal" | "settings" | "metadata" | "engine">): AnswerGate {
+  if (!canBeTakenOver(deps)) return OPEN_GATE;
+  const { clock, metadata, engine, settings } = deps;
   return new AnswerProof({
     clock,
     failoverTimeoutMs: settings.failoverTimeoutMs,
@@ -45,21 +66,25 @@ export function createAnswerGate(units: NodeUnits): AnswerGate {
   });
 }
 
-/** Looks at the gate while readers wait behind it. */
-export function createWaiterProof({ clock, log, onFatal }: NodeUnits, gate: AnswerGate, streams: Streams): BackgroundLoop {
+/** Creates the loop that repeats the ownership check while readers are waiting for records. */
+export function createOwnershipCheckLoop(
+  { clock, log, onFatal }: Pick<NodeContext, "clock" | "log" | "onFatal">,
+  gate: AnswerGate,
+  streams: Streams,
+): BackgroundLoop {
   return new BackgroundLoop({
     name: "answer_proof",
-    task: "proving to readers who wait that this node is not fenced",
+    task: "verifying ownership for waiting readers",
     intervalMs: ANSWER_PROOF_MS,
     clock,
     logger: log,
-    round: () => proveToWaiters(gate, streams),
+    round: () => verifyOwnershipForWaiters(gate, streams),
     onFatal,
   });
 }
 
-/** A fenced node whose database is away learns it so, and readers who wait for what it will never get are sent on. */
-async function proveToWaiters(gate: AnswerGate, streams: Streams): Promise<void> {
+/** Lets a fenced node that cannot reach its database detect the fence, and releases readers whose records will never arrive here. */
+async function verifyOwnershipForWaiters(gate: AnswerGate, streams: Streams): Promise<void> {
   if (streams.waiterCount === 0 || gate.isOpen) return;
   try {
     await gate.whenOpen();
@@ -70,95 +95,97 @@ async function proveToWaiters(gate: AnswerGate, streams: Streams): Promise<void>
 }
 
 /**
- * Uploads and ends another node's fenced registration. One that stopped because the database lost commands has left a marker: what it
- * acknowledged in streams that are not known here would be dropped, so that this node stops as well.
+ * Uploads a peer's fenced WAL and ends its registration. A peer that stopped because the database lost commands has left a marker.
+ * This node then stops too, because recovery would drop records acknowledged in streams that the database no longer knows.
  */
 async function recoverFenced(
-  units: NodeUnits,
+  deps: TakeoverDeps,
   victim: RegistrationName,
   self: RegistrationName,
   attempt: RecoveryAttempt,
 ): Promise<RecoveredWal> {
-  const { clock, random, log, wal, metadata, engine, uploader, removalGate, settings, onFatal } = units;
+  const { clock, random, log, wal, metadata, engine, uploader, removalGate, settings, onFatal } = deps;
   const markers = removalGate.assertReached().catch((error) => {
     if (isPicoError(error, "corrupt")) onFatal(error);
     throw error;
   });
-  // Streams wait for it: what does not need the other's answer is asked at once.
-  const [toldNumber] = await Promise.all([toldNumberOf(victim, units), markers]);
+  // Streams are unavailable until recovery ends, so the two independent requests run concurrently.
+  const [toldNumber] = await Promise.all([lastReportedSegment(victim, deps), markers]);
   const { recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = settings;
   const warm = (streamIds: readonly number[]) =>
     void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
   const { trimmer } = engine;
-  const onOutrun = fenceNoticePoster(units, victim);
-  const components = { clock, random, log, metadata, wal, toldNumber, onOutrun, uploader, trimmer, batchBytes, warm };
-  return recoverForeign(components, victim, self, attempt);
+  const onOutrun = createFenceNotifier(deps, victim);
+  const recoveryDeps = { clock, random, log, metadata, wal, toldNumber, onOutrun, uploader, trimmer, batchBytes, warm };
+  return recoverForeign(recoveryDeps, victim, self, attempt);
 }
 
 /**
- * Before this node serves: recovers all who were fenced, if nobody else lives, as behind `pico restore`. A database that was restored may not
- * know that a stream had moved to one of them; whoever went on with it sooner would give the same offsets again. Rejects where that may
- * be possible later, unless an operator gives up what is missing. What cannot be recovered at all is left to the failover, and keeps no node from its start.
+ * Recovers all fenced peers before this node serves, if no other node is live, as after `pico restore`. A restored database may not
+ * know that a stream had moved to one of them, and serving that stream first would assign the same offsets again.
+ *
+ * Rejects on a transient failure, unless the operator accepts missing data. A WAL that cannot be recovered at all is left to
+ * failover and does not block startup.
  */
-export async function recoverAllFenced(units: NodeUnits, self: RegistrationName): Promise<void> {
-  const { metadata, settings } = units;
+export async function recoverAllFenced(deps: TakeoverDeps, self: RegistrationName): Promise<void> {
+  const { metadata, settings } = deps;
   const own = metadata.view.registration(self);
   const others = [...metadata.view.unendedRegistrations()].filter(({ name }) => !sameRegistration(name, self));
   if (own === null || settings.isWalPrivate === true || others.some(({ state }) => state === "live")) return;
   for (const { name } of others) {
-    // Nodes that have started since may have ended it.
+    // A node that started in the meantime may have ended it.
     const victim = metadata.view.registration(name);
-    if (victim?.state === "fenced" && canTakeOver(own, victim)) await recoverBeforeServing(units, name, self);
+    if (victim?.state === "fenced" && canTakeOver(own, victim)) await recoverBeforeServing(deps, name, self);
   }
 }
 
-async function recoverBeforeServing(units: NodeUnits, victim: RegistrationName, self: RegistrationName): Promise<void> {
-  const { clock, metadata, log, stopping } = units;
+async function recoverBeforeServing(deps: TakeoverDeps, victim: RegistrationName, self: RegistrationName): Promise<void> {
+  const { clock, metadata, log, stopping } = deps;
   const registration = formatRegistration(victim);
   metadata.tellRecovering([victim]);
-  log.info("recovering a fenced node before this one serves", { registration });
+  log.info("recovering a fenced node before serving", { registration });
   try {
-    const figures = await whileGettingOn(clock, stopping, new AbortController(), (attempt) => recoverFenced(units, victim, self, attempt));
-    log.info("recovered a fenced node: its streams will be served here", { registration, ...figures });
+    const stats = await whileGettingOn(clock, stopping, new AbortController(), (attempt) => recoverFenced(deps, victim, self, attempt));
+    log.info("recovered a fenced node: its streams will be served here", { registration, ...stats });
   } catch (error) {
     if (stopping.aborted) throw error;
-    // Another node that was faster has trimmed what it ended, which looks like damage.
-    await metadata.catchUp().catch((failure) => log.debug("the view could not be brought to the head", { error: failure }));
+    // A peer that won the race has trimmed the WAL, which looks like corruption.
+    await metadata.catchUp().catch((failure) => log.debug("failed to catch up with the command log", { error: failure }));
     if (metadata.view.registration(victim)?.state === "ended") log.info("another node has recovered a fenced node", { registration });
-    else if (isPassing(error) && units.settings.acceptsMissing !== true) throw unrecovered(registration, error);
-    else log.warn("a fenced node could not be recovered before this one serves", { registration, error });
+    else if (isPassing(error) && deps.settings.acceptsMissing !== true) throw unrecovered(registration, error);
+    else log.warn("failed to recover a fenced node before serving", { registration, error });
   } finally {
     metadata.tellRecovering([]);
   }
 }
 
 function unrecovered(registration: string, error: unknown): PicoError {
-  const why = `the fenced node ${registration} cannot be recovered yet, and may have gone on with streams of this one: ${messageOf(error)}`;
+  const why = `cannot recover the fenced node ${registration} yet, and it may have appended to this node's streams: ${messageOf(error)}`;
   return new PicoError(
     "unavailable",
-    `${why}. If that does not pass, start once with --accept-missing, which leaves it to later`,
+    `${why}. If the failure persists, start once with --accept-missing to postpone this recovery`,
     { retryAfterSeconds: 1 },
     error,
   );
 }
 
-/** Of other nodes. */
-export function createFailover(units: NodeUnits): Failover {
-  const { clock, random, wal, log, metadata, settings, onFatal } = units;
+/** Creates the loop that detects failed peers and takes over from them. */
+export function createFailover(deps: TakeoverDeps): Failover {
+  const { clock, random, wal, log, metadata, settings, onFatal } = deps;
   const { isWalPrivate = false } = settings;
   const readAhead = new WalReadAhead({ store: wal, clock, random }, onFatal);
   return new Failover({
     clock,
     log,
     view: metadata.view,
-    // A WAL of this process alone reaches no other.
+    // A node with a private WAL cannot read the WAL of any peer.
     self: () => (isWalPrivate ? null : metadata.registration),
     watch: () => metadata.heartbeatWatch,
     catchUp: () => metadata.catchUp(),
     fence: (victim, counter) => metadata.propose({ type: "fence", victim }, [{ victim, counter }]).outcome,
     prepareFor: (suspect) => readAhead.turnTo(suspect),
     recover: async (victim, self, attempt) => ({
-      ...(await recoverFenced(units, victim, self, { ...attempt, early: readAhead.take(victim) })),
+      ...(await recoverFenced(deps, victim, self, { ...attempt, early: readAhead.take(victim) })),
     }),
     tell: (victims) => metadata.tellRecovering(victims),
     onFatal,

@@ -1,7 +1,7 @@
 /**
- * The secret by which the nodes of a cluster know each other, as far as this node knows it: read from the database at the
- * start, or made there. A database that cannot be written, as on a full disk, keeps no node from starting; until it can,
- * nothing is passed on and nothing that others pass on is believed.
+ * The shared secret with which the nodes of a cluster authenticate each other. It is read from the database at startup, or created
+ * there. A database that cannot be written, for example on a full disk, does not block startup. Until the secret is loaded, this
+ * node neither forwards requests nor trusts forwarded ones.
  */
 import { backOffMs } from "../lib/async/backoff.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
@@ -10,47 +10,46 @@ import { type Random, randomHex } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { SqlStore } from "../sql/sql-store.ts";
 
-/** By which the nodes of a cluster know each other. */
 const CLUSTER_SECRET_BYTES = 32;
 
-export interface ClusterSecretParts {
+export interface ClusterSecretDeps {
   readonly sql: Pick<SqlStore, "clusterSecret">;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Pick<Logger, "warn">;
-  /** Ends the attempts. */
+  /** Aborting ends the retries. */
   readonly stopping: AbortSignal;
 }
 
 export class ClusterSecret {
   #value: string | null = null;
 
-  constructor(private readonly parts: ClusterSecretParts) {}
+  constructor(private readonly deps: ClusterSecretDeps) {}
 
-  /** Null: not known yet. */
+  /** Null until the secret has been loaded. */
   get value(): string | null {
     return this.#value;
   }
 
-  /** Resolves behind the first attempt; others follow until one succeeds. */
+  /** Resolves after the first attempt. If that fails, retries continue in the background. */
   async load(): Promise<void> {
     const error = await this.#attempt();
     if (error === null) return;
-    this.parts.log.warn("the cluster's secret cannot be had yet; until it can, requests are not forwarded", { error });
-    void this.#goOn();
+    this.deps.log.warn("cluster secret unavailable; request forwarding is off until it loads", { error });
+    void this.#retry();
   }
 
-  async #goOn(): Promise<void> {
-    const { clock, random, stopping } = this.parts;
+  async #retry(): Promise<void> {
+    const { clock, random, stopping } = this.deps;
     for (let attempt = 1; ; attempt++) {
       await sleep(clock, backOffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
       if (stopping.aborted || (await this.#attempt()) === null) return;
     }
   }
 
-  /** What it failed with, if it did. */
+  /** Returns the error, or null on success. */
   async #attempt(): Promise<unknown> {
-    const { sql, random } = this.parts;
+    const { sql, random } = this.deps;
     try {
       this.#value = await sql.clusterSecret(randomHex(random, CLUSTER_SECRET_BYTES));
       return null;

@@ -1,12 +1,12 @@
 /**
- * The composition root: turns one settings object into a running node, and owns the order of its start
- * and of its stop.
+ * The composition root: turns the settings into a running node, and defines the order of startup and shutdown.
  *
- * Start: admin listener (health answers from here on), locks and stores, metadata, stream listeners,
- * registration and recovery. Stop: not ready, drain, live reads end and listeners stop accepting,
- * everything is uploaded and the registration ended, admin listener; bounded by the stop time-out, and
- * then as after a crash. A node of a cluster answers `503` until its end is known to the others, and only then
- * stops accepting.
+ * Startup: the admin listener (so that health checks respond), locks and stores, metadata, stream listeners, then registration and
+ * recovery.
+ *
+ * Shutdown: report not ready, drain, end live reads and stop accepting connections, upload everything and end the registration,
+ * then close the admin listener. If this exceeds the stop timeout, the node stops as in a crash. A cluster node responds with `503`
+ * until its peers know that it has ended, and only then stops accepting connections.
  */
 
 import { PicoMount } from "../admin/http/pico-mount.ts";
@@ -15,8 +15,14 @@ import { NodeWatch } from "../admin/metrics/collector.ts";
 import { ProblemLog } from "../admin/metrics/recent-errors.ts";
 import { createAdminSource } from "../admin/service/node-admin-service.ts";
 import { awaitDatabase } from "../backends/await-database.ts";
-import { type NodeParts, openParts } from "../backends/open.ts";
-import { adminUrlsOf, findUnreachable, type ListenAddress, type Settings, type StreamListenerSettings } from "../config/settings.ts";
+import { type OpenedBackends, openBackends } from "../backends/open.ts";
+import {
+  adminUrlsOf,
+  type ListenAddress,
+  type Settings,
+  type StreamListenerSettings,
+  unreachableAddressWarning,
+} from "../config/settings.ts";
 import { assertLimitsAgree } from "../core/limit-checks.ts";
 import { END_NOTICE_MS } from "../core/limits.ts";
 import { NodeCore } from "../core/node-core.ts";
@@ -42,32 +48,32 @@ import { ClusterSecret } from "./cluster-secret.ts";
 const UPLOAD_SEGMENTS_DEFAULT = 1000;
 
 export interface RunningNode {
-  /** `host:port` as bound (IPv6 in brackets); null where there is no such listener. */
+  /** The bound `host:port` of each listener (IPv6 in brackets), or null if the listener is disabled. */
   readonly addresses: { readonly pico: string | null; readonly durableStreams: string | null; readonly admin: string | null };
   /** Stops gracefully, within `stopTimeoutSeconds`; `reason` is for the log. */
   stop(reason: string): Promise<void>;
-  /** Resolves when the node has stopped by itself, with what made it stop. */
+  /** Resolves with the error if the node stops because of a fatal failure. */
   readonly stopped: Promise<{ readonly error: unknown }>;
 }
 
 /**
- * Resolves when the node serves, which may take as long as its disk is full or its database away. When
- * `stopping` aborts before it is ready, the start is cut short as by a crash, and rejects.
+ * Resolves once the node is serving, which waits out a full disk or an unreachable database. If `stopping` aborts before the node
+ * is ready, startup is aborted as in a crash and the promise rejects.
  */
 export type StartNode = (settings: Settings, log: Logger, stopping: AbortSignal) => Promise<RunningNode>;
 
 export const startNode: StartNode = async (settings, log, stopping) => {
   assertLimitsAgree();
   const node = new Node(settings, log);
-  const cut = () => void node.cutStart();
-  stopping.addEventListener("abort", cut);
+  const abort = () => void node.abortStartup();
+  stopping.addEventListener("abort", abort);
   try {
     await node.start();
   } catch (error) {
-    await node.cut();
+    await node.abort();
     throw error;
   } finally {
-    stopping.removeEventListener("abort", cut);
+    stopping.removeEventListener("abort", abort);
   }
   return node;
 };
@@ -76,29 +82,29 @@ class Node implements RunningNode {
   readonly stopped: Promise<{ readonly error: unknown }>;
   readonly #settings: Settings;
   readonly #log: Logger;
-  readonly #watch: NodeWatch;
+  readonly #metrics: NodeWatch;
   readonly #work = new WorkQueue(systemClock);
   readonly #stopping = new AbortController();
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
   #bound: { pico: string | null; durableStreams: string | null; admin: string | null } = { pico: null, durableStreams: null, admin: null };
   #admin: HttpListener | null = null;
-  /** The admin listener's streams; null without that listener. */
+  /** The stream API on the admin listener, or null if that listener is disabled. */
   #picoMount: PicoMount | null = null;
   readonly #listeners: HttpListener[] = [];
-  #parts: NodeParts | null = null;
+  #backends: OpenedBackends | null = null;
   #core: NodeCore | null = null;
   #isServing = false;
   #isStopping = false;
 
   constructor(settings: Settings, log: Logger) {
     this.#settings = settings;
-    const problems = new ProblemLog(log, systemClock);
-    this.#log = problems;
-    this.#watch = new NodeWatch({
+    const recentErrors = new ProblemLog(log, systemClock);
+    this.#log = recentErrors;
+    this.#metrics = new NodeWatch({
       clock: systemClock,
-      log: problems,
+      log: recentErrors,
       core: () => this.#core,
-      storeFigures: () => this.#parts?.storeFigures ?? null,
+      storeFigures: () => this.#backends?.storeFigures ?? null,
       isReady: () => this.#isServing && this.#core?.isReady === true,
     });
     const { promise, resolve } = Promise.withResolvers<{ readonly error: unknown }>();
@@ -116,26 +122,25 @@ class Node implements RunningNode {
 
   async start(): Promise<void> {
     const settings = this.#settings;
-    const unreachable = findUnreachable(settings);
+    const unreachable = unreachableAddressWarning(settings);
     if (unreachable !== null) this.#log.warn(unreachable);
     this.#startAdmin();
-    this.#parts = await openParts(settings, this.#log, this.#stopping.signal);
+    this.#backends = await openBackends(settings, this.#log, this.#stopping.signal);
     this.#assertNotStopping();
-    const { sql, store, wal, lifeLock } = this.#parts;
-    const world = { clock: systemClock, random: systemRandom, log: this.#log };
-    const seams = { ...world, stopping: this.#stopping.signal };
-    const components = { ...world, sql, store, wal, settings: coreSettings(settings), lifeLock };
-    const core = await awaitDatabase("--meta-url", () => NodeCore.open(components), seams);
+    const runtime = { clock: systemClock, random: systemRandom, log: this.#log };
+    const startupDeps = { ...runtime, stopping: this.#stopping.signal };
+    const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings) };
+    const core = await awaitDatabase("--meta-url", () => NodeCore.open(deps), startupDeps);
     this.#core = core;
     this.#assertNotStopping();
-    void core.failed.then((error) => this.#endByItself(error));
-    const secret = new ClusterSecret({ sql, ...seams });
+    void core.failed.then((error) => this.#stopAfterFailure(error));
+    const secret = new ClusterSecret({ sql: deps.sql, ...startupDeps });
     await secret.load();
     this.#assertNotStopping();
     const addresses = this.#startListeners(core, secret);
     this.#isServing = true;
     await core.start(addresses);
-    this.#log.info("the node serves", {
+    this.#log.info("node ready", {
       nodeId: settings.nodeId,
       nodeEpoch: core.metadata.registration?.nodeEpoch,
       streams: core.metadata.view.streamCount,
@@ -149,13 +154,13 @@ class Node implements RunningNode {
   #startAdmin(): void {
     const { admin, adminOrigins } = this.#settings;
     if (admin === null) return;
-    this.#watch.start();
+    this.#metrics.start();
     const source = createAdminSource({
       settings: this.#settings,
       clock: systemClock,
       core: () => this.#core,
       isServing: () => this.#isServing,
-      watch: this.#watch,
+      watch: this.#metrics,
       work: this.#work,
       advertisedAddress: () => this.#advertised("pico") ?? this.#advertised("durableStreams") ?? "",
       durableStreamsUrl: () => this.#advertised("durableStreams"),
@@ -163,13 +168,13 @@ class Node implements RunningNode {
     const { allowedOrigins, allowedHosts } = adminOrigins;
     const advertisedUrls = adminUrlsOf(this.#settings);
     const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins: allowedOrigins, allowedHosts, advertisedUrls });
-    const pico = new PicoMount({ policy, log: this.#log, clock: systemClock, observer: this.#watch.traffic.pico });
+    const pico = new PicoMount({ policy, log: this.#log, clock: systemClock, observer: this.#metrics.traffic.pico });
     this.#picoMount = pico;
     this.#admin = createAdminListener({ source, policy, log: this.#log, clock: systemClock, files: findShippedFiles(), pico });
     this.#bound.admin = this.#admin.listen(bindOptions(admin.listen)).address;
   }
 
-  /** Binds the stream listeners; until the node has started they answer `unavailable`. */
+  /** Binds the stream listeners. They respond with `unavailable` until startup has finished. */
   #startListeners(core: NodeCore, secret: ClusterSecret): Addresses {
     const { pico, durableStreams, streamOrigins, longPollSeconds, sseSeconds, pageBytesDefault, requestBytesMax } = this.#settings;
     const bound = this.#bound;
@@ -177,7 +182,7 @@ class Node implements RunningNode {
     const forwardMarks = new ForwardMarks(() => secret.value);
     const forwarder = this.#createForwarder(core, bodies, forwardMarks);
     const context: ProtocolContext = {
-      service: new CountedStreams(core.streams, systemClock, this.#watch.streams),
+      service: new CountedStreams(core.streams, systemClock, this.#metrics.streams),
       committed: core.committed,
       router: core.router,
       gate: core.gate,
@@ -198,10 +203,10 @@ class Node implements RunningNode {
       forwardMarks,
       forwarder: this.#settings.routing === "proxy" ? forwarder : null,
       onInvariantBroken: (error) => core.fail(error),
-      observers: this.#watch.traffic,
+      observers: this.#metrics.traffic,
       stopping: this.#stopping.signal,
     };
-    // Its pages may ask nobody else: a redirect would lead them nowhere.
+    // The dashboard may only call its own origin and cannot follow a redirect, so its requests are always forwarded.
     this.#picoMount?.open({ ...context, forwarder });
     const bind = (settings: StreamListenerSettings | null, listener: () => HttpListener): string | null => {
       if (settings === null) return null;
@@ -229,7 +234,7 @@ class Node implements RunningNode {
     if (this.#isStopping) return;
     this.#isStopping = true;
     const { shutdownDrainSeconds, stopTimeoutSeconds } = this.#settings;
-    this.#log.info("the node stops", { reason });
+    this.#log.info("stopping the node", { reason });
     this.#isServing = false;
     await sleep(systemClock, shutdownDrainSeconds * 1000);
     const timeUp = new AbortController();
@@ -239,20 +244,20 @@ class Node implements RunningNode {
       end = await Promise.race([this.#stopGracefully(stopTimeoutSeconds * 1000).then(() => "stopped" as const), late]);
     } finally {
       timeUp.abort();
-      // Also behind a stop that failed: nothing may go on, and the locks are let go of.
-      await this.cut();
+      // Runs after a failed stop too, so that all work ends and the locks are released.
+      await this.abort();
     }
     if (end === "late") {
       throw new PicoError(
         "unavailable",
-        `the graceful stop took longer than ${stopTimeoutSeconds} s and was ended as by a crash; the next start recovers`,
+        `the graceful stop took longer than ${stopTimeoutSeconds} s and was aborted; the next start will run crash recovery`,
       );
     }
   }
 
   async #stopGracefully(timeoutMs: number): Promise<void> {
     this.#stopping.abort();
-    // The admin listener tells of the stop to its end; only what it asked of the streams is waited for.
+    // The admin listener stays up to report on the shutdown. Only its stream requests are awaited.
     this.#picoMount?.close();
     const deadlineMs = timeoutMs / 2;
     const stopListeners = () =>
@@ -263,34 +268,34 @@ class Node implements RunningNode {
       await core?.stop();
       return;
     }
-    // Other nodes send clients here until they have read of the end. A connection that is refused tells these nothing; a
-    // 503 tells them to come back, and then another node serves the stream.
+    // Peers redirect clients here until they read the end of the registration. A refused connection gives those clients no hint,
+    // whereas a 503 makes them retry, and by then another node serves the stream.
     await core.stop();
     await sleep(systemClock, Math.min(END_NOTICE_MS, deadlineMs));
     await stopListeners();
   }
 
-  /** A node that is ready has clients already: its start is as good as over, and it is stopped gracefully behind it. */
-  async cutStart(): Promise<void> {
-    if (this.#core?.isReady !== true) await this.cut();
+  /** Aborts startup unless the node is ready. A ready node already has clients, so it finishes starting and then stops gracefully. */
+  async abortStartup(): Promise<void> {
+    if (this.#core?.isReady !== true) await this.abort();
   }
 
-  /** Ends everything that still runs, at once. */
-  async cut(): Promise<void> {
+  /** Immediately stops everything that is still running. */
+  async abort(): Promise<void> {
     this.#isServing = false;
     this.#isStopping = true;
     this.#stopping.abort();
-    this.#watch.stop();
+    this.#metrics.stop();
     if (this.#core !== null && this.#core.phase !== "stopped") this.#core.abandon();
     await Promise.all([...this.#listeners, ...(this.#admin === null ? [] : [this.#admin])].map((listener) => listener.stop(0)));
-    await this.#parts?.close().catch((error) => this.#log.warn("a store did not close cleanly", { error }));
-    this.#parts = null;
+    await this.#backends?.close().catch((error) => this.#log.warn("a store did not close cleanly", { error }));
+    this.#backends = null;
   }
 
-  #endByItself(error: unknown): void {
+  #stopAfterFailure(error: unknown): void {
     if (this.#isStopping) return;
-    this.#log.error("the node can no longer serve and stops", { error });
-    void this.cut().finally(() => this.#resolveStopped({ error }));
+    this.#log.error("stopping the node after a fatal error", { error });
+    void this.abort().finally(() => this.#resolveStopped({ error }));
   }
 }
 

@@ -1,7 +1,8 @@
-/** Whole nodes without sockets on one database and one store, some of which die, stand still or lose the database. */
+/** Nodes without listeners that share one database and one store, while some of them crash, stall or lose the database. */
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { UNPROVEN_LIFE } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
+import type { NodeCoreComponents } from "../../src/core/options.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -22,30 +23,30 @@ import { SeededRandom } from "../support/seeded-random.ts";
 import { silentLog } from "../support/silent-log.ts";
 import { bodiesOf, record } from "../support/test-node.ts";
 
-const LIMIT_MS = 5000;
-/** From a death until another node serves its streams: heartbeat, limit, look, recovery. */
-const FAILOVER_MS = 1000 + LIMIT_MS + 1000 + RECOVERY_END_MS + 500;
+const FAILOVER_TIMEOUT_MS = 5000;
+/** The time from a crash until a peer serves the streams: heartbeat interval, failover timeout, poll interval and recovery. */
+const FAILOVER_MS = 1000 + FAILOVER_TIMEOUT_MS + 1000 + RECOVERY_END_MS + 500;
 
-/** A WAL in the shared store, of a process that can be cut off from it. */
+/** A WAL in the shared store whose writes can be made to fail. */
 class NodeWal extends ObjectWal {
   isCut = false;
   readCount = 0;
-  /** Whose segments the store does not give out. */
+  /** Reads of this node's segments fail. */
   withheldNodeId: number | null = null;
-  /** A list waits for it. */
+  /** Awaited before each listing. */
   beforeList: () => Promise<void> = async () => {};
-  override async create(...words: Parameters<ObjectWal["create"]>) {
-    if (this.isCut) throw new PicoError("unknown_outcome", "no way to the store");
-    return super.create(...words);
+  override async create(...args: Parameters<ObjectWal["create"]>) {
+    if (this.isCut) throw new PicoError("unknown_outcome", "the store is unreachable");
+    return super.create(...args);
   }
-  override async list(...words: Parameters<ObjectWal["list"]>) {
+  override async list(...args: Parameters<ObjectWal["list"]>) {
     await this.beforeList();
-    return super.list(...words);
+    return super.list(...args);
   }
-  override read(...words: Parameters<ObjectWal["read"]>) {
+  override read(...args: Parameters<ObjectWal["read"]>) {
     this.readCount += 1;
-    if (words[0].nodeId === this.withheldNodeId) return Promise.reject(new PicoError("storage_failed", "the object is archived"));
-    return super.read(...words);
+    if (args[0].nodeId === this.withheldNodeId) return Promise.reject(new PicoError("storage_failed", "the object is archived"));
+    return super.read(...args);
   }
 }
 
@@ -53,7 +54,7 @@ interface Member {
   readonly core: NodeCore;
   readonly sql: MemorySqlStore;
   readonly wal: NodeWal;
-  /** As by `kill -9`. */
+  /** Simulates `kill -9`. */
   kill(): void;
 }
 
@@ -62,19 +63,28 @@ class Cluster implements AsyncDisposable {
   readonly store = new MemoryObjectStore(this.clock);
   readonly database = new MemoryDatabase(this.clock);
   readonly members: Member[] = [];
-  /** Of nodes that are started from now on. */
+  /** These two apply to nodes started from now on. */
   log = silentLog;
   acceptsMissing = false;
 
-  /** `prepare` is given the node before it starts. */
+  /** `prepare` is called with the node before it starts. */
   async start(nodeId: number, kind: "object" | "local" = "object", prepare: (core: NodeCore) => void = () => {}): Promise<Member> {
     const sql = new MemorySqlStore(this.database);
     const wal = new NodeWal(this.store, "c");
     Object.defineProperty(wal, "kind", { value: kind });
     const random = new SeededRandom(nodeId + this.clock.monotonicMs());
-    const settings = { ...coreSettings({ nodeId, failoverTimeoutMs: LIMIT_MS }), acceptsMissing: this.acceptsMissing };
-    const components = { clock: this.clock, random, log: this.log, sql, store: this.store, wal, settings, lifeLock: UNPROVEN_LIFE };
-    const core = await settled(NodeCore.open(components));
+    const settings = { ...coreSettings({ nodeId, failoverTimeoutMs: FAILOVER_TIMEOUT_MS }), acceptsMissing: this.acceptsMissing };
+    const deps: NodeCoreComponents = {
+      clock: this.clock,
+      random,
+      log: this.log,
+      sql,
+      store: this.store,
+      wal,
+      settings,
+      lifeLock: UNPROVEN_LIFE,
+    };
+    const core = await settled(NodeCore.open(deps));
     const kill = () => {
       sql.faultOf = () => "hang";
       wal.isCut = true;
@@ -98,8 +108,8 @@ class Cluster implements AsyncDisposable {
   }
 }
 
-/** As `pico restore` leaves it: the log up to `index`, and the life of the other node fenced, which nobody recovers yet. */
-function setBack({ statements, database }: MemoryDatabase, index: number, other: RegistrationName): void {
+/** Leaves the database as `pico restore` would: the log ends at `index`, and the other node is fenced but not yet recovered. */
+function rollBack({ statements, database }: MemoryDatabase, index: number, other: RegistrationName): void {
   database.run(`DELETE FROM log WHERE log_index > ${index}`);
   database.run(`UPDATE log_head SET head = ${index}`);
   const next = { nodeId: other.nodeId, nodeEpoch: other.nodeEpoch + 1 };
@@ -149,7 +159,7 @@ function ownerOf({ core }: Member, name: string): number | null {
   return entry === null ? null : (core.metadata.view.ownerOf(entry)?.owner.name.nodeId ?? null);
 }
 
-test("what a killed node acknowledged is served by the lowest live node, once and in order, and goes on there", async () => {
+test("the live node with the lowest id serves a killed node's records once and in order, and accepts appends", async () => {
   const [first, second, third] = await three();
   await settled(second.core.streams.create({ ...PLAIN, name: "/s" }));
   for (const seq of [0n, 1n, 2n]) await settled(append(second.core, "/s", `r${seq}`, seq));
@@ -162,7 +172,7 @@ test("what a killed node acknowledged is served by the lowest live node, once an
   expect(await settled(append(first.core, "/s", "r3", 3n))).toMatchObject({ kind: "appended", startOffset: 3 });
 });
 
-/** Node 2 owns `/s`, with so many records in a segment each. */
+/** Starts three nodes. Node 2 owns `/s`, which has `count` records, one per segment. */
 async function threeWithRecords(count: number): Promise<[Member, Member, Member]> {
   const members = await three();
   await settled(members[1].core.streams.create({ ...PLAIN, name: "/s" }));
@@ -174,7 +184,7 @@ async function untilReadAhead({ wal }: Member): Promise<void> {
   for (let waitedMs = 0; wal.readCount === 0 && waitedMs < FAILOVER_MS; waitedMs += 100) await cluster.clock.advance(100);
 }
 
-test("the heir alone reads the WAL of a silent node before the fence, and behind it only its end", async () => {
+test("only the successor prefetches a silent node's WAL, and after the fence it reads only the end", async () => {
   const [first, second, third] = await threeWithRecords(20);
   second.kill();
   await cluster.clock.advance(1500);
@@ -182,17 +192,17 @@ test("the heir alone reads the WAL of a silent node before the fence, and behind
   await untilReadAhead(first);
   expect([stateOf(first, second.core), first.wal.readCount]).toEqual(["live", 20]);
   await cluster.clock.advance(FAILOVER_MS);
-  // The last segment, and the tombstone: for the survey, and for the trim that leaves it.
+  // The last segment once, and the tombstone twice: for the scan and for the trim.
   expect([first.wal.readCount, third.wal.readCount]).toEqual([23, 0]);
   expect(await settled(bodies(first.core, "/s"))).toHaveLength(20);
 });
 
-test("a node whose WAL was read ahead and that is heard of again goes on, and loses nothing when it dies later", async () => {
+test("a node whose WAL was prefetched can resume, and loses nothing if it crashes later", async () => {
   const [first, second] = await threeWithRecords(2);
   second.sql.faultOf = () => "refuse";
   await untilReadAhead(first);
   second.sql.faultOf = () => null;
-  await cluster.clock.advance(LIMIT_MS);
+  await cluster.clock.advance(FAILOVER_TIMEOUT_MS);
   expect(first.wal.readCount).toBeGreaterThan(0);
   await settled(append(second.core, "/s", "r2"));
   second.kill();
@@ -200,7 +210,7 @@ test("a node whose WAL was read ahead and that is heard of again goes on, and lo
   expect(await settled(bodies(first.core, "/s"))).toEqual(["r0", "r1", "r2"]);
 });
 
-test("the first read of a recovered stream asks the store nothing", async () => {
+test("the first read of a recovered stream makes no store request", async () => {
   const [first, second] = await threeWithRecords(2);
   second.kill();
   await cluster.clock.advance(FAILOVER_MS);
@@ -209,10 +219,10 @@ test("the first read of a recovered stream asks the store nothing", async () => 
   expect(reads).not.toHaveBeenCalled();
 });
 
-test.each(["fail", "hang"])("reads into the cache that %s hold up no recovery", async (how) => {
+test.each(["fail", "hang"])("cache warm-up reads that %s do not delay recovery", async (how) => {
   const [first, second] = await threeWithRecords(2);
   const reads = spyOn(first.core.engine, "committedTailState").mockImplementation(() =>
-    how === "hang" ? new Promise(() => {}) : Promise.reject(new PicoError("storage_failed", "no way to the store")),
+    how === "hang" ? new Promise(() => {}) : Promise.reject(new PicoError("storage_failed", "the store is unreachable")),
   );
   second.kill();
   await cluster.clock.advance(FAILOVER_MS);
@@ -220,14 +230,14 @@ test.each(["fail", "hang"])("reads into the cache that %s hold up no recovery", 
   expect(await settled(bodies(first.core, "/s"))).toEqual(["r0", "r1"]);
 });
 
-test("a fence by another node begins the recovery at once, and what that asks of the database does not wait for the store", async () => {
+test("a peer's fence starts the recovery immediately, and its database queries do not wait for the store", async () => {
   const [first, second, third] = await three();
   const victim = second.core.metadata.registration ?? { nodeId: 2, nodeEpoch: 0 };
   second.kill();
   const { counter = 0 } = (await settled(third.sql.readHeartbeats())).find(({ registration }) => registration.nodeId === 2) ?? {};
-  // The next look at heartbeats comes behind the next one at the log.
-  const looks = () => first.sql.calls.filter((method) => method === "readHeartbeats").length;
-  for (const before = looks(); looks() === before; ) await cluster.clock.advance(1);
+  // Wait for a heartbeat poll, so that the next log poll comes before the next heartbeat poll.
+  const polls = () => first.sql.calls.filter((method) => method === "readHeartbeats").length;
+  for (const before = polls(); polls() === before; ) await cluster.clock.advance(1);
   third.core.metadata.propose({ type: "fence", victim }, [{ victim, counter }]);
   const listing = spyOn(cluster.store, "list").mockImplementation(() => new Promise(() => {}));
   let callCount = 0;
@@ -237,12 +247,12 @@ test("a fence by another node begins the recovery at once, and what that asks of
   }
   expect(first.core.failover.recovering).toEqual([victim]);
   expect(listing).toHaveBeenCalledTimes(1);
-  // The news of the fence, the heartbeat that tells of the recovery, and how far the WAL must reach.
+  // One call reads the fence, one reports the recovery, and one reads the segment number that the WAL must reach.
   expect(first.sql.calls.slice(callCount).sort()).toEqual(["heartbeat", "readHeartbeats", "readLog"]);
   listing.mockRestore();
 });
 
-test("two that die at once are both recovered by the one that is left", async () => {
+test("the remaining node recovers two nodes that crash at the same time", async () => {
   const [first, second, third] = await three();
   await settled(first.core.streams.create({ ...PLAIN, name: "/a", records: [record("a")] }));
   await settled(second.core.streams.create({ ...PLAIN, name: "/b", records: [record("b")] }));
@@ -252,13 +262,13 @@ test("two that die at once are both recovered by the one that is left", async ()
   expect([await settled(bodies(third.core, "/a")), await settled(bodies(third.core, "/b"))]).toEqual([["a"], ["b"]]);
 });
 
-test("where the recovering node dies midway the next one goes on, and recovers both", async () => {
+test("if the recovering node crashes midway, the next node recovers both", async () => {
   const [first, second, third] = await three();
   await settled(second.core.streams.create({ ...PLAIN, name: "/s", records: [record("s")] }));
-  // It fences and begins, and gets no further.
+  // The first node fences and starts the recovery, but cannot finish it.
   first.wal.isCut = true;
   second.kill();
-  await cluster.clock.advance(1000 + LIMIT_MS + 1000);
+  await cluster.clock.advance(1000 + FAILOVER_TIMEOUT_MS + 1000);
   expect(first.core.failover.recovering).toEqual([second.core.metadata.registration ?? { nodeId: 2, nodeEpoch: 0 }]);
   first.kill();
   await cluster.clock.advance(FAILOVER_MS);
@@ -266,7 +276,7 @@ test("where the recovering node dies midway the next one goes on, and recovers b
   expect([stateOf(third, first.core), stateOf(third, second.core)]).toEqual(["ended", "ended"]);
 });
 
-test("a recovering node that cannot reach the store leaves it to the next", async () => {
+test("the next node takes over a recovery if the recovering node cannot reach the store", async () => {
   const [first, second, third] = await three();
   await settled(second.core.streams.create({ ...PLAIN, name: "/s", records: [record("s")] }));
   first.wal.isCut = true;
@@ -276,7 +286,7 @@ test("a recovering node that cannot reach the store leaves it to the next", asyn
   expect(await settled(bodies(third.core, "/s"))).toEqual(["s"]);
 });
 
-test("the database away for everybody, and back, fences nobody", async () => {
+test("a database outage that affects all nodes fences none of them", async () => {
   const members = await three();
   for (const fault of ["refuse", "lose_request", "hang"] as const) {
     for (const { sql } of members) sql.faultOf = () => fault;
@@ -302,11 +312,11 @@ test("a node that cannot reach the database is fenced by others and fences none 
   expect(first.core.phase).toBe("stopped");
 });
 
-test("an owner without database tells what it knows as long as its WAL shows that nobody took over, and then stops", async () => {
+test("an owner without its database serves reads while its WAL shows no takeover, and then stops", async () => {
   const [first, second] = await three();
   await settled(second.core.streams.create({ ...PLAIN, name: "/s", records: [record("s")] }));
   second.sql.faultOf = () => "hang";
-  await cluster.clock.advance(LIMIT_MS - 500);
+  await cluster.clock.advance(FAILOVER_TIMEOUT_MS - 500);
   expect(second.core.gate.isOpen).toBe(false);
   expect(await settled(bodies(second.core, "/s"))).toEqual(["s"]);
   for (let waitedMs = 0; stateOf(first, second.core) !== "ended" && waitedMs < FAILOVER_MS; waitedMs += 50) await cluster.clock.advance(50);
@@ -317,7 +327,7 @@ test("an owner without database tells what it knows as long as its WAL shows tha
   expect(second.core.phase).toBe("stopped");
 });
 
-/** Each request for the WAL takes 20 ms, and has its effect halfway. */
+/** Makes each WAL request take 20 ms and take effect halfway through. */
 function slowDown({ wal }: Member): void {
   const slowly = async <T>(call: () => Promise<T>) => {
     await sleep(cluster.clock, 10);
@@ -326,64 +336,64 @@ function slowDown({ wal }: Member): void {
     return result;
   };
   const [create, list, read] = [wal.create.bind(wal), wal.list.bind(wal), wal.read.bind(wal)];
-  wal.create = (...words) => slowly(() => create(...words));
-  wal.list = (...words) => slowly(() => list(...words));
-  wal.read = (...words) => slowly(() => read(...words));
+  wal.create = (...args) => slowly(() => create(...args));
+  wal.list = (...args) => slowly(() => list(...args));
+  wal.read = (...args) => slowly(() => read(...args));
 }
 
-/** Node 1 loses the database, and a client appends to it without a pause for as long as `goesOn` says. */
-async function cutOffBusyOwner(heirId: number, goesOn = () => true) {
+/** Cuts node 1 off from the database, while a client appends to it continuously for as long as `shouldContinue` returns true. */
+async function cutOffBusyOwner(successorId: number, shouldContinue = () => true) {
   cluster = new Cluster();
   const owner = await cluster.start(1);
   await settled(owner.core.streams.create({ ...PLAIN, name: "/busy" }));
-  const heir = await cluster.start(heirId);
-  for (const member of [owner, heir]) slowDown(member);
+  const successor = await cluster.start(successorId);
+  for (const member of [owner, successor]) slowDown(member);
   owner.sql.faultOf = () => "refuse";
   const acknowledged: string[] = [];
   void codeOf(async () => {
-    while (goesOn()) {
+    while (shouldContinue()) {
       await append(owner.core, "/busy", `${acknowledged.length}`);
       acknowledged.push(`${acknowledged.length}`);
     }
   });
-  return { owner, heir, acknowledged };
+  return { owner, successor, acknowledged };
 }
 
 test.each([
   ["another node", 2, false],
-  ["its own next life", 1, false],
+  ["its own next incarnation", 1, false],
   ["another node while it tries to stop", 2, true],
-])("a busy owner without database does not outrun %s", async (_, heirId, isStopping) => {
-  const { owner, heir, acknowledged } = await cutOffBusyOwner(heirId);
+])("a busy owner without its database is taken over by %s", async (_, successorId, isStopping) => {
+  const { owner, successor, acknowledged } = await cutOffBusyOwner(successorId);
   await cluster.clock.advance(1000);
   if (isStopping) owner.core.stop().catch(() => {});
   await cluster.clock.advance(FAILOVER_MS);
-  expect([stateOf(heir, owner.core), owner.core.phase]).toEqual(["ended", "stopped"]);
+  expect([stateOf(successor, owner.core), owner.core.phase]).toEqual(["ended", "stopped"]);
   expect(await settled(owner.core.failed)).toMatchObject({ code: "fenced_node", message: expect.stringContaining("/fence/1/") });
   expect(acknowledged.length).toBeGreaterThan(0);
-  expect((await settled(bodies(heir.core, "/busy"))).slice(0, acknowledged.length)).toEqual(acknowledged);
+  expect((await settled(bodies(successor.core, "/busy"))).slice(0, acknowledged.length)).toEqual(acknowledged);
 });
 
-test("a fence notice that the store refuses holds up no tombstone", async () => {
+test("failing to store the fence notice does not block the tombstone", async () => {
   let isBusy = true;
-  const { owner, heir } = await cutOffBusyOwner(2, () => isBusy);
+  const { owner, successor } = await cutOffBusyOwner(2, () => isBusy);
   const create = cluster.store.create.bind(cluster.store);
   cluster.store.create = (key, bytes) =>
     key.includes("/fence/") ? Promise.reject(new PicoError("storage_failed", "access denied")) : create(key, bytes);
   await cluster.clock.advance(FAILOVER_MS);
-  expect(stateOf(heir, owner.core)).toBe("fenced");
+  expect(stateOf(successor, owner.core)).toBe("fenced");
   isBusy = false;
   await cluster.clock.advance(RECOVERY_END_MS + 1000);
-  expect(stateOf(heir, owner.core)).toBe("ended");
+  expect(stateOf(successor, owner.core)).toBe("ended");
 });
 
-test("an owner with neither database nor WAL answers nothing: requests wait a bounded time, readers who wait are sent on", async () => {
+test("an owner without its database and WAL fails requests after a bounded wait and releases waiting readers", async () => {
   const [, second] = await three();
   const { info } = await settled(second.core.streams.create({ ...PLAIN, name: "/s", records: [record("s")] }));
   second.sql.faultOf = () => "hang";
   second.wal.isCut = true;
   const waiting = second.core.streams.wait(info.streamId, 1, 600_000, null);
-  await cluster.clock.advance(LIMIT_MS);
+  await cluster.clock.advance(FAILOVER_TIMEOUT_MS);
   const read = codeOf(() => bodies(second.core, "/s"));
   await cluster.clock.advance(ANSWER_PROOF_WAIT_MS + 200);
   expect(await settled(read)).toBe("unavailable");
@@ -391,7 +401,7 @@ test("an owner with neither database nor WAL answers nothing: requests wait a bo
   expect(await settled(waiting)).toBe("moved");
 });
 
-test("a fenced owner whose database is away ends the reads that wait, though nobody asks anything", async () => {
+test("a fenced owner without its database releases waiting readers even if no request arrives", async () => {
   const [, second] = await three();
   const { info } = await settled(second.core.streams.create({ ...PLAIN, name: "/s", records: [record("s")] }));
   const waiting = second.core.streams.wait(info.streamId, 1, 600_000, null);
@@ -402,7 +412,7 @@ test("a fenced owner whose database is away ends the reads that wait, though nob
   expect(second.core.phase).toBe("stopped");
 });
 
-test("a database that is away stops no reads, for as long as it takes", async () => {
+test("reads continue throughout a database outage", async () => {
   const members = await three();
   const [, second] = members;
   await settled(second.core.streams.create({ ...PLAIN, name: "/s", records: [record("s")] }));
@@ -413,7 +423,7 @@ test("a database that is away stops no reads, for as long as it takes", async ()
   }
 });
 
-test("the owner of a WAL on its local disk is never fenced by its silence, and others say how long it is silent", async () => {
+test("a silent node with a local WAL is never fenced, and peers report how long it has been silent", async () => {
   cluster = new Cluster();
   const first = await cluster.start(1);
   const second = await cluster.start(2, "local");
@@ -425,7 +435,7 @@ test("the owner of a WAL on its local disk is never fenced by its silence, and o
   expect(name === null ? 0 : first.core.metadata.heartbeatWatch?.silentForMs(name)).toBeGreaterThan(50_000);
 });
 
-test("a node that comes back while another recovers its former life serves, whoever is first", async () => {
+test("a node that restarts while a peer recovers its previous incarnation serves, whichever finishes first", async () => {
   const owners = new Set<number>();
   for (const delayMs of [0, 3000, 5500, 6000, 6500, 7000, 7500]) {
     cluster = new Cluster();
@@ -447,7 +457,7 @@ test("a node that comes back while another recovers its former life serves, whoe
   expect([...owners].sort()).toEqual([1, 2]);
 });
 
-/** The node's commits, or ends of registrations, wait for this before they are proposed. */
+/** Delays the node's `commit` or `end` proposals until `until` resolves. */
 function hold({ metadata }: NodeCore, type: "commit" | "end", until: (command: Command) => Promise<unknown>): void {
   const propose = metadata.propose.bind(metadata);
   metadata.propose = (command, ...rest) => {
@@ -456,7 +466,7 @@ function hold({ metadata }: NodeCore, type: "commit" | "end", until: (command: C
   };
 }
 
-test("a node that comes back leaves its former life to one that was faster, and does not read its WAL over and over", async () => {
+test("a restarted node leaves its recovery to a faster peer instead of rereading its WAL", async () => {
   const [first, , third] = await three();
   await settled(third.core.streams.create({ name: "/s", ...PLAIN }));
   for (let seq = 0; seq < 5; seq++) await settled(append(third.core, "/s", `${seq}`));
@@ -467,21 +477,21 @@ test("a node that comes back leaves its former life to one that was faster, and 
   });
   third.kill();
   for (let waits = 0; first.core.failover.recovering.length === 0 && waits < 100; waits++) await cluster.clock.advance(100);
-  const back = await cluster.start(3, "object", (core) =>
+  const restarted = await cluster.start(3, "object", (core) =>
     hold(core, "commit", () => {
       isBack.resolve();
       return isCommitted.promise;
     }),
   );
   await cluster.clock.advance(5000);
-  expect([back.core.isReady, ownerOf(first, "/s")]).toEqual([true, 1]);
-  // Five segments and the end of it.
-  expect(back.wal.readCount).toBeLessThan(10);
+  expect([restarted.core.isReady, ownerOf(first, "/s")]).toEqual([true, 1]);
+  // Five segments and the tombstone.
+  expect(restarted.wal.readCount).toBeLessThan(10);
   expect(await settled(bodies(first.core, "/s"))).toEqual(["0", "1", "2", "3", "4"]);
 });
 
 test.each([2, 3])(
-  "of %i nodes the one that was faster dies before its end: the streams are served within 10 s all the same",
+  "with %i nodes, streams are served within 10 s even if the faster recovering node crashes before it finishes",
   async (count) => {
     cluster = new Cluster();
     const { clock, members } = cluster;
@@ -493,19 +503,19 @@ test.each([2, 3])(
     hold(faster.core, "commit", () => sleep(clock, 800));
     victim.kill();
     await clock.advance(800);
-    const back = await cluster.start(count, "object", (core) => hold(core, "commit", () => sleep(clock, 600)));
+    const restarted = await cluster.start(count, "object", (core) => hold(core, "commit", () => sleep(clock, 600)));
     await clock.advance(5600);
-    expect([faster.core.failover.recovering.length, back.core.phase]).toEqual([1, "recovering"]);
+    expect([faster.core.failover.recovering.length, restarted.core.phase]).toEqual([1, "recovering"]);
     faster.kill();
     await clock.advance(3500);
-    expect(back.core.isReady).toBe(true);
-    // A third node may be the first to end it.
-    const heir = ownerOf(back, "/s") === count ? back : (members[1] as Member);
-    expect(await settled(append(heir.core, "/s", "y"))).toMatchObject({ startOffset: 1 });
+    expect(restarted.core.isReady).toBe(true);
+    // A third node may end the registration first.
+    const successor = ownerOf(restarted, "/s") === count ? restarted : (members[1] as Member);
+    expect(await settled(append(successor.core, "/s", "y"))).toMatchObject({ startOffset: 1 });
   },
 );
 
-test("a node whose start goes on for long behind the death of the faster one fences that in the usual time", async () => {
+test("a node with a slow startup fences a peer that crashed meanwhile within the usual time", async () => {
   cluster = new Cluster();
   const { clock } = cluster;
   const [faster, victim] = [await cluster.start(1), await cluster.start(2)];
@@ -515,28 +525,28 @@ test("a node whose start goes on for long behind the death of the faster one fen
   await clock.advance(2000);
   victim.kill();
   await clock.advance(800);
-  const back = await cluster.start(2, "object", (core) => hold(core, "commit", () => sleep(clock, 600)));
+  const restarted = await cluster.start(2, "object", (core) => hold(core, "commit", () => sleep(clock, 600)));
   await clock.advance(5600);
   faster.kill();
-  back.wal.beforeList = () => sleep(clock, 15_000);
-  for (let waits = 0; !back.core.isReady && waits < 600; waits++) await clock.advance(100);
-  expect(stateOf(back, faster.core)).toBe("live");
-  await clock.advance(LIMIT_MS + 2000);
-  expect(stateOf(back, faster.core)).toBe("fenced");
+  restarted.wal.beforeList = () => sleep(clock, 15_000);
+  for (let waits = 0; !restarted.core.isReady && waits < 600; waits++) await clock.advance(100);
+  expect(stateOf(restarted, faster.core)).toBe("live");
+  await clock.advance(FAILOVER_TIMEOUT_MS + 2000);
+  expect(stateOf(restarted, faster.core)).toBe("fenced");
 });
 
-test("a node that comes back and finds its former WAL trimmed waits for the database to say that another one recovered it", async () => {
+test("a restarted node that finds its WAL trimmed waits for the database to confirm that a peer recovered it", async () => {
   const [first, , third] = await three();
   await settled(third.core.streams.create({ name: "/s", ...PLAIN }));
   for (let seq = 0; seq < 5; seq++) await settled(append(third.core, "/s", `${seq}`));
-  // Its heartbeats tell how far the WAL goes.
+  // Let its heartbeats report the last durable segment.
   await cluster.clock.advance(2000);
   const isBack = Promise.withResolvers<void>();
   hold(first.core, "commit", () => isBack.promise);
   third.kill();
   for (let waits = 0; first.core.failover.recovering.length === 0 && waits < 100; waits++) await cluster.clock.advance(100);
   const isTrimmed = Promise.withResolvers<void>();
-  const back = await cluster.start(3, "object", () => {
+  const restarted = await cluster.start(3, "object", () => {
     const { wal, sql } = cluster.members.at(-1) as Member;
     wal.beforeList = () => {
       sql.faultOf = (method) => (method === "readLog" || method === "rowIdAt" ? "refuse" : null);
@@ -551,35 +561,35 @@ test("a node that comes back and finds its former WAL trimmed waits for the data
   ]);
   isTrimmed.resolve();
   await cluster.clock.advance(2000);
-  expect(back.core.phase).toBe("recovering");
-  back.sql.faultOf = () => null;
+  expect(restarted.core.phase).toBe("recovering");
+  restarted.sql.faultOf = () => null;
   await cluster.clock.advance(5000);
-  expect([back.core.isReady, ownerOf(first, "/s")]).toEqual([true, 1]);
+  expect([restarted.core.isReady, ownerOf(first, "/s")]).toEqual([true, 1]);
 });
 
-test("a node that recovers its last life takes no stream that nobody owns: others can serve it", async () => {
+test("a node that is still recovering acquires no unowned streams, so peers can serve them", async () => {
   const [first, second, third] = await three();
   await settled(second.core.streams.create({ name: "/own", ...PLAIN, records: [record("x")] }));
   await settled(third.core.streams.create({ name: "/free", ...PLAIN, records: [record("a")] }));
   await settled(third.core.stop());
   second.kill();
-  const back = await cluster.start(2, "object", (core) => hold(core, "commit", () => new Promise(() => {})));
-  await cluster.clock.advance(LIMIT_MS + 1000);
-  expect([back.core.phase, back.core.metadata.registration?.nodeId]).toEqual(["recovering", 2]);
-  expect(await settled(codeOf(() => bodies(back.core, "/free")))).toBe("unavailable");
-  expect(await settled(codeOf(() => back.core.streams.create({ name: "/new", ...PLAIN })))).toBe("unavailable");
+  const restarted = await cluster.start(2, "object", (core) => hold(core, "commit", () => new Promise(() => {})));
+  await cluster.clock.advance(FAILOVER_TIMEOUT_MS + 1000);
+  expect([restarted.core.phase, restarted.core.metadata.registration?.nodeId]).toEqual(["recovering", 2]);
+  expect(await settled(codeOf(() => bodies(restarted.core, "/free")))).toBe("unavailable");
+  expect(await settled(codeOf(() => restarted.core.streams.create({ name: "/new", ...PLAIN })))).toBe("unavailable");
   expect(await settled(bodies(first.core, "/free"))).toEqual(["a"]);
 });
 
-test.each([2, 3])("a WAL that another node recovers while a start is at that of node %d is not taken for damaged", async (heldNodeId) => {
+test.each([2, 3])("a WAL that a peer recovers while startup is recovering node %d is not reported as corrupt", async (heldNodeId) => {
   const [first, second, third] = await three();
   await settled(second.core.streams.create({ name: "/b", ...PLAIN, records: [record("b")] }));
   await settled(third.core.streams.create({ name: "/c", ...PLAIN, records: [record("c")] }));
-  // It fences both, and recovers neither.
+  // The first node fences both peers but recovers neither.
   first.wal.isCut = true;
   second.kill();
   third.kill();
-  await cluster.clock.advance(1000 + LIMIT_MS + 1000);
+  await cluster.clock.advance(1000 + FAILOVER_TIMEOUT_MS + 1000);
   first.kill();
   const { log, lines } = noted();
   cluster.log = log;
@@ -587,24 +597,24 @@ test.each([2, 3])("a WAL that another node recovers while a start is at that of 
   const again = await cluster.start(1, "object", (core) =>
     hold(core, "end", async (command) => command.type === "end" && command.victim.nodeId === heldNodeId && isRecovered.promise),
   );
-  await cluster.clock.advance(LIMIT_MS + 5000);
+  await cluster.clock.advance(FAILOVER_TIMEOUT_MS + 5000);
   cluster.log = silentLog;
   const fourth = await cluster.start(4);
   for (let waits = 0; stateOf(fourth, third.core) !== "ended" && waits < 1000; waits++) await cluster.clock.advance(100);
-  // It trims what it has ended.
+  // Let the fourth node trim the WAL that it recovered.
   await cluster.clock.advance(1000);
   expect([again.core.phase, ownerOf(fourth, "/c")]).toEqual(["recovering", 4]);
   isRecovered.resolve();
   await cluster.clock.advance(5000);
   expect([again.core.phase, ownerOf(again, "/b"), ownerOf(again, "/c")]).toEqual(["serving", 1, 4]);
   expect(lines.filter(({ text }) => text.startsWith("warn"))).toEqual([
-    expect.objectContaining({ text: expect.stringContaining("another process of this node id may live") }),
+    expect.objectContaining({ text: expect.stringContaining("another process with this node id may be running") }),
   ]);
 });
 
 test.each([false, true])(
-  "on a database that was set back, a stream that had moved since goes on behind what its later owner took; database away meanwhile: %p",
-  async (isDisturbed) => {
+  "after a database rollback, a stream that had moved continues after its later owner's records (database outage: %p)",
+  async (hasOutage) => {
     cluster = new Cluster();
     const first = await cluster.start(1);
     const second = await cluster.start(2);
@@ -619,20 +629,20 @@ test.each([false, true])(
     for (let waits = 0; ownerOf(second, "/s") !== 2 && waits < 100; waits++) await cluster.clock.advance(100);
     await settled(append(second.core, "/s", "b"));
     const other = second.core.metadata.registration;
-    if (other === null) throw new Error("the second node is registered");
+    if (other === null) throw new Error("expected the second node to be registered");
     for (const member of [first, second]) member.kill();
-    setBack(cluster.database, appliedIndex, other);
+    rollBack(cluster.database, appliedIndex, other);
     const isAppended = Promise.withResolvers<void>();
-    // What is recovered beside its clients comes too late.
+    // Hold back any commit made after the node is ready: a recovery that late would lose the race with the append.
     const again = await cluster.start(1, "object", (core) => {
       hold(core, "commit", async () => core.isReady && isAppended.promise);
       const sql = cluster.members.at(-1)?.sql;
-      const tell = core.metadata.tellRecovering.bind(core.metadata);
+      const report = core.metadata.tellRecovering.bind(core.metadata);
       let tries = 0;
       core.metadata.tellRecovering = (victims) => {
-        tell(victims);
+        report(victims);
         const isFirst = victims.some(({ nodeId }) => nodeId === 2) && ++tries === 1;
-        if (isDisturbed && sql !== undefined) sql.faultOf = (method) => (isFirst && method === "readHeartbeats" ? "refuse" : null);
+        if (hasOutage && sql !== undefined) sql.faultOf = (method) => (isFirst && method === "readHeartbeats" ? "refuse" : null);
       };
     });
     for (let waits = 0; !again.core.isReady && waits < 1000; waits++) await cluster.clock.advance(10);
@@ -643,7 +653,7 @@ test.each([false, true])(
 );
 
 test.each([false, true])(
-  "a WAL that cannot be read for good keeps a lone node from its start, until that is accepted: %p",
+  "a permanently unreadable WAL blocks a lone node's startup unless the loss is accepted (accepted: %p)",
   async (isAccepted) => {
     cluster = new Cluster();
     const [first, second] = [await cluster.start(1), await cluster.start(2)];
@@ -651,7 +661,7 @@ test.each([false, true])(
     await settled(second.core.streams.create({ name: "/lost", ...PLAIN, records: [record("b")] }));
     first.wal.withheldNodeId = 2;
     second.kill();
-    await cluster.clock.advance(1000 + LIMIT_MS + 1000);
+    await cluster.clock.advance(1000 + FAILOVER_TIMEOUT_MS + 1000);
     first.kill();
     cluster.acceptsMissing = isAccepted;
     const again = await cluster.start(1, "object", () => {
@@ -664,42 +674,43 @@ test.each([false, true])(
   },
 );
 
-test("what a node has replayed of a former life that another one ended meanwhile is no part of streams that come back to it", async () => {
+test("records replayed from an incarnation that a peer ended are discarded, and do not affect streams that move back", async () => {
   const [first, , third] = await three();
   await settled(third.core.streams.create({ name: "/s", ...PLAIN }));
   await settled(append(third.core, "/s", "old"));
-  const [isBack, isCommitted, isGivenUp] = [0, 1, 2].map(() => Promise.withResolvers<void>());
-  if (isBack === undefined || isCommitted === undefined || isGivenUp === undefined) throw new Error("three promises were made");
+  const [isBack, isCommitted, hasTimedOut] = [0, 1, 2].map(() => Promise.withResolvers<void>());
+  if (isBack === undefined || isCommitted === undefined || hasTimedOut === undefined) throw new Error("expected three promises");
   hold(first.core, "commit", () => isBack.promise);
-  hold(first.core, "end", () => isGivenUp.promise);
+  hold(first.core, "end", () => hasTimedOut.promise);
   first.core.metadata.onApplied((commands) => {
     if (commands.some(({ type }) => type === "commit")) isCommitted.resolve();
   });
   third.kill();
   for (let waits = 0; first.core.failover.recovering.length === 0 && waits < 100; waits++) await cluster.clock.advance(100);
-  // It replays that life and finds its commit refused, waits in vain for the other node to end it, and begins anew; only then does that happen.
-  const back = await cluster.start(3, "object", (core) => {
+  // The restarted node replays its WAL, has its commit rejected, times out waiting for the peer, and retries. Only then does the
+  // peer end the registration.
+  const restarted = await cluster.start(3, "object", (core) => {
     hold(core, "commit", () => {
       isBack.resolve();
       return isCommitted.promise;
     });
-    const tell = core.metadata.tellRecovering.bind(core.metadata);
+    const report = core.metadata.tellRecovering.bind(core.metadata);
     let ends = 0;
     core.metadata.tellRecovering = (victims) => {
-      tell(victims);
-      if (victims.length === 0 && ++ends === 2) isGivenUp.resolve();
+      report(victims);
+      if (victims.length === 0 && ++ends === 2) hasTimedOut.resolve();
     };
   });
-  for (let waits = 0; !back.core.isReady && waits < 100; waits++) await cluster.clock.advance(100);
-  expect([back.core.isReady, ownerOf(first, "/s")]).toEqual([true, 1]);
+  for (let waits = 0; !restarted.core.isReady && waits < 100; waits++) await cluster.clock.advance(100);
+  expect([restarted.core.isReady, ownerOf(first, "/s")]).toEqual([true, 1]);
 
   await settled(append(first.core, "/s", "new"));
   const { metadata } = first.core;
   const streamId = metadata.view.streamByName("/s")?.streamId ?? 0;
   const deadlineMs = metadata.databaseNowMs() + 20_000;
   await settled(metadata.propose({ type: "start_transfer", streamId, toNodeId: 3, deadlineMs }).outcome);
-  for (let waits = 0; ownerOf(back, "/s") !== 3 && waits < 100; waits++) await cluster.clock.advance(100);
-  expect(await settled(bodies(back.core, "/s"))).toEqual(["old", "new"]);
-  // Such a segment would also keep all behind it in memory.
-  expect([...back.core.engine.cache.pendingSegments()].map(({ wal }) => wal)).toEqual([]);
+  for (let waits = 0; ownerOf(restarted, "/s") !== 3 && waits < 100; waits++) await cluster.clock.advance(100);
+  expect(await settled(bodies(restarted.core, "/s"))).toEqual(["old", "new"]);
+  // A leftover segment would also keep all later segments in memory.
+  expect([...restarted.core.engine.cache.pendingSegments()].map(({ wal }) => wal)).toEqual([]);
 });

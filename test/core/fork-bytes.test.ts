@@ -12,15 +12,15 @@ import { record } from "../support/test-node.ts";
 
 const RECORD_BYTES = 1000;
 const RECORDS = 100;
-/** Of simulated time; a destroyed object stays a little more than one. */
+/** In simulated time. A destroyed object is deleted after a little more than a minute. */
 const MINUTES_MAX = 15;
 
 async function startNode() {
   const clock = new ManualClock();
   const store = new MemoryObjectStore(clock);
   const sql = new MemorySqlStore(new MemoryDatabase(clock));
-  const components = { clock, random: new SeededRandom(1), log: silentLog, sql, store, wal: new ObjectWal(store, "c") };
-  const core = await settled(NodeCore.open({ ...components, settings: coreSettings(), lifeLock: EXCLUSIVE_LIFE }));
+  const deps = { clock, random: new SeededRandom(1), log: silentLog, sql, store, wal: new ObjectWal(store, "c") };
+  const core = await settled(NodeCore.open({ ...deps, settings: coreSettings(), lifeLock: EXCLUSIVE_LIFE }));
   await settled(core.start(NO_ADDRESSES));
   const bytesStored = async () => {
     const { objects } = await store.list("c/data/", { after: null, limit: 1000 });
@@ -35,7 +35,7 @@ async function startNode() {
   return { core, bytesStored, pass };
 }
 
-test("the bytes of a deleted stream leave the store behind the delete of its last fork, without a merge or another lease", async () => {
+test("a deleted stream's data is deleted after its last fork is, without a compaction or a lease change", async () => {
   const { core, bytesStored, pass } = await startNode();
   const create = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
   const records = Array.from({ length: RECORDS }, () => record("x".repeat(RECORD_BYTES)));
@@ -45,7 +45,7 @@ test("the bytes of a deleted stream leave the store behind the delete of its las
   for (const name of ["/one", "/two"]) await settled(core.streams.create({ ...create, name, contentType: null, records: [], fork }));
   await settled(core.engine.uploadNow());
   await settled(core.streams.delete("/source"));
-  // The first looks at all objects are over.
+  // Let the initial scans of all objects finish.
   await pass(60);
   expect(core.maintenance.compaction.figures.failureCount).toBe(0);
   await settled(core.streams.delete("/one"));
@@ -57,7 +57,7 @@ test("the bytes of a deleted stream leave the store behind the delete of its las
   await settled(core.stop());
 });
 
-test("of a stream that is deleted before its first upload nothing but what its fork reads gets into the store", async () => {
+test("a stream deleted before its first upload uploads only the records that its fork reads", async () => {
   const { core, bytesStored } = await startNode();
   const create = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
   const records = Array.from({ length: RECORDS }, () => record("x".repeat(RECORD_BYTES)));

@@ -1,6 +1,6 @@
 /**
- * Commands that enter the log when nobody waits for them any more. Most are those of a former life: a node with a local WAL serves
- * reads while it cannot register, and until it has, that life is not fenced.
+ * Commands that enter the log after their proposer has stopped waiting. Most come from a previous incarnation: a node with a local
+ * WAL serves reads while it cannot register, and the previous incarnation is not fenced until it does.
  */
 import { expect, spyOn, test } from "bun:test";
 import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
@@ -21,7 +21,7 @@ import { record } from "../support/test-node.ts";
 
 const NAME = "/a";
 
-interface Life {
+interface Incarnation {
   readonly core: NodeCore;
   readonly sql: MemorySqlStore;
   readonly wal: LocalDiskWal;
@@ -34,7 +34,7 @@ class Host {
   readonly #directory = new MemoryDirectory();
   #seed = 0;
 
-  async open(): Promise<Life> {
+  async open(): Promise<Incarnation> {
     const { clock, store } = this;
     const random = new SeededRandom(++this.#seed);
     const wal = await settled(LocalDiskWal.open({ directory: this.#directory, random }));
@@ -44,26 +44,26 @@ class Host {
     return { core, sql, wal };
   }
 
-  /** A life that serves a stream of one record. */
-  async first(ttlSeconds: bigint | null = null): Promise<Life> {
-    const life = await this.open();
-    await settled(life.core.start(NO_ADDRESSES));
+  /** Starts an incarnation that serves a stream with one record. */
+  async first(ttlSeconds: bigint | null = null): Promise<Incarnation> {
+    const incarnation = await this.open();
+    await settled(incarnation.core.start(NO_ADDRESSES));
     const settings = { contentType: "text/plain", ttlSeconds, expiresAtMs: null };
-    await settled(life.core.streams.create({ ...settings, name: NAME, isClosed: false, fork: null, records: [record("x")] }));
-    return life;
+    await settled(incarnation.core.streams.create({ ...settings, name: NAME, isClosed: false, fork: null, records: [record("x")] }));
+    return incarnation;
   }
 
-  /** The life dies while `act` has a command of the type on its way. Resolves with what lets that one arrive. */
-  async dieSending(life: Life, type: Command["type"], act: () => Promise<unknown>): Promise<() => Promise<void>> {
-    const arrive = this.holdBack(life, type);
+  /** Crashes the incarnation while `act` has a command of `type` in flight. Returns a function that delivers the command. */
+  async dieSending(incarnation: Incarnation, type: Command["type"], act: () => Promise<unknown>): Promise<() => Promise<void>> {
+    const arrive = this.holdBack(incarnation, type);
     act().catch(() => {});
     await this.clock.advance(3000);
-    life.core.abandon();
-    await settled(life.wal.close());
+    incarnation.core.abandon();
+    await settled(incarnation.wal.close());
     return arrive;
   }
 
-  holdBack({ sql }: Life, type: Command["type"]): () => Promise<void> {
+  holdBack({ sql }: Incarnation, type: Command["type"]): () => Promise<void> {
     const insert = sql.insertBatch.bind(sql);
     const held = Promise.withResolvers<Parameters<typeof insert>[0]>();
     sql.insertBatch = (batch) => {
@@ -77,11 +77,11 @@ class Host {
     };
   }
 
-  /** The next life, which cannot register until `mend` is called; `finish` does that and waits for the start. */
-  async degraded(): Promise<Life & { mend(): void; finish(): Promise<void> }> {
-    const life = await this.open();
-    const { core } = life;
-    const sizes = spyOn(this.store, "size").mockRejectedValue(new PicoError("storage_failed", "no way to the store"));
+  /** Starts the next incarnation, which cannot register until `repair` is called. `finish` does the same and waits for startup. */
+  async degraded(): Promise<Incarnation & { repair(): void; finish(): Promise<void> }> {
+    const incarnation = await this.open();
+    const { core } = incarnation;
+    const sizes = spyOn(this.store, "size").mockRejectedValue(new PicoError("storage_failed", "the store is unreachable"));
     const starting = codeOf(() => core.start(NO_ADDRESSES));
     await this.clock.advance(3000);
     expect([core.phase, core.metadata.registration]).toEqual(["degraded", null]);
@@ -90,7 +90,7 @@ class Host {
       await this.clock.advance(10_000);
       expect([await settled(starting), core.phase]).toEqual([null, "serving"]);
     };
-    return { ...life, mend: () => sizes.mockRestore(), finish };
+    return { ...incarnation, repair: () => sizes.mockRestore(), finish };
   }
 }
 
@@ -104,16 +104,16 @@ async function append(core: NodeCore, body: string): Promise<number | null> {
   return (await core.streams.append({ ...conditions, name: NAME, close: false, records: [record(body)] })).startOffset;
 }
 
-/** The first life uploads a second record from memory, as its disk is full, and dies with the commit on its way. */
+/** The first incarnation's disk is full, so it uploads a second record from memory, then crashes with the commit in flight. */
 async function dieCommitting(host: Host): Promise<() => Promise<void>> {
   const first = await host.first();
-  spyOn(first.wal, "create").mockRejectedValue(new PicoError("storage_full", "no room"));
+  spyOn(first.wal, "create").mockRejectedValue(new PicoError("storage_full", "no space"));
   append(first.core, "y").catch(() => {});
   await host.clock.advance(10);
   return host.dieSending(first, "commit", () => first.core.engine.uploadNow());
 }
 
-test("a late delete ends a stream that was read during the start", async () => {
+test("a late delete removes a stream that was read during startup", async () => {
   const host = new Host();
   const first = await host.first();
   const arrive = await host.dieSending(first, "delete_stream", () => first.core.streams.delete(NAME));
@@ -126,7 +126,7 @@ test("a late delete ends a stream that was read during the start", async () => {
   core.abandon();
 });
 
-test("behind a late end the stream is nobody's, and is acquired before it takes an append", async () => {
+test("after a late end, the stream is unowned and is acquired before it accepts an append", async () => {
   const host = new Host();
   const first = await host.first();
   const arrive = await host.dieSending(first, "end", () => first.core.stop());
@@ -141,7 +141,7 @@ test("behind a late end the stream is nobody's, and is acquired before it takes 
   core.abandon();
 });
 
-test("a late commit of more than the WAL holds is no damage, and appends go on behind it", async () => {
+test("a late commit beyond the end of the WAL is not corruption, and appends continue after it", async () => {
   const host = new Host();
   const arrive = await dieCommitting(host);
   const { core, finish } = await host.degraded();
@@ -152,7 +152,7 @@ test("a late commit of more than the WAL holds is no damage, and appends go on b
   core.abandon();
 });
 
-test("a tail that is read before a late commit, and arrives behind the start, is read again", async () => {
+test("a tail state read before a late commit is read again if it arrives after startup", async () => {
   const host = new Host();
   const arrive = await dieCommitting(host);
   const { core, finish } = await host.degraded();
@@ -169,17 +169,17 @@ test("a tail that is read before a late commit, and arrives behind the start, is
   core.abandon();
 });
 
-test("a stream whose delete is open when the start ends takes no append meanwhile", async () => {
+test("a stream accepts no append while a delete proposed during startup is pending", async () => {
   const host = new Host();
   const first = await host.first();
   first.core.abandon();
   await settled(first.wal.close());
-  const life = await host.open();
-  const { core, wal } = life;
-  const begins = spyOn(wal, "begin").mockRejectedValue(new PicoError("storage_full", "no room"));
+  const incarnation = await host.open();
+  const { core, wal } = incarnation;
+  const begins = spyOn(wal, "begin").mockRejectedValue(new PicoError("storage_full", "no space"));
   const starting = core.start(NO_ADDRESSES);
   await host.clock.advance(3000);
-  const arrive = host.holdBack(life, "delete_stream");
+  const arrive = host.holdBack(incarnation, "delete_stream");
   core.streams.delete(NAME).catch(() => {});
   await host.clock.advance(10);
   begins.mockRestore();
@@ -193,19 +193,19 @@ test("a stream whose delete is open when the start ends takes no append meanwhil
   core.abandon();
 });
 
-test("the same where an end of a registration has taken its session away before", async () => {
+test("a stream accepts no append while its delete is pending, even if a late end has closed its session", async () => {
   const host = new Host();
   const first = await host.first();
   const arriveEnd = await host.dieSending(first, "end", () => first.core.stop());
-  const life = await host.degraded();
-  const { core, wal } = life;
+  const incarnation = await host.degraded();
+  const { core, wal } = incarnation;
   expect(await tailOf(core)).toBe(1);
   const mayBegin = Promise.withResolvers<void>();
   const begin = wal.begin.bind(wal);
   const begins = spyOn(wal, "begin").mockImplementation((name) => mayBegin.promise.then(() => begin(name)));
-  life.mend();
+  incarnation.repair();
   while (begins.mock.calls.length === 0) await host.clock.advance(100);
-  const arriveDelete = host.holdBack(life, "delete_stream");
+  const arriveDelete = host.holdBack(incarnation, "delete_stream");
   core.streams.delete(NAME).catch(() => {});
   await arriveEnd();
   mayBegin.resolve();
@@ -218,22 +218,22 @@ test("the same where an end of a registration has taken its session away before"
   core.abandon();
 });
 
-test("a stream takes no append between an acquire that was given up and the lease holder's expiry behind it", async () => {
+test("a stream accepts no append between a timed-out acquire and the lease holder's subsequent expiry", async () => {
   const host = new Host();
   const first = await host.first(120n);
   await settled(first.core.stop());
   await settled(first.wal.close());
   await host.clock.advance(30_000);
-  const life = await host.open();
-  const { core, sql } = life;
+  const incarnation = await host.open();
+  const { core, sql } = incarnation;
   await settled(core.start(NO_ADDRESSES));
-  // Two seconds before its deadline the acquire enters the log. The node hears of that long behind the deadline.
+  // The acquire enters the log two seconds before the stream's deadline. The node learns of it long after the deadline.
   await host.clock.advance(88_000);
-  const arrive = host.holdBack(life, "expire_stream");
+  const arrive = host.holdBack(incarnation, "expire_stream");
   sql.faultOf = (method) => (method === "insertBatch" ? "lose_answer" : method === "readLog" ? "lose_request" : null);
-  const refused = codeOf(() => append(core, "y"));
+  const rejected = codeOf(() => append(core, "y"));
   await host.clock.advance(12_000);
-  expect(await settled(refused)).toBe("unavailable");
+  expect(await settled(rejected)).toBe("unavailable");
   sql.faultOf = () => null;
   await settled(core.metadata.catchUp());
   expect([...core.metadata.view.ownedCounts().values()]).toEqual([1]);

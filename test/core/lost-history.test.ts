@@ -1,4 +1,4 @@
-/** A node whose database is set back to an earlier state, and what its starts do on that one. */
+/** Starts nodes on a database that has been rolled back to an earlier state. */
 import type { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
 import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
@@ -55,8 +55,8 @@ class Host {
     return core;
   }
 
-  /** The code of the refusal; null: it started. */
-  async refused(acceptsMissing = false, nodeId = 1): Promise<string | null> {
+  /** Tries to start a node. Returns the error code, or null if it started. */
+  async tryStart(acceptsMissing = false, nodeId = 1): Promise<string | null> {
     await this.clock.advance(10);
     const core = await this.open(acceptsMissing, nodeId);
     const code = await settled(codeOf(() => core.start(NO_ADDRESSES)));
@@ -64,16 +64,16 @@ class Host {
     return code;
   }
 
-  /** Sets the database back under the running node, which ends. */
-  async setBack(dump: () => void, core: NodeCore): Promise<void> {
+  /** Rolls the database back under a running node, which then stops. */
+  async rollBack(dump: () => void, core: NodeCore): Promise<void> {
     dump();
     await this.clock.advance(1000);
     expect(await settled(core.failed)).toMatchObject({ code: "corrupt" });
   }
 }
 
-/** Each node has a WAL on a disk of its own. */
-class HostOfDisks extends Host {
+/** Each node has a WAL on its own disk. */
+class LocalWalHost extends Host {
   readonly #disks = new Map<number, MemoryDirectory>();
 
   override walOf(nodeId: number): Promise<WalStore> {
@@ -84,7 +84,7 @@ class HostOfDisks extends Host {
   }
 }
 
-/** A dump: to be called to put the database back to what it is now. */
+/** Takes a dump, and returns a function that restores the database to it. */
 function dumpOf({ database }: MemoryDatabase): () => void {
   const tables = namesOf(database).map((name) => ({ name, rows: database.query<unknown, []>(`SELECT * FROM "${name}"`).values() }));
   return database.transaction(() => {
@@ -111,8 +111,8 @@ async function bodies(core: NodeCore, name: string, from: number | "start" = "st
   return bodiesOf(await settled(core.streams.read({ name, from, recordsMax: 0, bytesMax: 100_000 })));
 }
 
-/** The running node, a dump from the middle of its life, and the newest one. */
-async function setBackHost(commands = 3) {
+/** Rolls the database back to a dump taken while the node was running. `newest` restores the state before the rollback. */
+async function rolledBackHost(commands = 3) {
   const host = new Host();
   const core = await host.start();
   await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
@@ -122,20 +122,20 @@ async function setBackHost(commands = 3) {
   for (let more = 1; more < commands; more++) await settled(core.metadata.propose({ type: "reserve_ids" }).outcome);
   const newest = dumpOf(host.database);
   const lostIds = core.metadata.nextIds;
-  await host.setBack(dump, core);
+  await host.rollBack(dump, core);
   return { host, newest, lostIds };
 }
 
-test("a node whose database was set back leaves word: the next starts are refused until the newest one is back", async () => {
-  const { host, newest } = await setBackHost();
-  for (let tries = 0; tries < 2; tries++) expect(await host.refused()).toBe("corrupt");
+test("after a rollback, the node writes a marker and startup fails until the newest database is back", async () => {
+  const { host, newest } = await rolledBackHost();
+  for (let tries = 0; tries < 2; tries++) expect(await host.tryStart()).toBe("corrupt");
   newest();
   const core = await host.start();
   expect([await bodies(core, "/known"), await bodies(core, "/lost")]).toEqual([["1", "2"], ["x"]]);
   core.abandon();
 });
 
-test("a store that does not answer keeps such a node from its end for a moment only", async () => {
+test("an unresponsive store delays the node's stop after a rollback only briefly", async () => {
   const host = new Host();
   const core = await host.start();
   const dump = dumpOf(host.database);
@@ -146,10 +146,10 @@ test("a store that does not answer keeps such a node from its end for a moment o
   expect(await settled(core.failed)).toMatchObject({ code: "corrupt" });
 });
 
-test("what is lost for good is given up once: later starts are plain ones, no id comes again, and the lost database is refused", async () => {
-  // The marker of the lost history may stand at any of the rows that the start writes.
+test("after one start with --accept-missing, later starts are normal, no id is reused, and the abandoned database is rejected", async () => {
+  // The marker of the lost history may be at the index of any row that startup writes.
   for (const commands of [1, 2, 3, 4, 20]) {
-    const { host, newest, lostIds } = await setBackHost(commands);
+    const { host, newest, lostIds } = await rolledBackHost(commands);
     const first = await host.start(true);
     const { nextStreamId, nextObjectId } = first.metadata.nextIds;
     expect(nextStreamId).toBeGreaterThan(lostIds.nextStreamId);
@@ -162,26 +162,26 @@ test("what is lost for good is given up once: later starts are plain ones, no id
     expect([await bodies(second, "/known"), await bodies(second, "/lost")]).toEqual([["1", "2"], ["y"]]);
     second.abandon();
     newest();
-    expect(await host.refused()).toBe("corrupt");
+    expect(await host.tryStart()).toBe("corrupt");
   }
 });
 
-test("a start that gives up may end at any call of the store: the next one gives up again, or is a plain one", async () => {
+test("a start with --accept-missing can crash at any store call, and the next start still succeeds", async () => {
   for (let calls = 1; ; calls++) {
-    const { host, lostIds } = await setBackHost();
+    const { host, lostIds } = await rolledBackHost();
     let left = calls;
-    const breakOff = () => {
+    const crashIfDue = () => {
       if (--left <= 0) throw new PicoError("corrupt", "the process dies here");
     };
-    host.store.onCreate = breakOff;
-    host.store.onDelete = breakOff;
-    host.store.onList = breakOff;
-    const code = await host.refused(true);
+    host.store.onCreate = crashIfDue;
+    host.store.onDelete = crashIfDue;
+    host.store.onList = crashIfDue;
+    const code = await host.tryStart(true);
     host.store.onCreate = () => {};
     host.store.onDelete = () => {};
     host.store.onList = () => {};
-    const isRefused = (await listMarkers(host.store, "c")).length > 0 && (await host.refused()) === "corrupt";
-    const core = await host.start(isRefused);
+    const isRejected = (await listMarkers(host.store, "c")).length > 0 && (await host.tryStart()) === "corrupt";
+    const core = await host.start(isRejected);
     expect(core.metadata.nextIds.nextStreamId).toBeGreaterThan(lostIds.nextStreamId);
     expect(await bodies(core, "/known")).toEqual(["1", "2"]);
     core.abandon();
@@ -190,7 +190,7 @@ test("a start that gives up may end at any call of the store: the next one gives
   }
 });
 
-test("a life that began behind the dump is known again, and what it had not uploaded of known streams is there", async () => {
+test("a registration created after the dump is re-created, and its WAL records of known streams are recovered", async () => {
   const host = new Host();
   const first = await host.start();
   await settled(first.streams.create({ ...create, name: "/known", records: [record("1")] }));
@@ -198,15 +198,15 @@ test("a life that began behind the dump is known again, and what it had not uplo
   first.abandon();
   const second = await host.start();
   await append(second, "/known", "2");
-  await host.setBack(dump, second);
-  expect(await host.refused()).toBe("corrupt");
+  await host.rollBack(dump, second);
+  expect(await host.tryStart()).toBe("corrupt");
   const third = await host.start(true);
-  // The second life had uploaded what the first one left.
+  // The second incarnation had uploaded the first one's record, and that commit is lost.
   expect(await bodies(third, "/known", 1)).toEqual(["2"]);
   third.abandon();
 });
 
-test("what was uploaded and trimmed behind the dump is missing in the middle, and the stream goes on behind it", async () => {
+test("records uploaded and trimmed after the dump leave a gap, and the stream continues after it", async () => {
   const host = new Host();
   const core = await host.start();
   await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
@@ -216,8 +216,8 @@ test("what was uploaded and trimmed behind the dump is missing in the middle, an
   await settled(core.engine.uploadNow());
   await settled(core.engine.trimmer.trimNow());
   await append(core, "/known", "3");
-  await host.setBack(dump, core);
-  expect(await host.refused()).toBe("corrupt");
+  await host.rollBack(dump, core);
+  expect(await host.tryStart()).toBe("corrupt");
   for (const acceptsMissing of [true, false]) {
     const next = await host.start(acceptsMissing);
     expect(await bodies(next, "/known", 2)).toEqual(acceptsMissing ? ["3"] : ["3", "4"]);
@@ -226,27 +226,30 @@ test("what was uploaded and trimmed behind the dump is missing in the middle, an
   }
 });
 
-test("data objects that were merged and removed behind the dump are named by the start that gives up", async () => {
+test("a start with --accept-missing logs data objects that were compacted and deleted after the dump", async () => {
   const host = new Host();
   const core = await host.start();
   await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
   await settled(core.engine.uploadNow());
   const inputs = await host.store.keys("c/data/");
   const dump = dumpOf(host.database);
-  // What a merge leaves behind: an object that the dump does not know, and none of those that it names.
+  // Simulate a compaction: the store has an object that the dump does not know, and lacks the ones that it references.
   await append(core, "/known", "2");
   await settled(core.engine.uploadNow());
   await host.store.delete(inputs);
-  await host.setBack(dump, core);
+  await host.rollBack(dump, core);
   const next = await host.start(true);
-  const told = host.noted.lines.flatMap(({ text, fields }) => (text.startsWith("error: data objects") ? [fields.lost] : []));
-  expect([inputs.length, told]).toEqual([1, [expect.stringContaining(`1 data object: ${inputs[0]}`)]]);
+  const reported = host.noted.lines.flatMap(({ text, fields }) => (text.startsWith("error: data objects") ? [fields.lost] : []));
+  expect([inputs.length, reported]).toEqual([
+    1,
+    [expect.stringContaining(`1 data object missing or truncated in ${host.store.description}: ${inputs[0]}`)],
+  ]);
   expect(await codeOf(() => bodies(next, "/known"))).toBe("corrupt");
   next.abandon();
 });
 
-test("a store that refuses a marker for a while holds the start up, and no longer", async () => {
-  const { host } = await setBackHost();
+test("startup waits while the store rejects the marker, and then continues", async () => {
+  const { host } = await rolledBackHost();
   const core = await host.open(true);
   host.store.onCreate = (key) => {
     if (key.includes("/marker/")) throw failure();
@@ -261,29 +264,29 @@ test("a store that refuses a marker for a while holds the start up, and no longe
   core.abandon();
 });
 
-test("nodes whose WALs nobody else sees each give up the lost commands, and have what they had not uploaded", async () => {
-  const host = new HostOfDisks();
+test("nodes with local WALs each need --accept-missing, and keep the records that they had not uploaded", async () => {
+  const host = new LocalWalHost();
   const first = await host.start();
-  const former = await host.start(false, 2);
-  await settled(former.streams.create({ ...create, name: "/known", records: [record("1")] }));
+  const previous = await host.start(false, 2);
+  await settled(previous.streams.create({ ...create, name: "/known", records: [record("1")] }));
   const dump = dumpOf(host.database);
-  former.abandon();
+  previous.abandon();
   const second = await host.start(false, 2);
   await append(second, "/known", "2");
-  // Until the first one has seen all.
+  // Let the first node catch up with the log.
   await host.clock.advance(1000);
-  await host.setBack(dump, first);
+  await host.rollBack(dump, first);
   expect(await settled(second.failed)).toMatchObject({ code: "corrupt" });
-  for (const nodeId of [1, 2]) expect(await host.refused(false, nodeId)).toBe("corrupt");
+  for (const nodeId of [1, 2]) expect(await host.tryStart(false, nodeId)).toBe("corrupt");
   const one = await host.start(true, 1);
-  expect(await host.refused(false, 2)).toBe("corrupt");
+  expect(await host.tryStart(false, 2)).toBe("corrupt");
   const two = await host.start(true, 2);
   expect(await bodies(two, "/known", 1)).toEqual(["2"]);
   one.abandon();
   two.abandon();
 });
 
-test("a node that had not seen the lost commands stops before it takes over from one that had, and neither history is lost unasked", async () => {
+test("a node that missed the lost commands stops before taking over from one that applied them, and either history can be kept", async () => {
   for (const kept of ["/lost", "/since"]) {
     const host = new Host();
     const ahead = await host.start();
@@ -294,21 +297,21 @@ test("a node that had not seen the lost commands stops before it takes over from
     const newest = dumpOf(host.database);
     expect(behind.metadata.view.streamByName("/lost")).toBeNull();
     const segments = await host.store.keys("c/wal/1/");
-    await host.setBack(dump, ahead);
+    await host.rollBack(dump, ahead);
     await settled(behind.streams.create({ ...create, name: "/since", records: [record("/since")] }));
     expect(behind.phase).toBe("serving");
     await host.clock.advance(30_000);
-    expect(await settled(behind.failed)).toMatchObject({ code: "corrupt", message: expect.stringContaining("set back") });
+    expect(await settled(behind.failed)).toMatchObject({ code: "corrupt", message: expect.stringContaining("rolled back") });
     expect(await host.store.keys("c/wal/1/")).toEqual(segments);
     const since = dumpOf(host.database);
     for (const history of [newest, since]) {
       history();
-      for (const nodeId of [1, 2]) expect(await host.refused(false, nodeId)).toBe("corrupt");
+      for (const nodeId of [1, 2]) expect(await host.tryStart(false, nodeId)).toBe("corrupt");
     }
     if (kept === "/lost") newest();
     const core = await host.open(true, kept === "/lost" ? 1 : 2);
     const starting = core.start(NO_ADDRESSES);
-    // What it recovers of another node ends behind a pause.
+    // Recovering a peer includes a wait before its registration is ended.
     await host.clock.advance(5000);
     await settled(starting);
     expect(await bodies(core, kept)).toEqual([kept]);
@@ -316,7 +319,7 @@ test("a node that had not seen the lost commands stops before it takes over from
   }
 });
 
-test("a node leaves word also where another one has a marker of the replaced history at the same index", async () => {
+test("a node records the loss even if a peer has a marker of the new history at the same index", async () => {
   const host = new Host();
   const ahead = await host.start();
   const behind = await host.start(false, 2);
@@ -331,6 +334,6 @@ test("a node leaves word also where another one has a marker of the replaced his
   await host.store.create(markerKey("c", index), encodeMarker({ index, rowId, clusterIdentity, clusterId: "c" }));
   await host.clock.advance(LOG_POLL_MS + 1000);
   expect(await settled(ahead.failed)).toMatchObject({ code: "corrupt" });
-  expect(await host.refused()).toBe("corrupt");
+  expect(await host.tryStart()).toBe("corrupt");
   behind.abandon();
 });

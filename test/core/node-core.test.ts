@@ -1,6 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { EXCLUSIVE_LIFE, type LifeLock } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_LIFE, type IncarnationLock } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
+import type { NodeCoreComponents } from "../../src/core/options.ts";
 import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -19,22 +20,22 @@ import { record } from "../support/test-node.ts";
 
 const SETTINGS = coreSettings({ logCacheBytes: 0 });
 
-/** The WAL of one host, whose `begin` a test can hold or refuse, and which can stop answering creates. */
+/** A WAL whose `begin` can be held or made to fail, and whose creates can be made to hang. */
 class HeldWal extends ObjectWal {
   held: Promise<void> = Promise.resolve();
   isFull = false;
   isSilent = false;
   override async begin(): Promise<void> {
     await this.held;
-    if (this.isFull) throw new PicoError("storage_full", "no room for the first files of the WAL");
+    if (this.isFull) throw new PicoError("storage_full", "no space for the first files of the WAL");
   }
   override create(...parameters: Parameters<ObjectWal["create"]>) {
     return this.isSilent ? new Promise<never>(() => {}) : super.create(...parameters);
   }
 }
 
-/** Another process holds it. */
-const NO_LOCK: LifeLock = { provesDeathOf: () => false, noteLife: async () => {} };
+/** A lock that another process holds. */
+const NO_LOCK: IncarnationLock = { provesDeathOf: () => false, noteLife: async () => {} };
 
 function makeHost() {
   const clock = new ManualClock();
@@ -45,8 +46,17 @@ function makeHost() {
     const sql = new MemorySqlStore(database);
     const wal = new HeldWal(store, "c");
     const random = new SeededRandom(++seed);
-    const components = { clock, random, log, sql, store, wal, settings: SETTINGS, lifeLock: isAlone ? EXCLUSIVE_LIFE : NO_LOCK };
-    return NodeCore.open(components).then((core) => ({ core, sql, wal }));
+    const deps: NodeCoreComponents = {
+      clock,
+      random,
+      log,
+      sql,
+      store,
+      wal,
+      settings: SETTINGS,
+      lifeLock: isAlone ? EXCLUSIVE_LIFE : NO_LOCK,
+    };
+    return NodeCore.open(deps).then((core) => ({ core, sql, wal }));
   };
   return { clock, store, database, open };
 }
@@ -58,8 +68,8 @@ async function bodiesAt(core: NodeCore, name: string): Promise<number> {
   return page.next;
 }
 
-describe("a node without sockets", () => {
-  test("serves after a start, and what it took is there after a crash and after a stop", async () => {
+describe("NodeCore", () => {
+  test("serves after startup, and keeps its records across a crash and a graceful stop", async () => {
     const { clock, open } = makeHost();
     const first = await settled(open());
     await settled(first.core.start(NO_ADDRESSES));
@@ -80,7 +90,7 @@ describe("a node without sockets", () => {
     third.core.abandon();
   });
 
-  test("without a lock it leaves a life that sends heartbeats alone, also one that is still recovering", async () => {
+  test("without a lock, does not replace an incarnation that sends heartbeats, even one that is still recovering", async () => {
     const { clock, open } = makeHost();
     const first = await settled(open());
     const { promise: isRecovered, resolve } = Promise.withResolvers<void>();
@@ -88,9 +98,9 @@ describe("a node without sockets", () => {
     const starting = first.core.start(NO_ADDRESSES);
     await clock.advance(1000);
     const second = await settled(open(false));
-    const refusal = codeOf(() => second.core.start(NO_ADDRESSES));
+    const rejection = codeOf(() => second.core.start(NO_ADDRESSES));
     await clock.advance(20_000);
-    expect(await settled(refusal)).toBe("locked");
+    expect(await settled(rejection)).toBe("locked");
     resolve();
     await settled(starting);
     expect(first.core.phase).toBe("serving");
@@ -98,13 +108,13 @@ describe("a node without sockets", () => {
     second.core.abandon();
   });
 
-  test("without a lock it replaces a life whose heartbeat stood still for the failover limit, and no sooner", async () => {
+  test("without a lock, replaces an incarnation only after its heartbeats have stopped for the failover timeout", async () => {
     const { clock, open } = makeHost();
     const first = await settled(open());
     await settled(first.core.start(NO_ADDRESSES));
     await settled(first.core.streams.create({ ...create, name: "/a", records: [record("x")] }));
     await clock.advance(2000);
-    // Paused: it sends nothing more, and knows nothing of it.
+    // Simulate a paused process: it sends nothing and does not notice.
     first.sql.faultOf = () => "hang";
     const second = await settled(open(false));
     const starting = second.core.start(NO_ADDRESSES);
@@ -123,7 +133,7 @@ describe("a node without sockets", () => {
   });
 
   for (const acceptsMissing of [false, true]) {
-    test(`the lock of one WAL directory says nothing of a life that writes to another${acceptsMissing ? ", also where missing ones are accepted" : ""}`, async () => {
+    test(`the lock of one WAL directory does not prove the death of a process that uses another${acceptsMissing ? ", even with --accept-missing" : ""}`, async () => {
       const clock = new ManualClock();
       const store = new MemoryObjectStore(clock);
       const database = new MemoryDatabase(clock);
@@ -139,9 +149,9 @@ describe("a node without sockets", () => {
       await settled(first.start(NO_ADDRESSES));
       await settled(first.streams.create({ ...create, name: "/a", records: [record("x")] }));
       const second = await settled(open(2));
-      const refusal = codeOf(() => second.start(NO_ADDRESSES));
+      const rejection = codeOf(() => second.start(NO_ADDRESSES));
       await clock.advance(20_000);
-      expect(await settled(refusal)).toBe("locked");
+      expect(await settled(rejection)).toBe("locked");
       expect(first.phase).toBe("serving");
       expect(await bodiesAt(first, "/a")).toBe(1);
       first.abandon();
@@ -150,7 +160,7 @@ describe("a node without sockets", () => {
   }
 
   for (const epoch of ["the same epoch", "a lower epoch"]) {
-    test(`a register that its dead predecessor had sent takes effect late, with ${epoch}: the start goes on with the next one`, async () => {
+    test(`startup retries if a dead predecessor's register command is applied late, with ${epoch}`, async () => {
       const { clock, open } = makeHost();
       const first = await settled(open());
       const insert = first.sql.insertBatch.bind(first.sql);
@@ -181,7 +191,7 @@ describe("a node without sockets", () => {
     });
   }
 
-  test("a name that was taken in the log by what registered nothing is passed over, also while the clock stands behind", async () => {
+  test("skips an epoch that was used in the log without registering, even if the clock is behind", async () => {
     const { clock, open } = makeHost();
     const first = await settled(open());
     await settled(first.core.start(NO_ADDRESSES));
@@ -196,7 +206,7 @@ describe("a node without sockets", () => {
     second.core.abandon();
   });
 
-  test("a stream with a TTL that was in use lives a whole one from a step of the database's clock on, and no longer", async () => {
+  test("after a database clock jump, a TTL stream in use lives for exactly one more TTL", async () => {
     const { clock, database, open } = makeHost();
     const { core } = await settled(open());
     await settled(core.start(NO_ADDRESSES));
@@ -218,7 +228,7 @@ describe("a node without sockets", () => {
     core.abandon();
   });
 
-  test("stopped while it starts, it begins nothing: no heartbeat and no timer is left", async () => {
+  test("leaves no heartbeat or timer running if it is stopped during startup", async () => {
     const { clock, open } = makeHost();
     const { core, sql, wal } = await settled(open());
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -235,7 +245,7 @@ describe("a node without sockets", () => {
     expect(clock.timerCount).toBe(0);
   });
 
-  test("with room for the end of its old WAL and none for a WAL of its own, it serves reads, and starts when there is room", async () => {
+  test("with space to end its old WAL but not to create a new one, serves reads and starts once space is free", async () => {
     const { clock, open } = makeHost();
     const first = await settled(open());
     await settled(first.core.start(NO_ADDRESSES));
@@ -243,7 +253,7 @@ describe("a node without sockets", () => {
     first.core.abandon();
     await clock.advance(1000);
     const { core, wal } = await settled(open());
-    // Reads are served before the start is complete only where a lock proves that nobody else writes.
+    // Reads are served during startup only if a lock proves that no other process writes.
     Object.defineProperty(wal, "kind", { value: "local" });
     wal.isFull = true;
     const starting = core.start(NO_ADDRESSES);
@@ -262,7 +272,7 @@ describe("a node without sockets", () => {
     core.abandon();
   });
 
-  test("a stream with a TTL outlives a start without room for what its last life left, and one whole TTL behind it", async () => {
+  test("a TTL stream survives a startup that has no space to upload, and lives one full TTL after it", async () => {
     const { clock, store, open } = makeHost();
     const first = await settled(open());
     await settled(first.core.start(NO_ADDRESSES));
@@ -275,7 +285,7 @@ describe("a node without sockets", () => {
     first.core.abandon();
     const { core, wal } = await settled(open());
     Object.defineProperty(wal, "kind", { value: "local" });
-    const full = spyOn(store, "create").mockRejectedValue(new PicoError("storage_full", "no room for data objects"));
+    const full = spyOn(store, "create").mockRejectedValue(new PicoError("storage_full", "no space for data objects"));
     const starting = core.start(NO_ADDRESSES);
     await clock.advance(3000);
     expect([...core.metadata.view.registrations()].map(({ state }) => state)).toEqual(["fenced", "live"]);
@@ -296,7 +306,7 @@ describe("a node without sockets", () => {
     core.abandon();
   });
 
-  test("a TTL shorter than a start without room for a WAL does not run out while appends are refused", async () => {
+  test("a short TTL does not expire while startup has no space for a WAL and rejects appends", async () => {
     const { clock, open } = makeHost();
     const first = await settled(open());
     await settled(first.core.start(NO_ADDRESSES));
@@ -316,7 +326,7 @@ describe("a node without sockets", () => {
     wal.isFull = false;
     while (core.phase !== "serving") await clock.advance(100);
     await settled(starting);
-    // The first look for streams that are due is over, and the writers' next try comes.
+    // By now the first expiry scan has run, and writers retry.
     await clock.advance(500);
     const append = { close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null, records: [record("y")] };
     for (const name of ["/idle", "/read"]) await settled(core.streams.append({ ...append, name }));
@@ -325,7 +335,7 @@ describe("a node without sockets", () => {
     core.abandon();
   });
 
-  test("behind a graceful stop a writer who is refused for want of room keeps a stream with a short TTL alive", async () => {
+  test("after a graceful stop, appends rejected for lack of space keep a stream with a short TTL alive", async () => {
     const { clock, open } = makeHost();
     const first = await settled(open());
     await settled(first.core.start(NO_ADDRESSES));
@@ -348,7 +358,7 @@ describe("a node without sockets", () => {
     core.abandon();
   });
 
-  test("a start that waits says so again when it waits for something else", async () => {
+  test("a waiting startup logs again when the reason for waiting changes", async () => {
     const { clock, store, open } = makeHost();
     for (const name of ["/a", "/b"]) {
       const { core } = await settled(open());
@@ -375,7 +385,7 @@ describe("a node without sockets", () => {
     await settled(starting);
   });
 
-  /** A stop that has uploaded everything, and waits for a database that is away. */
+  /** Begins a stop that has uploaded everything and is waiting for an unreachable database. */
   async function stopWithoutDatabase(fault: Fault = "refuse") {
     const { clock, open } = makeHost();
     const { core, sql } = await settled(open());
@@ -393,7 +403,7 @@ describe("a node without sockets", () => {
   }
 
   for (const fault of ["refuse", "lose_request", "lose_answer"] as const) {
-    test(`a stop while the database is away ends the registration once that is back (${fault})`, async () => {
+    test(`a stop during a database outage ends the registration once the database is back (${fault})`, async () => {
       const { clock, core, sql, stopped } = await stopWithoutDatabase(fault);
       sql.faultOf = () => null;
       await clock.advance(3000);
@@ -402,7 +412,7 @@ describe("a node without sockets", () => {
     });
   }
 
-  test("given up while it waits for the database, a stop is over at once and leaves no timer", async () => {
+  test("abandoning a stop that waits for the database ends it immediately and leaves no timer", async () => {
     const { clock, core, sql, stopped } = await stopWithoutDatabase();
     core.abandon();
     expect(await settled(stopped)).toBe("unavailable");
@@ -412,7 +422,7 @@ describe("a node without sockets", () => {
     expect(clock.timerCount).toBe(0);
   });
 
-  test("fenced while it waits for the database, a stop is refused with that", async () => {
+  test("a stop that waits for the database rejects with fenced_node if the node is fenced", async () => {
     const { clock, open, sql, stopped } = await stopWithoutDatabase();
     const successor = await settled(open());
     await settled(successor.core.start(NO_ADDRESSES));
@@ -423,7 +433,7 @@ describe("a node without sockets", () => {
     successor.core.abandon();
   });
 
-  test("a stop of a node that has failed is no graceful one: it is refused with the failure", async () => {
+  test("stopping a failed node rejects with the failure", async () => {
     const { open } = makeHost();
     const { core } = await settled(open());
     await settled(core.start(NO_ADDRESSES));
@@ -432,7 +442,7 @@ describe("a node without sockets", () => {
     expect(await settled(codeOf(() => core.stop()))).toBe("corrupt");
   });
 
-  test("a start that the node's own failure cuts short is refused with that failure", async () => {
+  test("a startup interrupted by a fatal error rejects with that error", async () => {
     const { open } = makeHost();
     const { core, wal } = await settled(open());
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -445,7 +455,7 @@ describe("a node without sockets", () => {
     expect(await settled(starting)).toBe("corrupt");
   });
 
-  test("fenced, it answers all who wait and all who come later, though its WAL does not answer, and serves nothing from memory", async () => {
+  test("once fenced, fails all pending and new requests even if its WAL hangs, and serves nothing from memory", async () => {
     const { clock, open } = makeHost();
     const { core, wal } = await settled(open());
     await settled(core.start(NO_ADDRESSES));
@@ -457,7 +467,7 @@ describe("a node without sockets", () => {
     await settled(core.streams.create({ ...create, name: "/a", records: [record("x")] }));
     const { streamId } = await settled(core.streams.head("/a"));
     wal.isSilent = true;
-    // 100 appends, and two copies of each, which their outcome decides.
+    // 100 appends, plus two duplicates of each that wait for its outcome.
     const appends = Array.from({ length: 300 }, (_, at) => send(BigInt(at % 100)));
     const waits = Array.from({ length: 100 }, () => core.streams.wait(streamId, 1, 600_000, null));
     await clock.advance(100);

@@ -1,4 +1,4 @@
-/** What a node asks of a bucket: one create for a lone append, and nothing at rest. Time is simulated, the store's answers are real. */
+/** Counts a node's bucket requests: one create for a single append, and none while idle. Time is simulated; the HTTP requests are real. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
 import { UPLOAD_INTERVAL_MS_DEFAULT } from "../../src/config/limits.ts";
@@ -17,7 +17,7 @@ import { silentLog } from "../support/silent-log.ts";
 import { record } from "../support/test-node.ts";
 
 const HOUR_MS = 3_600_000;
-/** Seconds in a row without a request. */
+/** How many consecutive seconds without a request count as idle. */
 const QUIET_TURNS = 5;
 
 let restore = () => {};
@@ -26,7 +26,7 @@ beforeAll(() => {
 });
 afterAll(() => restore());
 
-/** As a node on a bucket has them; the daily look at the whole store is meant to ask it, and left out. */
+/** The settings of a node on a bucket, without the daily scrub, which is expected to make requests. */
 const settings = coreSettings({ uploadSegments: 1000, uploadIntervalMs: UPLOAD_INTERVAL_MS_DEFAULT, isMirrored: true });
 
 async function startNode(lingerMs = 0) {
@@ -40,11 +40,11 @@ async function startNode(lingerMs = 0) {
     isExpress: false,
     encryption: null,
   };
-  const { store, answered } = watch(await S3ObjectStore.open({ place, clock: systemClock, random: systemRandom, log: silentLog }));
+  const { store, drained } = watch(await S3ObjectStore.open({ place, clock: systemClock, random: systemRandom, log: silentLog }));
   const clock = new ManualClock(systemClock.nowMs());
   const advance = async (byMs: number) => {
     await clock.advance(byMs);
-    await answered();
+    await drained();
   };
   const core = await NodeCore.open({
     clock,
@@ -56,9 +56,9 @@ async function startNode(lingerMs = 0) {
     settings: { ...settings, lingerMs },
     lifeLock: EXCLUSIVE_LIFE,
   });
-  await passing(advance, core.start(NO_ADDRESSES));
+  await advanceUntilSettled(advance, core.start(NO_ADDRESSES));
   const append = (body: string) =>
-    passing(
+    advanceUntilSettled(
       advance,
       core.streams.append({
         name: "/a",
@@ -71,8 +71,8 @@ async function startNode(lingerMs = 0) {
       }),
     );
   const create = { name: "/a", contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
-  await passing(advance, core.streams.create(create));
-  // What the start and the create set off, the copy of the command log among it, is over.
+  await advanceUntilSettled(advance, core.streams.create(create));
+  // Wait until the work triggered by startup and the create, including mirroring, has finished.
   for (let turns = 0, requests = -1; turns < QUIET_TURNS; turns = requests === fake.requests.length ? turns + 1 : 0) {
     requests = fake.requests.length;
     await advance(1000);
@@ -89,33 +89,33 @@ async function startNode(lingerMs = 0) {
   };
 }
 
-/** The same store; `answered` resolves when no call is under way, nor one that an answer has set off. */
-function watch(inner: ObjectStore): { store: ObjectStore; answered: () => Promise<void> } {
-  const underWay = new Set<Promise<unknown>>();
-  const noted = <T>(call: Promise<T>): Promise<T> => {
-    underWay.add(call);
-    return call.finally(() => underWay.delete(call));
+/** Wraps a store. `drained` resolves when no call is in flight, including calls triggered by responses. */
+function watch(inner: ObjectStore): { store: ObjectStore; drained: () => Promise<void> } {
+  const inFlight = new Set<Promise<unknown>>();
+  const track = <T>(call: Promise<T>): Promise<T> => {
+    inFlight.add(call);
+    return call.finally(() => inFlight.delete(call));
   };
   const store: ObjectStore = {
     description: inner.description,
-    create: (...words) => noted(inner.create(...words)),
-    read: (...words) => noted(inner.read(...words)),
-    size: (...words) => noted(inner.size(...words)),
-    list: (...words) => noted(inner.list(...words)),
-    delete: (...words) => noted(inner.delete(...words)),
+    create: (...args) => track(inner.create(...args)),
+    read: (...args) => track(inner.read(...args)),
+    size: (...args) => track(inner.size(...args)),
+    list: (...args) => track(inner.list(...args)),
+    delete: (...args) => track(inner.delete(...args)),
     close: () => inner.close(),
   };
-  const answered = async () => {
-    while (underWay.size > 0) {
-      await Promise.allSettled(underWay);
+  const drained = async () => {
+    while (inFlight.size > 0) {
+      await Promise.allSettled(inFlight);
       await quiet();
     }
   };
-  return { store, answered };
+  return { store, drained };
 }
 
 /** Lets simulated time pass until the promise settles. */
-async function passing<T>(advance: (byMs: number) => Promise<void>, promise: Promise<T>): Promise<T> {
+async function advanceUntilSettled<T>(advance: (byMs: number) => Promise<void>, promise: Promise<T>): Promise<T> {
   let isOver = false;
   const over = promise.finally(() => {
     isOver = true;
@@ -128,7 +128,7 @@ async function passing<T>(advance: (byMs: number) => Promise<void>, promise: Pro
 
 const describeRequests = (fake: FakeS3, from: number) => fake.requests.slice(from).map(({ method, key }) => `${method} ${key}`);
 
-test("a lone append of an idle node is one create", async () => {
+test("a single append to an idle node makes one create request", async () => {
   const node = await startNode();
   for (let round = 1; round <= 3; round++) {
     const before = node.fake.requests.length;
@@ -140,7 +140,7 @@ test("a lone append of an idle node is one create", async () => {
   await node.stop();
 });
 
-test("appends that come within the linger share a create", async () => {
+test("appends within the linger time share one create request", async () => {
   const node = await startNode(200);
   const before = node.fake.requests.length;
   await Promise.all(["a", "b", "c"].map(node.append));
@@ -148,7 +148,7 @@ test("appends that come within the linger share a create", async () => {
   await node.stop();
 });
 
-test("a node at rest asks the store nothing, for an hour after its last upload", async () => {
+test("an idle node makes no store request for an hour after its last upload", async () => {
   const node = await startNode();
   await node.append("the last one");
   const isUploaded = () => [...node.fake.objects.keys()].some((key) => key.startsWith("c/data/"));

@@ -36,7 +36,7 @@ async function move(group: NodeGroup, name: string, from: NodeCore, to: NodeCore
   return group.clock.monotonicMs() - startedMs;
 }
 
-/** The next command enters the log at once, and time passes before any node hears of it. */
+/** The next command enters the log immediately, but time passes before any node learns of it. */
 function delayNextInsert({ clock }: NodeGroup, delayMs: number): Disposable {
   const { insertBatch } = MemorySqlStore.prototype;
   return spyOn(MemorySqlStore.prototype, "insertBatch").mockImplementationOnce(async function (this: MemorySqlStore, insert) {
@@ -90,7 +90,7 @@ describe("a graceful stop", () => {
     await expectExpiry(group, second, "/a", deadlineMs);
   });
 
-  test("that is cut short by a crash expires no stream early", async () => {
+  test("expires no stream early if a crash interrupts it", async () => {
     using group = new NodeGroup();
     const node = await group.start(1);
     const names = Array.from({ length: 300 }, (_, at) => `/${at}`);
@@ -136,7 +136,7 @@ describe("a graceful stop", () => {
   });
 });
 
-describe("a move", () => {
+describe("a transfer", () => {
   test("delays expiry by no more than it took, however often it is repeated", async () => {
     using group = new NodeGroup();
     let [from, to] = await startPair(group);
@@ -161,7 +161,7 @@ describe("a move", () => {
     await expectExpiry(group, second, "/a", 25_000, 25_000 + unavailableMs);
   });
 
-  test("that the database holds up uses none of the TTL", async () => {
+  test("uses none of the TTL while the database delays it", async () => {
     using group = new NodeGroup();
     const [first, second] = await startPair(group);
     await create(first, "/a", [], 10n);
@@ -209,7 +209,7 @@ describe("a move", () => {
 });
 
 describe("a whole TTL follows the acknowledgement", () => {
-  test("of an append that the store held up for longer than the TTL", async () => {
+  test("of an append that the store delayed for longer than the TTL", async () => {
     using group = new NodeGroup();
     const wal = new GatedWal(new ObjectWal(group.store, "c"));
     const node = await group.open(1, {}, wal);

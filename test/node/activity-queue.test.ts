@@ -4,7 +4,7 @@ import { LANE_JOBS_MAX, WorkQueue } from "../../src/protocol/codec/work-queue.ts
 import { quiet } from "../support/manual-clock.ts";
 import { SteppedLoop } from "../support/stepped-loop.ts";
 
-test("activity is described for one request per turn, and requests beyond the lane's limit are shed", async () => {
+test("handles one activity request per event loop turn, and sheds requests beyond the lane's limit", async () => {
   const loop = new SteppedLoop();
   const described: (number | null)[] = [];
   const watch = { activity: (sinceMs: number | null) => described.push(sinceMs) };

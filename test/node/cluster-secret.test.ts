@@ -14,7 +14,7 @@ function start(clusterSecret: (fresh: string) => Promise<string>) {
   return { secret, clock, stopping, logged };
 }
 
-test("the secret is the database's, not the one that was proposed", async () => {
+test("uses the secret stored in the database, not the proposed one", async () => {
   const proposed: string[] = [];
   const { secret, logged } = start(async (fresh) => {
     proposed.push(fresh);
@@ -27,7 +27,7 @@ test("the secret is the database's, not the one that was proposed", async () => 
   expect(logged).toEqual([]);
 });
 
-test("a database that cannot be written keeps no start waiting, and is asked again until it can; no log has the secret", async () => {
+test("an unwritable database does not block startup and is retried, and the secret is never logged", async () => {
   let isFull = true;
   let proposed = "";
   const { secret, clock, logged } = start(async (fresh) => {
@@ -47,7 +47,7 @@ test("a database that cannot be written keeps no start waiting, and is asked aga
   expect(logged.length).toBe(1);
 });
 
-test("a node that stops asks no more", async () => {
+test("retries end when the node stops", async () => {
   let calls = 0;
   const { secret, clock, stopping } = start(async () => {
     calls += 1;

@@ -1,4 +1,4 @@
-/** An admin listener whose process hangs as soon as it is told anything: a program for `readiness.test.ts`. */
+/** A program for `readiness.test.ts`: an admin listener whose process hangs as soon as it reads anything from stdin. */
 import { openAdmin } from "../support/admin-listener.ts";
 
 const { address } = openAdmin();

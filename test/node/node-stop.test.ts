@@ -4,7 +4,7 @@ import { append, bodies, create, NodeGroup } from "../ownership/node-group.ts";
 import { holdUpload } from "../support/held-upload.ts";
 import { quiet, settled } from "../support/manual-clock.ts";
 
-test("a node that stops takes appends while it uploads what it has, and another one goes on with all of it", async () => {
+test("a stopping node accepts appends during its final upload, and its successor serves all of them", async () => {
   using group = new NodeGroup((clock) => new MemoryObjectStore(clock));
   const node = await group.start(1);
   const other = await group.start(2);

@@ -1,4 +1,4 @@
-/** What probes are told while a node recovers for long, or hangs (FAULTS Z1). */
+/** Health and readiness probes while a node is in a long recovery, or hangs. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import type { ReadyAnswer } from "../../src/admin/schemas/cluster.ts";
@@ -23,7 +23,7 @@ import { record } from "../support/test-node.ts";
 const SEGMENTS = 40;
 const SETTINGS = coreSettings({ segmentBytes: MIB });
 
-/** A WAL that is read as slowly as the test lets it. */
+/** A WAL whose reads wait until the test allows them. */
 class SlowWal extends ObjectWal {
   readonly #waiting: (() => void)[] = [];
   #isSlow = true;
@@ -32,8 +32,8 @@ class SlowWal extends ObjectWal {
     return this.#waiting.length;
   }
 
-  /** Lets `count` reads through; all of them and those that come, without one. */
-  let(count?: number): void {
+  /** Allows `count` waiting reads. Without `count`, allows all current and future reads. */
+  allow(count?: number): void {
     if (count === undefined) this.#isSlow = false;
     for (const go of this.#waiting.splice(0, count ?? this.#waiting.length)) go();
   }
@@ -70,7 +70,7 @@ test("during a long recovery /health is 200 from the start, and /ready is 503 wi
     fork: null,
   });
   const request = { name: "/s", close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
-  // One after the other: each is a segment.
+  // Append sequentially, so that each record gets its own segment.
   for (let i = 0; i < SEGMENTS; i++) await first.streams.append({ ...request, records: [record("x")] });
   first.abandon();
 
@@ -79,8 +79,8 @@ test("during a long recovery /health is 200 from the start, and /ready is 503 wi
     source: { ready: () => describeReadiness({ settings: SETTINGS, core: () => core, isServing: () => true }) },
   });
   const ready = async () => {
-    const answer = await fetch(`${address}/ready`);
-    return { status: answer.status, body: (await answer.json()) as typeof ReadyAnswer.static };
+    const response = await fetch(`${address}/ready`);
+    return { status: response.status, body: (await response.json()) as typeof ReadyAnswer.static };
   };
   const isHealthy = async () => (await fetch(`${address}/health`)).status === 200;
 
@@ -99,12 +99,12 @@ test("during a long recovery /health is 200 from the start, and /ready is 503 wi
     expect(status).toBe(503);
     expect(body).toMatchObject({ ready: false, registered: false, phase: "recovering", recovery: { step: "survey" } });
     seen.push(body.recovery?.segments ?? -1);
-    wal.let(1);
+    wal.allow(1);
   }
   expect(seen).toEqual([...seen].sort((left, right) => left - right));
   expect(seen[0]).toBe(0);
   expect(seen.at(-1)).toBeGreaterThanOrEqual(SEGMENTS / 2 - 2);
-  wal.let();
+  wal.allow();
   await started;
   const { status, body } = await ready();
   expect(status).toBe(200);
@@ -114,7 +114,7 @@ test("during a long recovery /health is 200 from the start, and /ready is 503 wi
   await listener.stop(0);
 });
 
-test("a WAL that takes no writes is told in /ready, whose status and /health stay 200 since reads go on", async () => {
+test("/ready reports a stalled WAL, but /ready and /health stay 200 because reads still work", async () => {
   const store = new MemoryObjectStore(systemClock);
   const wal = new GatedWal(new ObjectWal(store, "c"));
   const random = new SeededRandom(1);
@@ -133,17 +133,17 @@ test("a WAL that takes no writes is told in /ready, whose status and /health sta
     source: { ready: () => describeReadiness({ settings: SETTINGS, core: () => core, isServing: () => true }) },
   });
   const ready = async () => {
-    const answer = await fetch(`${address}/ready`);
-    return { status: answer.status, body: (await answer.json()) as typeof ReadyAnswer.static };
+    const response = await fetch(`${address}/ready`);
+    return { status: response.status, body: (await response.json()) as typeof ReadyAnswer.static };
   };
-  // A node that has no WAL yet is not stalled, it starts.
+  // A node that has no WAL yet is starting, not stalled.
   expect(await ready()).toMatchObject({ status: 503, body: { phase: "starting", stalled: false } });
   await core.start(NO_ADDRESSES);
   const creation = { contentType: "", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
   await core.streams.create({ ...creation, name: "/s", records: [record("x")] });
   expect(await ready()).toMatchObject({ status: 200, body: { ready: true, phase: "serving", stalled: false } });
 
-  wal.failure = new PicoError("storage_failed", "the store is away");
+  wal.failure = new PicoError("storage_failed", "the store is unreachable");
   const request = { name: "/s", close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
   const append = core.streams.append({ ...request, records: [record("y")] });
   while (!core.engine.isStalled) await quiet();
@@ -164,10 +164,10 @@ test("a node whose event loop hangs fails its liveness probe", async () => {
     const output = child.stdout.getReader();
     const nextLine = async () => new TextDecoder().decode((await output.read()).value).trim();
     const address = await nextLine();
-    // As a probe does it: no answer within its time is a failure.
+    // Like a real probe, treat a timeout as a failure.
     const probe = () =>
       fetch(`${address}/health`, { signal: AbortSignal.timeout(1000) }).then(
-        (answer) => answer.status,
+        (response) => response.status,
         () => null,
       );
     expect((await fetch(`${address}/health`)).status).toBe(200);
