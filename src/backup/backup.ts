@@ -1,29 +1,27 @@
 /**
- * A copy of a node's state while the node runs, made from its files alone: what a power cut at one moment
- * would have left, so that starting a node on the copy is a recovery like any other.
+ * Copies a running node's state using only its files. The copy is what a power failure at a single instant would have left, so
+ * starting a node on it is an ordinary crash recovery.
  *
- * The moment is that of the metadata's copy; everything acknowledged before it is in the backup:
+ * That instant is when the metadata is copied. Everything acknowledged before it is in the backup.
  *
- * 1. The metadata, in one read of the database. It is loaded and verified, and names what else belongs to it.
- * 2. Every live data object that it names. Objects never change, so any time of copying is right.
- * 3. The WAL segments behind its committed position, as far as they follow each other.
- * 4. A look at the log behind the copy: was a segment committed since that step 3 did not find, the node may have
- *    trimmed it before. Then 1 to 4 begin again; objects are not copied twice. Not so where the segment is there by
- *    now: then it was written behind step 3, and the copy has all that was before.
+ * 1. Copy the metadata in one database read, then load and verify it. It lists the rest of the backup.
+ * 2. Copy every live data object. Objects are immutable, so it does not matter when they are copied.
+ * 3. Copy the consecutive WAL segments after the committed position.
+ * 4. Read the commands added since step 1. If they commit a segment that step 3 did not find, the node may have trimmed it, so
+ *    start over; objects are not copied twice. If that segment exists now, it was written after step 3 and the copy is complete.
  *
- * An object that was removed before step 2 came to it begins 1 to 4 again as well: the next metadata does not name it
- * any more. Rounds get shorter, since each copies only what is new; so no removal has to be held for them.
+ * The backup also starts over if an object was deleted before step 2 reached it; the next metadata copy no longer lists it. Each
+ * round copies only new objects, so rounds get shorter and no GC hold is needed.
  *
- * The metadata alone would not do: a trim, a fork or a create may refer to records that are in the WAL only.
+ * The metadata and objects alone are not enough: a trim, fork or create may refer to records that are only in the WAL.
  *
  * Invariants:
- * - The node is never asked, nothing of it is locked, and no byte of it is changed.
- * - The metadata gets its name last, when everything else is on the disk: a backup that was cut short is
- *   no data directory.
+ * - The backup sends no request to the node, takes none of its locks and changes none of its files.
+ * - The metadata file gets its final name last, after everything else is on disk, so an interrupted backup is not a data directory.
  */
 import fs from "node:fs/promises";
 import { join } from "node:path";
-import { hasSurelyWritten, missingWal } from "../backends/consistency-check.ts";
+import { hasUploaded, missingWal } from "../backends/consistency-check.ts";
 import type { StoredPlaces } from "../config/settings.ts";
 import { inspectWal } from "../engine/recovery/wal-takeover.ts";
 import { isTombstone } from "../engine/wal/segment-format.ts";
@@ -50,26 +48,26 @@ import { lateSyncDirectory, WalSource } from "./wal-copy.ts";
 export interface BackupOptions {
   /** Where the node keeps its state. */
   readonly places: StoredPlaces;
-  /** Absolute; absent, or an empty folder. Becomes a data directory. */
+  /** The absolute path of a missing or empty directory, which becomes a data directory. */
   readonly target: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
-  /** Told before each unit of work. */
+  /** Called before each unit of work. */
   readonly onProgress: (progress: BackupProgress) => void;
 }
 
 export interface BackupProgress {
   readonly step: "metadata" | "objects" | "wal";
-  /** Units of the step that are done, and all of them: objects, or segments of one WAL. 0 of 0 for the metadata. */
+  /** Completed and total units of the step: objects, or the segments of one WAL. Both are 0 for the metadata. */
   readonly done: number;
   readonly total: number;
 }
 
 export interface BackupReport {
-  /** Id that a node on the copy needs to recover its WAL; 1 where nothing is to be recovered, and any would do. */
+  /** The node id needed to recover the copied WAL. It is 1 if there is nothing to recover, in which case any id works. */
   readonly nodeId: number;
-  /** Index in the command log at which the copy stands, and the hash of the state there, 16 hex digits. */
+  /** The command log index of the copy, and the state hash at that index (16 hex digits). */
   readonly appliedIndex: number;
   readonly stateHash: string;
   readonly streams: number;
@@ -79,32 +77,32 @@ export interface BackupReport {
   readonly segmentBytes: number;
 }
 
-/** What the copied metadata says. */
+/** A summary of the copied metadata. */
 interface CopiedMetadata {
   readonly nodeId: number;
   readonly appliedIndex: number;
   readonly stateHash: string;
   readonly streams: number;
   readonly objects: readonly ObjectEntry[];
-  /** Whose WALs are not wholly uploaded. */
+  /** Registrations whose WALs may not be fully uploaded. */
   readonly unended: readonly RegistrationEntry[];
 }
 
-interface WalFigures {
+interface WalStats {
   readonly segments: number;
   readonly segmentBytes: number;
 }
 
 const METADATA_NAME = "meta.db";
 const UNFINISHED_NAME = "meta.db.unfinished";
-/** Uploads that may come between; a node uploads once a minute, or a hundred MiB. */
+/** How many concurrent uploads a backup tolerates. By default a node uploads every minute or every 100 MiB. */
 const ROUNDS_MAX = 20;
 const FAILED_OPENS_MAX = 3;
 
 /**
- * Copies the state into `target`. Throws `settings` (fact `isStartup`) where a place is not what it should be,
- * `corrupt` where something that the metadata names is missing or damaged, `unavailable` where the node uploads
- * faster than its WAL can be copied, and what the file system and SQLite throw. A failed backup stays as it is.
+ * Copies the state into `target`. Throws `settings` (with `isStartup`) for an unusable path, `corrupt` if something that the
+ * metadata references is missing or corrupt, and `unavailable` if the node uploads faster than its WAL can be copied. File system
+ * and SQLite errors are rethrown. A failed backup is not cleaned up.
  */
 export async function backUp(options: BackupOptions): Promise<BackupReport> {
   const sources = await findSources(options.places);
@@ -116,7 +114,7 @@ class Backup {
   readonly #options: BackupOptions;
   readonly #sources: BackupSources;
   readonly #unfinishedPath: string;
-  /** Bytes by id of the objects that are copied. */
+  /** The size of each copied object, by object id. */
   readonly #copiedObjects = new Map<number, number>();
   /** Objects that were missing in an earlier round; they may have been replaced meanwhile. */
   readonly #missingObjects = new Set<number>();
@@ -145,12 +143,12 @@ class Backup {
     }
     throw new PicoError(
       "unavailable",
-      `the node uploaded its WAL, or removed objects, during each of ${ROUNDS_MAX} tries to copy it; remove ${target} and try again when there is less to write, or behind pico admin gc hold`,
+      `the node uploaded its WAL or deleted objects during each of ${ROUNDS_MAX} backup attempts; remove ${target} and retry under lower write load, or run pico admin gc hold first`,
       { retryAfterSeconds: 60 },
     );
   }
 
-  /** Null: the node moved on in between. */
+  /** Returns null if the node changed its files in a way that requires another round. */
   async #tryOnce(metadata: SqliteSource, from: ObjectStore, to: ObjectStore): Promise<BackupReport | null> {
     const copied = await this.#copyMetadata(metadata);
     if (!(await this.#copyObjects(copied, from, to))) return null;
@@ -175,7 +173,7 @@ class Backup {
         clock,
         random,
         logger: log,
-        onFatal: (error) => log.error("the copy failed", { error }),
+        onFatal: (error) => log.error("failed to load the copied metadata", { error }),
       });
       const { index, rowSum } = copy.stateHash();
       const objects = [...copy.view.objects()].filter(({ state }) => state === "live");
@@ -194,7 +192,7 @@ class Backup {
     }
   }
 
-  /** False where an object is missing for the first time. */
+  /** Returns false if an object is missing for the first time, and throws if it is missing again. */
   async #copyObjects({ objects }: CopiedMetadata, from: ObjectStore, to: ObjectStore): Promise<boolean> {
     const { onProgress } = this.#options;
     const missing: ObjectEntry[] = [];
@@ -216,22 +214,22 @@ class Backup {
     return missing.length === 0;
   }
 
-  /** Null where the files were changed under the reading. */
-  async #copyWals(metadata: SqliteSource, copied: CopiedMetadata): Promise<WalFigures | null> {
+  /** Returns null if the files changed while they were being read. */
+  async #copyWals(metadata: SqliteSource, copied: CopiedMetadata): Promise<WalStats | null> {
     const total = { segments: 0, segmentBytes: 0 };
     const path = join(this.#options.target, "wal");
     await inFiles("remove", path, () => fs.rm(path, { recursive: true, force: true }));
     await inFiles("create", path, () => makeFolder(path));
     for (const entry of copied.unended) {
-      const figures = await this.#copyWal(metadata, copied, entry, path);
-      if (figures === null) return null;
-      total.segments += figures.segments;
-      total.segmentBytes += figures.segmentBytes;
+      const stats = await this.#copyWal(metadata, copied, entry, path);
+      if (stats === null) return null;
+      total.segments += stats.segments;
+      total.segmentBytes += stats.segmentBytes;
     }
     return total;
   }
 
-  async #copyWal(metadata: SqliteSource, copied: CopiedMetadata, entry: RegistrationEntry, path: string): Promise<WalFigures | null> {
+  async #copyWal(metadata: SqliteSource, copied: CopiedMetadata, entry: RegistrationEntry, path: string): Promise<WalStats | null> {
     const { name, fencedNumber, committedNumber } = entry;
     const { random, clock, onProgress } = this.#options;
     const position = fencedNumber ?? committedNumber;
@@ -241,29 +239,29 @@ class Backup {
     let segmentBytes = 0;
     let number = position + 1;
     try {
-      // Also where no segment follows: a node takes a WAL without files for one that got lost.
+      // Create the WAL even if it has no segments: a node treats a WAL without files as lost.
       await to.begin(name);
       for (let bytes = await from.read(number); bytes !== null; bytes = await from.read(number)) {
         onProgress({ step: "wal", done: number - position - 1, total: from.count });
         await to.create(name, number, bytes);
-        // The end that a recovery gave the WAL is no segment, and nothing counts behind it.
+        // A tombstone written by a recovery ends the WAL. It is not a segment, and anything after it is ignored.
         if (isTombstone(bytes)) break;
         segmentBytes += bytes.length;
         number += 1;
       }
-      const trouble = await from.troubleAt(number);
+      const corruption = await from.corruptionAt(number);
       const mayBeTrimmed = () => {
         const trimmable = committedSince(metadata, copied.appliedIndex, name);
         return trimmable === null || trimmable >= number;
       };
-      if (trouble !== null || mayBeTrimmed()) {
+      if (corruption !== null || mayBeTrimmed()) {
         const isWrittenSince = await this.#unlessTrimmed(() => from.isWrittenSince(number));
-        // A file that was trimmed, or is used again, looks like trouble too, but there is none. That may have happened under the look.
+        // A trimmed or reused file also looks like corruption. That may have happened during the check, so test for a trim again.
         if (isWrittenSince === null || (!isWrittenSince && mayBeTrimmed())) return null;
-        if (!isWrittenSince) throw trouble;
+        if (!isWrittenSince) throw corruption;
       }
-      if (hasSurelyWritten(entry) && !(await from.isPresent())) {
-        // It may have ended since the metadata was copied; the next round knows.
+      if (hasUploaded(entry) && !(await from.isPresent())) {
+        // The registration may have ended since the metadata was copied. The next round will show that.
         this.#failedOpens += 1;
         if (this.#failedOpens >= FAILED_OPENS_MAX) throw missingWal(entry, from.description);
         return null;
@@ -278,10 +276,10 @@ class Backup {
     return { segments: number - position - 1, segmentBytes };
   }
 
-  /** Null where a file was trimmed away between the list and the reading; a folder that cannot be read stays so. */
-  async #unlessTrimmed<T>(look: () => Promise<T>): Promise<T | null> {
+  /** Returns null if a file was trimmed between listing and reading. Throws if the failure repeats, as for an unreadable directory. */
+  async #unlessTrimmed<T>(read: () => Promise<T>): Promise<T | null> {
     try {
-      return await look();
+      return await read();
     } catch (error) {
       this.#failedOpens += 1;
       if (!isPicoError(error, "storage_failed") || this.#failedOpens >= FAILED_OPENS_MAX) throw error;
@@ -301,8 +299,8 @@ class Backup {
 }
 
 /**
- * The highest number of a WAL that was committed, or proposed to be, since the copy of the metadata: what lies
- * above it is not trimmed. 0 where there was no commit; null where the log does not reach back that far any more.
+ * Returns the highest segment of a WAL that was committed, or proposed for commit, since the metadata was copied. Higher segments
+ * cannot have been trimmed. Returns 0 if there was no commit, and null if the log has been truncated past that point.
  */
 function committedSince(metadata: SqliteSource, index: number, wal: RegistrationName): number | null {
   let highest = 0;
@@ -316,17 +314,13 @@ function committedSince(metadata: SqliteSource, index: number, wal: Registration
   return rows === null ? null : highest;
 }
 
-/** The WALs of other nodes are where those run. */
+/** Throws if several nodes have unended registrations, because each node's WAL is on its own host. */
 function onlyNodeOf(unended: readonly RegistrationEntry[]): number {
   const ids = [...new Set(unended.map(({ name }) => name.nodeId))];
   if (ids.length <= 1) return ids[0] ?? 1;
-  throw new PicoError(
-    "settings",
-    `the nodes ${ids.join(", ")} share this state and each has a WAL of its own; stop all but one of them first`,
-    {
-      isStartup: true,
-    },
-  );
+  throw new PicoError("settings", `nodes ${ids.join(", ")} share this state and each has its own WAL; stop all but one of them first`, {
+    isStartup: true,
+  });
 }
 
 function assertSize(key: string, store: ObjectStore, found: number, expected: number | null): void {
@@ -343,7 +337,7 @@ function assertSize(key: string, store: ObjectStore, found: number, expected: nu
 function missingObject(key: string, store: ObjectStore): PicoError {
   return new PicoError(
     "corrupt",
-    `the metadata names the data object ${key}, which is not in ${store.description}; is this the node's storage, and --cluster-id its cluster?`,
+    `the metadata references the data object ${key}, which is not in ${store.description}; check --storage and --cluster-id`,
     { where: key },
   );
 }

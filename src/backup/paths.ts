@@ -1,6 +1,4 @@
-/**
- * Where a backup reads and writes, checked before anything is copied.
- */
+/** Validates the source and target paths of a backup before anything is copied. */
 
 import type { StoredPlaces } from "../config/settings.ts";
 import { PicoError } from "../lib/errors.ts";
@@ -10,7 +8,7 @@ import { inFiles } from "../storage/file/errors.ts";
 import { lookAtPath, namesInFolder, type PathFacts } from "../storage/file/path-info.ts";
 import { formatS3Place, type S3Place } from "../storage/s3/transport/config.ts";
 
-/** The places of the node, all of them in files. */
+/** The local paths of the node's state. */
 export interface BackupSources {
   readonly clusterId: string;
   readonly metadataPath: string;
@@ -18,7 +16,7 @@ export interface BackupSources {
   readonly walDirectory: string;
 }
 
-/** Throws `settings` (fact `isStartup`) where a place is missing or in memory. */
+/** Throws `settings` (with `isStartup`) if any part of the state is missing or is not in local files. */
 export async function findSources({ clusterId, metadata, storage, wal }: StoredPlaces): Promise<BackupSources> {
   if (metadata.kind === "sqlite-memory") throw notInFiles("the metadata");
   if (metadata.kind === "postgres") throw inPostgres("the metadata", metadata.place);
@@ -28,29 +26,29 @@ export async function findSources({ clusterId, metadata, storage, wal }: StoredP
   if (storage.kind === "s3") throw inBucket("the storage", storage.place);
   if (wal.kind === "s3") throw inBucket("the WAL", wal.place);
   const sources = { clusterId, metadataPath: metadata.path, objectsDirectory: storage.directory, walDirectory: wal.directory };
-  await assertPlace(sources.metadataPath, "metadata", "--data-dir or --meta-url", "file");
-  await assertPlace(sources.objectsDirectory, "objects", "--data-dir or --storage", "folder");
-  await assertPlace(sources.walDirectory, "write-ahead log", "--data-dir or --wal", "folder");
+  await assertPathKind(sources.metadataPath, "metadata", "--data-dir or --meta-url", "file");
+  await assertPathKind(sources.objectsDirectory, "objects", "--data-dir or --storage", "folder");
+  await assertPathKind(sources.walDirectory, "write-ahead log", "--data-dir or --wal", "folder");
   return sources;
 }
 
-async function assertPlace(path: string, what: string, flags: string, kind: PathFacts["kind"]): Promise<void> {
-  const facts = await lookAtPath(path);
-  if (facts?.kind === kind) return;
-  throw refusedPlace(
-    `there is no node's state here: ${path}, its ${what}, ${facts === null ? "is missing" : "is something else"}; name the node's own with ${flags}`,
+async function assertPathKind(path: string, what: string, flags: string, kind: PathFacts["kind"]): Promise<void> {
+  const info = await lookAtPath(path);
+  if (info?.kind === kind) return;
+  throw invalidPath(
+    `no node state found: ${path} (${what}) ${info === null ? "is missing" : "has the wrong file type"}; point to the node's state with ${flags}`,
     path,
   );
 }
 
-/** Makes the folder if missing; throws `settings` (fact `isStartup`) unless it is empty. */
+/** Creates the directory if it is missing. Throws `settings` (with `isStartup`) unless it is empty. */
 export async function prepareTarget(target: string): Promise<void> {
   await inFiles("open", target, () => makeFolder(target));
-  if ((await namesInFolder(target)).length > 0) throw refusedPlace(`--to ${target} is not empty; name a new or an empty folder`, target);
+  if ((await namesInFolder(target)).length > 0) throw invalidPath(`--to ${target} is not empty; choose a new or empty directory`, target);
 }
 
 function notInFiles(what: string): PicoError {
-  return new PicoError("settings", `${what} is in the memory of the node and cannot be backed up from outside; use files`, {
+  return new PicoError("settings", `${what} is in the node's memory and cannot be backed up; run the node on files`, {
     isStartup: true,
   });
 }
@@ -58,7 +56,7 @@ function notInFiles(what: string): PicoError {
 function inPostgres(what: string, place: PostgresPlace): PicoError {
   return new PicoError(
     "settings",
-    `${what} is in ${formatPostgresPlace(place)}, and pico backup copies files; use the backup of the database (pg_dump, or that of its vendor)`,
+    `${what} is in ${formatPostgresPlace(place)}, but pico backup only copies files; back up the database with pg_dump or your provider's tools`,
     { isStartup: true },
   );
 }
@@ -66,11 +64,11 @@ function inPostgres(what: string, place: PostgresPlace): PicoError {
 function inBucket(what: string, place: S3Place): PicoError {
   return new PicoError(
     "settings",
-    `${what} is in the bucket ${formatS3Place(place)}, and pico backup copies files; copy the bucket with the tools of its vendor (aws s3 sync, mc mirror)`,
+    `${what} is in the bucket ${formatS3Place(place)}, but pico backup only copies files; copy the bucket with a tool such as aws s3 sync or mc mirror`,
     { isStartup: true },
   );
 }
 
-function refusedPlace(message: string, path: string): PicoError {
+function invalidPath(message: string, path: string): PicoError {
   return new PicoError("settings", message, { path, isStartup: true });
 }

@@ -1,7 +1,4 @@
-/**
- * Both ends of the copy of a local-disk WAL: reading one that its node may be writing, and writing one
- * that nobody uses yet.
- */
+/** Both ends of copying a local WAL: reading one that its node may be writing, and writing one that is not in use yet. */
 import { decodeSegment, describeSegment } from "../engine/wal/segment-format.ts";
 import { LocalDiskWal } from "../engine/wal/stores/local.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
@@ -11,8 +8,8 @@ import { NodeLocalDirectory } from "../storage/file/fs-wal-directory.ts";
 import type { LocalDirectory, LocalFile } from "../storage/file/wal-directory.ts";
 
 /**
- * What a WAL holds above a position, file by file as they were read: a segment may be missing that was
- * written meanwhile, although a later one is there.
+ * The segments of a WAL after a position. Files are read one at a time, so a concurrently written segment may be missing even
+ * though a later one is present.
  */
 export class WalSource {
   readonly #path: string;
@@ -29,7 +26,7 @@ export class WalSource {
     this.#numbers = numbers;
   }
 
-  /** Takes no lock and changes no byte. Throws as `WalStore` does. */
+  /** Takes no lock and writes nothing. Throws the errors of `WalStore`. */
   static async open(path: string, registration: RegistrationName, position: number, random: Random): Promise<WalSource> {
     const wal = await LocalDiskWal.open({ directory: readOnlyDirectory(new NodeLocalDirectory(path)), random });
     try {
@@ -44,7 +41,7 @@ export class WalSource {
     return this.#wal.description;
   }
 
-  /** Whether anything of the registration is there, if only files without a segment. */
+  /** Returns true if the registration has any files, even ones without a segment. */
   async isPresent(): Promise<boolean> {
     const registrations = await this.#wal.registrations();
     return registrations.some((name) => sameRegistration(name, this.#registration));
@@ -55,15 +52,16 @@ export class WalSource {
     return this.#numbers.size;
   }
 
-  /** The segment if it is there and whole. */
+  /** Returns the segment, or null if it is missing or corrupt. */
   async read(number: number): Promise<Uint8Array | null> {
     const bytes = this.#numbers.has(number) ? await this.#wal.read(this.#registration, number) : null;
     return bytes !== null && this.#open(bytes, number) !== null ? bytes : null;
   }
 
   /**
-   * Whether `number` is surely there now and was not when the files were listed. A trimmed one does not come back, and
-   * numbers are acknowledged in order: so nothing from there on was acknowledged before the list. Throws as `open`.
+   * Returns true if segment `number` exists now but did not when the files were listed. A trimmed segment never reappears and
+   * segments are acknowledged in order, so nothing from `number` on was acknowledged before the listing. Throws the errors of
+   * `open`.
    */
   async isWrittenSince(number: number): Promise<boolean> {
     if (this.#numbers.has(number)) return false;
@@ -75,22 +73,29 @@ export class WalSource {
     }
   }
 
-  /** Why `number`, which could not be read, is no proper end, unless it was written since: a later segment says that it was durable. */
-  async troubleAt(number: number): Promise<PicoError | null> {
-    const witness = await this.#witnessOf(number);
-    if (witness === null) return null;
+  /**
+   * Returns an error if a later segment shows that the unreadable segment `number` was durable, or null if the WAL may end there.
+   * The caller must still rule out that the segment was written after the listing.
+   */
+  async corruptionAt(number: number): Promise<PicoError | null> {
+    const laterNumber = await this.#findConfirmingSegment(number);
+    if (laterNumber === null) return null;
     const where = describeSegment(this.#registration, number);
-    return new PicoError("corrupt", `${where} in ${this.#wal.description} is missing or damaged, yet number ${witness} vouches for it`, {
-      where,
-      number,
-    });
+    return new PicoError(
+      "corrupt",
+      `${where} in ${this.#wal.description} is missing or corrupt, but segment ${laterNumber} shows that it was durable`,
+      {
+        where,
+        number,
+      },
+    );
   }
 
   close(): Promise<void> {
     return this.#wal.close();
   }
 
-  async #witnessOf(number: number): Promise<number | null> {
+  async #findConfirmingSegment(number: number): Promise<number | null> {
     for (const later of this.#numbers) {
       if (later <= number) continue;
       const bytes = await this.#wal.read(this.#registration, later);
@@ -111,8 +116,8 @@ export class WalSource {
 }
 
 /**
- * A directory whose files are synced when they are closed and not before: nothing in a copy is promised
- * to anybody until the copy is whole, and a sync a segment would take longer than the node's upload.
+ * Wraps a directory so that files are synced only when closed. A copy promises nothing until it is complete, and a sync per segment
+ * would make the copy slower than the node's upload.
  */
 export function lateSyncDirectory(directory: LocalDirectory): LocalDirectory {
   const late = (file: LocalFile): LocalFile => ({
@@ -137,10 +142,10 @@ export function lateSyncDirectory(directory: LocalDirectory): LocalDirectory {
   };
 }
 
-/** A directory that another process may have locked: it can be read, and nothing else. */
+/** A read-only view of a directory that another process may have locked. */
 function readOnlyDirectory(directory: LocalDirectory): LocalDirectory {
-  const refuse = async (): Promise<never> => {
-    throw new PicoError("storage_failed", `${directory.path} is only read here`, { path: directory.path });
+  const rejectWrite = async (): Promise<never> => {
+    throw new PicoError("storage_failed", `${directory.path} is opened read-only`, { path: directory.path });
   };
   return {
     path: directory.path,
@@ -148,7 +153,7 @@ function readOnlyDirectory(directory: LocalDirectory): LocalDirectory {
     unlock: async () => {},
     list: () => directory.list(),
     open: (name) => directory.open(name),
-    create: refuse,
-    remove: refuse,
+    create: rejectWrite,
+    remove: rejectWrite,
   };
 }

@@ -1,4 +1,4 @@
-/** Folders of a node: whether they are there or can be made, have room, and who holds them. */
+/** Checks that the node's directories exist or can be created, have free space, and whether a process has locked them. */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { Settings } from "../config/settings.ts";
@@ -9,19 +9,19 @@ import { type MountKind, mountKindOf } from "../sql/sqlite/mount-table.ts";
 import { errnoOf, isAbsence } from "../storage/file/errors.ts";
 import type { Finding } from "./finding.ts";
 
-/** Room for the next file of the WAL and the next data object; without it nothing is written. */
+/** Space for the next WAL file and the next data object. With less, nothing can be written. */
 const FREE_BYTES_MIN = WAL_FILE_BYTES + OBJECT_BYTES_TARGET;
-/** Room for what may wait for an upload, a few times. */
-const FREE_BYTES_WELL = 4 * BACKLOG_BYTES_DEFAULT;
+/** Space for several full upload backlogs. */
+const FREE_BYTES_RECOMMENDED = 4 * BACKLOG_BYTES_DEFAULT;
 
-/** The process that took the lock of a folder last. */
+/** The process that last acquired a directory's lock. */
 export interface LockHolder {
   readonly processId: number;
-  /** It still holds it: a node runs here. */
+  /** True if it still holds the lock, so a node is running there. */
   readonly isAlive: boolean;
 }
 
-/** Null: the last one gave the lock up, or there was none. */
+/** Returns null if the lock was released cleanly or never acquired. */
 export async function findHolder(directory: string): Promise<LockHolder | null> {
   const lockPath = join(directory, "~lock");
   const text = await fs.readFile(`${lockPath}.holder`, "utf8").catch(() => "");
@@ -30,7 +30,7 @@ export async function findHolder(directory: string): Promise<LockHolder | null> 
   return { processId, isAlive: (await isLocked(lockPath, processId)) ?? isRunning(processId) };
 }
 
-/** The system's own table of locks, which tells without touching the lock; null where there is none. */
+/** Reads the kernel's lock table, which does not disturb the lock. Returns null if the table is unavailable. */
 async function isLocked(lockPath: string, processId: number): Promise<boolean | null> {
   try {
     const { ino } = await fs.stat(lockPath);
@@ -51,106 +51,111 @@ function isRunning(processId: number): boolean {
   }
 }
 
-export async function* examinePlaces(settings: Settings, holder: LockHolder | null): AsyncGenerator<Finding, void, undefined> {
-  for (const { what, folder, isDatabase, flags } of foldersOf(settings)) {
-    if (folder === null) yield { level: "warn", what, detail: `in memory: gone when the node ends; ${flags} names a place on disk` };
-    else yield* examineFolder(what, folder, isDatabase, flags);
+export async function* checkDirectories(settings: Settings, holder: LockHolder | null): AsyncGenerator<Finding, void, undefined> {
+  for (const { what, directory, isDatabase, flags } of directoriesOf(settings)) {
+    if (directory === null) yield { level: "warn", what, detail: `in memory: lost when the node stops; set ${flags} to use a disk` };
+    else yield* checkDirectory(what, directory, isDatabase, flags);
   }
   if (settings.wal.kind === "local") yield describeHolder(settings.wal.directory, holder);
 }
 
-interface NodeFolder {
+interface NodeDirectory {
   readonly what: string;
-  /** Null: in memory. */
-  readonly folder: string | null;
+  /** Null if the data is in memory. */
+  readonly directory: string | null;
   readonly isDatabase: boolean;
   readonly flags: string;
 }
 
-function foldersOf({ metadata, storage, wal }: Settings): readonly NodeFolder[] {
-  const folders: readonly NodeFolder[] = [
+function directoriesOf({ metadata, storage, wal }: Settings): readonly NodeDirectory[] {
+  const directories: readonly NodeDirectory[] = [
     {
       what: "metadata folder",
-      folder: metadata.kind === "sqlite-file" ? dirname(metadata.path) : null,
+      directory: metadata.kind === "sqlite-file" ? dirname(metadata.path) : null,
       isDatabase: true,
       flags: "--data-dir or --meta-url",
     },
     {
       what: "objects folder",
-      folder: storage.kind === "file" ? storage.directory : null,
+      directory: storage.kind === "file" ? storage.directory : null,
       isDatabase: false,
       flags: "--data-dir or --storage",
     },
-    { what: "WAL folder", folder: wal.kind === "local" ? wal.directory : null, isDatabase: true, flags: "--data-dir or --wal" },
+    { what: "WAL folder", directory: wal.kind === "local" ? wal.directory : null, isDatabase: true, flags: "--data-dir or --wal" },
   ];
-  // Buckets and databases are another's part (buckets.ts, database.ts).
+  // Buckets and Postgres are checked in `buckets.ts` and `database.ts`.
   const isElsewhere: Readonly<Record<string, boolean>> = {
     "metadata folder": metadata.kind === "postgres",
     "objects folder": storage.kind === "s3",
     "WAL folder": wal.kind === "s3" || wal.kind === "postgres",
   };
-  return folders.filter(({ what }) => isElsewhere[what] !== true);
+  return directories.filter(({ what }) => isElsewhere[what] !== true);
 }
 
-async function* examineFolder(what: string, folder: string, isDatabase: boolean, flags: string): AsyncGenerator<Finding, void, undefined> {
-  const found = await findExisting(folder);
+async function* checkDirectory(
+  what: string,
+  directory: string,
+  isDatabase: boolean,
+  flags: string,
+): AsyncGenerator<Finding, void, undefined> {
+  const found = await findExisting(directory);
   if (typeof found === "string") {
-    yield { level: "fail", what, detail: `${folder} cannot be used: ${found}; mend it, or name another place with ${flags}` };
+    yield { level: "fail", what, detail: `${directory} cannot be used: ${found}; fix it, or choose another directory with ${flags}` };
     return;
   }
   const { path } = found;
-  const refusal = await fs.access(path, fs.constants.W_OK | fs.constants.X_OK).then(
+  const accessError = await fs.access(path, fs.constants.W_OK | fs.constants.X_OK).then(
     () => null,
     (error: unknown) => errnoOf(error) ?? messageOf(error),
   );
-  if (refusal !== null) {
+  if (accessError !== null) {
     yield {
       level: "fail",
       what,
-      detail: `${path} cannot be written (${refusal}); give its user the right, or name another place with ${flags}`,
+      detail: `${path} is not writable (${accessError}); grant write permission, or choose another directory with ${flags}`,
     };
     return;
   }
   yield {
     level: "ok",
     what,
-    detail: path === folder ? `${folder} is there and can be written` : `${folder} is not there yet and can be made`,
+    detail: path === directory ? `${directory} exists and is writable` : `${directory} does not exist yet and can be created`,
   };
-  yield* examineRoom(what, path, flags);
-  yield* examineMount(what, path, isDatabase, flags);
+  yield* checkFreeSpace(what, path, flags);
+  yield* checkMount(what, path, isDatabase, flags);
 }
 
-/** The folder, or the nearest one above it that is there; or why there is none. */
-async function findExisting(folder: string): Promise<{ readonly path: string } | string> {
-  for (let path = folder; ; path = dirname(path)) {
+/** Returns the directory or its nearest existing ancestor. Returns a string with the reason if there is none. */
+async function findExisting(directory: string): Promise<{ readonly path: string } | string> {
+  for (let path = directory; ; path = dirname(path)) {
     try {
       if ((await fs.stat(path)).isDirectory()) return { path };
-      return `${path} is no folder`;
+      return `${path} is not a directory`;
     } catch (error) {
       if (!isAbsence(error) || path === dirname(path)) return messageOf(error);
     }
   }
 }
 
-async function* examineRoom(what: string, path: string, flags: string): AsyncGenerator<Finding, void, undefined> {
+async function* checkFreeSpace(what: string, path: string, flags: string): AsyncGenerator<Finding, void, undefined> {
   const { bavail, bsize } = await fs.statfs(path);
   const freeBytes = bavail * bsize;
   const free = `${formatBytes(freeBytes)} free`;
-  const remedy = `make room, or name another place with ${flags}`;
+  const remedy = `free up space, or choose another directory with ${flags}`;
   const at = `${what.replace(" folder", "")} space`;
   if (freeBytes < FREE_BYTES_MIN)
     yield { level: "fail", what: at, detail: `${free}, appends need ${formatBytes(FREE_BYTES_MIN)}; ${remedy}` };
-  else if (freeBytes < FREE_BYTES_WELL)
-    yield { level: "warn", what: at, detail: `${free}, less than ${formatBytes(FREE_BYTES_WELL)}; ${remedy}` };
+  else if (freeBytes < FREE_BYTES_RECOMMENDED)
+    yield { level: "warn", what: at, detail: `${free}, less than ${formatBytes(FREE_BYTES_RECOMMENDED)}; ${remedy}` };
   else yield { level: "ok", what: at, detail: free };
 }
 
-async function* examineMount(what: string, path: string, isDatabase: boolean, flags: string): AsyncGenerator<Finding, void, undefined> {
+async function* checkMount(what: string, path: string, isDatabase: boolean, flags: string): AsyncGenerator<Finding, void, undefined> {
   const mount = await readMountKind(path);
   if (mount === null || mount.kind === "local") return;
   const at = `${what.replace(" folder", "")} file system`;
   const isFatal = mount.kind === "network" && what === "metadata folder";
-  const risk = isDatabase ? "locks may not hold there, and SQLite may be damaged" : "its errors and delays become those of the node";
+  const risk = isDatabase ? "file locks may be unreliable, and SQLite may be corrupted" : "its errors and delays will affect the node";
   yield {
     level: isFatal ? "fail" : "warn",
     what: at,
@@ -158,7 +163,7 @@ async function* examineMount(what: string, path: string, isDatabase: boolean, fl
   };
 }
 
-/** Null where the system does not tell. */
+/** Returns null if the system does not report its mounts. */
 async function readMountKind(path: string): Promise<MountKind | null> {
   try {
     return mountKindOf(await fs.readFile("/proc/self/mountinfo", "utf8"), await fs.realpath(path));
@@ -171,10 +176,11 @@ function describeHolder(directory: string, holder: LockHolder | null): Finding {
   const what = "lock";
   if (holder === null) return { level: "ok", what, detail: `no node runs on ${directory}` };
   const { processId, isAlive } = holder;
-  if (isAlive) return { level: "ok", what, detail: `a node runs on ${directory}: process ${processId}; a second one would be refused` };
+  if (isAlive)
+    return { level: "ok", what, detail: `a node runs on ${directory}: process ${processId}; a second one would refuse to start` };
   return {
     level: "ok",
     what,
-    detail: `process ${processId} ended without a stop; nothing to do: the next start recovers what was acknowledged`,
+    detail: `process ${processId} did not shut down cleanly; no action needed: the next start recovers all acknowledged records`,
   };
 }

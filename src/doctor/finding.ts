@@ -1,10 +1,10 @@
 /** The result of one check of `pico doctor`. */
 
 export interface Finding {
-  /** `fail`: a node would not start, or soon stop. `warn`: it runs, and something is not as it should be. */
+  /** `fail`: a node would not start, or would stop soon. `warn`: it would run, but something needs attention. */
   readonly level: "ok" | "warn" | "fail";
-  /** What was looked at, in a word or three. */
+  /** A short label for what was checked. */
   readonly what: string;
-  /** How it is; where it is not well, what to do. */
+  /** The result, with a remedy if there is a problem. */
   readonly detail: string;
 }

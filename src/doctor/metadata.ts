@@ -10,7 +10,7 @@ const WHAT = "command log";
 /** A running node may replace the snapshot and truncate the log between the two reads. */
 const ATTEMPTS_MAX = 5;
 
-export async function examineCommandLog(reader: MetadataReader, clock: Clock): Promise<Finding> {
+export async function checkCommandLog(reader: MetadataReader, clock: Clock): Promise<Finding> {
   for (let attempt = 1; ; attempt++) {
     try {
       // Loading and tailing call nothing but the reader's methods.

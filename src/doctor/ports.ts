@@ -1,4 +1,4 @@
-/** The addresses of the listeners: free, or taken, and by whom. */
+/** Checks whether each listen address is free, and if not, what is using it. */
 import { createServer } from "node:net";
 import { Type as t } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
@@ -8,14 +8,14 @@ import { messageOf } from "../lib/errors.ts";
 import { errnoOf } from "../storage/file/errors.ts";
 import type { Finding } from "./finding.ts";
 
-/** A node answers at once; what does not is another program. */
-const ANSWER_MS_MAX = 2000;
+/** A node responds quickly, so a slower listener is assumed to be another program. */
+const PROBE_TIMEOUT_MS = 2000;
 
 interface Listener {
   readonly what: string;
   readonly flag: string;
   readonly listen: ListenAddress;
-  /** A request that changes nothing, and what a node answers to it. */
+  /** A read-only request, and a test that recognizes a node's response to it. */
   readonly method: string;
   readonly path: string;
   readonly isOurs: (response: Response, text: string) => boolean;
@@ -23,17 +23,17 @@ interface Listener {
 
 const NodeIdentity = t.Pick(ClusterAnswer, ["clusterIdentity", "nodeId"]);
 
-/** Whether the node that answers on the admin listener is the one of these settings, on the database of this identity; null: nobody tells. */
+/** Returns whether the node on the admin address has this node id and database identity, or null if that cannot be determined. */
 export async function isNodeOf({ admin, nodeId }: Settings, clusterIdentity: string | null): Promise<boolean | null> {
-  const answer = admin === null ? null : await ask(admin.listen, "GET", "/admin/cluster");
-  const told = answer === null ? null : parseJson(answer.text);
-  if (!Value.Check(NodeIdentity, told) || told.clusterIdentity === null || clusterIdentity === null) return null;
-  return told.clusterIdentity === clusterIdentity && told.nodeId === nodeId;
+  const reply = admin === null ? null : await probe(admin.listen, "GET", "/admin/cluster");
+  const identity = reply === null ? null : parseJson(reply.text);
+  if (!Value.Check(NodeIdentity, identity) || identity.clusterIdentity === null || clusterIdentity === null) return null;
+  return identity.clusterIdentity === clusterIdentity && identity.nodeId === nodeId;
 }
 
-/** `isRunning`: a node runs on the places that were named; null: that is not known. */
-export async function* examinePorts(settings: Settings, isRunning: boolean | null): AsyncGenerator<Finding, void, undefined> {
-  for (const listener of listenersOf(settings)) yield await examinePort(listener, isRunning);
+/** `isRunning` is whether a node is running on the configured data, or null if unknown. */
+export async function* checkPorts(settings: Settings, isRunning: boolean | null): AsyncGenerator<Finding, void, undefined> {
+  for (const listener of listenersOf(settings)) yield await checkPort(listener, isRunning);
 }
 
 function listenersOf({ pico, durableStreams, admin }: Settings): readonly Listener[] {
@@ -65,37 +65,37 @@ function isHealth({ status }: Response, text: string): boolean {
   return status === 200 && text.trim() === "ok";
 }
 
-async function examinePort(listener: Listener, isRunning: boolean | null): Promise<Finding> {
+async function checkPort(listener: Listener, isRunning: boolean | null): Promise<Finding> {
   const { what, flag, listen } = listener;
   const address = formatListenAddress(listen);
   if (listen.port === 0) return { level: "ok", what, detail: `${address}: any free port` };
-  const refusal = await tryBind(listen);
-  if (refusal === null) return { level: "ok", what, detail: `${address} is free` };
-  if (errnoOf(refusal) !== "EADDRINUSE") {
+  const bindError = await tryBind(listen);
+  if (bindError === null) return { level: "ok", what, detail: `${address} is free` };
+  if (errnoOf(bindError) !== "EADDRINUSE") {
     const remedy =
-      errnoOf(refusal) === "EACCES" ? "take a port above 1023, or give the program the right" : "name an address of this machine";
+      errnoOf(bindError) === "EACCES" ? "grant permission to bind it, or choose a port above 1023" : "choose an address of this machine";
     return {
       level: "fail",
       what,
-      detail: `${address} cannot be listened on (${errnoOf(refusal) ?? messageOf(refusal)}); ${remedy} with ${flag}`,
+      detail: `cannot listen on ${address} (${errnoOf(bindError) ?? messageOf(bindError)}); ${remedy} with ${flag}`,
     };
   }
-  const answer = await ask(listen, listener.method, listener.path);
-  const isNode = answer !== null && listener.isOurs(answer.response, answer.text);
+  const reply = await probe(listen, listener.method, listener.path);
+  const isNode = reply !== null && listener.isOurs(reply.response, reply.text);
   if (isNode && isRunning === true)
-    return { level: "ok", what, detail: `${address} is taken by a pico node, and one runs on these places` };
-  const remedy = `stop it (ss -ltnp shows which), or give another port with ${flag}`;
+    return { level: "ok", what, detail: `${address} is in use by a pico node, and a node is running on this data` };
+  const remedy = `stop it (ss -ltnp shows the process), or choose another port with ${flag}`;
   if (isNode && isRunning === null)
     return {
       level: "warn",
       what,
-      detail: `${address} is taken by a pico node, which may be that of these places; if it is another, ${remedy}`,
+      detail: `${address} is in use by a pico node, which may be this one; if it is not, ${remedy}`,
     };
-  const who = isNode ? "a pico node that runs on other places" : "another program";
-  return { level: "fail", what, detail: `${address} is taken by ${who}; ${remedy}` };
+  const occupant = isNode ? "a pico node that runs on other data" : "another program";
+  return { level: "fail", what, detail: `${address} is in use by ${occupant}; ${remedy}` };
 }
 
-/** Binds for a moment; resolves with what hindered it. */
+/** Binds the address briefly. Resolves with the error, or null on success. */
 function tryBind({ host, port }: ListenAddress): Promise<unknown> {
   return new Promise((resolve) => {
     const server = createServer();
@@ -104,12 +104,12 @@ function tryBind({ host, port }: ListenAddress): Promise<unknown> {
   });
 }
 
-/** Null without an answer. */
-async function ask(listen: ListenAddress, method: string, path: string): Promise<{ response: Response; text: string } | null> {
+/** Returns null if there is no response. */
+async function probe(listen: ListenAddress, method: string, path: string): Promise<{ response: Response; text: string } | null> {
   try {
     const response = await fetch(`http://${formatListenAddress(toReachable(listen))}${path}`, {
       method,
-      signal: AbortSignal.timeout(ANSWER_MS_MAX),
+      signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
     });
     return { response, text: await response.text() };
   } catch {
@@ -125,7 +125,7 @@ function parseJson(text: string): unknown {
   }
 }
 
-/** Every address is also this machine's own. */
+/** Maps a wildcard address to loopback. */
 function toReachable({ host, port }: ListenAddress): ListenAddress {
   if (host === "0.0.0.0") return { host: "127.0.0.1", port };
   return host === "::" ? { host: "::1", port } : { host, port };

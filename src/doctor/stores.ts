@@ -1,11 +1,11 @@
 /**
- * Whether the stores hold what a database that is missing, or empty, would not know, or are those of another database:
- * then no node starts.
+ * Checks whether the stores contain data although the database is missing or empty, or belong to another database. A node refuses
+ * to start in both cases.
  */
 import fs from "node:fs/promises";
 import { join } from "node:path";
-import { describeMissing, findTrace, type StoresBeside } from "../backends/missing-database.ts";
-import { lookAtPostgresWal } from "../backends/postgres-wal.ts";
+import { describeMissing, type ExistingStores, findArtifact } from "../backends/missing-database.ts";
+import { inspectPostgresWal } from "../backends/postgres-wal.ts";
 import type { Settings } from "../config/settings.ts";
 import { decodeMarker, markerPrefix, parseMarkerKey } from "../engine/gc/markers.ts";
 import { parseWalFileName } from "../engine/wal/stores/local-file-format.ts";
@@ -20,14 +20,14 @@ import { type ListPage, listAll, type ObjectStore } from "../storage/object-stor
 import { openS3ObjectStore } from "../storage/s3/open.ts";
 import type { S3ObjectStore } from "../storage/s3/s3-object-store.ts";
 import type { S3Place } from "../storage/s3/transport/config.ts";
-import type { DatabaseExamination } from "./database.ts";
+import type { DatabaseCheck } from "./database.ts";
 import type { Finding } from "./finding.ts";
 
 type Opener = (place: S3Place) => Promise<S3ObjectStore>;
 
-/** Null where a new database may begin. */
-export async function examineMissing(
-  { what: lack, isFileThere }: NonNullable<DatabaseExamination["lack"]>,
+/** Returns null if it is safe to create a new database. */
+export async function checkMissingDatabase(
+  { what: absence, isFileThere }: NonNullable<DatabaseCheck["absence"]>,
   settings: Settings,
   clock: Clock,
 ): Promise<Finding | null> {
@@ -39,24 +39,28 @@ export async function examineMissing(
   };
   try {
     const { clusterId, isMirrored } = settings;
-    const store = await lookAtObjects(settings, openBucket);
-    const trace = await findTrace({ store, wal: await lookAtWal(settings, openBucket, clock), clusterId, isMirrored });
-    if (trace === null) return null;
-    const refused = `pico serve would be refused: ${describeMissing(lack, trace)}`;
-    return { level: "fail", what: "database", detail: isFileThere ? `${refused}. Move the empty one away before` : refused };
+    const store = await openObjectsReadOnly(settings, openBucket);
+    const artifact = await findArtifact({ store, wal: await openWalReadOnly(settings, openBucket, clock), clusterId, isMirrored });
+    if (artifact === null) return null;
+    const problem = `pico serve would refuse to start: ${describeMissing(absence, artifact)}`;
+    return { level: "fail", what: "database", detail: isFileThere ? `${problem}. Move the empty database away first` : problem };
   } catch (error) {
-    return { level: "warn", what: "database", detail: `${lack}, and whether the stores are empty too is not known: ${messageOf(error)}` };
+    return {
+      level: "warn",
+      what: "database",
+      detail: `${absence}, and checking whether the stores are also empty failed: ${messageOf(error)}`,
+    };
   } finally {
     for (const bucket of opened) await bucket.close();
   }
 }
 
-/** Null where nothing speaks against the database, whose identity this is. */
-export async function examineIdentity(clusterIdentity: string, settings: Settings, clock: Clock): Promise<Finding | null> {
+/** Returns null if nothing in the store contradicts the database with this identity. */
+export async function checkIdentity(clusterIdentity: string, settings: Settings, clock: Clock): Promise<Finding | null> {
   const { clusterId, storage } = settings;
   let bucket: S3ObjectStore | null = null;
   try {
-    const store = await lookAtObjects(settings, async (place) => {
+    const store = await openObjectsReadOnly(settings, async (place) => {
       bucket = await openS3ObjectStore({ place, clock, random: systemRandom, log: silentLogger });
       return bucket;
     });
@@ -65,22 +69,22 @@ export async function examineIdentity(clusterIdentity: string, settings: Setting
     const others = storage.kind === "file" ? await namesInFolder(storage.directory) : await clustersIn(store);
     for (const other of others) {
       if (other === clusterId || (await identityIn(store, other)) !== clusterIdentity) continue;
-      const detail = `it is the database of cluster ${other}, as ${store.description} says, and not of ${clusterId}; name it with --cluster-id ${other}, or another database with --meta-url`;
+      const detail = `according to ${store.description}, this database belongs to cluster ${other}, not ${clusterId}; pass --cluster-id ${other}, or choose another database with --meta-url`;
       return { level: "fail", what: "database", detail };
     }
     if (own === null) return null;
-    const detail = `the objects of cluster ${clusterId} in ${store.description} are those of another database; name that with --meta-url, or this one's cluster with --cluster-id`;
+    const detail = `the objects of cluster ${clusterId} in ${store.description} belong to another database; select that database with --meta-url, or this database's cluster with --cluster-id`;
     return { level: "fail", what: "database", detail };
   } catch (error) {
-    // A store that does not answer has a finding of its own.
+    // An unreachable store is reported by its own check.
     return isPicoError(error, "corrupt") ? { level: "fail", what: "database", detail: messageOf(error) } : null;
   } finally {
     await (bucket as S3ObjectStore | null)?.close();
   }
 }
 
-/** Which database the newest marker of a cluster names; null where nothing was ever deleted, and so none was needed. */
-async function identityIn(store: LookedAtStore, clusterId: string): Promise<string | null> {
+/** Returns the database identity in the cluster's newest marker, or null if there is no marker because nothing was ever deleted. */
+async function identityIn(store: ReadOnlyStore, clusterId: string): Promise<string | null> {
   let newest = -1;
   let newestKey = "";
   for await (const { key } of listAll(store, markerPrefix(clusterId))) {
@@ -91,8 +95,8 @@ async function identityIn(store: LookedAtStore, clusterId: string): Promise<stri
   return bytes === null ? null : decodeMarker(bytes, clusterId, newest).clusterIdentity;
 }
 
-/** The first part of each key: one call finds the next, whatever lies below it. */
-async function clustersIn(store: LookedAtStore): Promise<readonly string[]> {
+/** Lists the distinct first segments of the keys, with one request each, regardless of how many keys they contain. */
+async function clustersIn(store: ReadOnlyStore): Promise<readonly string[]> {
   const names: string[] = [];
   for (let after: string | null = null; names.length < CLUSTERS_MAX; ) {
     const { objects }: ListPage = await store.list("", { after, limit: 1 });
@@ -100,18 +104,18 @@ async function clustersIn(store: LookedAtStore): Promise<readonly string[]> {
     if (first === undefined) break;
     const [name = ""] = first.key.split("/", 1);
     names.push(name);
-    // Above all that begins with the name and a slash.
+    // "0" sorts just after "/", so this skips every key under the name.
     after = `${name}0`;
   }
   return names;
 }
 
-type LookedAtStore = StoresBeside["store"] & Pick<ObjectStore, "read">;
+type ReadOnlyStore = ExistingStores["store"] & Pick<ObjectStore, "read">;
 
-/** Clusters of one bucket that are asked whose database it is. */
+/** The most clusters in one bucket whose database identity is checked. */
 const CLUSTERS_MAX = 100;
 
-async function lookAtObjects({ storage }: Settings, openBucket: Opener): Promise<LookedAtStore> {
+async function openObjectsReadOnly({ storage }: Settings, openBucket: Opener): Promise<ReadOnlyStore> {
   if (storage.kind === "s3") return openBucket(storage.place);
   if (storage.kind === "memory") return { description: "memory:", list: async () => ({ objects: [], next: null }), read: async () => null };
   const { directory } = storage;
@@ -122,10 +126,10 @@ async function lookAtObjects({ storage }: Settings, openBucket: Opener): Promise
   };
 }
 
-/** One on local disk is read without its lock: names tell whose it is. */
-async function lookAtWal({ wal, clusterId }: Settings, openBucket: Opener, clock: Clock): Promise<StoresBeside["wal"]> {
+/** A local WAL is listed without its lock, because the file names identify the registrations. */
+async function openWalReadOnly({ wal, clusterId }: Settings, openBucket: Opener, clock: Clock): Promise<ExistingStores["wal"]> {
   if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.place), clusterId);
-  if (wal.kind === "postgres") return lookAtPostgresWal(wal, clusterId, clock);
+  if (wal.kind === "postgres") return inspectPostgresWal(wal, clusterId, clock);
   if (wal.kind === "memory") return { description: "memory:", registrations: async () => [] };
   const { directory } = wal;
   const found = (await namesInFolder(directory)).flatMap((name) => parseWalFileName(name)?.registration ?? []);

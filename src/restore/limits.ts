@@ -1,4 +1,4 @@
 /** Limits and defaults of `restore/`. */
 
-/** Streams and objects that a report or an error names. */
+/** The most streams or objects that a report or an error lists. */
 export const RESTORE_ITEMS_MAX = 100;

@@ -1,6 +1,6 @@
 /**
- * The command log that a restore makes of the mirror: the newest complete snapshot and the log behind it, in a database
- * of its own, loaded and applied by the real metadata log. A damaged snapshot gives way to the one before.
+ * Rebuilds the command log from the mirror. The newest complete snapshot and the rows after it are imported into a new database,
+ * then loaded and applied by the regular metadata log. If a snapshot is corrupt, the previous one is used.
  */
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { decodeBatch } from "../metadata/commands/command-format.ts";
@@ -13,7 +13,7 @@ import type { RestoreOptions } from "./options.ts";
 
 export class RestoredLog {
   readonly #options: RestoreOptions;
-  /** Index of the snapshot that the log was put behind; 0: there was none, and all of the log. */
+  /** The index of the snapshot that was used, or 0 if the whole log was replayed without one. */
   readonly snapshotIndex: number;
   readonly sql: SqlStore;
   readonly #createdIds = new Set<number>();
@@ -30,8 +30,8 @@ export class RestoredLog {
   }
 
   /**
-   * `problems` gets what was passed over. Throws `settings` (fact `isStartup`) where the store has no mirror, `corrupt`
-   * where none of it can be used; what was opened is closed then.
+   * Appends skipped snapshots to `problems`. Throws `settings` (with `isStartup`) if the store has no mirror, and `corrupt` if the
+   * mirror is unusable. Closes the database on failure.
    */
   static async load(options: RestoreOptions, problems: string[]): Promise<RestoredLog> {
     const { store, clusterId } = options;
@@ -39,7 +39,7 @@ export class RestoredLog {
     if (contents.chunks.length === 0 && contents.snapshots.length === 0) {
       throw new PicoError(
         "settings",
-        `${store.description} has no mirror of a command log below ${mirrorPrefix(clusterId)}; name the node's own --storage and --cluster-id`,
+        `${store.description} has no command log mirror under ${mirrorPrefix(clusterId)}; check --storage and --cluster-id`,
         { isStartup: true },
       );
     }
@@ -51,7 +51,7 @@ export class RestoredLog {
         problems.push(`${index === 0 ? "the log from its start" : `the snapshot at ${index}`} could not be used: ${error.message}`);
       }
     }
-    throw new PicoError("corrupt", `not restored: the mirror in ${store.description} is damaged: ${problems.join("; ")}`, {
+    throw new PicoError("corrupt", `not restored: the mirror in ${store.description} is corrupt: ${problems.join("; ")}`, {
       where: mirrorPrefix(clusterId),
     });
   }
@@ -72,18 +72,18 @@ export class RestoredLog {
     return this.#metadata;
   }
 
-  /** Streams that the restored rows create: ids of a block are given out in order. */
+  /** The ids of the streams that the restored snapshot and rows create. The ids of a block are assigned in order. */
   get createdIds(): ReadonlySet<number> {
     return this.#createdIds;
   }
 
-  /** What the mirror had and cannot be read: only `isForced` passes over it. */
+  /** Describes the parts of the mirror that cannot be read. Only a forced restore continues without them. */
   get losses(): readonly string[] {
     return this.#losses;
   }
 
-  /** Whether somebody wrote to the mirror since it was listed. */
-  async isOvertaken(): Promise<boolean> {
+  /** Returns true if another process has written to the mirror since it was listed. */
+  async hasMirrorAdvanced(): Promise<boolean> {
     const { store, clusterId } = this.#options;
     const { chunks } = await findMirror(store, clusterId);
     return chunks.some(({ key }) => !this.#chunkKeys.has(key));
@@ -94,7 +94,7 @@ export class RestoredLog {
     await this.sql.close();
   }
 
-  /** Throws `corrupt` where snapshot and log do not fit together, or are damaged. */
+  /** Throws `corrupt` if the snapshot or the log is corrupt, or if they do not match. */
   async #read(contents: MirrorContents): Promise<void> {
     const { store, clusterId, clock, random, log, onProgress } = this.#options;
     const { sql, snapshotIndex } = this;
@@ -106,14 +106,14 @@ export class RestoredLog {
       identity ??= clusterIdentity;
       if (identity !== clusterIdentity) throw new PicoError("corrupt", `two databases were mirrored below ${mirrorPrefix(clusterId)}`, {});
       await sql.importPart({ snapshotRows: [], snapshotHead: null, logRows });
-      this.#noteCreates(logRows);
+      this.#recordCreatedIds(logRows);
       rows += logRows.length;
       onProgress({ step: "log", done: rows });
     });
     if (end.resumesAt !== null) {
       throw new PicoError(
         "corrupt",
-        `the mirrored log breaks off at ${end.lastIndex} and goes on at ${end.resumesAt} (${reasonsOf(end.damage) || "objects between are missing"})`,
+        `the mirrored log has a gap: it stops at ${end.lastIndex} and resumes at ${end.resumesAt} (${reasonsOf(end.damage) || "the objects in between are missing"})`,
         { where: mirrorPrefix(clusterId) },
       );
     }
@@ -126,12 +126,12 @@ export class RestoredLog {
       onFatal: (error) => log.error("the restore failed", { error }),
     });
     for (const { streamId } of this.#metadata.view.streams()) this.#createdIds.add(streamId);
-    // Only what no other chunk holds: a chunk that reads back damaged is written again by the node that finds it.
+    // Only rows that no other chunk holds are lost: a node that reads back a corrupt chunk writes its rows again.
     const lostTail = end.damage.filter(({ first }) => first > end.lastIndex);
     if (lostTail.length > 0) this.#losses.push(`the last commands of the log cannot be read (${reasonsOf(lostTail)})`);
   }
 
-  #noteCreates(rows: readonly LogRow[]): void {
+  #recordCreatedIds(rows: readonly LogRow[]): void {
     for (const row of rows) {
       for (const command of decodeBatch(row.payload, `log row ${row.index}`).commands) {
         if (command.type === "create_stream") this.#createdIds.add(command.streamId);
@@ -144,7 +144,7 @@ export class RestoredLog {
     const { store, clusterId, onProgress } = this.#options;
     const { sql, snapshotIndex: index } = this;
     const manifest = await readSnapshotManifest(store, clusterId, index);
-    if (manifest === null) throw new PicoError("corrupt", `the snapshot at ${index} has lost its manifest`, {});
+    if (manifest === null) throw new PicoError("corrupt", `the manifest of the snapshot at ${index} is missing`, {});
     await sql.open(manifest.clusterIdentity);
     let rows = 0;
     for await (const snapshotRows of mirroredRows(store, clusterId, manifest)) {
@@ -157,6 +157,6 @@ export class RestoredLog {
   }
 }
 
-function reasonsOf(damage: readonly DamagedChunk[]): string {
-  return damage.map(({ reason }) => reason).join("; ");
+function reasonsOf(chunks: readonly DamagedChunk[]): string {
+  return chunks.map(({ reason }) => reason).join("; ");
 }

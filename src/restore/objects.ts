@@ -1,4 +1,4 @@
-/** A restored state held against the objects of its store: the marker, and every data object that it names. */
+/** Checks a restored state against the object store: the highest marker, and every data object that the state references. */
 import { highestMarker } from "../engine/gc/markers.ts";
 import { PicoError } from "../lib/errors.ts";
 import { formatCount } from "../lib/format-count.ts";
@@ -10,9 +10,9 @@ import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 
 export interface ObjectFindings {
-  /** Live ones that are there, whole by their size. */
+  /** The number of live objects that exist with the expected size. */
   readonly found: number;
-  /** In the store, and not known to the state. */
+  /** Objects that are in the store but unknown to the state. */
   readonly orphanCount: number;
   readonly orphanBytes: number;
   readonly objectIdMax: number;
@@ -20,8 +20,8 @@ export interface ObjectFindings {
 }
 
 /**
- * What was deleted from the store was deleted on the word of a command that the mirror had: a higher marker is damage.
- * Throws `corrupt` for one, and as `highestMarker`.
+ * An object is deleted only after the command that allows it has been mirrored, so a marker beyond the end of the mirror means
+ * corruption. Throws `corrupt` in that case, as well as the errors of `highestMarker`.
  */
 export async function assertMarkerReached({ store, clusterId }: RestoreOptions, { sql, metadata }: RestoredLog): Promise<void> {
   const { view, clusterIdentity } = metadata;
@@ -33,13 +33,13 @@ export async function assertMarkerReached({ store, clusterId }: RestoreOptions, 
   if (index <= view.appliedIndex && isOurs) return;
   throw new PicoError(
     "corrupt",
-    `not restored: a marker in ${store.description} says that the log of ${marker.clusterIdentity} once reached ${index}, and the mirror of ${clusterIdentity} ends at ${view.appliedIndex}: ` +
-      "objects of the mirror are missing or another cluster's; bring them back (older versions of a bucket have them) and restore again",
+    `not restored: a marker in ${store.description} shows that the log of ${marker.clusterIdentity} once reached ${index}, but the mirror of ${clusterIdentity} ends at ${view.appliedIndex}: ` +
+      "mirror objects are missing or belong to another cluster; recover them (a versioned bucket keeps old versions) and restore again",
     { where: mirrorPrefix(clusterId), marker: index, index: view.appliedIndex },
   );
 }
 
-/** Live objects must be in the store, whole by their size. */
+/** Checks that every live object is in the store with the expected size, and counts orphans. */
 export async function compareObjects(
   options: Pick<RestoreOptions, "store" | "clusterId" | "onProgress">,
   { metadata }: { readonly metadata: Pick<RestoredLog["metadata"], "view"> },
@@ -53,7 +53,7 @@ export async function compareObjects(
   let seen = 0;
   for await (const { key, sizeBytes } of listAll(store, objectPrefix(clusterId))) {
     onProgress({ step: "objects", done: ++seen });
-    // What is no key of ours is nobody's id either: those that are given out from here on lie above the highest.
+    // A key in another format has no id, so it cannot collide with the ids assigned from here on.
     const named = parseObjectKey(clusterId, key);
     if (named === null) continue;
     const { objectId } = named;
@@ -65,6 +65,6 @@ export async function compareObjects(
     result.orphanBytes += sizeBytes;
   }
   const named = [...missing.keys()].slice(0, RESTORE_ITEMS_MAX).join(", ");
-  const loss = `missing or cut short in ${store.description}, of what the state names: ${formatCount(missing.size, "data object")}: ${named}`;
+  const loss = `${formatCount(missing.size, "data object")} missing or truncated in ${store.description}: ${named}`;
   return { ...result, found: wanted - missing.size, losses: missing.size === 0 ? [] : [loss] };
 }

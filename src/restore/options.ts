@@ -1,4 +1,4 @@
-/** What a restore is given, and what it tells on its way; its parts share both. */
+/** The options and progress reports that all steps of a restore share. */
 import type { WalStore } from "../engine/wal/wal-store.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
@@ -9,20 +9,20 @@ import type { ObjectStore } from "../storage/object-store.ts";
 export interface RestoreOptions {
   readonly store: ObjectStore;
   readonly wal: WalStore;
-  /** A database without a byte in it; what an earlier call made is gone then. */
+  /** Opens an empty database, discarding the one from any previous call. */
   readonly openDatabase: () => Promise<SqlStore>;
   readonly clusterId: string;
   readonly nodeId: number;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
-  /** Finishes although something is missing for good. */
+  /** Finish the restore even if some data is permanently lost. */
   readonly isForced: boolean;
   readonly onProgress: (progress: RestoreProgress) => void;
 }
 
 export interface RestoreProgress {
   readonly step: "snapshot" | "log" | "wal" | "objects" | "mirror";
-  /** Rows, rows, bytes, objects, nothing. */
+  /** Counts rows for `snapshot` and `log`, bytes for `wal` and objects for `objects`. Always 0 for `mirror`. */
   readonly done: number;
 }

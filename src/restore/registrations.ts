@@ -1,7 +1,7 @@
 /**
- * The registrations of a restored log. Those whose WAL is in the store and which the log does not know are taken back;
- * then the restore registers itself above every epoch that was ever seen, and nobody who lived on the lost database
- * counts as alive any more.
+ * Repairs the registrations of a restored log. Registrations that have a WAL in the store but are missing from the log are
+ * registered again. The restore then registers itself with an epoch above all known ones, and fences every node that ran on the
+ * lost database.
  */
 import { PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
@@ -16,13 +16,14 @@ import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 
-/** Ids passed over: far more than can have been handed out since the last mirrored command. */
+/** How many ids to skip: far more than can have been assigned since the last mirrored command. */
 const RESTORE_STREAM_ID_GAP = 2 ** 36;
 const RESTORE_OBJECT_ID_GAP = 2 ** 32;
 
 /**
- * Registers those whose WAL is there and whose register command is not. Throws `corrupt` where the log has a later life instead.
- * `others` are applied in the same row behind each: once the last is known nothing may tell any more that commands were lost.
+ * Re-creates the registrations that have a WAL but no register command. Throws `corrupt` if the log has a later epoch of the same
+ * node. `others` are applied in the same row as each registration, because after the last one there may be no sign left that
+ * commands were lost.
  */
 export async function takeBack(
   options: Pick<RestoreOptions, "wal" | "random">,
@@ -34,13 +35,13 @@ export async function takeBack(
   const unknown = found.filter((name) => metadata.view.registration(name) === null);
   unknown.sort((left, right) => left.nodeId - right.nodeId || left.nodeEpoch - right.nodeEpoch);
   for (const name of unknown) {
-    // Nodes that start together on a database that lost commands take back the same.
+    // Nodes that start concurrently on a database that lost commands re-create the same registrations.
     if (metadata.view.registration(name) !== null) continue;
     const replaces = metadata.view.node(name.nodeId)?.lastEpoch ?? null;
     if (replaces !== null && name.nodeEpoch <= replaces) {
       throw new PicoError(
         "corrupt",
-        `the WAL of ${formatRegistration(name)} is in ${wal.description}, and the log knows a later life but not this one`,
+        `the WAL of ${formatRegistration(name)} is in ${wal.description}, but the command log contains only a later epoch of that node`,
         {},
       );
     }
@@ -52,16 +53,16 @@ export async function takeBack(
   return unknown;
 }
 
-/** What the restored log gets of the restore itself. */
+/** The findings that a restore writes to the restored log. */
 export interface RestoreRegistration {
-  /** Registrations of whose WAL nothing will ever come. */
+  /** Registrations whose WAL is permanently lost. */
   readonly lost: readonly RegistrationEntry[];
   /** The highest ids that were seen anywhere. */
   readonly streamIdMax: number;
   readonly objectIdMax: number;
 }
 
-/** Registers the restore, fences whoever is alive, ends the lost, raises the ids, and ends the restore's own registration, which it returns. */
+/** Registers the restore, fences live registrations, ends lost ones and raises the ids. Then ends and returns its own registration. */
 export async function registerRestore(
   options: RestoreOptions,
   { metadata }: RestoredLog,
@@ -74,7 +75,7 @@ export async function registerRestore(
   assertApplied("register", await metadata.register(command, null, keptSlots(metadata.view, self.nodeId, command.slots)));
   for (const { name, state } of [...metadata.view.registrations()]) {
     if (state !== "live" || sameRegistration(name, self)) continue;
-    // Its database is gone: whoever still runs on it is no part of this cluster any more.
+    // Its database is gone, so a process still running on it is no longer part of this cluster.
     assertApplied("fence", await metadata.propose({ type: "fence", victim: name }, [{ victim: name, counter: null }]).outcome);
   }
   for (const { name, committedNumber } of seen.lost) {
@@ -85,7 +86,7 @@ export async function registerRestore(
   return self;
 }
 
-/** Above all ids that were given out, also by commands of which nothing is left. */
+/** Returns a command that raises the next ids above all assigned ones, including those assigned by lost commands. */
 export function raiseIds(
   { nextIds: { nextStreamId, nextObjectId } }: Pick<MetadataLog, "nextIds">,
   { streamIdMax, objectIdMax }: Pick<RestoreRegistration, "streamIdMax" | "objectIdMax">,
@@ -120,5 +121,5 @@ async function propose(metadata: MetadataLog, command: Command): Promise<void> {
 }
 
 function assertApplied(what: string, outcome: Outcome): void {
-  if (!outcome.applied) throw new PicoError("internal", `the ${what} of the restore was refused (${outcome.code})`);
+  if (!outcome.applied) throw new PicoError("internal", `the restore's ${what} command was rejected (${outcome.code})`);
 }

@@ -1,20 +1,19 @@
 /**
- * Restore: makes a database from the bucket alone, where the one of the node is lost.
+ * Rebuilds a node's lost database from its bucket alone.
  *
- * 1. The newest complete snapshot of the mirror and the log behind it go into an empty database, and the real
- *    metadata log loads and applies them. A damaged snapshot gives way to the one before.
- * 2. Registrations whose WAL is in the store and which the log does not know are registered again, so that the next
- *    start replays their WAL as it does any other.
- * 3. The restore registers itself, above every epoch that was ever seen, fences whoever still counts as alive, and
- *    raises the ids: none that was handed out since the last mirrored command is handed out again.
- * 4. The state is held against the store: marker, data objects, WAL.
- * 5. The new rows go into the mirror. From there on a process that goes on with the lost database meets them and
- *    stops.
- * 6. Where a life wrote to a bucket of another name, and nothing of it is here, its WAL is closed here.
+ * 1. Import the mirror's newest complete snapshot and the log after it into an empty database, and load them with the regular
+ *    metadata log. If a snapshot is corrupt, use the previous one.
+ * 2. Re-create registrations that have a WAL in the store but are missing from the log, so that the next startup replays those
+ *    WALs.
+ * 3. Check the state against the store: the marker, the WALs and the data objects.
+ * 4. Register the restore with an epoch above all known ones, fence every live registration, and raise the ids so that none
+ *    assigned since the last mirrored command is reused.
+ * 5. Mirror the new rows. A process still running on the lost database stops when it finds them.
+ * 6. If a registration wrote to a bucket with a different name and has no segments here, end its WAL here with a tombstone.
  *
  * Invariants:
- * - Nothing is written to the bucket before everything was checked, and nothing of it is deleted.
- * - Every step can be repeated: a restore that was cut short leaves a longer log for the next, no more.
+ * - Nothing is written to the bucket until all checks have passed, and nothing is ever deleted from it.
+ * - Every step can be repeated: an interrupted restore only leaves a longer log for the next one.
  */
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { formatRegistration } from "../lib/identity/registration.ts";
@@ -24,51 +23,51 @@ import { RestoredLog } from "./log.ts";
 import { assertMarkerReached, compareObjects } from "./objects.ts";
 import type { RestoreOptions } from "./options.ts";
 import { registerRestore, takeBack } from "./registrations.ts";
-import { closeMoved, type LostStream, surveyWals } from "./wal.ts";
+import { endMovedWals, type LostStream, scanWals } from "./wal.ts";
 
-/** Attempts while another process goes on writing to the mirror. */
+/** The limit on attempts while another process keeps writing to the mirror. */
 const RESTORE_TRIES_MAX = 3;
 
 export interface RestoreReport {
   readonly clusterIdentity: string;
-  /** Of the snapshot that the log was put behind; 0: there was none, and all of the log. */
+  /** The index of the snapshot that was used, or 0 if the whole log was replayed without one. */
   readonly snapshotIndex: number;
-  /** Last command that the mirror had, its time, and the hash of the state there, 16 hex digits. */
+  /** The index and time of the last mirrored command, and the state hash at that index (16 hex digits). */
   readonly mirroredIndex: number;
   readonly mirroredAtMs: number;
   readonly stateHash: string;
   readonly streams: number;
-  /** Registrations whose register command was lost, and whose WAL is there. */
+  /** Registrations that were re-created because their WAL exists but their register command was lost. */
   readonly takenBack: readonly string[];
   /** What the next start replays. */
   readonly walSegments: number;
   readonly walBytes: number;
-  /** Some of the streams that were created after the last mirrored command; `lostStreamCount` of all. */
+  /** A sample of the streams created after the last mirrored command. `lostStreamCount` is the total. */
   readonly lostStreams: readonly LostStream[];
   readonly lostStreamCount: number;
   readonly objects: number;
-  /** Objects in the store that the state does not know; `pico admin scrub` tells more. */
+  /** Objects in the store that the state does not know. `pico admin scrub` gives details. */
   readonly orphanCount: number;
   readonly orphanBytes: number;
-  /** What is wrong, and was passed over. */
+  /** Problems that the restore skipped over. */
   readonly problems: readonly string[];
 }
 
 /**
- * Throws `settings` (fact `isStartup`) where the store has no mirror, `corrupt` where something is missing or damaged
- * (what `isForced` passes over says so), `unavailable` where another process goes on writing to the mirror, and what
- * store and database throw. The database is whole when this resolves, and not to be used otherwise.
+ * Throws `settings` (with `isStartup`) if the store has no mirror, `corrupt` if data is missing or corrupt (the message says
+ * whether `--force` would continue), and `unavailable` if another process keeps writing to the mirror. Store and database errors
+ * are rethrown. The database is complete if this resolves, and must not be used otherwise.
  */
 export async function restoreDatabase(options: RestoreOptions): Promise<RestoreReport> {
   for (let tries = 1; ; tries++) {
     try {
       return await restoreOnce(options);
     } catch (error) {
-      if (!(error instanceof OvertakenError)) throw error;
+      if (!(error instanceof MirrorAdvancedError)) throw error;
       if (tries < RESTORE_TRIES_MAX) continue;
       throw new PicoError(
         "unavailable",
-        `another process writes to the mirror in ${options.store.description} while it is restored; stop the node that does, and restore again`,
+        `another process is writing to the mirror in ${options.store.description}; stop that node and restore again`,
         { retryAfterSeconds: 60 },
         error.cause,
       );
@@ -76,8 +75,8 @@ export async function restoreDatabase(options: RestoreOptions): Promise<RestoreR
   }
 }
 
-/** The mirror went on behind what was restored. */
-class OvertakenError extends Error {}
+/** Another process appended to the mirror during the restore. */
+class MirrorAdvancedError extends Error {}
 
 async function restoreOnce(options: RestoreOptions): Promise<RestoreReport> {
   const problems: string[] = [];
@@ -85,8 +84,8 @@ async function restoreOnce(options: RestoreOptions): Promise<RestoreReport> {
   try {
     return await completeRestore(options, log, problems);
   } catch (error) {
-    // A node that goes on moves the marker and removes objects, on the word of commands that came since.
-    if (isPicoError(error, "corrupt") && (await log.isOvertaken())) throw new OvertakenError(messageOf(error), { cause: error });
+    // A node that is still running advances the marker and deletes objects based on newer commands, which looks like corruption.
+    if (isPicoError(error, "corrupt") && (await log.hasMirrorAdvanced())) throw new MirrorAdvancedError(messageOf(error), { cause: error });
     throw error;
   } finally {
     await log.close();
@@ -100,13 +99,13 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
   const streams = metadata.view.streamCount;
   await assertMarkerReached(options, log);
   const takenBack = await takeBack(options, log);
-  const wal = await surveyWals(options, log);
+  const wal = await scanWals(options, log);
   const objects = await compareObjects(options, log);
   const losses = [...log.losses, ...wal.losses, ...objects.losses];
   if (losses.length > 0 && !options.isForced) {
     throw new PicoError(
       "corrupt",
-      `not restored: ${losses.join("; ")}. If it can be brought back, do that and restore again; --force restores what there is without it`,
+      `not restored: ${losses.join("; ")}. Recover the missing data if you can and restore again, or use --force to restore without it`,
       {
         where: options.store.description,
       },
@@ -114,7 +113,7 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
   }
   const self = await registerRestore(options, log, { lost: wal.lost, streamIdMax: wal.streamIdMax, objectIdMax: objects.objectIdMax });
   await mirrorRestored(options, log);
-  await closeMoved(options, log, wal.moved, self);
+  await endMovedWals(options, log, wal.moved, self);
   return {
     clusterIdentity: metadata.clusterIdentity,
     snapshotIndex,
@@ -134,14 +133,14 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
   };
 }
 
-/** The first to write behind the mirrored log is the one who goes on with it. */
+/** The first process to append to the mirror wins the right to continue the log. */
 async function mirrorRestored({ store, clusterId, clock, log, onProgress }: RestoreOptions, { sql, metadata }: RestoredLog): Promise<void> {
   onProgress({ step: "mirror", done: 0 });
   const mirror = new Mirror({ store, sql, metadata, clusterId, clock, log, onFatal: () => undefined });
   try {
     if (await mirror.cover(metadata.view.appliedIndex)) return;
   } catch (error) {
-    if (isPicoError(error, "corrupt")) throw new OvertakenError(messageOf(error), { cause: error });
+    if (isPicoError(error, "corrupt")) throw new MirrorAdvancedError(messageOf(error), { cause: error });
     throw error;
   }
   throw new PicoError("storage_failed", `the restored log could not be mirrored to ${store.description}; try again`, {});

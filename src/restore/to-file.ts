@@ -1,11 +1,11 @@
 /**
- * A restore to the places of a node: the database is built in a file of its own beside the target, and gets the
- * target's name when it is whole. A restore that is cut short leaves that file and its lock, which the next one takes
- * over. The lock lets one restore at a time make a database of the name; the death of a process gives it up.
+ * Restores a node's SQLite file. The database is built in a temporary file next to the target, and gets the target's name once it
+ * is complete. An interrupted restore leaves that file and its lock file for the next one to reuse. The lock allows one restore per
+ * target at a time, and is released if the process dies.
  */
 import fs from "node:fs/promises";
 import { dirname } from "node:path";
-import { openStoresAlone } from "../backends/open.ts";
+import { openStoresOnly } from "../backends/open.ts";
 import type { StoredPlaces } from "../config/settings.ts";
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
@@ -20,10 +20,10 @@ import { formatS3Place, type S3Place } from "../storage/s3/transport/config.ts";
 import type { RestoreProgress } from "./options.ts";
 import { type RestoreReport, restoreDatabase } from "./restore.ts";
 
-/** How long a restore tries a bucket that does not answer; an attempt that is under way then comes to its own end. */
+/** How long a restore retries an unresponsive bucket. An attempt in flight at the deadline is allowed to finish. */
 const RESTORE_WAIT_MS = 60_000;
 
-export interface RestoreNodeOptions {
+export interface RestoreToFileOptions {
   readonly places: StoredPlaces;
   readonly nodeId: number;
   readonly isForced: boolean;
@@ -33,22 +33,23 @@ export interface RestoreNodeOptions {
   readonly onProgress: (progress: RestoreProgress) => void;
 }
 
-/** SQLite's own files beside a database. */
+/** The suffixes of a SQLite database file and its companion files. */
 const COMPANIONS = ["", "-wal", "-shm", "-journal"];
 
 /**
- * Throws `settings` (fact `isStartup`) where there is a database already, `locked` where another restore is making it,
- * and what `restoreDatabase` throws.
+ * Throws `settings` (with `isStartup`) if the database already exists, `locked` if another restore is creating it, and the errors
+ * of `restoreDatabase`.
  */
-export async function restoreNode(options: RestoreNodeOptions): Promise<RestoreReport> {
+export async function restoreNode(options: RestoreToFileOptions): Promise<RestoreReport> {
   const path = databasePath(options.places);
   await assertAbsent(path);
   const lock = await lockTarget(path);
   try {
-    // The one that held the lock before may have put its database in place.
+    // The previous lock holder may have finished its restore in the meantime.
     await assertAbsent(path);
     const report = await restoreTo(path, options);
-    // From here on the database refuses the next one, whichever lock that takes. Before, two could hold different files.
+    // Deleting the lock file is safe now, because the database itself stops the next restore. Any earlier, two restores could lock
+    // different files.
     await inFiles("remove", lock.path, () => fs.rm(lock.path, { force: true }));
     return report;
   } finally {
@@ -56,10 +57,10 @@ export async function restoreNode(options: RestoreNodeOptions): Promise<RestoreR
   }
 }
 
-async function restoreTo(path: string, options: RestoreNodeOptions): Promise<RestoreReport> {
+async function restoreTo(path: string, options: RestoreToFileOptions): Promise<RestoreReport> {
   const { places, nodeId, isForced, clock, random, log, onProgress } = options;
   const unfinished = unfinishedPath(path);
-  const stores = await openStoresInTime(places, clock, log);
+  const stores = await openStoresWithTimeout(places, clock, log);
   try {
     const { store, wal } = stores;
     const openDatabase = async () => {
@@ -68,7 +69,7 @@ async function restoreTo(path: string, options: RestoreNodeOptions): Promise<Res
     };
     const { clusterId } = places;
     const report = await restoreDatabase({ store, wal, openDatabase, clusterId, nodeId, clock, random, log, isForced, onProgress });
-    await putInPlace(unfinished, path);
+    await publishDatabase(unfinished, path);
     return report;
   } finally {
     await stores.close();
@@ -82,10 +83,10 @@ async function lockTarget(path: string): Promise<ProcessLock> {
   } catch (error) {
     if (!isPicoError(error, "locked")) throw error;
     const { holder } = error.facts;
-    const who = typeof holder === "number" ? `process ${holder}` : "another process";
+    const holderName = typeof holder === "number" ? `process ${holder}` : "another process";
     throw new PicoError(
       "locked",
-      `nothing restored: ${who} is restoring to ${path}; let it end, or stop it and restore again`,
+      `nothing restored: ${holderName} is restoring to ${path}; wait for it to finish, or stop it and restore again`,
       { path, holder: holder ?? null },
       error,
     );
@@ -96,18 +97,18 @@ function unfinishedPath(path: string): string {
   return `${path}.unfinished`;
 }
 
-/** A node waits for its bucket; whoever restores is there to correct the place. */
-async function openStoresInTime(places: StoredPlaces, clock: Clock, log: Logger): ReturnType<typeof openStoresAlone> {
+/** Unlike a node, a restore does not wait indefinitely for its bucket: an operator is present to correct the settings. */
+async function openStoresWithTimeout(places: StoredPlaces, clock: Clock, log: Logger): ReturnType<typeof openStoresOnly> {
   const waiting = new AbortController();
   const timer = clock.schedule(RESTORE_WAIT_MS, () => waiting.abort());
   try {
-    return await openStoresAlone(places, log, waiting.signal);
+    return await openStoresOnly(places, log, waiting.signal);
   } catch (error) {
     if (!waiting.signal.aborted || !isPicoError(error, "unavailable")) throw error;
-    const where = [places.storage, places.wal].flatMap((part) => (part.kind === "s3" ? [describePlace(part.place)] : []));
+    const where = [places.storage, places.wal].flatMap((part) => (part.kind === "s3" ? [describeBucket(part.place)] : []));
     throw new PicoError(
       "unavailable",
-      `nothing restored: ${[...new Set(where)].join(" and ")} cannot be used, after ${RESTORE_WAIT_MS / 1000} seconds of trying; the warning before says why. Check the endpoint (--storage, AWS_ENDPOINT_URL) and the network, and restore again`,
+      `nothing restored: ${[...new Set(where)].join(" and ")} still cannot be used after ${RESTORE_WAIT_MS / 1000} seconds; see the previous warning for the cause. Check the endpoint (--storage, AWS_ENDPOINT_URL) and the network, and restore again`,
       { retryAfterSeconds: 60 },
       error,
     );
@@ -116,15 +117,15 @@ async function openStoresInTime(places: StoredPlaces, clock: Clock, log: Logger)
   }
 }
 
-function describePlace(place: S3Place): string {
-  return `${formatS3Place(place)} at ${place.endpoint ?? "the endpoint of environment or profile"}`;
+function describeBucket(place: S3Place): string {
+  return `${formatS3Place(place)} at ${place.endpoint ?? "the endpoint from the environment or AWS profile"}`;
 }
 
 function databasePath({ metadata, storage }: StoredPlaces): string {
   if (metadata.kind === "postgres") {
     throw new PicoError(
       "settings",
-      "a restore from the mirror makes a SQLite file; restore Postgres from the database's own backup, or name a file with --meta-url sqlite:PATH",
+      "pico restore only creates SQLite files; restore Postgres from its own backup, or name a file with --meta-url sqlite:PATH",
       { flag: "--meta-url", isStartup: true },
     );
   }
@@ -135,7 +136,7 @@ function databasePath({ metadata, storage }: StoredPlaces): string {
     });
   }
   if (storage.kind === "memory") {
-    throw new PicoError("settings", "objects in the memory of a node are gone with it; name the bucket with --storage", {
+    throw new PicoError("settings", "cannot restore from in-memory storage; name the bucket with --storage", {
       flag: "--storage",
       isStartup: true,
     });
@@ -143,14 +144,14 @@ function databasePath({ metadata, storage }: StoredPlaces): string {
   return metadata.path;
 }
 
-/** An empty file is none. */
+/** An empty file counts as absent. */
 async function assertAbsent(path: string): Promise<void> {
   for (const companion of COMPANIONS) {
     const name = `${path}${companion}`;
     if (await isUnwritten(name)) continue;
     throw new PicoError(
       "settings",
-      `${name} is there already: a restore makes a database and replaces none; move it away, or name another place with --meta-url or --data-dir`,
+      `${name} already exists, and a restore never overwrites a database; move it away, or choose another path with --meta-url or --data-dir`,
       { path: name, isStartup: true },
     );
   }
@@ -161,10 +162,10 @@ async function removeDatabase(path: string): Promise<void> {
 }
 
 /**
- * The link fails where the name was taken meanwhile, which a rename would not. Throws `database_failed` where SQLite did not come to bring
- * its last changes into the file: a close that takes too long is cut off.
+ * Uses a hard link, which unlike a rename fails if the target has appeared in the meantime. Throws `database_failed` if SQLite did
+ * not checkpoint its last changes, which happens if closing the database times out.
  */
-async function putInPlace(unfinished: string, path: string): Promise<void> {
+async function publishDatabase(unfinished: string, path: string): Promise<void> {
   if (!(await isUnwritten(`${unfinished}-wal`))) {
     throw new PicoError("database_failed", `nothing restored: the disk of ${unfinished} was too slow to close the database; restore again`);
   }

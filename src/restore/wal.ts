@@ -1,12 +1,12 @@
 /**
- * What a restore finds in the WAL: what the next start will replay, what is lost, and streams that nobody knows.
+ * Scans the WALs during a restore, to find what the next startup will replay, what is lost, and which streams are unknown.
  *
- * Nothing of a life in a bucket means that nothing was written, or all of it is uploaded; but only if it is the bucket
- * that the life names. Under another name it may be a copy, or the same by another way, and then the same is true. Or it
- * is a mistaken place, and what was acknowledged is elsewhere. Nothing here can tell these apart: the operator must.
+ * If a registration has no segments in the bucket that it recorded, it wrote nothing or everything was uploaded. A bucket with a
+ * different name may be a copy or an alias, and then the same holds. It may also be the wrong bucket, with the acknowledged records
+ * elsewhere. Only the operator can distinguish these cases.
  */
 
-import { namesPlace } from "../backends/consistency-check.ts";
+import { hasWalLocation } from "../backends/consistency-check.ts";
 import { inspectWal, takeOverWal } from "../engine/recovery/wal-takeover.ts";
 import { decodeWalEntries } from "../engine/wal/entry.ts";
 import { describeSegment } from "../engine/wal/segment-format.ts";
@@ -17,7 +17,7 @@ import type { View } from "../metadata/state/view.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 
-/** A stream that the restored state does not know, and of which the WAL has records. */
+/** A stream that has records in the WAL but is unknown to the restored state. */
 export interface LostStream {
   readonly streamId: number;
   readonly records: number;
@@ -30,13 +30,13 @@ export interface WalFindings {
   readonly lostStreams: readonly LostStream[];
   /** Registrations whose WAL was on a disk that is not here. */
   readonly lost: readonly RegistrationEntry[];
-  /** Registrations that wrote to a bucket of another name, and of which nothing is here. */
+  /** Registrations that wrote to a bucket with a different name and have no segments here. */
   readonly moved: readonly RegistrationEntry[];
   readonly losses: readonly string[];
 }
 
-/** Throws `corrupt` where a WAL is damaged, and as the store does. Writes nothing. */
-export async function surveyWals(options: RestoreOptions, log: RestoredLog): Promise<WalFindings> {
+/** Throws `corrupt` if a WAL is corrupt. Store errors are rethrown. Writes nothing. */
+export async function scanWals(options: RestoreOptions, log: RestoredLog): Promise<WalFindings> {
   const { wal, clock, random, onProgress } = options;
   const { view } = log.metadata;
   const found = { segments: 0, bytes: 0, streamIdMax: 0 };
@@ -51,7 +51,7 @@ export async function surveyWals(options: RestoreOptions, log: RestoredLog): Pro
       lost.push(entry);
       continue;
     }
-    if (!isHere && !namesPlace(entry, wal)) moved.push(entry);
+    if (!isHere && !hasWalLocation(entry, wal)) moved.push(entry);
     const position = entry.fencedNumber ?? entry.committedNumber;
     const taken = await inspectWal({ store: wal, clock, random, registration: entry.name, position });
     for await (const { number, bytes, segment } of taken.segments()) {
@@ -70,22 +70,22 @@ export async function surveyWals(options: RestoreOptions, log: RestoredLog): Pro
     .map(([streamId, count]) => ({ streamId, records: count }))
     .sort((left, right) => left.streamId - right.streamId);
   const describe = ({ name, wal: { description } }: RegistrationEntry) =>
-    `what ${formatRegistration(name)} had acknowledged and not uploaded was in the WAL ${description}, and ${wal.description} has nothing of it`;
+    `records that ${formatRegistration(name)} acknowledged but did not upload were in the WAL ${description}, and are missing from ${wal.description}`;
   const losses = [
     ...lost.map(describe),
     ...moved.map(
       (entry) =>
-        `${describe(entry)} (nothing is lost if the one is a whole copy of the other, or its new name: else name that WAL with --wal)`,
+        `${describe(entry)} (nothing is lost if this WAL is a complete copy of that one or was renamed; otherwise select that WAL with --wal)`,
     ),
   ];
   return { ...found, lostStreams, lost, moved, losses };
 }
 
 /**
- * Ends the WAL of those that wrote to a bucket of another name. If it is this bucket they can write no more, and the
- * tombstone is what the next start finds of them here. Throws as `takeOverWal`.
+ * Ends the WALs of registrations that wrote to a bucket with a different name. If it is really the same bucket, they can no longer
+ * write. Either way, the next startup finds their tombstones here. Throws the errors of `takeOverWal`.
  */
-export async function closeMoved(
+export async function endMovedWals(
   { wal, clock, random }: RestoreOptions,
   { metadata }: RestoredLog,
   moved: WalFindings["moved"],
@@ -99,8 +99,8 @@ export async function closeMoved(
 }
 
 /**
- * Tells, of an id that the state does not know, whether its stream was deleted. A registration gives the ids of a block
- * out in order, so what is above all that the log knows of the block was created later than the log goes.
+ * Returns a function that determines whether an unknown stream id belongs to a deleted stream. A registration assigns the ids of a
+ * block in order, so an id above the block's highest known id was created after the log ends.
  */
 function deletedIds(view: View, created: ReadonlySet<number>): (streamId: number) => boolean {
   const firsts = [...view.registrations()].flatMap(({ streamIdBlocks }) => streamIdBlocks);

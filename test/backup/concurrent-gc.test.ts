@@ -1,8 +1,8 @@
-/** `pico backup` whose node removes objects, or uploads its WAL, under it. */
+/** `pico backup` while the node deletes objects or uploads its WAL. */
 import { expect, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
-import { type BackupProgress, backUp } from "../../src/backup/backup.ts";
+import { type BackupOptions, type BackupProgress, backUp } from "../../src/backup/backup.ts";
 import { WalSource } from "../../src/backup/wal-copy.ts";
 import { type StoredPlaces, walFromUri } from "../../src/config/settings.ts";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -17,14 +17,14 @@ import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const TIMEOUT_MS = 60_000;
 
-/** Says commands in the name of the life that wrote last, as it would while it goes on. */
-function speak(path: string, commandsOf: (said: readonly Command[]) => readonly Command[]): void {
+/** Appends commands to the log on behalf of the last registration that wrote to it, as if that node were still running. */
+function appendCommands(path: string, commandsOf: (existing: readonly Command[]) => readonly Command[]): void {
   const { database } = openSqliteFile(path);
   try {
     const statements = new SqliteStatements(database, () => systemClock.nowMs());
     const { rows } = statements.readLog(0, 1000);
     const last = rows.at(-1);
-    if (last === undefined) throw new Error("the log has rows");
+    if (last === undefined) throw new Error("expected the log to have rows");
     const commands = commandsOf(rows.flatMap(({ payload }) => decodeBatch(payload, "test row").commands));
     const insert = {
       rowId: "f".repeat(32),
@@ -39,7 +39,7 @@ function speak(path: string, commandsOf: (said: readonly Command[]) => readonly 
   }
 }
 
-function placesIn(data: string): StoredPlaces {
+function locationsIn(data: string): StoredPlaces {
   return {
     clusterId: "picomq",
     dataDirectory: data,
@@ -49,7 +49,7 @@ function placesIn(data: string): StoredPlaces {
   };
 }
 
-/** Appends the numbers from `first` on to a stream, in a process of its own, until it is killed. */
+/** Starts a process that appends consecutive numbers from `first` to a stream until it is killed. */
 function startWriter(url: string, first: number): Bun.Subprocess {
   const script = `for (let n = ${first}; ; n++) await (await fetch("${url}", { method: "POST", body: String(n) })).text();`;
   return Bun.spawn([process.execPath, "-e", script], { stdio: ["ignore", "ignore", "ignore"] });
@@ -65,15 +65,15 @@ async function readAll(url: string): Promise<string[]> {
 }
 
 test(
-  "under a hold a backup ends though the node uploads again and again while its WAL is copied, and has all that was acknowledged",
+  "with a GC hold, a backup finishes and is complete although the node keeps uploading",
   async () => {
-    await using folder = await makeTemporaryFolder();
-    const data = join(folder.path, "data");
-    const target = join(folder.path, "copy");
+    await using temporary = await makeTemporaryFolder();
+    const data = join(temporary.path, "data");
+    const target = join(temporary.path, "copy");
     const before = await serveNode(data);
     expect((await fetch(`${before.picoUrl}/s`, { method: "PUT", headers: { "content-type": "text/plain" }, body: "0" })).status).toBe(201);
     await before.kill();
-    speak(join(data, "meta.db"), () => [{ type: "hold_removal", untilMs: systemClock.nowMs() + 3600_000 }]);
+    appendCommands(join(data, "meta.db"), () => [{ type: "hold_removal", untilMs: systemClock.nowMs() + 3600_000 }]);
     const node = await serveNode(data, ["--wal-upload-interval-ms", "100"]);
     const url = `${node.picoUrl}/s`;
     const ackedCount = 100;
@@ -84,10 +84,10 @@ test(
       const onProgress = ({ step, done }: BackupProgress) => {
         if (step !== "wal" || done > 0) return;
         waits += 1;
-        // Several uploads long.
+        // Long enough for several uploads.
         Bun.sleepSync(500);
       };
-      await backUp({ places: placesIn(data), target, clock: systemClock, random: systemRandom, log: silentLog, onProgress });
+      await backUp({ places: locationsIn(data), target, clock: systemClock, random: systemRandom, log: silentLog, onProgress });
       expect(waits).toBeGreaterThan(0);
     } finally {
       writer.kill();
@@ -104,10 +104,10 @@ test(
 );
 
 test(
-  "a segment that is committed while the backup looks whether it is damaged is looked for anew",
+  "a backup starts over if a segment is committed while it is being checked for corruption",
   async () => {
-    await using folder = await makeTemporaryFolder();
-    const data = join(folder.path, "data");
+    await using temporary = await makeTemporaryFolder();
+    const data = join(temporary.path, "data");
     const node = await serveNode(data);
     await fetch(`${node.picoUrl}/s`, { method: "PUT", headers: { "content-type": "text/plain" } });
     for (const body of ["a", "needle", "b", "c"]) expect((await fetch(`${node.picoUrl}/s`, { method: "POST", body })).status).toBe(200);
@@ -117,11 +117,11 @@ test(
       if (bytes.includes("needle"))
         fs.writeFileSync(join(data, "wal", name), Buffer.from(bytes.toString("latin1").replace("needle", "noodle"), "latin1"));
     }
-    const look = spyOn(WalSource.prototype, "isWrittenSince").mockImplementation(async (number) => {
-      // Refused by the metadata, but a proposal is enough for a trim to be possible.
-      if (look.mock.calls.length === 1) {
-        speak(join(data, "meta.db"), (said) => {
-          const wal = said.findLast((command) => command.type === "register")?.node ?? { nodeId: 1, nodeEpoch: 1 };
+    const check = spyOn(WalSource.prototype, "isWrittenSince").mockImplementation(async (number) => {
+      // The metadata rejects this commit, but the backup must assume that any proposal allows a trim.
+      if (check.mock.calls.length === 1) {
+        appendCommands(join(data, "meta.db"), (existing) => {
+          const wal = existing.findLast((command) => command.type === "register")?.node ?? { nodeId: 1, nodeEpoch: 1 };
           return [{ type: "commit", wal, from: number + 1, to: number + 2, objects: [], closedStreams: [] }];
         });
       }
@@ -131,43 +131,49 @@ test(
     const onProgress = ({ step }: BackupProgress) => {
       if (step === "metadata") rounds += 1;
     };
-    const options = { places: placesIn(data), target: join(folder.path, "copy"), clock: systemClock, random: systemRandom, log: silentLog };
+    const options = {
+      places: locationsIn(data),
+      target: join(temporary.path, "copy"),
+      clock: systemClock,
+      random: systemRandom,
+      log: silentLog,
+    };
     try {
       await expect(backUp({ ...options, onProgress })).rejects.toMatchObject({ code: "corrupt" });
       expect(rounds).toBe(2);
     } finally {
-      look.mockRestore();
+      check.mockRestore();
     }
   },
   TIMEOUT_MS,
 );
 
 test(
-  "an object that the node destroys and removes under a backup is left out of it, and nothing has to be held",
+  "a backup omits an object that the node deletes meanwhile, without needing a GC hold",
   async () => {
-    await using folder = await makeTemporaryFolder();
-    const data = join(folder.path, "data");
-    const target = join(folder.path, "copy");
+    await using temporary = await makeTemporaryFolder();
+    const data = join(temporary.path, "data");
+    const target = join(temporary.path, "copy");
     const node = await serveNode(data, ["--wal-upload-interval-ms", "200"]);
-    const answer = await fetch(`${node.picoUrl}/s`, { method: "PUT", headers: { "content-type": "text/plain" }, body: "kept" });
-    expect(answer.status).toBe(201);
+    const response = await fetch(`${node.picoUrl}/s`, { method: "PUT", headers: { "content-type": "text/plain" }, body: "kept" });
+    expect(response.status).toBe(201);
     const objects = () =>
       fs.existsSync(join(data, "objects/picomq/data"))
         ? fs.readdirSync(join(data, "objects"), { recursive: true, encoding: "utf8" }).filter((path) => /\/data\/.*\/\d+$/.test(path))
         : [];
     while (objects().length === 0) await Bun.sleep(5);
-    // Until its commit is in the log.
-    while (!(await runCommand(["backup", "--to", join(folder.path, "first"), "--data-dir", data])).output.includes("1 data object (")) {
-      fs.rmSync(join(folder.path, "first"), { recursive: true });
+    // Repeat until the object's commit is in the log.
+    while (!(await runCommand(["backup", "--to", join(temporary.path, "first"), "--data-dir", data])).output.includes("1 data object (")) {
+      fs.rmSync(join(temporary.path, "first"), { recursive: true });
     }
     await node.kill();
     let rounds = 0;
     const onProgress = ({ step, done }: BackupProgress) => {
       if (step === "metadata") rounds += 1;
       if (step !== "objects" || done > 0 || rounds > 1) return;
-      speak(join(data, "meta.db"), (said) => {
-        const streamIds = said.flatMap((command) => (command.type === "create_stream" ? command.streamId : []));
-        const objectIds = said.flatMap((command) => (command.type === "commit" ? command.objects.map(({ objectId }) => objectId) : []));
+      appendCommands(join(data, "meta.db"), (existing) => {
+        const streamIds = existing.flatMap((command) => (command.type === "create_stream" ? command.streamId : []));
+        const objectIds = existing.flatMap((command) => (command.type === "commit" ? command.objects.map(({ objectId }) => objectId) : []));
         return [
           ...streamIds.map((streamId) => ({ type: "delete_stream", streamId }) as const),
           { type: "compact", inputs: objectIds, outputs: [] },
@@ -175,7 +181,14 @@ test(
       });
       for (const path of objects()) fs.rmSync(join(data, "objects", path));
     };
-    const report = await backUp({ places: placesIn(data), target, clock: systemClock, random: systemRandom, log: silentLog, onProgress });
+    const report = await backUp({
+      places: locationsIn(data),
+      target,
+      clock: systemClock,
+      random: systemRandom,
+      log: silentLog,
+      onProgress,
+    });
     expect([rounds, report.objects, report.streams]).toEqual([2, 0, 0]);
     const restored = await serveNode(target);
     expect((await fetch(`${restored.picoUrl}/s`)).status).toBe(404);

@@ -6,7 +6,7 @@ import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { OWNER, segmentBytes } from "../engine/wal/wal-fixtures.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
-/** A folder with segments 1 and 3, of which the later says that all up to `durableNumber` was durable. */
+/** Writes segments 1 and 3. Segment 3 records that everything up to `durableNumber` was durable. */
 async function writeSegments(path: string, durableNumber: number): Promise<LocalDiskWal> {
   const wal = await LocalDiskWal.open({ directory: new NodeLocalDirectory(path), random: systemRandom });
   await wal.begin(OWNER);
@@ -15,26 +15,26 @@ async function writeSegments(path: string, durableNumber: number): Promise<Local
   return wal;
 }
 
-test("a segment that is not there is a loss where a later one says that it was durable, and else the end", async () => {
+test("a missing segment is corruption if a later one shows that it was durable, and otherwise ends the WAL", async () => {
   for (const [durableNumber, isLost] of [
     [1, false],
     [2, true],
   ] as const) {
-    await using folder = await makeTemporaryFolder();
-    const path = `${folder.path}/wal`;
+    await using directory = await makeTemporaryFolder();
+    const path = `${directory.path}/wal`;
     await (await writeSegments(path, durableNumber)).close();
     const source = await WalSource.open(path, OWNER, 0, systemRandom);
     expect(await source.read(1)).not.toBeNull();
     expect(await source.read(2)).toBeNull();
-    const trouble = await source.troubleAt(2);
-    expect(trouble?.code ?? null).toBe(isLost ? "corrupt" : null);
+    const corruption = await source.corruptionAt(2);
+    expect(corruption?.code ?? null).toBe(isLost ? "corrupt" : null);
     await source.close();
   }
 });
 
-test("a segment that is there now and was not listed was written since; one that was listed, or is not there, was not", async () => {
-  await using folder = await makeTemporaryFolder();
-  const path = `${folder.path}/wal`;
+test("isWrittenSince is true only for a segment that exists now and was not listed", async () => {
+  await using directory = await makeTemporaryFolder();
+  const path = `${directory.path}/wal`;
   const wal = await writeSegments(path, 2);
   const source = await WalSource.open(path, OWNER, 0, systemRandom);
   expect(await source.isWrittenSince(2)).toBe(false);

@@ -8,14 +8,14 @@ import { FlagValues } from "../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../src/cli/server/serve-settings.ts";
 import { examine } from "../../src/doctor/doctor.ts";
 import type { Finding } from "../../src/doctor/finding.ts";
-import { describeOpenFiles, examineClock } from "../../src/doctor/system.ts";
+import { checkClock, describeOpenFiles } from "../../src/doctor/system.ts";
 import { encodeMarker, markerKey } from "../../src/engine/gc/markers.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 
 const ANY_PORTS = { "--listen": "127.0.0.1:0", "--ds-listen": "127.0.0.1:0", "--admin-listen": "127.0.0.1:0" };
 
-function temporaryFolder(): { readonly path: string; [Symbol.dispose](): void } {
+function temporaryDirectory(): { readonly path: string; [Symbol.dispose](): void } {
   const path = mkdtempSync(join(tmpdir(), "pico-doctor-"));
   return { path, [Symbol.dispose]: () => rmSync(path, { recursive: true, force: true }) };
 }
@@ -30,55 +30,55 @@ async function findingsOf(given: Record<string, string>, clock = systemClock): P
   return findings;
 }
 
-/** A database as a node leaves it. */
+/** Creates a database as a node would. */
 async function makeDatabase(path: string): Promise<void> {
   const store = new SqliteStore({ path, clock: systemClock, onWarning: () => {} });
   await store.open("test");
   await store.close();
 }
 
-test("a folder that is not there yet is well, and nothing is made", async () => {
-  using folder = temporaryFolder();
-  const findings = await findingsOf({ "--data-dir": join(folder.path, "new") });
+test("a missing data directory passes, and doctor creates nothing", async () => {
+  using directory = temporaryDirectory();
+  const findings = await findingsOf({ "--data-dir": join(directory.path, "new") });
   expect([...findings.values()].filter(({ level }) => level === "fail")).toEqual([]);
   for (const what of ["metadata folder", "objects folder", "WAL folder", "database"]) {
-    expect(findings.get(what)).toMatchObject({ level: "ok", detail: expect.stringContaining("not there yet") });
+    expect(findings.get(what)).toMatchObject({ level: "ok", detail: expect.stringContaining("does not exist yet") });
   }
-  expect(readdirSync(folder.path)).toEqual([]);
+  expect(readdirSync(directory.path)).toEqual([]);
 });
 
-test("a place that is no folder, or below none, fails with the flags that name another", async () => {
-  using folder = temporaryFolder();
-  const path = join(folder.path, "file");
+test("a path that is a file, or is under one, fails and names the flags to change", async () => {
+  using directory = temporaryDirectory();
+  const path = join(directory.path, "file");
   writeFileSync(path, "");
-  for (const place of [path, join(path, "below")]) {
-    const findings = await findingsOf({ "--data-dir": place });
+  for (const dataDirectory of [path, join(path, "below")]) {
+    const findings = await findingsOf({ "--data-dir": dataDirectory });
     expect(findings.get("WAL folder")).toMatchObject({ level: "fail", detail: expect.stringContaining("--data-dir or --wal") });
     expect(findings.has("WAL space")).toBe(false);
   }
 });
 
-test("what is in memory is told", async () => {
+test("warns about in-memory backends", async () => {
   const findings = await findingsOf({ "--meta-url": "sqlite::memory:", "--storage": "1@mem://d", "--wal": "2@mem://w" });
   for (const what of ["metadata folder", "objects folder", "WAL folder", "database"]) {
     expect(findings.get(what)).toMatchObject({ level: "warn", detail: expect.stringContaining("in memory") });
   }
 });
 
-test("a database is looked at without making or changing a file", async () => {
-  using folder = temporaryFolder();
-  const path = join(folder.path, "meta.db");
+test("checks a database without creating or changing a file", async () => {
+  using directory = temporaryDirectory();
+  const path = join(directory.path, "meta.db");
   await makeDatabase(path);
-  const names = readdirSync(folder.path);
+  const names = readdirSync(directory.path);
   const bytes = readFileSync(path);
-  const { level, detail } = (await findingsOf({ "--data-dir": folder.path })).get("database") ?? {};
+  const { level, detail } = (await findingsOf({ "--data-dir": directory.path })).get("database") ?? {};
   expect([level, detail]).toEqual(["ok", expect.stringContaining("schema version 1")]);
-  expect(readdirSync(folder.path)).toEqual(names);
+  expect(readdirSync(directory.path)).toEqual(names);
   expect(readFileSync(path).equals(bytes)).toBe(true);
 });
 
-test("a database that is damaged, of a later program, of another one, or none at all fails with what to do", async () => {
-  const damages: [string, (path: string) => void, RegExp][] = [
+test("a corrupt, too new, unrelated or invalid database fails with a remedy", async () => {
+  const cases: [string, (path: string) => void, RegExp][] = [
     ["no database", (path) => writeFileSync(path, "x".repeat(5000)), /not a database.*restore a backup/],
     [
       "of another program",
@@ -87,35 +87,35 @@ test("a database that is damaged, of a later program, of another one, or none at
         using other = new Database(path, { create: true });
         other.run("CREATE TABLE t (a)");
       },
-      /none of pico; name the node's own/,
+      /not a PicoMQ database; check --data-dir/,
     ],
     [
-      "of a later program",
+      "of a newer version",
       (path) => {
         using later = new Database(path);
         later.run("UPDATE pico_schema SET version = 99");
         later.run("PRAGMA wal_checkpoint(TRUNCATE)");
       },
-      /schema version 99.*use a later program/,
+      /schema version 99.*run a newer version/,
     ],
     [
-      "damaged pages",
+      "corrupt pages",
       (path) => {
         const bytes = readFileSync(path);
         bytes.fill(0xff, 4096, 4096 * 3);
         writeFileSync(path, bytes);
       },
-      /damaged|malformed/,
+      /corrupt|malformed/,
     ],
-    ["a folder", (path) => [rmSync(path), mkdirSync(path)], /is no file/],
+    ["a directory", (path) => [rmSync(path), mkdirSync(path)], /is not a file/],
     ["a log without its index", (path) => writeFileSync(`${path}-wal`, "x"), /-wal file/],
   ];
-  for (const [what, damage, detail] of damages) {
-    using folder = temporaryFolder();
-    const path = join(folder.path, "meta.db");
+  for (const [what, breakDatabase, detail] of cases) {
+    using directory = temporaryDirectory();
+    const path = join(directory.path, "meta.db");
     await makeDatabase(path);
-    damage(path);
-    const finding = (await findingsOf({ "--data-dir": folder.path })).get("database");
+    breakDatabase(path);
+    const finding = (await findingsOf({ "--data-dir": directory.path })).get("database");
     expect([what, finding]).toEqual([
       what,
       { level: what.startsWith("a log") ? "warn" : "fail", what: "database", detail: expect.stringMatching(detail) },
@@ -123,9 +123,9 @@ test("a database that is damaged, of a later program, of another one, or none at
   }
 });
 
-test("a database of another cluster fails with the cluster's name, or that of the flag", async () => {
-  using folder = temporaryFolder();
-  const path = join(folder.path, "meta.db");
+test("another cluster's database fails, and the message names that cluster or the flag to change", async () => {
+  using directory = temporaryDirectory();
+  const path = join(directory.path, "meta.db");
   await makeDatabase(path);
   const [ours, another] = ["0a".repeat(16), "0b".repeat(16)];
   {
@@ -134,24 +134,25 @@ test("a database of another cluster fails with the cluster's name, or that of th
     database.run("UPDATE log_head SET head = 1");
     database.run("PRAGMA wal_checkpoint(TRUNCATE)");
   }
-  const look = async (clusterId: string) => (await findingsOf({ "--data-dir": folder.path, "--cluster-id": clusterId })).get("database");
+  const check = async (clusterId: string) =>
+    (await findingsOf({ "--data-dir": directory.path, "--cluster-id": clusterId })).get("database");
   const mark = (clusterId: string, clusterIdentity: string) => {
-    const file = join(folder.path, "objects", markerKey(clusterId, 1));
+    const file = join(directory.path, "objects", markerKey(clusterId, 1));
     mkdirSync(dirname(file), { recursive: true });
     writeFileSync(file, encodeMarker({ index: 1, rowId: "00".repeat(16), clusterIdentity, clusterId }));
   };
-  expect(await look("shop")).toMatchObject({ level: "ok" });
+  expect(await check("shop")).toMatchObject({ level: "ok" });
   mark("mail", another);
-  expect(await look("shop")).toMatchObject({ level: "ok" });
-  expect(await look("mail")).toMatchObject({ level: "fail", detail: expect.stringContaining("--meta-url") });
+  expect(await check("shop")).toMatchObject({ level: "ok" });
+  expect(await check("mail")).toMatchObject({ level: "fail", detail: expect.stringContaining("--meta-url") });
   mark("shop", ours);
-  expect(await look("shop")).toMatchObject({ level: "ok" });
+  expect(await check("shop")).toMatchObject({ level: "ok" });
   for (const other of ["mail", "new"]) {
-    expect(await look(other)).toMatchObject({ level: "fail", detail: expect.stringContaining("--cluster-id shop") });
+    expect(await check(other)).toMatchObject({ level: "fail", detail: expect.stringContaining("--cluster-id shop") });
   }
 });
 
-test("a port that another program has fails with the flag that names another", async () => {
+test("a port in use by another program fails and names the flag to change", async () => {
   const other = createServer((socket) => socket.end("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi"));
   await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
   const address = other.address();
@@ -166,7 +167,7 @@ test("a port that another program has fails with the flag that names another", a
     );
     expect([finding?.level, finding?.detail]).toEqual([
       "fail",
-      `127.0.0.1:${port} is taken by another program; stop it (ss -ltnp shows which), or give another port with ${flag}`,
+      `127.0.0.1:${port} is in use by another program; stop it (ss -ltnp shows the process), or choose another port with ${flag}`,
     ]);
   }
   other.close();
@@ -176,27 +177,27 @@ test("a port that another program has fails with the flag that names another", a
   });
 });
 
-test("a clock before the last write of the database is told", async () => {
-  using folder = temporaryFolder();
-  const path = join(folder.path, "meta.db");
+test("warns if the clock is earlier than the last database write", async () => {
+  using directory = temporaryDirectory();
+  const path = join(directory.path, "meta.db");
   await makeDatabase(path);
   {
     using database = new Database(path);
     database.run("INSERT INTO log VALUES (1, ?, 'r', 1, 1, 1, x'00')", [Date.now() + 3_600_000]);
     database.run("PRAGMA wal_checkpoint(TRUNCATE)");
   }
-  const finding = (await findingsOf({ "--data-dir": folder.path })).get("clock");
+  const finding = (await findingsOf({ "--data-dir": directory.path })).get("clock");
   expect(finding).toMatchObject({
     level: "warn",
-    detail: expect.stringMatching(/3[56]\d\d\.\d s before the last write .+; set the clock/),
+    detail: expect.stringMatching(/3[56]\d\d\.\d s before the last database write: .+; synchronize the clock/),
   });
 });
 
-test("clocks that step, fall, or were never set are told apart", () => {
+test("distinguishes a clock that jumps, runs backwards or was never set", () => {
   const nowMs = Date.UTC(2026, 5, 1);
   const clocks = (wallMs: number, monotonicMs: number) => ({ wallMs, monotonicMs });
   const level = (after: [number, number], lastWriteMs: number | null = null) =>
-    examineClock(clocks(nowMs, 100), clocks(...after), lastWriteMs).level;
+    checkClock(clocks(nowMs, 100), clocks(...after), lastWriteMs).level;
   expect(level([nowMs + 50, 150])).toBe("ok");
   expect(level([nowMs + 50, 150], nowMs)).toBe("ok");
   expect(level([nowMs + 50, 150], nowMs + 1050)).toBe("ok");
@@ -204,10 +205,10 @@ test("clocks that step, fall, or were never set are told apart", () => {
   expect(level([nowMs + 5000, 150])).toBe("warn");
   expect(level([nowMs - 5000, 150])).toBe("warn");
   expect(level([nowMs, 99])).toBe("fail");
-  expect(examineClock(clocks(0, 0), clocks(50, 50), null).level).toBe("fail");
+  expect(checkClock(clocks(0, 0), clocks(50, 50), null).level).toBe("fail");
 });
 
-test("the limit of open files is judged by the connections that it leaves", () => {
+test("rates the open file limit by the number of connections that it allows", () => {
   const limits = (text: string) =>
     `Limit                     Soft Limit           Hard Limit           Units\nMax open files            ${text}                 ${text}              files\n`;
   for (const [text, level] of [

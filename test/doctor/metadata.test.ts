@@ -1,4 +1,4 @@
-/** `pico doctor` fails on a snapshot or command log exactly if a start does. */
+/** `pico doctor` fails on a snapshot or command log if and only if startup does. */
 import { Database } from "bun:sqlite";
 import { describe, expect, test } from "bun:test";
 import { join } from "node:path";
@@ -51,10 +51,10 @@ function defineTests(open: (directory: string) => Promise<TestDatabase>, garbage
     ["a missing snapshot row", ["DELETE FROM snapshot_rows WHERE key = (SELECT max(key) FROM snapshot_rows)"], "fail"],
     ["a snapshot of another log", [`UPDATE snapshot_head SET row_id = '${"f".repeat(32)}'`], "fail"],
   ] as const)("%s", async (_, statements, level) => {
-    await using folder = await makeTemporaryFolder();
-    const database = await open(folder.path);
+    await using temporary = await makeTemporaryFolder();
+    const database = await open(temporary.path);
     const listeners = ["--listen", "--ds-listen", "--admin-listen"].map((flag) => [flag, ["127.0.0.1:0"]] as const);
-    const flags = new Map<string, readonly string[]>([...listeners, ["--data-dir", [folder.path]], ["--meta-url", [database.url]]]);
+    const flags = new Map<string, readonly string[]>([...listeners, ["--data-dir", [temporary.path]], ["--meta-url", [database.url]]]);
     const settings = readServeSettings(new FlagValues(flags, {}), "/nowhere");
     const startAndStop = async () => {
       const node = await startNode(settings, silentLog, new AbortController().signal);

@@ -1,4 +1,4 @@
-/** Nodes whose database is lost, and what a restore makes of their bucket. */
+/** Restores the lost database of a node from its bucket. */
 import { expect, test } from "bun:test";
 import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
@@ -27,12 +27,12 @@ import { bodiesOf, record } from "../support/test-node.ts";
 const SETTINGS = coreSettings({ isMirrored: true });
 const create = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
 
-/** One bucket, and databases that come and go. */
+/** One bucket, and a database that each restore replaces. */
 class Host {
   readonly clock = new ManualClock();
   readonly store = new FaultyStore(this.clock);
   database = new MemoryDatabase(this.clock);
-  /** What the log says of the WAL of those that are started. */
+  /** The WAL kind that started nodes register. */
   walKind: WalStore["kind"] = "object";
   #seed = 0;
 
@@ -53,8 +53,8 @@ class Host {
     return core;
   }
 
-  /** Cuts the first byte off. */
-  async damage(keys: readonly string[]): Promise<void> {
+  /** Removes the first byte of each object. */
+  async corrupt(keys: readonly string[]): Promise<void> {
     for (const key of keys) {
       const bytes = (await this.store.inner.read(key)) ?? new Uint8Array();
       await this.store.inner.delete([key]);
@@ -62,7 +62,7 @@ class Host {
     }
   }
 
-  /** The database is gone for good, and another one is made of the bucket. */
+  /** Discards the database and restores a new one from the bucket. */
   async restore(isForced = false, wal: WalStore = new ObjectWal(this.store, "c")): Promise<RestoreReport> {
     await this.clock.advance(5);
     const report = await settled(
@@ -98,8 +98,8 @@ async function bodies(core: NodeCore, name: string): Promise<string[]> {
 /** `NODE@EPOCH STATE` of every registration in the restored database. */
 async function registrations(host: Host): Promise<string[]> {
   const { clock, database } = host;
-  const parts = { clock, random: new SeededRandom(0), logger: silentLog, onFatal: () => undefined };
-  const log = await settled(MetadataLog.open({ store: new MemorySqlStore(database), ...parts }));
+  const deps = { clock, random: new SeededRandom(0), logger: silentLog, onFatal: () => undefined };
+  const log = await settled(MetadataLog.open({ store: new MemorySqlStore(database), ...deps }));
   const found = [...log.view.registrations()].map(({ name, state }) => `${formatRegistration(name)} ${state}`);
   await settled(log.stop());
   return found;
@@ -117,7 +117,7 @@ test("a node on a restored database has every acknowledged record of the streams
   await settled(first.streams.create({ ...create, name: "/b", records: [record("1")] }));
   await append(first, "/a", "2", "3");
   await host.clock.advance(2000);
-  // Written as the streams of the last moment are, and deleted in time: nothing of it is lost.
+  // This stream is unknown to the restored state too, but its delete is mirrored, so it must not be reported as lost.
   await settled(first.streams.create({ ...create, name: "/gone", records: [record("x")] }));
   await settled(first.streams.delete("/gone"));
   await settled(
@@ -126,7 +126,7 @@ test("a node on a restored database has every acknowledged record of the streams
   await host.clock.advance(2000);
   const known = first.metadata.stateHash();
   expect(first.mirror?.figures).toMatchObject({ coveredIndex: known.index, behindRows: 0 });
-  // In the last moment: records of known streams, and a stream that the mirror does not get.
+  // Just before the crash: an append to a known stream, and a create that never reaches the mirror.
   host.store.onCreate = (key) => {
     if (key.includes("/mirror/")) throw failure();
   };
@@ -158,7 +158,7 @@ test("a node on a restored database has every acknowledged record of the streams
   checkInvariants(state);
 });
 
-test("a restore that is made again before the node starts names the same lost streams", async () => {
+test("repeating a restore before the node starts reports the same lost streams", async () => {
   const host = new Host();
   const first = await host.start();
   await host.clock.advance(2000);
@@ -173,7 +173,7 @@ test("a restore that is made again before the node starts names the same lost st
   expect((await host.restore()).lostStreams).toEqual(lostStreams);
 });
 
-test("nothing that was handed out in the lost seconds is handed out again", async () => {
+test("ids and epochs assigned by lost commands are not reused", async () => {
   const host = new Host();
   const first = await host.start();
   await host.clock.advance(2000);
@@ -197,7 +197,7 @@ test("nothing that was handed out in the lost seconds is handed out again", asyn
   second.abandon();
 });
 
-test("ids that are seen in the store are not handed out again, however high", async () => {
+test("object ids found in the store are not reused, however high they are", async () => {
   const host = new Host();
   const first = await host.start();
   await host.clock.advance(2000);
@@ -210,7 +210,7 @@ test("ids that are seen in the store are not handed out again, however high", as
   second.abandon();
 });
 
-test("a restore ends its own life and fences the others, whatever its clock says, and is in the mirror", async () => {
+test("a restore ends its own registration, fences the others and is mirrored, even if its clock is behind", async () => {
   const host = new Host();
   const first = await host.start();
   const { nodeEpoch } = first.metadata.registration ?? { nodeEpoch: 0 };
@@ -226,7 +226,7 @@ test("a restore ends its own life and fences the others, whatever its clock says
   expect((await host.restore()).mirroredIndex).toBeGreaterThan(mirroredIndex);
 });
 
-test("a mirror that goes on while it is restored is read again", async () => {
+test("a restore rereads a mirror that advances meanwhile", async () => {
   const host = new Host();
   const zombie = await host.start();
   await settled(zombie.streams.create({ ...create, name: "/a", records: [record("1")] }));
@@ -242,7 +242,7 @@ test("a mirror that goes on while it is restored is read again", async () => {
   zombie.abandon();
 });
 
-test("a marker that a living node writes while it is restored is no damage: the mirror is read again, or the node named", async () => {
+test("a marker written by a running node causes a retry, or `unavailable` if it keeps happening, but not `corrupt`", async () => {
   for (const isEndless of [false, true]) {
     const host = new Host();
     const zombie = await host.start();
@@ -265,7 +265,7 @@ test("a marker that a living node writes while it is restored is no damage: the 
   }
 });
 
-test("a local WAL that is gone, or a local one in place of a bucket's, is a loss; by force its life is ended", async () => {
+test("a lost local WAL, or a local WAL in place of a bucket's, needs --force, which ends the registration", async () => {
   for (const [kind, kindNow] of [
     ["local", "object"],
     ["object", "local"],
@@ -284,7 +284,7 @@ test("a local WAL that is gone, or a local one in place of a bucket's, is a loss
   }
 });
 
-test("a WAL of a life that the log does not know, below one that it knows, is refused", async () => {
+test("rejects the WAL of an unknown registration if the log has a later epoch of that node", async () => {
   const host = new Host();
   const first = await host.start();
   const { nodeEpoch } = first.metadata.registration ?? { nodeEpoch: 0 };
@@ -294,7 +294,7 @@ test("a WAL of a life that the log does not know, below one that it knows, is re
   expect(await codeOf(() => host.restore(true))).toBe("corrupt");
 });
 
-test("the last chunk of the log is damaged: what it held is a loss, and with no other one there is nothing to restore", async () => {
+test("a corrupt last chunk fails the restore, and --force does not help if all chunks are corrupt", async () => {
   const host = new Host();
   const first = await host.start();
   await settled(first.streams.create({ ...create, name: "/a", records: [] }));
@@ -304,13 +304,13 @@ test("the last chunk of the log is damaged: what it held is a loss, and with no 
   await host.clock.advance(2000);
   first.abandon();
   const last = (await host.store.keys("c/mirror/log/")).filter((key) => !before.includes(key));
-  await host.damage(last);
+  await host.corrupt(last);
   expect(await codeOf(() => host.restore())).toBe("corrupt");
-  await host.damage(before);
+  await host.corrupt(before);
   expect(await codeOf(() => host.restore(true))).toBe("corrupt");
 });
 
-test("a mirror whose beginning is gone, and no snapshot for it, is refused with where its log begins", async () => {
+test("rejects a mirror that lacks its beginning and has no snapshot, and reports where the log resumes", async () => {
   const host = new Host();
   const first = await host.start();
   await host.clock.advance(2000);
@@ -320,14 +320,14 @@ test("a mirror whose beginning is gone, and no snapshot for it, is refused with 
   await host.clock.advance(2000);
   first.abandon();
   await host.store.inner.delete(beginning);
-  const refused = host.restore().then(
+  const errorMessage = host.restore().then(
     () => "resolved",
     (error: Error) => error.message,
   );
-  expect(await refused).toContain(`breaks off at 0 and goes on at ${index + 1}`);
+  expect(await errorMessage).toContain(`stops at 0 and resumes at ${index + 1}`);
 });
 
-test("two databases mirrored below one prefix are not made into one", async () => {
+test("rejects a mirror that contains chunks of two databases", async () => {
   const host = new Host();
   const first = await host.start();
   await settled(first.streams.create({ ...create, name: "/a", records: [] }));
@@ -340,14 +340,14 @@ test("two databases mirrored below one prefix are not made into one", async () =
   const chunk = decodeLogChunk((await host.store.inner.read(key)) ?? new Uint8Array(), "c", Number(key.slice(-16)));
   await host.store.inner.delete([key]);
   await host.store.inner.create(key, encodeLogChunk({ clusterId: "c", clusterIdentity: "e".repeat(32) }, chunk));
-  const refused = host.restore(true).then(
+  const errorMessage = host.restore(true).then(
     () => "resolved",
     (error: Error) => error.message,
   );
-  expect(await refused).toContain("two databases were mirrored");
+  expect(await errorMessage).toContain("two databases were mirrored");
 });
 
-test("a restore from a snapshot and the log behind it gives the same state, and a damaged snapshot gives way", async () => {
+test("restores the same state from a snapshot and later rows, and falls back if the snapshot is corrupt", async () => {
   const host = new Host();
   const first = await host.start();
   for (const round of [1, 2]) {
@@ -356,7 +356,7 @@ test("a restore from a snapshot and the log behind it gives the same state, and 
     await host.clock.advance(20_000);
     await settled(first.mirror?.takeSnapshot());
   }
-  // That it was created before the other one, only the snapshot tells.
+  // Only the snapshot shows that this stream was created before the other one.
   await settled(first.streams.delete("/1"));
   await host.clock.advance(3000);
   const known = first.metadata.stateHash();
@@ -376,7 +376,7 @@ test("a restore from a snapshot and the log behind it gives the same state, and 
   second.abandon();
 });
 
-test("a process that goes on with the lost database never acknowledges again once the restored node serves", async () => {
+test("a process still running on the lost database acknowledges nothing once the restored node serves", async () => {
   const host = new Host();
   const zombie = await host.start();
   await settled(zombie.streams.create({ ...create, name: "/a", records: [record("1")] }));
@@ -384,7 +384,7 @@ test("a process that goes on with the lost database never acknowledges again onc
   const lost = host.database;
   await host.restore();
   expect(host.database).not.toBe(lost);
-  // Between the restore and the start it still may; what it takes is in its WAL, and is replayed.
+  // It can still acknowledge between the restore and the startup. Those records are in its WAL and are replayed.
   await append(zombie, "/a", "2");
   const second = await host.start();
   const late = codeOf(() => append(zombie, "/a", "3"));
@@ -400,11 +400,11 @@ test("a process that goes on with the lost database never acknowledges again onc
   expect(report.problems).toEqual([]);
 });
 
-test("a registration whose command was lost is taken back with what is in its WAL", async () => {
+test("re-creates a registration whose command was lost, and recovers its WAL", async () => {
   const host = new Host();
   const first = await host.start();
   await settled(first.streams.create({ ...create, name: "/a", records: [record("1")] }));
-  // Else what the second life uploads would leave the WAL on the word of commands that are lost below.
+  // Without the hold, the second incarnation would trim the WAL based on commands that this test then discards.
   await settled(first.metadata.propose({ type: "hold_removal", untilMs: host.clock.nowMs() + 3_600_000 }).outcome);
   await host.clock.advance(2000);
   const mirrored = await host.store.keys("c/mirror/");
@@ -414,7 +414,7 @@ test("a registration whose command was lost is taken back with what is in its WA
   await append(second, "/a", "2");
   const { nodeEpoch } = second.metadata.registration ?? { nodeEpoch: 0 };
   second.abandon();
-  // The mirror as it was before the second life, as if it had been copied back.
+  // Roll the mirror back to before the second incarnation, as if an old copy had been put back.
   const newer = (await host.store.keys("c/mirror/")).filter((key) => !mirrored.includes(key));
   await host.store.inner.delete(newer);
   const report = await host.restore();
@@ -424,7 +424,7 @@ test("a registration whose command was lost is taken back with what is in its WA
   third.abandon();
 });
 
-test("a bucket without a mirror, a hole in it, and a marker above it are refused by name", async () => {
+test("rejects a missing mirror, a gap in the mirror, and a marker that the mirror does not contain", async () => {
   const host = new Host();
   expect(await codeOf(() => host.restore())).toBe("settings");
   const first = await host.start();
@@ -445,7 +445,7 @@ test("a bucket without a mirror, a hole in it, and a marker above it are refused
   const marker = { index: 500, rowId: "ab".repeat(16), clusterIdentity: first.metadata.clusterIdentity, clusterId: "c" };
   await host.store.inner.create(markerKey("c", 500), encodeMarker(marker));
   expect(await codeOf(() => host.restore(true))).toBe("corrupt");
-  // One that is listed and not found says nothing, least of all that the mirror reaches it.
+  // A marker that is listed but cannot be read must not count as reached.
   host.store.hides = (key) => key === markerKey("c", 500);
   expect(await codeOf(() => host.restore(true))).toBe("storage_failed");
   host.store.hides = () => false;
@@ -458,7 +458,7 @@ test("a bucket without a mirror, a hole in it, and a marker above it are refused
   expect((await host.restore()).streams).toBe(3);
 });
 
-test("a data object that is missing is named, and restored without only by force", async () => {
+test("names a missing data object, and continues without it only with --force", async () => {
   const host = new Host();
   const first = await host.start();
   await settled(first.streams.create({ ...create, name: "/a", records: [record("1")] }));
@@ -467,16 +467,16 @@ test("a data object that is missing is named, and restored without only by force
   const [object = ""] = await host.store.keys("c/data/");
   const bytes = (await host.store.inner.read(object)) ?? new Uint8Array();
   await host.store.inner.delete([object]);
-  // Cut short it is as good as missing.
+  // A truncated object counts as missing.
   await host.store.inner.create(object, bytes.subarray(1));
   expect(await codeOf(() => host.restore())).toBe("corrupt");
   await host.store.inner.delete([object]);
-  const refused = host.restore().then(
+  const errorMessage = host.restore().then(
     () => "resolved",
     (error: Error) => error.message,
   );
-  expect(await refused).toContain(object);
-  // Somebody else's, which looks like an object id.
+  expect(await errorMessage).toContain(object);
+  // An unrelated key that ends in something like an object id.
   await host.store.inner.create("c/data/report/9007199254740990", new Uint8Array(1));
   const report = await host.restore(true);
   expect(report.problems.join()).toContain(object);
@@ -484,42 +484,42 @@ test("a data object that is missing is named, and restored without only by force
   expect(report.orphanCount).toBe(0);
 });
 
-test("a start on an empty database beside a mirror is refused, and says how to restore it", async () => {
+test("startup on an empty database fails and suggests pico restore if the store has a mirror", async () => {
   const host = new Host();
   const first = await host.start();
   await host.clock.advance(2000);
   first.abandon();
   const empty = new MemoryDatabase(host.clock);
-  const refused = host.start(empty).then(
+  const errorMessage = host.start(empty).then(
     () => "resolved",
     (error: Error) => error.message,
   );
-  expect(await refused).toContain("pico restore");
+  expect(await errorMessage).toContain("pico restore");
 });
 
-test("an empty WAL in a bucket of another name is taken for a copy only by force, and then a node starts on it", async () => {
+test("an empty WAL in a bucket with a different name is accepted only with --force, and a node then starts on it", async () => {
   const host = new Host();
   const first = await host.start();
-  // Without records nothing of it goes to the WAL.
+  // A create without records writes nothing to the WAL.
   await settled(first.streams.create({ ...create, name: "/a", records: [] }));
   await host.clock.advance(2000);
   expect(await host.store.keys("c/wal/")).toEqual([]);
-  const former = host.store.description;
+  const previous = host.store.description;
   Object.assign(host.store, { description: "copy:" });
   host.store.takeCalls();
-  const refused = host.restore().then(
+  const errorMessage = host.restore().then(
     () => "resolved",
     (error: Error) => error.message,
   );
-  expect(await refused).toContain(`was in the WAL ${former}, below c/wal/, and copy:, below c/wal/ has nothing of it`);
+  expect(await errorMessage).toContain(`were in the WAL ${previous}, below c/wal/, and are missing from copy:, below c/wal/`);
   expect(host.store.takeCalls().filter((call) => call === "create" || call === "delete")).toEqual([]);
   const report = await host.restore(true);
-  expect(report.problems).toEqual([expect.stringContaining("name that WAL with --wal")]);
-  // It is the same bucket: whoever still writes there is closed out already.
+  expect(report.problems).toEqual([expect.stringContaining("select that WAL with --wal")]);
+  // It is really the same bucket, so the old writer is already fenced.
   const late = codeOf(() => append(first, "/a", "late"));
   await host.clock.advance(2000);
   expect(await late).toBe("durability");
-  // What was told once is settled.
+  // The problem is reported only once.
   expect((await host.restore()).problems).toEqual([]);
   const second = await host.start();
   await append(second, "/a", "1");
@@ -527,7 +527,7 @@ test("an empty WAL in a bucket of another name is taken for a copy only by force
   second.abandon();
 });
 
-test("a WAL with something in it may have come with its bucket to any name", async () => {
+test("accepts a bucket with a different name if it contains the WAL's segments", async () => {
   const host = new Host();
   const first = await host.start();
   await settled(first.streams.create({ ...create, name: "/a", records: [record("1")] }));
