@@ -131,7 +131,7 @@ test(
     const onProgress = ({ step }: BackupProgress) => {
       if (step === "metadata") rounds += 1;
     };
-    const options = {
+    const options: Omit<BackupOptions, "onProgress"> = {
       places: locationsIn(data),
       target: join(temporary.path, "copy"),
       clock: systemClock,
