@@ -101,7 +101,7 @@ export class PostgresSegmentTable {
   describeServer(): Promise<SegmentServer> {
     const operation = { name: "connecting", mayCommit: false };
     const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AS waits_for_standby`;
-    return this.#pool.run(operation, async (session) => {
+    return this.#pool.run(operation, async (session): Promise<SegmentServer> => {
       const [row] = await session.query<{ waits_for_standby: boolean }>(operation, text, []);
       return { isAdmitted: this.#allowsWrites(session), waitsForStandby: row?.waits_for_standby === true };
     });
