@@ -1,4 +1,4 @@
-/** Whose code is in the executable, and under which licences. */
+/** docs/dependencies.md matches package.json, and all bundled code has a permissive licence. */
 import { expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -12,34 +12,34 @@ interface Manifest {
   readonly dependencies?: Readonly<Record<string, string>>;
 }
 
-function readManifest(folder: string): Manifest {
-  return JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) as Manifest;
+function readManifest(directory: string): Manifest {
+  return JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as Manifest;
 }
 
-/** Where a package that `folder` needs lies: beside it, or further up. */
-function folderOf(name: string, folder: string): string {
-  for (let at = folder; at.startsWith(root); at = dirname(at)) {
+/** Resolves a dependency of the package in `directory`, as Node does. */
+function resolvePackage(name: string, directory: string): string {
+  for (let at = directory; at.startsWith(root); at = dirname(at)) {
     const candidate = join(at, "node_modules", name);
     if (existsSync(join(candidate, "package.json"))) return candidate;
   }
   throw new Error(`${name} is not installed`);
 }
 
-test("the page of dependencies lists those of the executable with their licences", () => {
+test("the page lists every dependency with its licence", () => {
   const page = readFileSync(join(root, "docs/dependencies.md"), "utf8");
   const listed = [...page.matchAll(/^\| `([^`]+)` \| ([^|]+) \|/gm)].map(([, name, licence]) => `${name} ${licence}`);
   const names = Object.keys(readManifest(root).dependencies ?? {});
-  expect(listed).toEqual(names.map((name) => `${name} ${readManifest(folderOf(name, root)).license}`));
+  expect(listed).toEqual(names.map((name) => `${name} ${readManifest(resolvePackage(name, root)).license}`));
 });
 
-test("everything that they bring along is under a permissive licence", () => {
+test("every transitive dependency has a permissive licence", () => {
   const seen = new Map<string, string>();
-  const visit = (folder: string) => {
-    for (const name of Object.keys(readManifest(folder).dependencies ?? {})) {
-      const place = folderOf(name, folder);
-      if (seen.has(place)) continue;
-      seen.set(place, readManifest(place).license ?? "none");
-      visit(place);
+  const visit = (directory: string) => {
+    for (const name of Object.keys(readManifest(directory).dependencies ?? {})) {
+      const path = resolvePackage(name, directory);
+      if (seen.has(path)) continue;
+      seen.set(path, readManifest(path).license ?? "none");
+      visit(path);
     }
   };
   visit(root);

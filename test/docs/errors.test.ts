@@ -1,4 +1,4 @@
-/** The page of errors says what the server does: an entry a code, and the statuses of each. */
+/** docs/errors.md has one entry per error code, with the statuses that the server sends. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,7 +8,7 @@ const root = dirname(dirname(import.meta.dir));
 const page = readFileSync(join(root, "docs/errors.md"), "utf8");
 const entries = page.split(/^### /m).slice(1);
 
-test("every error code has one entry on the page, and no entry is of an unknown code", () => {
+test("every error code has one entry on the page, and no entry has an unknown code", () => {
   const named = entries.map((entry) => /^`([a-z_]+)`\n/.exec(entry)?.[1]);
   expect(named.toSorted()).toEqual(Object.keys(WIRE_ERRORS).toSorted());
 });
@@ -19,8 +19,8 @@ test("every entry has the statuses that both listeners send, a meaning, a cause 
     const code = /^`([a-z_]+)`/.exec(entry)?.[1] ?? "";
     const wire = Object.entries(WIRE_ERRORS).find(([known]) => known === code)?.[1];
     const line = `\nPico: ${wire?.status} \`${wire?.code}\`. Durable Streams: ${wire?.status}.\n`;
-    const isWhole = ["*Meaning:*", "*Cause:*", "*Remedy:*"].every((part) => entry.includes(`\n${part} `));
-    if (!entry.includes(line) || !isWhole) wrong.push(code);
+    const isComplete = ["*Meaning:*", "*Cause:*", "*Remedy:*"].every((part) => entry.includes(`\n${part} `));
+    if (!entry.includes(line) || !isComplete) wrong.push(code);
   }
   expect(wrong).toEqual([]);
 });

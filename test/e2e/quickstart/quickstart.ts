@@ -1,9 +1,9 @@
 /**
- * Follows `docs/quickstart.md` word for word, as a person at three terminals would. `run.ts` starts it where the ports
- * of the page are free and no other process can be seen: the page ends a server by its name.
+ * Follows `docs/quickstart.md` word for word, as a person at three terminals would. `run.ts` starts it in
+ * namespaces where the page's ports are free and no other process is visible.
  *
- * A fence names its terminal. Of commands that stay (`pico serve`, `pico tail -f`) the expected lines come among notes and log
- * lines; of all others they are everything that is printed, but for what `pico doctor` says of this machine.
+ * Each code block names its terminal. Long-running commands (`pico serve`, `pico tail -f`) may print log lines between the expected
+ * ones. All other output must match exactly, except that of `pico doctor` and the build, which depends on the machine.
  */
 import { join } from "node:path";
 import { Terminal } from "./terminal.ts";
@@ -12,7 +12,7 @@ interface Block {
   readonly kind: "sh" | "text";
   readonly terminal: string;
   readonly text: string;
-  /** Line of the page. */
+  /** The block's line number in the page. */
   readonly line: number;
 }
 
@@ -22,14 +22,14 @@ const [home = ""] = process.argv.slice(2);
 const page = await Bun.file(join(root, "docs/quickstart.md")).text();
 const terminals = new Map<string, Terminal>();
 
-// With this process, the first of its namespace, all end that it started.
+// This is the first process of its namespace, so its exit ends everything that it started.
 process.exit(await followPage());
 
 async function followPage(): Promise<number> {
   try {
     const blocks = blocksOf(page);
     for (const block of blocks) await follow(block);
-    console.log(`${terminals.size} terminals, ${blocks.length} blocks: as the page says`);
+    console.log(`${terminals.size} terminals, ${blocks.length} blocks: all output matches the page`);
     return 0;
   } catch (error) {
     console.log(error);
@@ -50,35 +50,35 @@ function blocksOf(text: string): Block[] {
 async function follow(block: Block): Promise<void> {
   const terminal = terminalOf(block.terminal);
   const lines = block.text.trimEnd().split("\n");
-  if (block.kind === "text") return terminal.among(lines);
+  if (block.kind === "text") return terminal.waitForLines(lines);
   const expected = lines.filter((line) => OUTPUT_MARK.test(line)).map((line) => line.replace(OUTPUT_MARK, ""));
   const commands = lines.filter((line) => !OUTPUT_MARK.test(line)).join("\n");
   if (/^pico serve/m.test(commands)) {
     terminal.type(commands);
-    await terminal.among(expected);
+    await terminal.waitForLines(expected);
   } else if (/^pico tail -f/m.test(commands)) {
     terminal.type(commands);
     await untilFollowed();
   } else if (/^(pico doctor|\.\/compile\.sh)/m.test(commands)) {
-    // What they print is of this machine: each must succeed.
+    // Their output depends on the machine, so only the exit codes are checked.
     for (const command of commands.split("\n")) {
       const printed = await terminal.run(`${command}\necho "$?"`);
       if (printed.at(-1) !== "0") throw new Error(`line ${block.line} of the page: ${command}\n${printed.join("\n")}`);
     }
   } else {
-    same(block, await terminal.run(commands), expected);
+    expectOutput(block, await terminal.run(commands), expected);
   }
 }
 
-/** A person sees that the reader has begun by the time the next command is typed; here the node's figures tell. */
+/** Waits until the node reports a live reader. A person types slowly enough not to need this. */
 async function untilFollowed(): Promise<void> {
   for (let tries = 0; tries < 3000; tries++) {
-    const answer = await fetch("http://127.0.0.1:9090/admin/activity");
-    const { readers } = (await answer.json()) as { readers: { longPoll: number; sse: number } };
+    const response = await fetch("http://127.0.0.1:9090/admin/activity");
+    const { readers } = (await response.json()) as { readers: { longPoll: number; sse: number } };
     if (readers.longPoll + readers.sse > 0) return;
     await Bun.sleep(20);
   }
-  throw new Error("nobody follows the stream");
+  throw new Error("timed out waiting for a live reader");
 }
 
 function terminalOf(name: string): Terminal {
@@ -91,7 +91,7 @@ function terminalOf(name: string): Terminal {
   return terminal;
 }
 
-function same(block: Block, actual: readonly string[], expected: readonly string[]): void {
+function expectOutput(block: Block, actual: readonly string[], expected: readonly string[]): void {
   const comparable = (lines: readonly string[]) => lines.map((line) => line.replaceAll(/"timestamp":\d{13}/g, '"timestamp":0')).join("\n");
   if (comparable(actual) === comparable(expected)) return;
   throw new Error(`line ${block.line} of the page says\n${expected.join("\n")}\nbut ${block.terminal} printed\n${actual.join("\n")}`);

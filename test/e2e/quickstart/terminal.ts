@@ -1,19 +1,23 @@
-/** A shell that a person types into: what it prints, errors and output alike, comes in one order. */
+/** A shell to type commands into. Its stdout and stderr are merged, as on a terminal. */
 
-/** Long enough for a crowded machine. */
+/** Long enough for a busy machine. */
 const OUTPUT_MS_MAX = 120_000;
 const decoder = new TextDecoder();
 
 export class Terminal {
   readonly #shell: Bun.Subprocess<"pipe", "pipe", "inherit">;
   #text = "";
-  /** Lines before this are told already. */
+  /** The number of lines already consumed. */
   #seenLines = 0;
   #marks = 0;
 
-  constructor(environment: Readonly<Record<string, string>>, folder: string) {
-    // Job control would take signals of the shell's own; a person's shell has the streams joined as well.
-    this.#shell = Bun.spawn(["bash", "-c", "exec bash --norc 2>&1"], { env: environment, cwd: folder, stdio: ["pipe", "pipe", "inherit"] });
+  constructor(environment: Readonly<Record<string, string>>, directory: string) {
+    // The shell is not interactive, because job control would interfere with signals.
+    this.#shell = Bun.spawn(["bash", "-c", "exec bash --norc 2>&1"], {
+      env: environment,
+      cwd: directory,
+      stdio: ["pipe", "pipe", "inherit"],
+    });
     void this.#collect();
   }
 
@@ -23,7 +27,7 @@ export class Terminal {
     this.#shell.stdin.flush();
   }
 
-  /** Types the commands, and waits for the end of the last; what they printed, by lines. */
+  /** Types the commands, waits for the last one to finish, and returns their output lines. */
   async run(commands: string): Promise<string[]> {
     const mark = `--- done ${this.#marks++} ---`;
     this.type(`${commands}\necho '${mark}'`);
@@ -32,8 +36,8 @@ export class Terminal {
     return lines;
   }
 
-  /** Waits for lines among others, in this order. */
-  async among(expected: readonly string[]): Promise<void> {
+  /** Waits for these lines in this order. Other lines may come between them. */
+  async waitForLines(expected: readonly string[]): Promise<void> {
     await this.#until((unseen) => {
       let end = 0;
       for (const line of expected) {
@@ -52,10 +56,10 @@ export class Terminal {
       this.#seenLines += found.length;
       return found;
     }
-    throw new Error(`the terminal did not print what was to come; it printed:\n${this.#text}`);
+    throw new Error(`timed out waiting for the expected output; the terminal printed:\n${this.#text}`);
   }
 
-  /** Whole lines only. */
+  /** Returns the complete lines that have not been consumed. */
   #unseen(): string[] {
     return this.#text.split("\n").slice(this.#seenLines, -1);
   }
