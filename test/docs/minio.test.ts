@@ -1,4 +1,4 @@
-/** The walk of the page on MinIO, run word for word on free ports. */
+/** Runs the walkthrough of the MinIO page verbatim, on free ports. */
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -14,10 +14,10 @@ const OUTPUT_MARK = /^#> ?/;
 if (!isMinioThere() && process.env.CI === undefined) console.log(`skipped: ${MINIO_MISSING}`);
 
 test.skipIf(!isMinioThere() && process.env.CI === undefined)(
-  "the walk without Docker prints what the page says",
+  "the walkthrough without Docker prints the output that the page shows",
   async () => {
     await using folder = await makeTemporaryFolder();
-    const walk =
+    const walkthrough =
       [...page.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map(([, text = ""]) => text).find((text) => text.includes("minio server")) ?? "";
     const { pico, durableStreams, admin } = await freePorts();
     const minio = await freePort();
@@ -25,9 +25,9 @@ test.skipIf(!isMinioThere() && process.env.CI === undefined)(
     writeFileSync(program, `#!/bin/sh\nexec "${process.execPath}" "${join(root, "src/cli/main.ts")}" "$@"\n`);
     chmodSync(program, 0o755);
     symlinkSync(MINIO_PATH, join(folder.path, "minio"));
-    const words = walk.replaceAll("127.0.0.1:9000", `127.0.0.1:${minio}`);
-    // Jobs are named by their numbers, as in a terminal; what is left running at the end of the walk is ended.
-    const shell = Bun.spawn(["bash", "-c", `set -m\ntrap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\n${words}`], {
+    const script = walkthrough.replaceAll("127.0.0.1:9000", `127.0.0.1:${minio}`);
+    // Job control works as in a terminal. The trap stops the jobs that are still running at the end.
+    const shell = Bun.spawn(["bash", "-c", `set -m\ntrap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\n${script}`], {
       cwd: folder.path,
       env: {
         PATH: `${folder.path}:${process.env.PATH ?? ""}`,
@@ -40,13 +40,13 @@ test.skipIf(!isMinioThere() && process.env.CI === undefined)(
       },
       stdio: ["ignore", "pipe", "pipe"],
     });
-    const [output, acknowledgements] = await Promise.all([shell.stdout.text(), shell.stderr.text()]);
-    const expected = walk
+    const [output, stderr] = await Promise.all([shell.stdout.text(), shell.stderr.text()]);
+    const expected = walkthrough
       .split("\n")
       .filter((line) => OUTPUT_MARK.test(line))
       .map((line) => line.replace(OUTPUT_MARK, ""));
     expect(expected).toHaveLength(4);
-    for (const line of expected) expect(`${output}\n${acknowledgements}`.split("\n")).toContain(line);
+    for (const line of expected) expect(`${output}\n${stderr}`.split("\n")).toContain(line);
   },
   120_000,
 );

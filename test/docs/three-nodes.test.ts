@@ -1,4 +1,4 @@
-/** The walk with three nodes of the page on operations, run word for word on a real Postgres, a real MinIO and free ports. */
+/** Runs the three-node walkthrough verbatim, on a real Postgres, a real MinIO and free ports. */
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,19 +8,19 @@ import { describeOnPostgres } from "../support/postgres.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
-const page = readFileSync(join(root, "docs/operations.md"), "utf8");
+const page = readFileSync(join(root, "docs/operations/three-nodes.md"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
-describeOnPostgres("the page on operations", (server) => {
-  describeOnMinio("and a bucket", (minio) => {
-    test("the walk with three nodes prints what the page says", async () => {
+describeOnPostgres("the three-node walkthrough", (server) => {
+  describeOnMinio("with a bucket", (minio) => {
+    test("prints the output that the page shows", async () => {
       await using folder = await makeTemporaryFolder();
-      const walk =
+      const walkthrough =
         [...page.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map(([, text = ""]) => text).find((text) => text.includes("--node-id 3")) ?? "";
       const program = join(folder.path, "pico");
       writeFileSync(program, `#!/bin/sh\nexec "${process.execPath}" "${join(root, "src/cli/main.ts")}" "$@"\n`);
       chmodSync(program, 0o755);
-      // The page's ports may be taken here. Those of the first node are the defaults.
+      // The documented ports may be in use. The first node uses defaults, so its ports are set through the environment.
       const [first, second, third] = [await freePorts(), await freePorts(), await freePorts()];
       const ports: readonly (readonly [string, number])[] = [
         ["9090", first.admin],
@@ -31,8 +31,8 @@ describeOnPostgres("the page on operations", (server) => {
         ["4458", third.durableStreams],
         ["9093", third.admin],
       ];
-      const words = ports.reduce((text, [from, to]) => text.replaceAll(new RegExp(`\\b${from}\\b`, "g"), String(to)), walk);
-      const shell = Bun.spawn(["bash", "-c", `set -m\ntrap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\n${words}`], {
+      const script = ports.reduce((text, [from, to]) => text.replaceAll(new RegExp(`\\b${from}\\b`, "g"), String(to)), walkthrough);
+      const shell = Bun.spawn(["bash", "-c", `set -m\ntrap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\n${script}`], {
         cwd: folder.path,
         env: {
           ...minio().environment,
@@ -49,14 +49,14 @@ describeOnPostgres("the page on operations", (server) => {
         },
         stdio: ["ignore", "pipe", "pipe"],
       });
-      const [output, notes] = await Promise.all([shell.stdout.text(), shell.stderr.text()]);
-      const expected = walk
+      const [output, stderr] = await Promise.all([shell.stdout.text(), shell.stderr.text()]);
+      const expected = walkthrough
         .split("\n")
         .filter((line) => OUTPUT_MARK.test(line))
         .map((line) => line.replace(OUTPUT_MARK, ""));
       const records = expected.filter((line) => line.includes("\t"));
       expect(output.trimEnd().split("\n")).toEqual(records);
-      for (const line of expected) if (!records.includes(line)) expect(notes.split("\n")).toContain(line);
+      for (const line of expected) if (!records.includes(line)) expect(stderr.split("\n")).toContain(line);
     }, 180_000);
   });
 });
