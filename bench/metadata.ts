@@ -156,7 +156,7 @@ async function measureSnapshots(
     stalls.take();
     await proposeAll(log, SNAPSHOT_EVERY_COMMANDS, (at) => commandOfRound(round, at));
     await until(() => isStored(log), "the snapshot is written");
-    const { lastBytes, lastDurationMs } = log.snapshotFigures;
+    const { lastBytes, lastDurationMs } = log.snapshotStats;
     bytes.push(lastBytes);
     durations.push(lastDurationMs);
   }

@@ -24,7 +24,7 @@ async function storeAt(place: MetadataPlace): Promise<SqlStore> {
   const port = /^postgres:(\d+)$/.exec(place)?.[1];
   if (port === undefined) return new SqliteStore({ path: place, clock: systemClock });
   return openPostgresStore({
-    place: {
+    config: {
       hosts: [{ host: "127.0.0.1", port: Number(port) }],
       database: POSTGRES_DATABASE,
       user: POSTGRES_USER,

@@ -8,8 +8,8 @@ import { adminResponse, jsonResponse, methodNotAllowedResponse, thrownErrorRespo
 import { adminRoutes } from "./routes/all.ts";
 
 /** Pass requests to the app as `app.handle(toApiRequest(exchange))`. */
-export function createAdminApi({ source, log }: Pick<AdminContext, "source" | "log">): AnyElysia {
-  const routes = adminRoutes(source);
+export function createAdminApi({ service, log }: Pick<AdminContext, "service" | "log">): AnyElysia {
+  const routes = adminRoutes(service);
   // By default Elysia ignores a trailing slash, and silently removes the fields that a schema does not list.
   const app = new Elysia({ strictPath: true, normalize: false })
     .onError(({ request, set, error }) => {

@@ -6,13 +6,13 @@
  * permission, no credentials, a missing feature) fails the startup.
  */
 
-import { backOffMs } from "../lib/async/backoff.ts";
+import { backoffMs } from "../lib/async/backoff.ts";
 import { sleep } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
 import { probeObjectStore, type UndeletedProbe } from "../storage/object-store-probe.ts";
-import type { BucketFacts } from "../storage/s3/bucket-settings.ts";
+import type { BucketSettings } from "../storage/s3/bucket-settings.ts";
 import type { S3ObjectStore } from "../storage/s3/s3-object-store.ts";
 import type { RetryDeps } from "./missing-database.ts";
 
@@ -32,12 +32,12 @@ export async function checkBucket({ store, clusterId, clock, random, log, stoppi
     } catch (error) {
       if (!isTransientFailure(error)) throw error;
       warn(error);
-      await sleep(clock, backOffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
+      await sleep(clock, backoffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
       if (stopping.aborted) throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
     }
   }
-  const info = await store.bucketFacts(`${clusterId}/`);
-  for (const why of info.untold) log.debug("could not read all bucket settings", { bucket: store.description, why });
+  const info = await store.bucketSettings(`${clusterId}/`);
+  for (const why of info.readErrors) log.debug("could not read all bucket settings", { bucket: store.description, why });
   for (const warning of bucketSettingWarnings(info)) log.warn(warning, { bucket: store.description });
 }
 
@@ -50,7 +50,7 @@ export function undeletedProbeWarning(undeleted: readonly UndeletedProbe[]): str
 }
 
 /** Returns a warning for each bucket setting that costs money or loses data. */
-export function bucketSettingWarnings({ isVersioned, removesOldVersions, expiring, archiving }: BucketFacts): string[] {
+export function bucketSettingWarnings({ isVersioned, removesOldVersions, expiring, archiving }: BucketSettings): string[] {
   const warnings: string[] = [];
   if (isVersioned === true) {
     const duration = removesOldVersions ? "until a lifecycle rule expires them" : "indefinitely, because no lifecycle rule expires them";
@@ -73,5 +73,5 @@ export function bucketSettingWarnings({ isVersioned, removesOldVersions, expirin
 
 function isTransientFailure(error: unknown): boolean {
   if (isPicoError(error, "unknown_outcome") || isPicoError(error, "storage_full")) return true;
-  return isPicoError(error, "storage_failed") && error.facts.isRetryable === true;
+  return isPicoError(error, "storage_failed") && error.details.isRetryable === true;
 }

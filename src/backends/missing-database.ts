@@ -3,7 +3,7 @@
  * refuse to start (`consistency-check.ts`). The new file would also be in the way of the right one, so this check runs before a
  * database is created.
  */
-import { backOffMs } from "../lib/async/backoff.ts";
+import { backoffMs } from "../lib/async/backoff.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
@@ -61,7 +61,7 @@ export async function assertDatabaseNotMissing(database: ExpectedDatabase, store
     } catch (error) {
       if (!isPicoError(error, "storage_failed")) throw error;
       warn(error);
-      await sleep(clock, backOffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
+      await sleep(clock, backoffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
       if (stopping.aborted) throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
     }
   }

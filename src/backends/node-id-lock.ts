@@ -13,14 +13,14 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 import { isPicoError } from "../lib/errors.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
-import type { LocalDirectory } from "../storage/file/wal-directory.ts";
+import type { WalDirectory } from "../storage/file/wal-directory.ts";
 import type { IncarnationLock } from "./incarnation-lock.ts";
 
 /** Interval between attempts to acquire a lock that a replaced process still holds. */
 export const NODE_ID_LOCK_RETRY_MS = 1000;
 
 export interface NodeIdLockOptions {
-  readonly directory: LocalDirectory;
+  readonly directory: WalDirectory;
   readonly clock: Clock;
   readonly log: Logger;
   /** If false, startup fails when another process holds the lock. */
@@ -66,7 +66,7 @@ export class NodeIdLock implements IncarnationLock {
     return this.#isHeld && this.#previousEpochs.has(nodeEpoch);
   }
 
-  async noteLife(nodeEpoch: number): Promise<void> {
+  async recordEpoch(nodeEpoch: number): Promise<void> {
     this.#epoch = nodeEpoch;
     if (this.#isHeld) await this.#writeEpoch(nodeEpoch);
   }

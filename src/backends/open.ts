@@ -13,16 +13,16 @@ import type { SqlStore } from "../sql/sql-store.ts";
 import { SQLITE_MEMORY_PATH } from "../sql/sqlite/open.ts";
 import { SqliteStore } from "../sql/sqlite/sqlite-store.ts";
 import { FileObjectStore } from "../storage/file/file-object-store.ts";
-import { NodeLocalDirectory } from "../storage/file/fs-wal-directory.ts";
-import { isUnwritten } from "../storage/file/path-info.ts";
+import { FsWalDirectory } from "../storage/file/fs-wal-directory.ts";
+import { isMissingOrEmpty } from "../storage/file/path-info.ts";
 import { MemoryObjectStore } from "../storage/memory-object-store.ts";
-import { CountedObjectStore, StoreCounts, type StoreFigures } from "../storage/metered-object-store.ts";
+import { MeteredObjectStore, StoreMetrics, type StoreStats } from "../storage/metered-object-store.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import { openS3ObjectStore } from "../storage/s3/open.ts";
-import { type S3Place, sameS3Place } from "../storage/s3/transport/config.ts";
+import { type S3Config, sameS3Location } from "../storage/s3/transport/config.ts";
 import { awaitDatabase } from "./await-database.ts";
 import { checkBucket } from "./bucket-check.ts";
-import { EXCLUSIVE_LIFE, type IncarnationLock, UNPROVEN_LIFE } from "./incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK, type IncarnationLock, NO_INCARNATION_LOCK } from "./incarnation-lock.ts";
 import { assertDatabaseNotMissing, type RetryDeps } from "./missing-database.ts";
 import { NodeIdLock } from "./node-id-lock.ts";
 import { openPostgresWal } from "./postgres-wal.ts";
@@ -33,12 +33,12 @@ export interface Backends {
   readonly store: ObjectStore;
   readonly wal: WalStore;
   /** Unless this lock proves the predecessor dead, startup waits until its heartbeats have stopped for the failover timeout. */
-  readonly lifeLock: IncarnationLock;
+  readonly incarnationLock: IncarnationLock;
 }
 
 export interface OpenedBackends extends Backends {
   /** Counts the calls to buckets and to the data object directory. A local WAL is not an object store and is not counted. */
-  readonly storeFigures: StoreFigures;
+  readonly storeStats: StoreStats;
   close(): Promise<void>;
 }
 
@@ -55,7 +55,7 @@ export async function openBackends(settings: Settings, log: Logger, stopping: Ab
   let lock: NodeIdLock | null = null;
   try {
     if (settings.metadata.kind === "sqlite-file" && settings.wal.kind !== "local") {
-      const directory = new NodeLocalDirectory(join(`${settings.metadata.path}.nodes`, String(settings.nodeId)));
+      const directory = new FsWalDirectory(join(`${settings.metadata.path}.nodes`, String(settings.nodeId)));
       // An in-memory WAL cannot be taken over, so the lock is required.
       lock = await NodeIdLock.take({ directory, clock: systemClock, log, isOptional: settings.wal.kind !== "memory" });
       opened.push(lock);
@@ -66,7 +66,11 @@ export async function openBackends(settings: Settings, log: Logger, stopping: Ab
     const deps = { clock: systemClock, random: systemRandom, log, stopping };
     if (metadata.kind === "sqlite-file") {
       const { path } = metadata;
-      await assertDatabaseNotMissing({ absence: `there is no database at ${path}`, isMissing: () => isUnwritten(path) }, existing, deps);
+      await assertDatabaseNotMissing(
+        { absence: `there is no database at ${path}`, isMissing: () => isMissingOrEmpty(path) },
+        existing,
+        deps,
+      );
     }
     const sql = await openSql(metadata, log);
     opened.push(sql);
@@ -76,8 +80,8 @@ export async function openBackends(settings: Settings, log: Logger, stopping: Ab
     }
     // This must follow the checks above: the WAL may share a database that they ask the operator to restore.
     await prepareWal(stores.wal, deps);
-    if (sql instanceof SqliteStore) return { sql, ...stores, lifeLock: lock ?? EXCLUSIVE_LIFE, close };
-    return { sql, ...stores, lifeLock: wal.kind === "local" ? EXCLUSIVE_LIFE : UNPROVEN_LIFE, close };
+    if (sql instanceof SqliteStore) return { sql, ...stores, incarnationLock: lock ?? EXCLUSIVE_INCARNATION_LOCK, close };
+    return { sql, ...stores, incarnationLock: wal.kind === "local" ? EXCLUSIVE_INCARNATION_LOCK : NO_INCARNATION_LOCK, close };
   } catch (error) {
     await close();
     throw error;
@@ -85,7 +89,7 @@ export async function openBackends(settings: Settings, log: Logger, stopping: Ab
 }
 
 type StoreSettings = Pick<Settings, "clusterId" | "storage" | "wal">;
-type Stores = Pick<OpenedBackends, "store" | "wal" | "storeFigures">;
+type Stores = Pick<OpenedBackends, "store" | "wal" | "storeStats">;
 
 /** Opens only the object store and the WAL, and locks a local WAL. Throws the same errors as `openBackends`. */
 export async function openStoresOnly(
@@ -112,32 +116,32 @@ async function openStores(
   stopping: AbortSignal,
   opened: { close(): Promise<void> }[],
 ): Promise<Stores> {
-  const counts = new StoreCounts(systemClock);
-  const openBucket = async (place: S3Place): Promise<ObjectStore> => {
-    const bucket = await openS3ObjectStore({ place, clock: systemClock, random: systemRandom, log });
+  const counts = new StoreMetrics(systemClock);
+  const openBucket = async (config: S3Config): Promise<ObjectStore> => {
+    const bucket = await openS3ObjectStore({ config, clock: systemClock, random: systemRandom, log });
     opened.push(bucket);
     await checkBucket({ store: bucket, clusterId: settings.clusterId, clock: systemClock, random: systemRandom, log, stopping });
-    return new CountedObjectStore(bucket, counts, log);
+    return new MeteredObjectStore(bucket, counts, log);
   };
   const { storage, wal: walSettings } = settings;
-  if (storage.kind === "s3" && walSettings.kind === "s3" && sameS3Place(storage.place, walSettings.place)) {
-    const store = await openBucket(storage.place);
-    return { store, wal: new ObjectWal(store, settings.clusterId, walSettings.parameters.inFlightMax), storeFigures: counts.figures };
+  if (storage.kind === "s3" && walSettings.kind === "s3" && sameS3Location(storage.config, walSettings.config)) {
+    const store = await openBucket(storage.config);
+    return { store, wal: new ObjectWal(store, settings.clusterId, walSettings.parameters.inFlightMax), storeStats: counts.stats };
   }
   const wal = await openWal(settings, openBucket, { clock: systemClock, random: systemRandom, log, stopping });
   opened.push(wal);
-  const store = storage.kind === "s3" ? await openBucket(storage.place) : new CountedObjectStore(await openStore(storage), counts, log);
+  const store = storage.kind === "s3" ? await openBucket(storage.config) : new MeteredObjectStore(await openStore(storage), counts, log);
   opened.push(store);
-  return { store, wal, storeFigures: counts.figures };
+  return { store, wal, storeStats: counts.stats };
 }
 
-type OpenBucket = (place: S3Place) => Promise<ObjectStore>;
+type OpenBucket = (config: S3Config) => Promise<ObjectStore>;
 
 async function openWal({ wal, clusterId }: StoreSettings, openBucket: OpenBucket, deps: RetryDeps): Promise<WalStore> {
   if (wal.kind === "postgres") return openPostgresWal(wal, clusterId, deps);
-  if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.place), clusterId, wal.parameters.inFlightMax);
+  if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.config), clusterId, wal.parameters.inFlightMax);
   if (wal.kind === "memory") return new ObjectWal(new MemoryObjectStore(systemClock), clusterId, wal.parameters.inFlightMax);
-  return LocalDiskWal.open({ directory: new NodeLocalDirectory(wal.directory), random: systemRandom });
+  return LocalDiskWal.open({ directory: new FsWalDirectory(wal.directory), random: systemRandom });
 }
 
 function prepareWal(wal: WalStore, deps: RetryDeps): Promise<void> {
@@ -152,7 +156,7 @@ async function openStore(storage: Exclude<StorageSettings, { kind: "s3" }>): Pro
 async function openSql(metadata: MetadataSettings, log: Logger): Promise<SqliteStore | PostgresStore> {
   const onWarning = (message: string) => log.warn(message);
   if (metadata.kind === "postgres") {
-    return openPostgresStore({ place: metadata.place, clock: systemClock, random: systemRandom, onWarning });
+    return openPostgresStore({ config: metadata.config, clock: systemClock, random: systemRandom, onWarning });
   }
   const path = metadata.kind === "sqlite-memory" ? SQLITE_MEMORY_PATH : metadata.path;
   return new SqliteStore({ path, clock: systemClock, onWarning });

@@ -19,7 +19,7 @@ export async function openPostgresWal(settings: PostgresWalSettings, clusterId: 
   const table = await openTable(settings, clusterId, deps.clock);
   try {
     const server = await awaitDatabase("--wal", () => table.describeServer(), deps);
-    if (!server.isAdmitted) {
+    if (!server.allowsWrites) {
       throw new PicoError(
         "settings",
         `cannot use --wal: ${table.description} runs with fsync = off, so a power failure would lose acknowledged records; set fsync = on, or accept the risk with allowUnsafe=true`,
@@ -54,7 +54,7 @@ export async function inspectPostgresWal(
   }
 }
 
-async function openTable({ place, isUnsafeAllowed }: PostgresWalSettings, clusterId: string, clock: Clock): Promise<PostgresSegmentTable> {
+async function openTable({ config, isUnsafeAllowed }: PostgresWalSettings, clusterId: string, clock: Clock): Promise<PostgresSegmentTable> {
   const { PostgresSegmentTable } = await import("../sql/postgres/segment-table.ts");
-  return new PostgresSegmentTable({ place, clusterId, clock, isUnsafeAllowed });
+  return new PostgresSegmentTable({ config, clusterId, clock, isUnsafeAllowed });
 }

@@ -22,7 +22,7 @@
 import fs from "node:fs/promises";
 import { join } from "node:path";
 import { hasUploaded, missingWal } from "../backends/consistency-check.ts";
-import type { StoredPlaces } from "../config/settings.ts";
+import type { StateLocations } from "../config/settings.ts";
 import { inspectWal } from "../engine/recovery/wal-takeover.ts";
 import { isTombstone } from "../engine/wal/segment-format.ts";
 import { LocalDiskWal } from "../engine/wal/stores/local.ts";
@@ -35,19 +35,19 @@ import type { Logger } from "../lib/telemetry/log.ts";
 import { decodeBatch } from "../metadata/commands/command-format.ts";
 import { MetadataLog } from "../metadata/metadata-log.ts";
 import { type ObjectEntry, objectKey, type RegistrationEntry } from "../metadata/state/entries.ts";
-import { SqliteSource } from "../sql/sqlite/read-only-source.ts";
+import { ReadOnlySqliteSource } from "../sql/sqlite/read-only-source.ts";
 import { SqliteStore } from "../sql/sqlite/sqlite-store.ts";
-import { makeFolder, syncFolder } from "../storage/file/durable-mkdir.ts";
-import { inFiles } from "../storage/file/errors.ts";
+import { durableMkdir, syncDirectory } from "../storage/file/durable-mkdir.ts";
+import { withFileErrors } from "../storage/file/errors.ts";
 import { FileObjectStore } from "../storage/file/file-object-store.ts";
-import { NodeLocalDirectory } from "../storage/file/fs-wal-directory.ts";
+import { FsWalDirectory } from "../storage/file/fs-wal-directory.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import { type BackupSources, findSources, prepareTarget } from "./paths.ts";
 import { lateSyncDirectory, WalSource } from "./wal-copy.ts";
 
 export interface BackupOptions {
   /** Where the node keeps its state. */
-  readonly places: StoredPlaces;
+  readonly locations: StateLocations;
   /** The absolute path of a missing or empty directory, which becomes a data directory. */
   readonly target: string;
   readonly clock: Clock;
@@ -105,7 +105,7 @@ const FAILED_OPENS_MAX = 3;
  * and SQLite errors are rethrown. A failed backup is not cleaned up.
  */
 export async function backUp(options: BackupOptions): Promise<BackupReport> {
-  const sources = await findSources(options.places);
+  const sources = await findSources(options.locations);
   await prepareTarget(options.target);
   return new Backup(options, sources).run();
 }
@@ -128,7 +128,7 @@ class Backup {
 
   async run(): Promise<BackupReport> {
     const { clock, random, target } = this.#options;
-    const metadata = new SqliteSource(this.#sources.metadataPath);
+    const metadata = new ReadOnlySqliteSource(this.#sources.metadataPath);
     const from = await FileObjectStore.open({ path: this.#sources.objectsDirectory, clock, random });
     const to = await FileObjectStore.open({ path: join(target, "objects"), clock, random });
     try {
@@ -149,7 +149,7 @@ class Backup {
   }
 
   /** Returns null if the node changed its files in a way that requires another round. */
-  async #tryOnce(metadata: SqliteSource, from: ObjectStore, to: ObjectStore): Promise<BackupReport | null> {
+  async #tryOnce(metadata: ReadOnlySqliteSource, from: ObjectStore, to: ObjectStore): Promise<BackupReport | null> {
     const copied = await this.#copyMetadata(metadata);
     if (!(await this.#copyObjects(copied, from, to))) return null;
     const wal = await this.#copyWals(metadata, copied);
@@ -160,11 +160,11 @@ class Backup {
     return { nodeId, appliedIndex, stateHash, streams, objects: objects.length, objectBytes, ...wal };
   }
 
-  async #copyMetadata(metadata: SqliteSource): Promise<CopiedMetadata> {
+  async #copyMetadata(metadata: ReadOnlySqliteSource): Promise<CopiedMetadata> {
     const { clock, random, log, onProgress } = this.#options;
     onProgress({ step: "metadata", done: 0, total: 0 });
     const path = this.#unfinishedPath;
-    await inFiles("remove", path, () => fs.rm(path, { force: true }));
+    await withFileErrors("remove", path, () => fs.rm(path, { force: true }));
     metadata.copyTo(path);
     const store = new SqliteStore({ path, clock });
     try {
@@ -215,11 +215,11 @@ class Backup {
   }
 
   /** Returns null if the files changed while they were being read. */
-  async #copyWals(metadata: SqliteSource, copied: CopiedMetadata): Promise<WalStats | null> {
+  async #copyWals(metadata: ReadOnlySqliteSource, copied: CopiedMetadata): Promise<WalStats | null> {
     const total = { segments: 0, segmentBytes: 0 };
     const path = join(this.#options.target, "wal");
-    await inFiles("remove", path, () => fs.rm(path, { recursive: true, force: true }));
-    await inFiles("create", path, () => makeFolder(path));
+    await withFileErrors("remove", path, () => fs.rm(path, { recursive: true, force: true }));
+    await withFileErrors("create", path, () => durableMkdir(path));
     for (const entry of copied.unended) {
       const stats = await this.#copyWal(metadata, copied, entry, path);
       if (stats === null) return null;
@@ -229,13 +229,13 @@ class Backup {
     return total;
   }
 
-  async #copyWal(metadata: SqliteSource, copied: CopiedMetadata, entry: RegistrationEntry, path: string): Promise<WalStats | null> {
+  async #copyWal(metadata: ReadOnlySqliteSource, copied: CopiedMetadata, entry: RegistrationEntry, path: string): Promise<WalStats | null> {
     const { name, fencedNumber, committedNumber } = entry;
     const { random, clock, onProgress } = this.#options;
     const position = fencedNumber ?? committedNumber;
     const from = await this.#unlessTrimmed(() => WalSource.open(this.#sources.walDirectory, name, position, random));
     if (from === null) return null;
-    const to = await LocalDiskWal.open({ directory: lateSyncDirectory(new NodeLocalDirectory(path)), random });
+    const to = await LocalDiskWal.open({ directory: lateSyncDirectory(new FsWalDirectory(path)), random });
     let segmentBytes = 0;
     let number = position + 1;
     try {
@@ -289,11 +289,11 @@ class Backup {
 
   async #finish(): Promise<void> {
     const { target } = this.#options;
-    await inFiles("sync", target, async () => {
-      await syncFolder(join(target, "wal"));
-      await syncFolder(target);
+    await withFileErrors("sync", target, async () => {
+      await syncDirectory(join(target, "wal"));
+      await syncDirectory(target);
       await fs.rename(this.#unfinishedPath, join(target, METADATA_NAME));
-      await syncFolder(target);
+      await syncDirectory(target);
     });
   }
 }
@@ -302,7 +302,7 @@ class Backup {
  * Returns the highest segment of a WAL that was committed, or proposed for commit, since the metadata was copied. Higher segments
  * cannot have been trimmed. Returns 0 if there was no commit, and null if the log has been truncated past that point.
  */
-function committedSince(metadata: SqliteSource, index: number, wal: RegistrationName): number | null {
+function committedSince(metadata: ReadOnlySqliteSource, index: number, wal: RegistrationName): number | null {
   let highest = 0;
   const rows = metadata.readLogAbove(index);
   for (const row of rows ?? []) {

@@ -1,12 +1,12 @@
 /** Validates the source and target paths of a backup before anything is copied. */
 
-import type { StoredPlaces } from "../config/settings.ts";
+import type { StateLocations } from "../config/settings.ts";
 import { PicoError } from "../lib/errors.ts";
-import { formatPostgresPlace, type PostgresPlace } from "../sql/postgres/config.ts";
-import { makeFolder } from "../storage/file/durable-mkdir.ts";
-import { inFiles } from "../storage/file/errors.ts";
-import { lookAtPath, namesInFolder, type PathFacts } from "../storage/file/path-info.ts";
-import { formatS3Place, type S3Place } from "../storage/s3/transport/config.ts";
+import { formatPostgresLocation, type PostgresConfig } from "../sql/postgres/config.ts";
+import { durableMkdir } from "../storage/file/durable-mkdir.ts";
+import { withFileErrors } from "../storage/file/errors.ts";
+import { listDirectory, type PathInfo, statPath } from "../storage/file/path-info.ts";
+import { formatS3Location, type S3Config } from "../storage/s3/transport/config.ts";
 
 /** The local paths of the node's state. */
 export interface BackupSources {
@@ -17,23 +17,23 @@ export interface BackupSources {
 }
 
 /** Throws `settings` (with `isStartup`) if any part of the state is missing or is not in local files. */
-export async function findSources({ clusterId, metadata, storage, wal }: StoredPlaces): Promise<BackupSources> {
+export async function findSources({ clusterId, metadata, storage, wal }: StateLocations): Promise<BackupSources> {
   if (metadata.kind === "sqlite-memory") throw notInFiles("the metadata");
-  if (metadata.kind === "postgres") throw inPostgres("the metadata", metadata.place);
-  if (wal.kind === "postgres") throw inPostgres("the WAL", wal.place);
+  if (metadata.kind === "postgres") throw inPostgres("the metadata", metadata.config);
+  if (wal.kind === "postgres") throw inPostgres("the WAL", wal.config);
   if (storage.kind === "memory") throw notInFiles("the storage");
   if (wal.kind === "memory") throw notInFiles("the WAL");
-  if (storage.kind === "s3") throw inBucket("the storage", storage.place);
-  if (wal.kind === "s3") throw inBucket("the WAL", wal.place);
+  if (storage.kind === "s3") throw inBucket("the storage", storage.config);
+  if (wal.kind === "s3") throw inBucket("the WAL", wal.config);
   const sources = { clusterId, metadataPath: metadata.path, objectsDirectory: storage.directory, walDirectory: wal.directory };
   await assertPathKind(sources.metadataPath, "metadata", "--data-dir or --meta-url", "file");
-  await assertPathKind(sources.objectsDirectory, "objects", "--data-dir or --storage", "folder");
-  await assertPathKind(sources.walDirectory, "write-ahead log", "--data-dir or --wal", "folder");
+  await assertPathKind(sources.objectsDirectory, "objects", "--data-dir or --storage", "directory");
+  await assertPathKind(sources.walDirectory, "write-ahead log", "--data-dir or --wal", "directory");
   return sources;
 }
 
-async function assertPathKind(path: string, what: string, flags: string, kind: PathFacts["kind"]): Promise<void> {
-  const info = await lookAtPath(path);
+async function assertPathKind(path: string, what: string, flags: string, kind: PathInfo["kind"]): Promise<void> {
+  const info = await statPath(path);
   if (info?.kind === kind) return;
   throw invalidPath(
     `no node state found: ${path} (${what}) ${info === null ? "is missing" : "has the wrong file type"}; point to the node's state with ${flags}`,
@@ -43,8 +43,8 @@ async function assertPathKind(path: string, what: string, flags: string, kind: P
 
 /** Creates the directory if it is missing. Throws `settings` (with `isStartup`) unless it is empty. */
 export async function prepareTarget(target: string): Promise<void> {
-  await inFiles("open", target, () => makeFolder(target));
-  if ((await namesInFolder(target)).length > 0) throw invalidPath(`--to ${target} is not empty; choose a new or empty directory`, target);
+  await withFileErrors("open", target, () => durableMkdir(target));
+  if ((await listDirectory(target)).length > 0) throw invalidPath(`--to ${target} is not empty; choose a new or empty directory`, target);
 }
 
 function notInFiles(what: string): PicoError {
@@ -53,18 +53,18 @@ function notInFiles(what: string): PicoError {
   });
 }
 
-function inPostgres(what: string, place: PostgresPlace): PicoError {
+function inPostgres(what: string, config: PostgresConfig): PicoError {
   return new PicoError(
     "settings",
-    `${what} is in ${formatPostgresPlace(place)}, but pico backup only copies files; back up the database with pg_dump or your provider's tools`,
+    `${what} is in ${formatPostgresLocation(config)}, but pico backup only copies files; back up the database with pg_dump or your provider's tools`,
     { isStartup: true },
   );
 }
 
-function inBucket(what: string, place: S3Place): PicoError {
+function inBucket(what: string, config: S3Config): PicoError {
   return new PicoError(
     "settings",
-    `${what} is in the bucket ${formatS3Place(place)}, but pico backup only copies files; copy the bucket with a tool such as aws s3 sync or mc mirror`,
+    `${what} is in the bucket ${formatS3Location(config)}, but pico backup only copies files; copy the bucket with a tool such as aws s3 sync or mc mirror`,
     { isStartup: true },
   );
 }

@@ -4,8 +4,8 @@ import { LocalDiskWal } from "../engine/wal/stores/local.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import type { Random } from "../lib/random.ts";
-import { NodeLocalDirectory } from "../storage/file/fs-wal-directory.ts";
-import type { LocalDirectory, LocalFile } from "../storage/file/wal-directory.ts";
+import { FsWalDirectory } from "../storage/file/fs-wal-directory.ts";
+import type { WalDirectory, WalFile } from "../storage/file/wal-directory.ts";
 
 /**
  * The segments of a WAL after a position. Files are read one at a time, so a concurrently written segment may be missing even
@@ -28,7 +28,7 @@ export class WalSource {
 
   /** Takes no lock and writes nothing. Throws the errors of `WalStore`. */
   static async open(path: string, registration: RegistrationName, position: number, random: Random): Promise<WalSource> {
-    const wal = await LocalDiskWal.open({ directory: readOnlyDirectory(new NodeLocalDirectory(path)), random });
+    const wal = await LocalDiskWal.open({ directory: readOnlyDirectory(new FsWalDirectory(path)), random });
     try {
       return new WalSource(path, registration, random, wal, new Set(await wal.list(registration, position)));
     } catch (error) {
@@ -119,8 +119,8 @@ export class WalSource {
  * Wraps a directory so that files are synced only when closed. A copy promises nothing until it is complete, and a sync per segment
  * would make the copy slower than the node's upload.
  */
-export function lateSyncDirectory(directory: LocalDirectory): LocalDirectory {
-  const late = (file: LocalFile): LocalFile => ({
+export function lateSyncDirectory(directory: WalDirectory): WalDirectory {
+  const late = (file: WalFile): WalFile => ({
     name: file.name,
     sizeBytes: file.sizeBytes,
     write: (parts, position) => file.write(parts, position),
@@ -143,7 +143,7 @@ export function lateSyncDirectory(directory: LocalDirectory): LocalDirectory {
 }
 
 /** A read-only view of a directory that another process may have locked. */
-function readOnlyDirectory(directory: LocalDirectory): LocalDirectory {
+function readOnlyDirectory(directory: WalDirectory): WalDirectory {
   const rejectWrite = async (): Promise<never> => {
     throw new PicoError("storage_failed", `${directory.path} is opened read-only`, { path: directory.path });
   };

@@ -224,5 +224,5 @@ function usageLine(text: string, help: string): string {
 /** An unusable location is a startup failure. Any other invalid setting is a usage error. */
 function exitCodeOf(error: unknown): number {
   if (!isPicoError(error, "settings")) return EXIT_CODE_FAILURE;
-  return error instanceof PicoError && error.facts.isStartup === true ? EXIT_CODE_FAILURE : EXIT_CODE_USAGE;
+  return error instanceof PicoError && error.details.isStartup === true ? EXIT_CODE_FAILURE : EXIT_CODE_USAGE;
 }

@@ -6,7 +6,7 @@
  * or not encoded, any other part may contain the password.
  */
 import { PicoError } from "../lib/errors.ts";
-import { POSTGRES_COMMIT_MODES, POSTGRES_TLS_MODES, type PostgresPlace, type PostgresTls } from "../sql/postgres/config.ts";
+import { POSTGRES_COMMIT_MODES, POSTGRES_TLS_MODES, type PostgresConfig, type PostgresTls } from "../sql/postgres/config.ts";
 import { assertBucketId, hideCredentials, readWalParameters, WAL_EXTRA_CONNECTIONS } from "./bucket-uri.ts";
 import { POSTGRES_CONNECTIONS_MAX } from "./limits.ts";
 import type { WalSettings } from "./settings.ts";
@@ -48,7 +48,7 @@ export function hidePostgresUrl(argument: string): string {
 }
 
 /** Throws `settings`, naming `flag`. `resolvePath` makes the path of a certificate absolute. */
-export function postgresPlaceFromUrl(text: string, flag: string, resolvePath: (path: string) => string): PostgresPlace {
+export function postgresConfigFromUrl(text: string, flag: string, resolvePath: (path: string) => string): PostgresConfig {
   const invalid: ErrorFactory = (why) =>
     new PicoError("settings", `unsupported ${flag} ${JSON.stringify(hideCredentials(text))}: ${why}`, { flag, isStartup: true });
   const form = /^postgres(?:ql)?:\/\/(?:([^@/?#]*)@)?([^@/?#]*)\/([^@/?#]*)(?:\?([^#]*))?$/.exec(text);
@@ -109,13 +109,13 @@ export function postgresWalFromUri(
   const isOwn = (pair: string) => WAL_PARAMETERS.includes(pair.split("=", 1)[0] ?? "");
   const pairs = query.split("&");
   const others = pairs.filter((pair) => !isOwn(pair)).join("&");
-  const place = postgresPlaceFromUrl(others === "" ? base : `${base}?${others}`, flag, resolvePath);
+  const config = postgresConfigFromUrl(others === "" ? base : `${base}?${others}`, flag, resolvePath);
   const own = new Map(pairs.filter(isOwn).map((pair) => pair.split(/=(.*)/s, 2) as [string, string]));
   const parameters = readWalParameters({ parameters: own }, "postgres", flag);
   return {
     kind: "postgres",
     id: assertBucketId(Number(idText), flag),
-    place: { ...place, connectionsMax: Math.max(place.connectionsMax, parameters.inFlightMax + WAL_EXTRA_CONNECTIONS) },
+    config: { ...config, connectionsMax: Math.max(config.connectionsMax, parameters.inFlightMax + WAL_EXTRA_CONNECTIONS) },
     isUnsafeAllowed: own.get("allowUnsafe") === "true",
     parameters,
   };
@@ -123,7 +123,7 @@ export function postgresWalFromUri(
 
 type ErrorFactory = (why: string) => PicoError;
 
-function readHosts(text: string, invalid: ErrorFactory): PostgresPlace["hosts"] {
+function readHosts(text: string, invalid: ErrorFactory): PostgresConfig["hosts"] {
   const hosts = text.split(",").map((authority, at) => {
     const [, address, name, portText] = /^(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9._-]+))(?::(\d{1,5}))?$/.exec(authority) ?? [];
     const host = address ?? name;

@@ -6,7 +6,7 @@
  */
 import { PicoError } from "../lib/errors.ts";
 import { isObjectKey } from "../storage/object-key.ts";
-import type { S3Encryption, S3Place } from "../storage/s3/transport/config.ts";
+import type { S3Config, S3Encryption } from "../storage/s3/transport/config.ts";
 import { type BucketUri, hideCredentials } from "./bucket-uri.ts";
 
 /** S3 allows keys of 1,024 bytes, and our own keys take up to 512. */
@@ -19,7 +19,7 @@ const KMS_KEY = /^[A-Za-z0-9:/_.-]{1,2048}$/;
 const ALGORITHMS: readonly S3Encryption["algorithm"][] = ["AES256", "aws:kms", "aws:kms:dsse"];
 
 /** Throws `settings`, naming `flag`. */
-export function s3ConfigFromUri(uri: BucketUri, flag: string): S3Place {
+export function s3ConfigFromUri(uri: BucketUri, flag: string): S3Config {
   const read = new ParameterReader(uri, flag);
   const [bucket = "", ...segments] = uri.path.split("/");
   if (uri.path.includes("@")) {

@@ -6,8 +6,8 @@ import { dirname, isAbsolute, join, relative } from "node:path";
 import { PicoError } from "../lib/errors.ts";
 import type { LogFormat, LogLevel } from "../lib/telemetry/log.ts";
 import type { RoutingMode } from "../ownership/router.ts";
-import type { PostgresPlace } from "../sql/postgres/config.ts";
-import type { S3Place } from "../storage/s3/transport/config.ts";
+import type { PostgresConfig } from "../sql/postgres/config.ts";
+import type { S3Config } from "../storage/s3/transport/config.ts";
 import { BUCKET_ID_MIN, type BucketUri, readWalParameters, type WalParameters } from "./bucket-uri.ts";
 import { s3ConfigFromUri } from "./s3-uri.ts";
 
@@ -31,21 +31,21 @@ export type MetadataSettings =
   /** `path` is absolute. */
   | { readonly kind: "sqlite-file"; readonly path: string }
   /** Shared by the nodes of a cluster. */
-  | { readonly kind: "postgres"; readonly place: PostgresPlace };
+  | { readonly kind: "postgres"; readonly config: PostgresConfig };
 
 export type StorageSettings =
   /** `directory` is absolute. */
   | { readonly kind: "file"; readonly id: number; readonly directory: string }
-  | { readonly kind: "s3"; readonly id: number; readonly place: S3Place }
+  | { readonly kind: "s3"; readonly id: number; readonly config: S3Config }
   /** Private to the process and empty at its start. */
   | { readonly kind: "memory"; readonly id: number; readonly label: string };
 
 export type WalSettings = { readonly id: number; readonly parameters: WalParameters } & (
   | { readonly kind: "local"; readonly directory: string }
   /** Segments are objects in the storage bucket or in a separate one. */
-  | { readonly kind: "s3"; readonly place: S3Place }
+  | { readonly kind: "s3"; readonly config: S3Config }
   /** Segments are rows. `isUnsafeAllowed` permits a server that can lose committed data. */
-  | { readonly kind: "postgres"; readonly place: PostgresPlace; readonly isUnsafeAllowed: boolean }
+  | { readonly kind: "postgres"; readonly config: PostgresConfig; readonly isUnsafeAllowed: boolean }
   /** Segments are objects in a separate in-memory store. */
   | { readonly kind: "memory"; readonly label: string }
 );
@@ -146,7 +146,7 @@ export interface Settings {
 }
 
 /** Where a node keeps its state. */
-export type StoredPlaces = Pick<Settings, "clusterId" | "dataDirectory" | "metadata" | "storage" | "wal">;
+export type StateLocations = Pick<Settings, "clusterId" | "dataDirectory" | "metadata" | "storage" | "wal">;
 
 /** The object store that a bucket URI names. `resolvePath` makes a directory absolute. */
 export function storageFromUri(uri: BucketUri, resolvePath: (path: string) => string, flag: string): StorageSettings {
@@ -156,7 +156,7 @@ export function storageFromUri(uri: BucketUri, resolvePath: (path: string) => st
     case "mem":
       return { kind: "memory", id: uri.id, label: uri.path };
     case "s3":
-      return { kind: "s3", id: uri.id, place: s3ConfigFromUri(uri, flag) };
+      return { kind: "s3", id: uri.id, config: s3ConfigFromUri(uri, flag) };
   }
 }
 
@@ -168,7 +168,7 @@ export function walFromUri(uri: BucketUri, resolvePath: (path: string) => string
     case "mem":
       return { kind: "memory", id: uri.id, label: uri.path, parameters: readWalParameters(uri, "object", flag) };
     case "s3":
-      return { kind: "s3", id: uri.id, place: s3ConfigFromUri(uri, flag), parameters: readWalParameters(uri, "object", flag) };
+      return { kind: "s3", id: uri.id, config: s3ConfigFromUri(uri, flag), parameters: readWalParameters(uri, "object", flag) };
   }
 }
 
@@ -176,18 +176,18 @@ export function walFromUri(uri: BucketUri, resolvePath: (path: string) => string
  * Returns the default WAL. It has the storage's parameters and the storage's id minus 1. It is in a sibling directory named `wal`
  * for file storage, in the same bucket for S3, and in memory for memory storage.
  */
-export function walBesideStorage(uri: BucketUri, resolvePath: (path: string) => string, flag: string): WalSettings {
-  const id = walIdBeside(uri);
+export function defaultWalFor(uri: BucketUri, resolvePath: (path: string) => string, flag: string): WalSettings {
+  const id = defaultWalId(uri);
   const path = uri.scheme === "file" ? join(dirname(resolvePath(uri.path)), "wal") : uri.path;
   return walFromUri({ ...uri, id, path }, resolvePath, flag);
 }
 
-export function walIdBeside(storage: BucketUri): number {
+export function defaultWalId(storage: BucketUri): number {
   return Math.max(storage.id - 1, BUCKET_ID_MIN);
 }
 
 /** Throws `settings` if the directories overlap, because WAL files and objects could not be distinguished. */
-export function assertPlacesDiffer(storage: StorageSettings, wal: WalSettings): void {
+export function assertDirectoriesDisjoint(storage: StorageSettings, wal: WalSettings): void {
   if (storage.kind !== "file" || wal.kind !== "local") return;
   if (!contains(storage.directory, wal.directory) && !contains(wal.directory, storage.directory)) return;
   throw new PicoError(

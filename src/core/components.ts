@@ -4,26 +4,26 @@
  */
 
 import { Engine } from "../engine/engine.ts";
-import { RemovalGate } from "../engine/gc/delete-guard.ts";
+import { DeleteGuard } from "../engine/gc/delete-guard.ts";
 import { BlockCache } from "../engine/read/block-cache.ts";
-import { DataObjectReaders } from "../engine/read/object-reader.ts";
+import { ObjectReader } from "../engine/read/object-reader.ts";
 import { Uploader } from "../engine/upload/uploader.ts";
 import type { MetadataLog } from "../metadata/metadata-log.ts";
 import { Mirror } from "../mirror/mirror.ts";
-import { StreamIds } from "../streams/service/id-allocator.ts";
-import type { NodeCoreComponents } from "./options.ts";
+import { StreamIdAllocator } from "../streams/service/id-allocator.ts";
+import type { NodeDeps } from "./options.ts";
 
 export interface NodeComponents {
   readonly metadata: MetadataLog;
   /** The copy of the command log in the object store, or null if mirroring is off. */
   readonly mirror: Mirror | null;
   /** Every delete in the object store must pass this guard first. */
-  readonly removalGate: RemovalGate;
+  readonly deleteGuard: DeleteGuard;
   readonly uploader: Uploader;
   readonly blockCache: BlockCache;
   readonly engine: Engine;
   /** Has no ids to allocate until the node is registered. */
-  readonly ids: StreamIds;
+  readonly ids: StreamIdAllocator;
   /** Aborts when the node stops. The reason is the fatal error, or null for a requested stop. */
   readonly stopping: AbortSignal;
   /** Stops the node after a fatal error. */
@@ -31,26 +31,26 @@ export interface NodeComponents {
 }
 
 /** A node's dependencies and components. Only `NodeCore` holds all of it; other modules `Pick` the members that they use. */
-export type NodeContext = NodeCoreComponents & NodeComponents;
+export type NodeContext = NodeDeps & NodeComponents;
 
 export function createComponents(
-  deps: NodeCoreComponents,
+  deps: NodeDeps,
   { metadata, stopping, onFatal }: Pick<NodeComponents, "metadata" | "stopping" | "onFatal">,
 ): NodeComponents {
   const { clock, random, log, sql, store, wal, settings } = deps;
   const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes } = settings;
   const common = { clusterId, clock, random, log, store, metadata, onFatal };
   const mirror = isMirrored ? new Mirror({ ...common, sql, ...(snapshotLogBytes === undefined ? {} : { snapshotLogBytes }) }) : null;
-  const removalGate = new RemovalGate({
+  const deleteGuard = new DeleteGuard({
     ...common,
     clusterIdentity: metadata.clusterIdentity,
     ...(mirror === null ? {} : { cover: (index: number) => mirror.cover(index) }),
   });
   const uploader = new Uploader(common);
   const blockCache = new BlockCache(settings.blockCacheBytes);
-  const readers = new DataObjectReaders(store, blockCache, clusterId, clock);
+  const readers = new ObjectReader(store, blockCache, clusterId, clock);
   const isCleaner = () => metadata.isLeaseHeld;
-  const engine = new Engine({ ...common, wal, readers, uploader, gate: removalGate, isCleaner, settings });
-  const ids = new StreamIds(metadata);
-  return { metadata, mirror, removalGate, uploader, blockCache, engine, ids, stopping, onFatal };
+  const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings });
+  const ids = new StreamIdAllocator(metadata);
+  return { metadata, mirror, deleteGuard, uploader, blockCache, engine, ids, stopping, onFatal };
 }

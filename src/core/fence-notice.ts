@@ -11,7 +11,7 @@
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { utf8Encoder } from "../lib/bytes.ts";
 import { ageMs } from "../lib/clock-reading.ts";
-import { fencedNode } from "../lib/identity/fenced-error.ts";
+import { fencedError } from "../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
@@ -55,7 +55,7 @@ async function pollForNotice(deps: NoticeWatchDeps): Promise<void> {
   const silentMs = lastHeartbeat === null ? engine.uptimeMs : ageMs(lastHeartbeat, clock);
   if (self === null || !canBeTakenOver(deps) || silentMs < settings.failoverTimeoutMs) return;
   const [store, key] = [storeOf(deps), keyOf(deps, self)];
-  if ((await store.size(key)) !== null) onFatal(fencedNode(self, null, `found the fence notice ${key} in ${store.description}`));
+  if ((await store.size(key)) !== null) onFatal(fencedError(self, null, `found the fence notice ${key} in ${store.description}`));
 }
 
 /** Prefers the WAL's bucket: a writer that keeps winning the race against a takeover can certainly reach it. */

@@ -2,18 +2,17 @@
 
 import { FAILOVER_TIMEOUT_MS_MIN, UPLOAD_BYTES_DEFAULT } from "../config/limits.ts";
 import { COMPACTION_DEPTH_MAX, COMPACTION_INPUT_BYTES_MAX, COMPACTION_INPUTS_MAX } from "../engine/compaction/limits.ts";
-import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "../engine/gc/limits.ts";
+import { GC_DELAY_MS, LATE_WRITE_MS } from "../engine/gc/limits.ts";
 import { BLOCK_BYTES_TARGET, PREPARED_OBJECT_TTL_MS } from "../engine/objects/limits.ts";
 import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, READ_AHEAD_BYTES_MAX, READ_AHEAD_WINDOW_BYTES } from "../engine/read/limits.ts";
-import { STALL_ANSWER_MS } from "../engine/wal/limits.ts";
+import { WAL_STALL_MS } from "../engine/wal/limits.ts";
 import { assert } from "../lib/assert.ts";
 import {
-  ANSWER_PROOF_MS,
   BACKLOG_BYTES_DEFAULT,
   COMMANDS_PER_BATCH_MAX,
   FAILOVER_TIMEOUT_MS_DEFAULT,
-  FENCE_DOUBT_MARGIN_MS,
-  HEARTBEAT_LOOK_MS,
+  FENCE_SAFETY_MARGIN_MS,
+  HEARTBEAT_POLL_MS,
   KIB,
   LIST_LIMIT_DEFAULT,
   LIST_LIMIT_MAX,
@@ -21,13 +20,14 @@ import {
   OBJECT_BYTES_TARGET,
   OBJECT_CREATE_MS_MAX,
   OWNER_SILENCE_MS,
+  OWNERSHIP_CHECK_VALID_MS,
   PAGE_BYTES_DEFAULT,
   PAGE_BYTES_MAX,
-  PRODUCER_PLACE_BYTES,
+  PRODUCER_SLOT_BYTES,
   PRODUCERS_MAX,
   PROPOSAL_WAIT_MS,
   RECOVERY_END_MS,
-  RECOVERY_UNNAMED_MS,
+  RECOVERY_UNCLAIMED_MS,
   REQUEST_BODIES_BYTES_MAX,
   REQUEST_BYTES_DEFAULT,
   REQUEST_BYTES_MAX,
@@ -43,7 +43,7 @@ import { COMMAND_BATCH_BYTES_MAX, PROPOSALS_WAITING_MAX } from "../metadata/log/
 import {
   HEARTBEAT_INTERVAL_MS,
   MAINTENANCE_COMMANDS_PER_ROUND,
-  PREDECESSOR_LOOK_MS,
+  PREDECESSOR_POLL_MS,
   PREDECESSOR_WATCH_MS_MAX,
   PREPARED_OBJECT_GRACE_MS,
 } from "../metadata/membership/limits.ts";
@@ -83,7 +83,7 @@ export function assertLimitsAgree(): void {
   );
   assert(SEGMENT_BYTES_DEFAULT <= SEGMENT_BYTES_MAX, "a default segment fits the largest segment");
   // In addition to its id, a producer is stored as two 8-byte numbers, a 6-byte number and a 2-byte length.
-  assert(PRODUCERS_MAX * (PRODUCER_PLACE_BYTES + 24) < MIB, "the tail state in the first append after an upload is smaller than 1 MiB");
+  assert(PRODUCERS_MAX * (PRODUCER_SLOT_BYTES + 24) < MIB, "the tail state in the first append after an upload is smaller than 1 MiB");
   assert(REQUEST_BYTES_MAX < BACKLOG_BYTES_DEFAULT, "one maximal entry fits the backlog");
   assert(UPLOAD_BYTES_DEFAULT < BACKLOG_BYTES_DEFAULT, "an upload starts before the backlog is full");
   assert(FAILOVER_TIMEOUT_MS_MIN <= FAILOVER_TIMEOUT_MS_DEFAULT, "the default failover timeout is at least the minimum");
@@ -94,11 +94,11 @@ export function assertLimitsAgree(): void {
   assert(COMMAND_BATCH_BYTES_MAX <= LOG_PAGE_BYTES, "one batch of commands fits a page of the log");
   assert(
     // A poll makes two calls, each of which may wait for a connection and for its result.
-    PREDECESSOR_LOOK_MS + 4 * SQL_CALL_TIMEOUT_MS < PREDECESSOR_WATCH_MS_MAX / 2,
+    PREDECESSOR_POLL_MS + 4 * SQL_CALL_TIMEOUT_MS < PREDECESSOR_WATCH_MS_MAX / 2,
     "a successful poll is never slow enough to restart the longest predecessor watch",
   );
   assert(
-    2 * HEARTBEAT_INTERVAL_MS + POSTGRES_FAILOVER_CALL_MS < FAILOVER_TIMEOUT_MS_DEFAULT - FENCE_DOUBT_MARGIN_MS,
+    2 * HEARTBEAT_INTERVAL_MS + POSTGRES_FAILOVER_CALL_MS < FAILOVER_TIMEOUT_MS_DEFAULT - FENCE_SAFETY_MARGIN_MS,
     "a heartbeat lost with its connection is retried before the node assumes that it may be fenced",
   );
   assert(SQLITE_BUSY_MS < SQL_CALL_TIMEOUT_MS, "a busy database can be distinguished from an unresponsive one");
@@ -111,13 +111,13 @@ export function assertLimitsAgree(): void {
   assert(POSTGRES_STATEMENT_TIMEOUT_MS < POSTGRES_TRANSACTION_TIMEOUT_MS, "a statement times out before its transaction");
   assert(FILE_CALL_TIMEOUT_MS <= OBJECT_CREATE_MS_MAX, "a file create that starts in time finishes before the prepared object expires");
   assert(OBJECT_CREATE_MS_MAX * 2 <= PREPARED_OBJECT_TTL_MS, "a prepared object lives long enough to be created and committed");
-  assert(S3_ATTEMPT_TIMEOUT_MS < STALL_ANSWER_MS, "a stalled store request is retried before waiting appends fail");
+  assert(S3_ATTEMPT_TIMEOUT_MS < WAL_STALL_MS, "a stalled store request is retried before waiting appends fail");
   assert(S3_ATTEMPT_TIMEOUT_MS * 2 < S3_CALL_TIMEOUT_MS, "a call to a store has time for a second attempt");
   assert(S3_CALL_TIMEOUT_MS < S3_READ_TIMEOUT_MS_MAX, "a long read may take longer than all attempts of a short one");
   assert(OBJECT_BYTES_TARGET + SEGMENT_BYTES_MAX <= S3_OBJECT_BYTES_MAX, "the largest stored object can be read back");
   assert(S3_READS_MAX + S3_WRITES_MAX + S3_CONTROL_SOCKETS_MAX < 256, "requests to a store do not wait inside the runtime");
   assert(FILE_CALL_TIMEOUT_MS * 2 <= LATE_WRITE_MS, "a store call finishes before its outcome is assumed to be final");
-  assert(REMOVAL_DELAY_MS < LATE_WRITE_MS, "the first delete of an object precedes the final one");
+  assert(GC_DELAY_MS < LATE_WRITE_MS, "the first delete of an object precedes the final one");
   assert(
     Math.max(OBJECT_CREATE_MS_MAX, S3_READ_TIMEOUT_MS_MAX) <= RECOVERY_ATTEMPT_MS,
     "a store call times out before the recovery attempt does",
@@ -133,12 +133,12 @@ export function assertLimitsAgree(): void {
   );
   assert(FILE_CALL_TIMEOUT_MS * 2 <= TEMPORARY_FILE_KEEP_MS, "a temporary file outlives the call that writes it");
   assert(MAINTENANCE_COMMANDS_PER_ROUND < PROPOSALS_WAITING_MAX, "a round of maintenance does not fill the queue of proposals");
-  assert(HEARTBEAT_LOOK_MS * 2 <= FAILOVER_TIMEOUT_MS_MIN / 2, "a heartbeat poll of normal duration does not reset the failure detector");
+  assert(HEARTBEAT_POLL_MS * 2 <= FAILOVER_TIMEOUT_MS_MIN / 2, "a heartbeat poll of normal duration does not reset the failure detector");
   assert(
-    HEARTBEAT_INTERVAL_MS + HEARTBEAT_LOOK_MS < RECOVERY_UNNAMED_MS,
+    HEARTBEAT_INTERVAL_MS + HEARTBEAT_POLL_MS < RECOVERY_UNCLAIMED_MS,
     "a recovery in progress is reported in a heartbeat before peers consider it abandoned",
   );
-  assert(ANSWER_PROOF_MS < RECOVERY_END_MS, "an ownership check expires before a successor starts serving");
+  assert(OWNERSHIP_CHECK_VALID_MS < RECOVERY_END_MS, "an ownership check expires before a successor starts serving");
   assert(TRANSFERS_PROPOSED_MAX <= COMMANDS_PER_BATCH_MAX, "the commands of a transfer share a batch");
   assert(TRANSFER_CUT_MS + TRANSFER_HOLD_OFF_MS < TRANSFER_TIMEOUT_MS, "a transfer has time for its cutovers");
   assert(TRANSFER_HOLD_OFF_MS < PROPOSAL_WAIT_MS, "a request can wait out the pause of a stream during a transfer");
@@ -150,7 +150,7 @@ export function assertLimitsAgree(): void {
     "an orphan is older than any write that may still be in flight",
   );
   assert(PAGE_BYTES_DEFAULT + 2 * BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "a default page of small records waits for no large read");
-  assert(PRODUCERS_MAX * (PRODUCER_PLACE_BYTES + 24) + BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "no append waits for a large read");
+  assert(PRODUCERS_MAX * (PRODUCER_SLOT_BYTES + 24) + BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "no append waits for a large read");
   assert(REQUEST_BYTES_MAX * 2 <= LARGE_READS_BYTES_MAX, "reading the largest record leaves capacity for other reads");
   assert(PAGE_BYTES_MAX * 2 <= READ_AHEAD_WINDOW_BYTES, "half of the read-ahead window holds the largest page");
   assert(READ_AHEAD_WINDOW_BYTES <= READ_AHEAD_BYTES_MAX, "one sequential reader leaves read-ahead capacity for others");

@@ -60,16 +60,16 @@ async function highestStreamId(wal: WalStore): Promise<number> {
 /** Store errors are rethrown; the caller retries. */
 export async function replaceLostMarkers({
   metadata,
-  removalGate,
+  deleteGuard,
   store,
   settings: { clusterId },
-}: Pick<NodeContext, "metadata" | "removalGate" | "store" | "settings">): Promise<void> {
+}: Pick<NodeContext, "metadata" | "deleteGuard" | "store" | "settings">): Promise<void> {
   const indexes = await listMarkers(store, clusterId);
   // A marker cannot be overwritten, so advance the log to an index that has no marker from the lost history.
   while (indexes.includes(metadata.view.appliedIndex)) {
     await metadata.propose({ type: "raise_ids", nextStreamId: 0, nextObjectId: 0 }).outcome;
   }
-  if (!(await removalGate.mark())) {
+  if (!(await deleteGuard.mark())) {
     throw new PicoError("unavailable", "the command log has not been mirrored yet", { retryAfterSeconds: 1 });
   }
   const { clusterIdentity } = metadata;

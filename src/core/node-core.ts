@@ -16,12 +16,12 @@ import type { Engine } from "../engine/engine.ts";
 import type { BlockCache } from "../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../engine/recovery/self-recovery.ts";
 import type { BackgroundLoop } from "../lib/async/background-loop.ts";
-import { backOffMs } from "../lib/async/backoff.ts";
+import { backoffMs } from "../lib/async/backoff.ts";
 import { settlesWithin, sleep } from "../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { OWNER_SILENCE_MS, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../lib/limits.ts";
-import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
+import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
 import type { Addresses, Outcome } from "../metadata/commands/command.ts";
 import { isLostHistory } from "../metadata/log/tailer.ts";
@@ -35,12 +35,12 @@ import type { OwnerLiveness } from "../ownership/owner-liveness.ts";
 import type { Router } from "../ownership/router.ts";
 import { Transfers } from "../ownership/transfers.ts";
 import { ViewRouter } from "../ownership/view-router.ts";
-import type { AnswerGate } from "../streams/ownership-gate.ts";
+import type { OwnershipGate } from "../streams/ownership-gate.ts";
 import { CommittedReads } from "../streams/service/committed-reads.ts";
 import { Streams } from "../streams/service/streams.ts";
 import { createComponents, type NodeContext } from "./components.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
-import type { NodeCoreComponents } from "./options.ts";
+import type { NodeDeps } from "./options.ts";
 import { NodeStartup, type StartPhase } from "./startup.ts";
 import { StoreMaintenance } from "./store-maintenance.ts";
 import { createFailover, createOwnershipCheckLoop, createOwnershipGate } from "./takeover.ts";
@@ -61,7 +61,7 @@ export class NodeCore {
   readonly router: Router;
   readonly liveness: OwnerLiveness;
   /** The ownership check that a response must pass if it relies on this node being the owner. */
-  readonly gate: AnswerGate;
+  readonly gate: OwnershipGate;
   /** Takes over from failed peers. */
   readonly failover: Failover;
   /** Node and stream events since startup, for operators. */
@@ -74,7 +74,7 @@ export class NodeCore {
   readonly #transfers: Transfers;
   readonly #fenceNoticeWatch: BackgroundLoop;
   /** The background loops that run while the node is serving. */
-  readonly #loops: readonly Pick<BackgroundLoop, "start" | "stop" | "record">[];
+  readonly #loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
   /** The registrations whose streams this node serves, keyed by `formatRegistration`. */
   readonly #own = new Set<string>();
   /** The abort reason is the fatal error, or null for a requested stop. */
@@ -83,7 +83,7 @@ export class NodeCore {
   #phase: Exclude<NodePhase, StartPhase> | null = null;
 
   /** Loads the metadata. Rejects with `corrupt` or `incompatible` if it cannot be trusted. Database errors are rethrown. */
-  static async open(deps: NodeCoreComponents): Promise<NodeCore> {
+  static async open(deps: NodeDeps): Promise<NodeCore> {
     const { sql, clock, random, log } = deps;
     const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
     const metadata = await MetadataLog.open({ store: sql, clock, random, logger: log, onFatal });
@@ -96,14 +96,14 @@ export class NodeCore {
     const { clock, log, metadata, mirror, engine, blockCache, ids, settings, onFatal } = context;
     const isAllowed = () => metadata.isLeaseHeld && this.isReady;
     const isOwn = (name: RegistrationName) => this.#own.has(formatRegistration(name));
-    const silentForMs = (name: RegistrationName) => metadata.heartbeatWatch?.silentForMs(name) ?? 0;
+    const silentForMs = (name: RegistrationName) => metadata.heartbeatMonitor?.silentForMs(name) ?? 0;
     const isSelf = (name: RegistrationName) => sameRegistration(name, metadata.registration);
     const isResponsive = (name: RegistrationName) => silentForMs(name) < OWNER_SILENCE_MS;
     this.liveness = {
       silentForMs,
-      isServing: (name) => (isSelf(name) ? this.isReady : isResponsive(name) && metadata.heartbeatWatch?.isServing(name) === true),
+      isServing: (name) => (isSelf(name) ? this.isReady : isResponsive(name) && metadata.heartbeatMonitor?.isServing(name) === true),
       takesStreams: (name) =>
-        isSelf(name) ? this.#takesStreams : isResponsive(name) && metadata.heartbeatWatch?.takesStreams(name) === true,
+        isSelf(name) ? this.#takesStreams : isResponsive(name) && metadata.heartbeatMonitor?.takesStreams(name) === true,
     };
     this.#context = context;
     this.#stopping = stopping;
@@ -190,8 +190,8 @@ export class NodeCore {
   }
 
   /** All background loops that run or have run. */
-  get loops(): readonly LoopFigures[] {
-    const own = this.metadata.registration === null ? [] : this.#loops.map((loop) => loop.record);
+  get loops(): readonly LoopStats[] {
+    const own = this.metadata.registration === null ? [] : this.#loops.map((loop) => loop.loopStats);
     return [...this.metadata.loops, ...this.engine.loops, ...this.streams.loops, ...(this.mirror?.loops ?? []), ...own];
   }
 
@@ -213,7 +213,7 @@ export class NodeCore {
     }
     this.#own.add(formatRegistration(self));
     this.metadata.start({
-      onLooked: () => this.failover.wake(),
+      onPolled: () => this.failover.wake(),
       load: () => this.load,
       isInUse: (streamId) => this.streams.isNeeded(streamId),
       withhold: (streamId, applied) => this.streams.withhold(streamId, applied),
@@ -256,7 +256,7 @@ export class NodeCore {
     const outcome = await this.#endRegistration(lastNumber);
     if (!outcome.applied) throw new PicoError("internal", `the command to end the registration was rejected (${outcome.code})`);
     const self = this.metadata.registration;
-    if (self !== null) await this.engine.removeWal(self);
+    if (self !== null) await this.engine.deleteWal(self);
     await this.#mirrorEnd();
   }
 
@@ -285,7 +285,7 @@ export class NodeCore {
         if (!isPicoError(error, "unavailable") || signal.aborted) throw signal.reason ?? error;
         warn(error);
       }
-      await sleep(clock, backOffMs(random, attempt, PROPOSAL_RETRY_MIN_MS, PROPOSAL_RETRY_MAX_MS), signal);
+      await sleep(clock, backoffMs(random, attempt, PROPOSAL_RETRY_MIN_MS, PROPOSAL_RETRY_MAX_MS), signal);
     }
   }
 
@@ -303,7 +303,7 @@ export class NodeCore {
     this.#phase = "stopped";
     this.#stopping.abort(null);
     this.#stopLoops();
-    this.#context.removalGate.close();
+    this.#context.deleteGuard.close();
     this.streams.abandon();
     this.engine.abandon();
     void this.mirror?.stop();
@@ -316,9 +316,9 @@ export class NodeCore {
    * mirror already records it, and a marker beyond the end of the mirror would make a restored database unusable.
    */
   async #markLostHistory(): Promise<void> {
-    const { mirror, removalGate, clock, log } = this.#context;
+    const { mirror, deleteGuard, clock, log } = this.#context;
     if (mirror !== null) return;
-    const marked = removalGate.markLostHistory().catch((error) => {
+    const marked = deleteGuard.markLostHistory().catch((error) => {
       log.warn("failed to write the log marker; the next start may not detect lost commands", { error });
     });
     await settlesWithin(clock, marked, LOST_HISTORY_MARK_MS);

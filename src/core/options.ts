@@ -34,7 +34,7 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly recoveryBatchBytes?: number;
 }
 
-export interface NodeCoreComponents extends Backends {
+export interface NodeDeps extends Backends {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
@@ -42,6 +42,6 @@ export interface NodeCoreComponents extends Backends {
 }
 
 /** Returns true if another process can fence this node and take over its WAL. */
-export function canBeTakenOver({ wal, settings }: Pick<NodeCoreComponents, "wal" | "settings">): boolean {
+export function canBeTakenOver({ wal, settings }: Pick<NodeDeps, "wal" | "settings">): boolean {
   return wal.kind !== "local" && settings.isWalPrivate !== true;
 }

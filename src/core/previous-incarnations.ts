@@ -2,11 +2,11 @@
  * Recovers this node's previous incarnations that have not ended. Their WALs hold records that were acknowledged but not uploaded.
  * The next incarnation to register recovers those records and inherits the streams. Until it can write, it can serve reads of them.
  */
-import { Recovery, type RecoveryProgress } from "../engine/recovery/self-recovery.ts";
+import { type RecoveryProgress, SelfRecovery } from "../engine/recovery/self-recovery.ts";
 import { sleep } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { HEARTBEAT_LOOK_MS, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
+import { HEARTBEAT_POLL_MS, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../lib/limits.ts";
 import type { NodeContext } from "./components.ts";
 import { createFenceNotifier } from "./fence-notice.ts";
 import { RECOVERY_BATCH_BYTES } from "./limits.ts";
@@ -14,14 +14,14 @@ import { lastReportedSegment } from "./takeover.ts";
 
 type PreviousIncarnationsDeps = Pick<
   NodeContext,
-  "clock" | "random" | "log" | "sql" | "store" | "wal" | "lifeLock" | "settings" | "metadata" | "engine" | "uploader" | "stopping"
+  "clock" | "random" | "log" | "sql" | "store" | "wal" | "incarnationLock" | "settings" | "metadata" | "engine" | "uploader" | "stopping"
 >;
 
 export class PreviousIncarnations {
   readonly #deps: PreviousIncarnationsDeps;
   readonly #onUploadFailed: () => Promise<void>;
   /** Every recovery that was started, keyed by `formatRegistration`, so that a retry does not replay the same WAL twice. */
-  readonly #recoveries = new Map<string, Recovery>();
+  readonly #recoveries = new Map<string, SelfRecovery>();
   #progress: RecoveryProgress | null = null;
 
   /** `onUploadFailed` is called and awaited when a WAL has been replayed but cannot be uploaded. */
@@ -53,9 +53,9 @@ export class PreviousIncarnations {
 
   /** Ends `victim` with `self` as its successor. A peer may be recovering it too; the first to finish wins. */
   async recover(victim: RegistrationName, self: RegistrationName): Promise<void> {
-    const { metadata, lifeLock } = this.#deps;
-    const endMs = lifeLock.provesDeathOf(victim.nodeEpoch) ? 0 : RECOVERY_END_MS;
-    metadata.tellRecovering([victim]);
+    const { metadata, incarnationLock } = this.#deps;
+    const endMs = incarnationLock.provesDeathOf(victim.nodeEpoch) ? 0 : RECOVERY_END_MS;
+    metadata.reportRecovering([victim]);
     try {
       await this.#recoveryOf(victim).run(self, endMs);
     } catch (error) {
@@ -82,7 +82,7 @@ export class PreviousIncarnations {
       }
       if (!isEnded) throw error;
     } finally {
-      metadata.tellRecovering([]);
+      metadata.reportRecovering([]);
     }
   }
 
@@ -91,25 +91,25 @@ export class PreviousIncarnations {
    * and appended to their streams, which makes the data cached here stale.
    */
   release(): void {
-    for (const recovery of this.#recoveries.values()) recovery.letGo();
+    for (const recovery of this.#recoveries.values()) recovery.releaseCache();
     this.#recoveries.clear();
   }
 
-  #recoveryOf(victim: RegistrationName): Recovery {
+  #recoveryOf(victim: RegistrationName): SelfRecovery {
     const key = formatRegistration(victim);
     const known = this.#recoveries.get(key);
     if (known !== undefined) return known;
     const { engine, settings } = this.#deps;
     const { cache, trimmer } = engine;
     const { backlogBytesMax, recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = settings;
-    const toldNumber = (name: RegistrationName) => lastReportedSegment(name, this.#deps);
+    const reportedNumber = (name: RegistrationName) => lastReportedSegment(name, this.#deps);
     const report = (progress: RecoveryProgress) => {
       this.#progress = progress;
     };
     const limits = { backlogBytesMax, batchBytes, signal: this.#deps.stopping };
-    const onOutrun = createFenceNotifier(this.#deps, victim);
-    const own = { cache, trimmer, toldNumber, onOutrun, ...limits, onUploadFailed: this.#onUploadFailed, report };
-    const recovery = new Recovery({ ...this.#deps, ...own }, victim);
+    const onRaceLost = createFenceNotifier(this.#deps, victim);
+    const own = { cache, trimmer, reportedNumber, onRaceLost, ...limits, onUploadFailed: this.#onUploadFailed, report };
+    const recovery = new SelfRecovery({ ...this.#deps, ...own }, victim);
     this.#recoveries.set(key, recovery);
     return recovery;
   }
@@ -120,16 +120,16 @@ export class PreviousIncarnations {
    */
   async #awaitPeerRecovery(victim: RegistrationName): Promise<void> {
     const { clock, metadata, stopping } = this.#deps;
-    metadata.tellRecovering([]);
+    metadata.reportRecovering([]);
     let known = metadata.view.registration(victim);
     for (let sinceMs = clock.monotonicMs(); clock.monotonicMs() - sinceMs < RECOVERY_RETRY_MS && !stopping.aborted; ) {
       if (known?.state !== "fenced") return;
-      await sleep(clock, HEARTBEAT_LOOK_MS, stopping);
+      await sleep(clock, HEARTBEAT_POLL_MS, stopping);
       await this.#catchUp();
       const current = metadata.view.registration(victim);
       if (current?.committedNumber !== known.committedNumber) sinceMs = clock.monotonicMs();
       known = current;
-      if (clock.monotonicMs() - Math.max(sinceMs, await this.#lastReportedMs(victim)) >= RECOVERY_UNNAMED_MS) return;
+      if (clock.monotonicMs() - Math.max(sinceMs, await this.#lastReportedMs(victim)) >= RECOVERY_UNCLAIMED_MS) return;
     }
   }
 
@@ -139,8 +139,8 @@ export class PreviousIncarnations {
    */
   async #lastReportedMs(victim: RegistrationName): Promise<number> {
     const { metadata, log } = this.#deps;
-    await metadata.heartbeatWatch?.look().catch((error) => log.debug("failed to read the heartbeats", { error }));
-    return metadata.heartbeatWatch?.recovery(victim)?.seenMs ?? 0;
+    await metadata.heartbeatMonitor?.poll().catch((error) => log.debug("failed to read the heartbeats", { error }));
+    return metadata.heartbeatMonitor?.recovery(victim)?.seenMs ?? 0;
   }
 
   /** Catches up with the command log. Returns false if the database does not respond. */

@@ -9,18 +9,18 @@ import { isPicoError, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import type { Addresses, Outcome } from "../metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../metadata/commands/command-format.ts";
-import { lastToldNumber } from "../metadata/membership/heartbeat-payload.ts";
-import { keptSlots } from "../metadata/membership/persisted-slots.ts";
-import { alive, awaitStandstill } from "../metadata/membership/predecessor-monitor.ts";
+import { lastReportedDurableNumber } from "../metadata/membership/heartbeat-payload.ts";
+import { persistedSlots } from "../metadata/membership/persisted-slots.ts";
+import { awaitHeartbeatStall, predecessorAliveError } from "../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
-import { takeBack } from "../restore/registrations.ts";
+import { recreateRegistrations } from "../restore/registrations.ts";
 import type { NodeContext } from "./components.ts";
 import { skipPossiblyUsedIds } from "./lost-history.ts";
 import { assertStoresShared, writeNodeMarkers } from "./shared-store-check.ts";
 
 type RegistrationDeps = Pick<
   NodeContext,
-  "clock" | "random" | "log" | "sql" | "store" | "wal" | "lifeLock" | "settings" | "metadata" | "mirror" | "ids" | "stopping"
+  "clock" | "random" | "log" | "sql" | "store" | "wal" | "incarnationLock" | "settings" | "metadata" | "mirror" | "ids" | "stopping"
 >;
 
 /**
@@ -29,10 +29,10 @@ type RegistrationDeps = Pick<
  * this program is too old.
  */
 export async function registerNode(deps: RegistrationDeps, addresses: Addresses, isHistoryLost: boolean): Promise<RegistrationName> {
-  const { clock, settings, wal, metadata, lifeLock, ids } = deps;
+  const { clock, settings, wal, metadata, incarnationLock, ids } = deps;
   const { nodeId, slots, failoverTimeoutMs } = settings;
   const raised = isHistoryLost ? await skipPossiblyUsedIds(deps) : [];
-  if (isHistoryLost) await takeBack(deps, deps, raised);
+  if (isHistoryLost) await recreateRegistrations(deps, deps, raised);
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
   const predecessor = metadata.view.currentRegistration(nodeId);
   const counter = await awaitPredecessor(predecessor, deps);
@@ -51,7 +51,7 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
         replaces,
       },
       counter,
-      [...keptSlots(metadata.view, nodeId, slots), ...raised],
+      [...persistedSlots(metadata.view, nodeId, slots), ...raised],
     );
   let node = { nodeId, nodeEpoch: settings.nodeEpoch ?? Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
   let outcome = await register(node);
@@ -60,17 +60,17 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
     node = { nodeId, nodeEpoch: node.nodeEpoch + 1 };
     outcome = await register(node);
   }
-  if (!outcome.applied && outcome.code === "node_alive" && predecessor !== null) throw alive(predecessor);
+  if (!outcome.applied && outcome.code === "node_alive" && predecessor !== null) throw predecessorAliveError(predecessor);
   if (!outcome.applied && outcome.code === "epoch_conflict" && settings.nodeEpoch === null) throw concurrentRegistration(nodeId);
-  if (!outcome.applied) throw registrationRejected(node, outcome.code, outcome.facts.lastEpoch);
-  await lifeLock.noteLife(node.nodeEpoch);
+  if (!outcome.applied) throw registrationRejected(node, outcome.code, outcome.details.lastEpoch);
+  await incarnationLock.recordEpoch(node.nodeEpoch);
   const firstStreamId = metadata.view.registration(node)?.streamIdBlocks.at(-1);
   if (firstStreamId !== undefined) ids.add(firstStreamId);
   return node;
 }
 
 function isNameTaken(outcome: Outcome, { nodeEpoch }: RegistrationName): boolean {
-  return !outcome.applied && outcome.code === "epoch_conflict" && outcome.facts.lastEpoch === nodeEpoch;
+  return !outcome.applied && outcome.code === "epoch_conflict" && outcome.details.lastEpoch === nodeEpoch;
 }
 
 /** Call before registering. Returns the result of `assertDatabaseFitsStores`, and throws its errors and those of `assertStoresShared`. */
@@ -83,7 +83,7 @@ export async function assertStoresFit(deps: RegistrationDeps): Promise<string | 
     clusterId,
     clusterIdentity: metadata.clusterIdentity,
     nodeId,
-    lastReportedSegment: (name) => lastToldNumber(sql, name),
+    lastReportedSegment: (name) => lastReportedDurableNumber(sql, name),
     assertDead: (entry) => awaitPredecessor(entry, deps),
     acceptsMissing,
   });
@@ -116,12 +116,12 @@ async function awaitPredecessor(predecessor: RegistrationEntry | null, deps: Reg
     registration: formatRegistration(predecessor.name),
     waitMs: predecessor.failoverTimeoutMs,
   });
-  return awaitStandstill(predecessor, { sql, clock, log, signal });
+  return awaitHeartbeatStall(predecessor, { sql, clock, log, signal });
 }
 
 /** A local WAL's lock covers only incarnations that wrote to that directory. Another process with this node id may use another one. */
-async function isProvenDead(name: RegistrationName, { lifeLock, wal }: RegistrationDeps): Promise<boolean> {
-  if (!lifeLock.provesDeathOf(name.nodeEpoch)) return false;
+async function isProvenDead(name: RegistrationName, { incarnationLock, wal }: RegistrationDeps): Promise<boolean> {
+  if (!incarnationLock.provesDeathOf(name.nodeEpoch)) return false;
   return wal.kind !== "local" || (await wal.registrations()).some((other) => sameRegistration(other, name));
 }
 

@@ -15,7 +15,7 @@ import { hasWalLocation } from "../backends/consistency-check.ts";
 import { ObjectWal } from "../engine/wal/stores/object.ts";
 import { utf8Encoder } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
-import { awaitStandstill } from "../metadata/membership/predecessor-monitor.ts";
+import { awaitHeartbeatStall } from "../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import type { NodeContext } from "./components.ts";
@@ -25,13 +25,13 @@ const NODE_MARKER_BYTES = utf8Encoder.encode("A PicoMQ node of this id has used 
 
 type SharedStoreDeps = Pick<NodeContext, "clock" | "log" | "sql" | "store" | "wal" | "settings" | "metadata" | "stopping">;
 
-export function rosterKey(clusterId: string, nodeId: number): string {
+export function nodeMarkerKey(clusterId: string, nodeId: number): string {
   return `${clusterId}/node/${nodeId}`;
 }
 
 /** Stores this node's markers unless they exist, so that a node can restart on a full store. Store errors are rethrown. */
 export async function writeNodeMarkers(deps: SharedStoreDeps): Promise<void> {
-  const key = rosterKey(deps.settings.clusterId, deps.settings.nodeId);
+  const key = nodeMarkerKey(deps.settings.clusterId, deps.settings.nodeId);
   for (const store of new Set([deps.store, walBucketOf(deps) ?? deps.store])) {
     if ((await store.size(key)) === null) await store.create(key, NODE_MARKER_BYTES);
   }
@@ -60,7 +60,7 @@ function walBucketOf({ store, wal, settings }: SharedStoreDeps): ObjectStore | n
 async function assertNodeMarker(deps: SharedStoreDeps, other: RegistrationEntry, store: ObjectStore, flag: string): Promise<void> {
   const { settings, log } = deps;
   const { nodeId } = other.name;
-  const key = rosterKey(settings.clusterId, nodeId);
+  const key = nodeMarkerKey(settings.clusterId, nodeId);
   if ((await store.size(key)) !== null) return;
   const problem = `${store.description} is not the store that node ${nodeId} uses: it lacks ${key}`;
   if (settings.acceptsMissing !== true || (await isRunning(other, deps))) {
@@ -78,7 +78,7 @@ async function assertNodeMarker(deps: SharedStoreDeps, other: RegistrationEntry,
 async function isRunning(other: RegistrationEntry, { sql, clock, log, stopping: signal }: SharedStoreDeps): Promise<boolean> {
   if (other.state !== "live") return false;
   try {
-    await awaitStandstill(other, { sql, clock, log, signal });
+    await awaitHeartbeatStall(other, { sql, clock, log, signal });
     return false;
   } catch (error) {
     if (isPicoError(error, "locked")) return true;

@@ -12,13 +12,13 @@
  * If a step cannot write (full disk, unreachable database), startup or the upload within it is retried, without repeating finished
  * work. Meanwhile reads are served from the replayed WAL, if its lock proves that no other process is writing to it.
  */
-import { backOffMs } from "../lib/async/backoff.ts";
+import { backoffMs } from "../lib/async/backoff.ts";
 import { sleep } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { retryLog } from "../lib/telemetry/retry-log.ts";
-import { isPassing } from "../lib/transient-error.ts";
+import { isTransientError } from "../lib/transient-error.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
 import type { NodeContext } from "./components.ts";
 import { replaceLostMarkers } from "./lost-history.ts";
@@ -58,11 +58,11 @@ export class NodeStartup {
       try {
         return await this.#tryOnce(addresses, serve);
       } catch (error) {
-        if (!isPassing(error) || stopping.aborted) throw stopping.reason ?? error;
+        if (!isTransientError(error) || stopping.aborted) throw stopping.reason ?? error;
         warn(error);
       }
       await this.#serveReads();
-      await sleep(clock, backOffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
+      await sleep(clock, backoffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
       if (stopping.aborted) throw stopping.reason ?? new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
     }
   }

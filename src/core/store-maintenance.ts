@@ -4,7 +4,7 @@
  */
 import { CompactionLoop } from "../engine/compaction/loop.ts";
 import { COMPACTION_SETTINGS } from "../engine/compaction/settings.ts";
-import { ObjectRemoval } from "../engine/gc/collector.ts";
+import { GarbageCollector } from "../engine/gc/collector.ts";
 import { ScrubSchedule } from "../engine/scrub/schedule.ts";
 import { Scrubber } from "../engine/scrub/scrubber.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
@@ -17,21 +17,21 @@ const GC_INTERVAL_MS = 10_000;
 
 type MaintenanceDeps = Pick<
   NodeContext,
-  "clock" | "random" | "log" | "store" | "wal" | "settings" | "metadata" | "removalGate" | "onFatal"
+  "clock" | "random" | "log" | "store" | "wal" | "settings" | "metadata" | "deleteGuard" | "onFatal"
 >;
 
 export class StoreMaintenance {
   readonly compaction: CompactionLoop;
-  readonly removal: ObjectRemoval;
+  readonly gc: GarbageCollector;
   readonly scrubber: Scrubber;
-  readonly loops: readonly Pick<BackgroundLoop, "start" | "stop" | "record">[];
+  readonly loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
 
   /** `isAllowed` returns true while this node is serving and holds the lease. */
   constructor(deps: MaintenanceDeps, isAllowed: () => boolean) {
-    const { clock, random, log, store, wal, metadata, removalGate: gate, settings, onFatal } = deps;
+    const { clock, random, log, store, wal, metadata, deleteGuard: guard, settings, onFatal } = deps;
     const { clusterId, scrubIntervalMs: intervalMs, compaction = COMPACTION_SETTINGS } = settings;
-    const common = { clusterId, clock, random, log, metadata, store, gate };
-    this.removal = new ObjectRemoval({
+    const common = { clusterId, clock, random, log, metadata, store, guard };
+    this.gc = new GarbageCollector({
       ...common,
       isAllowed: () => isAllowed() && metadata.isDatabaseClockSteady,
       appliedByAll: () => metadata.appliedByAll(),
@@ -47,7 +47,7 @@ export class StoreMaintenance {
         intervalMs: GC_INTERVAL_MS,
         clock,
         logger: log,
-        round: () => this.removal.round(),
+        round: () => this.gc.round(),
         onFatal,
       }),
       new BackgroundLoop({
@@ -56,7 +56,7 @@ export class StoreMaintenance {
         intervalMs: SCRUB_POLL_MS,
         clock,
         logger: log,
-        round: async () => scrubs.look(),
+        round: async () => scrubs.poll(),
         onFatal,
       }),
       this.compaction,

@@ -3,24 +3,24 @@
  * same to it. A WAL on a local disk or in memory is never taken over.
  */
 import { warmCache } from "../engine/recovery/cache-warming.ts";
-import { type RecoveredWal, type RecoveryAttempt, recoverForeign } from "../engine/recovery/peer-recovery.ts";
-import { WalReadAhead } from "../engine/recovery/wal-prefetch.ts";
+import { type RecoveredWal, type RecoveryAttempt, recoverPeer } from "../engine/recovery/peer-recovery.ts";
+import { WalPrefetcher } from "../engine/recovery/wal-prefetch.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { ANSWER_PROOF_MS } from "../lib/limits.ts";
-import { isPassing } from "../lib/transient-error.ts";
-import { lastToldNumber } from "../metadata/membership/heartbeat-payload.ts";
+import { OWNERSHIP_CHECK_VALID_MS } from "../lib/limits.ts";
+import { isTransientError } from "../lib/transient-error.ts";
+import { lastReportedDurableNumber } from "../metadata/membership/heartbeat-payload.ts";
 import { Failover } from "../ownership/failover.ts";
 import { canTakeOver } from "../ownership/failover-plan.ts";
-import { AnswerProof } from "../ownership/ownership-check.ts";
-import { whileGettingOn } from "../ownership/recovery-attempt.ts";
-import { type AnswerGate, OPEN_GATE } from "../streams/ownership-gate.ts";
+import { OwnershipCheck } from "../ownership/ownership-check.ts";
+import { withProgressTimeout } from "../ownership/recovery-attempt.ts";
+import { OPEN_GATE, type OwnershipGate } from "../streams/ownership-gate.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import type { NodeContext } from "./components.ts";
 import { createFenceNotifier } from "./fence-notice.ts";
 import { RECOVERY_BATCH_BYTES } from "./limits.ts";
-import { canBeTakenOver, type NodeCoreComponents } from "./options.ts";
+import { canBeTakenOver, type NodeDeps } from "./options.ts";
 
 type TakeoverDeps = Pick<
   NodeContext,
@@ -34,7 +34,7 @@ type TakeoverDeps = Pick<
   | "metadata"
   | "engine"
   | "uploader"
-  | "removalGate"
+  | "deleteGuard"
   | "stopping"
   | "onFatal"
 >;
@@ -46,36 +46,36 @@ type TakeoverDeps = Pick<
  */
 export async function lastReportedSegment(
   victim: RegistrationName,
-  deps: Pick<NodeCoreComponents, "sql" | "wal" | "settings">,
+  deps: Pick<NodeDeps, "sql" | "wal" | "settings">,
 ): Promise<number | null> {
   const { sql, settings } = deps;
   if (settings.acceptsMissing === true && victim.nodeId === settings.nodeId) return null;
-  return canBeTakenOver(deps) ? lastToldNumber(sql, victim) : 0;
+  return canBeTakenOver(deps) ? lastReportedDurableNumber(sql, victim) : 0;
 }
 
 /** Creates the ownership check that a response must pass if it relies on this node being the owner. */
-export function createOwnershipGate(deps: Pick<NodeContext, "clock" | "wal" | "settings" | "metadata" | "engine">): AnswerGate {
+export function createOwnershipGate(deps: Pick<NodeContext, "clock" | "wal" | "settings" | "metadata" | "engine">): OwnershipGate {
   if (!canBeTakenOver(deps)) return OPEN_GATE;
   const { clock, metadata, engine, settings } = deps;
-  return new AnswerProof({
+  return new OwnershipCheck({
     clock,
     failoverTimeoutMs: settings.failoverTimeoutMs,
     lastHeartbeat: () => metadata.lastHeartbeat,
-    provenAt: () => engine.provenAt,
-    prove: () => engine.prove(),
+    notFencedAt: () => engine.notFencedAt,
+    verifyNotFenced: () => engine.verifyNotFenced(),
   });
 }
 
 /** Creates the loop that repeats the ownership check while readers are waiting for records. */
 export function createOwnershipCheckLoop(
   { clock, log, onFatal }: Pick<NodeContext, "clock" | "log" | "onFatal">,
-  gate: AnswerGate,
+  gate: OwnershipGate,
   streams: Streams,
 ): BackgroundLoop {
   return new BackgroundLoop({
     name: "answer_proof",
     task: "verifying ownership for waiting readers",
-    intervalMs: ANSWER_PROOF_MS,
+    intervalMs: OWNERSHIP_CHECK_VALID_MS,
     clock,
     logger: log,
     round: () => verifyOwnershipForWaiters(gate, streams),
@@ -84,7 +84,7 @@ export function createOwnershipCheckLoop(
 }
 
 /** Lets a fenced node that cannot reach its database detect the fence, and releases readers whose records will never arrive here. */
-async function verifyOwnershipForWaiters(gate: AnswerGate, streams: Streams): Promise<void> {
+async function verifyOwnershipForWaiters(gate: OwnershipGate, streams: Streams): Promise<void> {
   if (streams.waiterCount === 0 || gate.isOpen) return;
   try {
     await gate.whenOpen();
@@ -104,20 +104,20 @@ async function recoverFenced(
   self: RegistrationName,
   attempt: RecoveryAttempt,
 ): Promise<RecoveredWal> {
-  const { clock, random, log, wal, metadata, engine, uploader, removalGate, settings, onFatal } = deps;
-  const markers = removalGate.assertReached().catch((error) => {
+  const { clock, random, log, wal, metadata, engine, uploader, deleteGuard, settings, onFatal } = deps;
+  const markers = deleteGuard.assertNoLostCommands().catch((error) => {
     if (isPicoError(error, "corrupt")) onFatal(error);
     throw error;
   });
   // Streams are unavailable until recovery ends, so the two independent requests run concurrently.
-  const [toldNumber] = await Promise.all([lastReportedSegment(victim, deps), markers]);
+  const [reportedNumber] = await Promise.all([lastReportedSegment(victim, deps), markers]);
   const { recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = settings;
   const warm = (streamIds: readonly number[]) =>
     void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
   const { trimmer } = engine;
-  const onOutrun = createFenceNotifier(deps, victim);
-  const recoveryDeps = { clock, random, log, metadata, wal, toldNumber, onOutrun, uploader, trimmer, batchBytes, warm };
-  return recoverForeign(recoveryDeps, victim, self, attempt);
+  const onRaceLost = createFenceNotifier(deps, victim);
+  const recoveryDeps = { clock, random, log, metadata, wal, reportedNumber, onRaceLost, uploader, trimmer, batchBytes, warm };
+  return recoverPeer(recoveryDeps, victim, self, attempt);
 }
 
 /**
@@ -142,20 +142,22 @@ export async function recoverAllFenced(deps: TakeoverDeps, self: RegistrationNam
 async function recoverBeforeServing(deps: TakeoverDeps, victim: RegistrationName, self: RegistrationName): Promise<void> {
   const { clock, metadata, log, stopping } = deps;
   const registration = formatRegistration(victim);
-  metadata.tellRecovering([victim]);
+  metadata.reportRecovering([victim]);
   log.info("recovering a fenced node before serving", { registration });
   try {
-    const stats = await whileGettingOn(clock, stopping, new AbortController(), (attempt) => recoverFenced(deps, victim, self, attempt));
+    const stats = await withProgressTimeout(clock, stopping, new AbortController(), (attempt) =>
+      recoverFenced(deps, victim, self, attempt),
+    );
     log.info("recovered a fenced node: its streams will be served here", { registration, ...stats });
   } catch (error) {
     if (stopping.aborted) throw error;
     // A peer that won the race has trimmed the WAL, which looks like corruption.
     await metadata.catchUp().catch((failure) => log.debug("failed to catch up with the command log", { error: failure }));
     if (metadata.view.registration(victim)?.state === "ended") log.info("another node has recovered a fenced node", { registration });
-    else if (isPassing(error) && deps.settings.acceptsMissing !== true) throw unrecovered(registration, error);
+    else if (isTransientError(error) && deps.settings.acceptsMissing !== true) throw unrecovered(registration, error);
     else log.warn("failed to recover a fenced node before serving", { registration, error });
   } finally {
-    metadata.tellRecovering([]);
+    metadata.reportRecovering([]);
   }
 }
 
@@ -173,21 +175,21 @@ function unrecovered(registration: string, error: unknown): PicoError {
 export function createFailover(deps: TakeoverDeps): Failover {
   const { clock, random, wal, log, metadata, settings, onFatal } = deps;
   const { isWalPrivate = false } = settings;
-  const readAhead = new WalReadAhead({ store: wal, clock, random }, onFatal);
+  const readAhead = new WalPrefetcher({ store: wal, clock, random }, onFatal);
   return new Failover({
     clock,
     log,
     view: metadata.view,
     // A node with a private WAL cannot read the WAL of any peer.
     self: () => (isWalPrivate ? null : metadata.registration),
-    watch: () => metadata.heartbeatWatch,
+    monitor: () => metadata.heartbeatMonitor,
     catchUp: () => metadata.catchUp(),
     fence: (victim, counter) => metadata.propose({ type: "fence", victim }, [{ victim, counter }]).outcome,
-    prepareFor: (suspect) => readAhead.turnTo(suspect),
+    prepareFor: (suspect) => readAhead.setTarget(suspect),
     recover: async (victim, self, attempt) => ({
-      ...(await recoverFenced(deps, victim, self, { ...attempt, early: readAhead.take(victim) })),
+      ...(await recoverFenced(deps, victim, self, { ...attempt, prefetched: readAhead.take(victim) })),
     }),
-    tell: (victims) => metadata.tellRecovering(victims),
+    reportRecovering: (victims) => metadata.reportRecovering(victims),
     onFatal,
   });
 }

@@ -9,7 +9,7 @@ import { silentLogger } from "../lib/telemetry/log.ts";
 import { probeObjectStore } from "../storage/object-store-probe.ts";
 import { openS3ObjectStore } from "../storage/s3/open.ts";
 import type { S3ObjectStore } from "../storage/s3/s3-object-store.ts";
-import { type S3Place, sameS3Place } from "../storage/s3/transport/config.ts";
+import { type S3Config, sameS3Location } from "../storage/s3/transport/config.ts";
 import type { Finding } from "./finding.ts";
 
 /** S3 rejects requests whose timestamp is off by 15 minutes. Smaller skews still work. */
@@ -17,22 +17,28 @@ const SKEW_MS_REJECTED = 15 * 60_000;
 const SKEW_MS_OK = 60_000;
 
 export async function* checkBuckets({ storage, wal, clusterId }: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
-  const objects = storage.kind === "s3" ? storage.place : null;
+  const objects = storage.kind === "s3" ? storage.config : null;
   if (objects !== null) yield* checkBucketAccess("objects bucket", objects, clusterId, clock);
-  const isOther = wal.kind === "s3" && (objects === null || !sameS3Place(objects, wal.place));
-  if (isOther) yield* checkBucketAccess("WAL bucket", wal.place, clusterId, clock);
+  const isOther = wal.kind === "s3" && (objects === null || !sameS3Location(objects, wal.config));
+  if (isOther) yield* checkBucketAccess("WAL bucket", wal.config, clusterId, clock);
 }
 
-async function* checkBucketAccess(what: string, place: S3Place, clusterId: string, clock: Clock): AsyncGenerator<Finding, void, undefined> {
+async function* checkBucketAccess(
+  what: string,
+  config: S3Config,
+  clusterId: string,
+  clock: Clock,
+): AsyncGenerator<Finding, void, undefined> {
   let store: S3ObjectStore | null = null;
   try {
-    store = await openS3ObjectStore({ place, clock, random: systemRandom, log: silentLogger });
+    store = await openS3ObjectStore({ config, clock, random: systemRandom, log: silentLogger });
     const skewMs = await store.clockSkewMs();
     if (skewMs !== null) yield describeSkew(`${what} clock`, skewMs);
     const undeleted = undeletedProbeWarning(await probeObjectStore(store, clusterId, systemRandom));
     yield { level: "ok", what, detail: `${store.description} is reachable and supports conditional writes` };
     if (undeleted !== null) yield { level: "warn", what, detail: undeleted };
-    for (const warning of bucketSettingWarnings(await store.bucketFacts(`${clusterId}/`))) yield { level: "warn", what, detail: warning };
+    for (const warning of bucketSettingWarnings(await store.bucketSettings(`${clusterId}/`)))
+      yield { level: "warn", what, detail: warning };
   } catch (error) {
     yield { level: "fail", what, detail: messageOf(error) };
   } finally {

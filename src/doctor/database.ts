@@ -5,12 +5,12 @@ import type { Clock } from "../lib/clock.ts";
 import { messageOf } from "../lib/errors.ts";
 import { KIB } from "../lib/limits.ts";
 import { systemRandom } from "../lib/random.ts";
-import type { PostgresPlace } from "../sql/postgres/config.ts";
+import type { PostgresConfig } from "../sql/postgres/config.ts";
 import { openPostgresStore } from "../sql/postgres/open.ts";
 import { POSTGRES_SCHEMA_VERSION } from "../sql/postgres/schema.ts";
 import { inspectSqliteFile, readSqliteFile } from "../sql/sqlite/inspect.ts";
 import { SQLITE_SCHEMA_VERSION } from "../sql/sqlite/schema.ts";
-import { isAbsence } from "../storage/file/errors.ts";
+import { isPathMissing } from "../storage/file/errors.ts";
 import type { Finding } from "./finding.ts";
 import { checkCommandLog } from "./metadata.ts";
 
@@ -29,8 +29,8 @@ export interface DatabaseCheck {
   readonly absence: { readonly what: string; readonly isFileThere: boolean } | null;
 }
 
-export async function examineDatabase(metadata: MetadataSettings, clock: Clock): Promise<DatabaseCheck> {
-  if (metadata.kind === "postgres") return checkPostgres(metadata.place, clock);
+export async function checkDatabase(metadata: MetadataSettings, clock: Clock): Promise<DatabaseCheck> {
+  if (metadata.kind === "postgres") return checkPostgres(metadata.config, clock);
   if (metadata.kind === "sqlite-memory") {
     const detail = "in memory: lost when the node stops";
     return {
@@ -44,15 +44,15 @@ export async function examineDatabase(metadata: MetadataSettings, clock: Clock):
     if (stats.isFile() && stats.size === 0) return missing(path);
     if (!stats.isFile()) return only(fail(`${path} is not a file; choose another path with --meta-url, or move it away`));
   } catch (error) {
-    if (isAbsence(error)) return missing(path);
+    if (isPathMissing(error)) return missing(path);
     return only(fail(`cannot access ${path}: ${messageOf(error)}; run as the same user as the node`));
   }
   return inspect(path, clock);
 }
 
-async function checkPostgres(place: PostgresPlace, clock: Clock): Promise<DatabaseCheck> {
+async function checkPostgres(config: PostgresConfig, clock: Clock): Promise<DatabaseCheck> {
   const warnings: string[] = [];
-  const store = await openPostgresStore({ place, clock, random: systemRandom, onWarning: (warning) => warnings.push(warning) });
+  const store = await openPostgresStore({ config, clock, random: systemRandom, onWarning: (warning) => warnings.push(warning) });
   try {
     const version = await store.schemaVersion();
     if (version !== null && version > POSTGRES_SCHEMA_VERSION)
@@ -95,13 +95,13 @@ async function inspect(path: string, clock: Clock): Promise<DatabaseCheck> {
       detail: `${path} was not checked: it has a -wal file but no -shm file, which only the node should create`,
     });
   }
-  const { sizeBytes, schemaVersion, clusterIdentity, isEmpty, lastWriteMs, damage } = found;
+  const { sizeBytes, schemaVersion, clusterIdentity, isEmpty, lastWriteMs, corruption } = found;
   if (schemaVersion === null) return only(fail(`${path} is not a PicoMQ database; check --data-dir and --meta-url`));
   if (schemaVersion > SQLITE_SCHEMA_VERSION) {
     return only(fail(newerSchema(path, schemaVersion, SQLITE_SCHEMA_VERSION)));
   }
-  if (damage !== null && damage !== "") return only(fail(`${path} is corrupt: ${damage}; ${RESTORE}`));
-  const checked = damage === null ? "too large for an integrity check" : "integrity check passed";
+  if (corruption !== null && corruption !== "") return only(fail(`${path} is corrupt: ${corruption}; ${RESTORE}`));
+  const checked = corruption === null ? "too large for an integrity check" : "integrity check passed";
   const detail = `${path}: schema version ${schemaVersion}, ${Math.ceil(sizeBytes / KIB)} KiB, ${checked}`;
   const absence = isEmpty ? { what: `the database at ${path} is empty`, isFileThere: true } : null;
   const log = await readSqliteFile(path, (reader) => checkCommandLog(reader, clock));

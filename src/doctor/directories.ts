@@ -6,7 +6,7 @@ import { messageOf } from "../lib/errors.ts";
 import { formatBytes } from "../lib/format-count.ts";
 import { BACKLOG_BYTES_DEFAULT, OBJECT_BYTES_TARGET, WAL_FILE_BYTES } from "../lib/limits.ts";
 import { type MountKind, mountKindOf } from "../sql/sqlite/mount-table.ts";
-import { errnoOf, isAbsence } from "../storage/file/errors.ts";
+import { errnoOf, isPathMissing } from "../storage/file/errors.ts";
 import type { Finding } from "./finding.ts";
 
 /** Space for the next WAL file and the next data object. With less, nothing can be written. */
@@ -132,7 +132,7 @@ async function findExisting(directory: string): Promise<{ readonly path: string 
       if ((await fs.stat(path)).isDirectory()) return { path };
       return `${path} is not a directory`;
     } catch (error) {
-      if (!isAbsence(error) || path === dirname(path)) return messageOf(error);
+      if (!isPathMissing(error) || path === dirname(path)) return messageOf(error);
     }
   }
 }

@@ -15,7 +15,7 @@ import { join } from "node:path";
 import { type Settings, unreachableAddressWarning } from "../config/settings.ts";
 import type { Clock } from "../lib/clock.ts";
 import { checkBuckets } from "./buckets.ts";
-import { examineDatabase } from "./database.ts";
+import { checkDatabase } from "./database.ts";
 import { checkDirectories, findHolder } from "./directories.ts";
 import type { Finding } from "./finding.ts";
 import { checkPorts, isNodeOf } from "./ports.ts";
@@ -23,13 +23,13 @@ import { checkIdentity, checkMissingDatabase } from "./stores.ts";
 import { checkClock, checkOpenFiles, readClocks } from "./system.ts";
 
 /** Yields findings as the checks finish. `settings` are those of the node to check. */
-export async function* examine(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
+export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
   const before = readClocks(clock);
   const lockDirectory = lockDirectoryOf(settings);
   const holder = lockDirectory === null ? null : await findHolder(lockDirectory);
   yield* checkDirectories(settings, holder);
   yield* checkBuckets(settings, clock);
-  const { findings, lastWriteMs, clusterIdentity, absence } = await examineDatabase(settings.metadata, clock);
+  const { findings, lastWriteMs, clusterIdentity, absence } = await checkDatabase(settings.metadata, clock);
   const missing = absence === null ? null : await checkMissingDatabase(absence, settings, clock);
   const other = absence !== null || clusterIdentity === null ? null : await checkIdentity(clusterIdentity, settings, clock);
   const mismatch = missing ?? other;

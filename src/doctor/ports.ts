@@ -2,7 +2,7 @@
 import { createServer } from "node:net";
 import { Type as t } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
-import { ClusterAnswer } from "../admin/schemas/cluster.ts";
+import { ClusterResponse } from "../admin/schemas/cluster.ts";
 import { formatListenAddress, type ListenAddress, type Settings } from "../config/settings.ts";
 import { messageOf } from "../lib/errors.ts";
 import { errnoOf } from "../storage/file/errors.ts";
@@ -21,7 +21,7 @@ interface Listener {
   readonly isOurs: (response: Response, text: string) => boolean;
 }
 
-const NodeIdentity = t.Pick(ClusterAnswer, ["clusterIdentity", "nodeId"]);
+const NodeIdentity = t.Pick(ClusterResponse, ["clusterIdentity", "nodeId"]);
 
 /** Returns whether the node on the admin address has this node id and database identity, or null if that cannot be determined. */
 export async function isNodeOf({ admin, nodeId }: Settings, clusterIdentity: string | null): Promise<boolean | null> {

@@ -15,15 +15,15 @@ import { isPicoError, messageOf } from "../lib/errors.ts";
 import { systemRandom } from "../lib/random.ts";
 import { silentLogger } from "../lib/telemetry/log.ts";
 import { listFiles } from "../storage/file/list.ts";
-import { namesInFolder } from "../storage/file/path-info.ts";
+import { listDirectory } from "../storage/file/path-info.ts";
 import { type ListPage, listAll, type ObjectStore } from "../storage/object-store.ts";
 import { openS3ObjectStore } from "../storage/s3/open.ts";
 import type { S3ObjectStore } from "../storage/s3/s3-object-store.ts";
-import type { S3Place } from "../storage/s3/transport/config.ts";
+import type { S3Config } from "../storage/s3/transport/config.ts";
 import type { DatabaseCheck } from "./database.ts";
 import type { Finding } from "./finding.ts";
 
-type Opener = (place: S3Place) => Promise<S3ObjectStore>;
+type Opener = (config: S3Config) => Promise<S3ObjectStore>;
 
 /** Returns null if it is safe to create a new database. */
 export async function checkMissingDatabase(
@@ -32,8 +32,8 @@ export async function checkMissingDatabase(
   clock: Clock,
 ): Promise<Finding | null> {
   const opened: S3ObjectStore[] = [];
-  const openBucket = async (place: S3Place) => {
-    const bucket = await openS3ObjectStore({ place, clock, random: systemRandom, log: silentLogger });
+  const openBucket = async (config: S3Config) => {
+    const bucket = await openS3ObjectStore({ config, clock, random: systemRandom, log: silentLogger });
     opened.push(bucket);
     return bucket;
   };
@@ -60,13 +60,13 @@ export async function checkIdentity(clusterIdentity: string, settings: Settings,
   const { clusterId, storage } = settings;
   let bucket: S3ObjectStore | null = null;
   try {
-    const store = await openObjectsReadOnly(settings, async (place) => {
-      bucket = await openS3ObjectStore({ place, clock, random: systemRandom, log: silentLogger });
+    const store = await openObjectsReadOnly(settings, async (config) => {
+      bucket = await openS3ObjectStore({ config, clock, random: systemRandom, log: silentLogger });
       return bucket;
     });
     const own = await identityIn(store, clusterId);
     if (own === clusterIdentity) return null;
-    const others = storage.kind === "file" ? await namesInFolder(storage.directory) : await clustersIn(store);
+    const others = storage.kind === "file" ? await listDirectory(storage.directory) : await clustersIn(store);
     for (const other of others) {
       if (other === clusterId || (await identityIn(store, other)) !== clusterIdentity) continue;
       const detail = `according to ${store.description}, this database belongs to cluster ${other}, not ${clusterId}; pass --cluster-id ${other}, or choose another database with --meta-url`;
@@ -116,7 +116,7 @@ type ReadOnlyStore = ExistingStores["store"] & Pick<ObjectStore, "read">;
 const CLUSTERS_MAX = 100;
 
 async function openObjectsReadOnly({ storage }: Settings, openBucket: Opener): Promise<ReadOnlyStore> {
-  if (storage.kind === "s3") return openBucket(storage.place);
+  if (storage.kind === "s3") return openBucket(storage.config);
   if (storage.kind === "memory") return { description: "memory:", list: async () => ({ objects: [], next: null }), read: async () => null };
   const { directory } = storage;
   return {
@@ -128,10 +128,10 @@ async function openObjectsReadOnly({ storage }: Settings, openBucket: Opener): P
 
 /** A local WAL is listed without its lock, because the file names identify the registrations. */
 async function openWalReadOnly({ wal, clusterId }: Settings, openBucket: Opener, clock: Clock): Promise<ExistingStores["wal"]> {
-  if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.place), clusterId);
+  if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.config), clusterId);
   if (wal.kind === "postgres") return inspectPostgresWal(wal, clusterId, clock);
   if (wal.kind === "memory") return { description: "memory:", registrations: async () => [] };
   const { directory } = wal;
-  const found = (await namesInFolder(directory)).flatMap((name) => parseWalFileName(name)?.registration ?? []);
+  const found = (await listDirectory(directory)).flatMap((name) => parseWalFileName(name)?.registration ?? []);
   return { description: `local disk at ${directory}`, registrations: async () => found };
 }

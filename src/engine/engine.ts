@@ -16,36 +16,36 @@
  */
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
-import { NEVER_SENT, type SentAt } from "../lib/clock-reading.ts";
+import { type ClockReading, NEVER_SENT } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
-import { STORE_CALM_MS } from "../lib/limits.ts";
+import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
 import type { Random } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
-import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
+import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
-import type { RemovalGate } from "./gc/delete-guard.ts";
+import type { DeleteGuard } from "./gc/delete-guard.ts";
 import { WalTrimmer } from "./gc/wal-trimmer.ts";
 import { Backlog } from "./log-cache/backlog.ts";
 import { type CachedSegment, type EntryCompletion, LogCache, LogEntry, type StreamLog } from "./log-cache/log-cache.ts";
-import { UndurableSegments } from "./log-cache/pending-segments.ts";
-import type { DataObjectReaders } from "./read/object-reader.ts";
+import { PendingSegments } from "./log-cache/pending-segments.ts";
+import type { ObjectReader } from "./read/object-reader.ts";
 import type { PageBuilder } from "./read/page-builder.ts";
-import { KeptPages } from "./read/page-cache.ts";
-import { findStreamHoldings, type StreamHoldings } from "./read/stream-objects.ts";
+import { PageCache } from "./read/page-cache.ts";
+import { findStreamObjects, type StreamObjects } from "./read/stream-objects.ts";
 import { type PageBounds, StreamReader } from "./read/stream-reader.ts";
 import type { TailFold } from "./records/tail-fold.ts";
 import type { TailState } from "./records/tail-state.ts";
 import { UploadLoop } from "./upload/loop.ts";
-import type { Uploader, UploadFigures } from "./upload/uploader.ts";
+import type { Uploader, UploadStats } from "./upload/uploader.ts";
 import { type EncodedEntry, encodeAppend, type StreamAppend } from "./wal/append-entries.ts";
-import { STALL_ANSWER_MS } from "./wal/limits.ts";
+import { WAL_STALL_MS } from "./wal/limits.ts";
 import type { WalSegment } from "./wal/segment.ts";
 import { ALL_NUMBERS, type WalStore } from "./wal/wal-store.ts";
-import { type WalFigures, WalWriter } from "./wal/writer.ts";
+import { type WalStats, WalWriter } from "./wal/writer.ts";
 
 export interface EngineSettings {
   readonly clusterId: string;
@@ -67,15 +67,15 @@ export interface EngineSettings {
   readonly logCacheBytes: number;
 }
 
-export interface EngineComponents {
+export interface EngineDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly wal: WalStore;
-  readonly readers: DataObjectReaders;
+  readonly readers: ObjectReader;
   readonly uploader: Uploader;
-  readonly gate: RemovalGate;
+  readonly deleteGuard: DeleteGuard;
   /** Whether this node cleans up after other nodes' ended registrations. */
   readonly isCleaner: () => boolean;
   readonly settings: EngineSettings;
@@ -84,7 +84,7 @@ export interface EngineComponents {
 }
 
 /** Engine stats for operators. */
-export interface EngineFigures {
+export interface EngineStats {
   /** Size of the entries that are not in a data object yet. */
   readonly backlogBytes: number;
   /** Memory that those entries use. Appends are rejected once it reaches `backlogBytesMax`. */
@@ -94,24 +94,24 @@ export interface EngineFigures {
   readonly oldestPendingAgeMs: number | null;
   /** True while appends are rejected because the WAL is stalled or the backlog is full. */
   readonly isStalled: boolean;
-  readonly wal: WalFigures;
-  readonly uploads: UploadFigures;
+  readonly wal: WalStats;
+  readonly uploads: UploadStats;
 }
 
 /** WAL stats of an engine that has not started. */
-const NO_WAL: WalFigures = { segmentCount: 0, segmentBytes: 0, inFlightCount: 0, undurableBytes: 0, flushes: new DurationHistogram() };
+const NO_WAL: WalStats = { segmentCount: 0, segmentBytes: 0, inFlightCount: 0, undurableBytes: 0, flushes: new DurationHistogram() };
 
 export class Engine {
   readonly cache: LogCache;
-  readonly keptPages = new KeptPages();
+  readonly pageCache = new PageCache();
   readonly trimmer: WalTrimmer;
   readonly #reader: StreamReader;
-  readonly #deps: EngineComponents;
+  readonly #deps: EngineDeps;
   #registration: RegistrationName | null = null;
   #writer: WalWriter | null = null;
   /** Monotonic time at which the engine started. */
   #startedMs = 0;
-  readonly #pending: UndurableSegments;
+  readonly #pending: PendingSegments;
   #newest: CachedSegment | null = null;
   readonly #backlog: Backlog;
   #uploads: UploadLoop | null = null;
@@ -123,32 +123,32 @@ export class Engine {
   #isStopping = false;
   readonly #aborted = new AbortController();
 
-  constructor(deps: EngineComponents) {
+  constructor(deps: EngineDeps) {
     this.#deps = deps;
     this.cache = new LogCache(deps.settings.logCacheBytes);
     this.#reader = new StreamReader(this.cache, deps.metadata, deps.readers);
-    const { clock, log, metadata, wal, gate, isCleaner, settings } = deps;
-    this.#pending = new UndurableSegments(log);
+    const { clock, log, metadata, wal, deleteGuard, isCleaner, settings } = deps;
+    this.#pending = new PendingSegments(log);
     this.#backlog = new Backlog(settings.backlogBytesMax, settings.uploadBytes);
     // A broken invariant or a marker from another database: the engine must stop.
     const onFatal = (error: unknown) => this.#fail(isPicoError(error) ? error : new PicoError("internal", messageOf(error), {}, error));
     this.#outage = new OutageLog({
       clock,
       log,
-      begun: "WAL writes are failing; rejecting appends and retrying the pending writes",
-      over: "WAL writes recovered",
+      startMessage: "WAL writes are failing; rejecting appends and retrying the pending writes",
+      endMessage: "WAL writes recovered",
       fields: { wal: wal.description },
-      calmMs: 0,
+      quietPeriodMs: 0,
     });
     this.#backlogOutage = new OutageLog({
       clock,
       log,
-      begun: "upload backlog is full (`maxUnflushedBytes` of `--wal`); rejecting appends until an upload commits",
-      over: "upload backlog is no longer full; accepting appends again",
+      startMessage: "upload backlog is full (`maxUnflushedBytes` of `--wal`); rejecting appends until an upload commits",
+      endMessage: "upload backlog is no longer full; accepting appends again",
       fields: {},
-      calmMs: STORE_CALM_MS,
+      quietPeriodMs: STORE_QUIET_PERIOD_MS,
     });
-    this.trimmer = new WalTrimmer({ clock, log, metadata, wal, gate, isCleaner, onFatal });
+    this.trimmer = new WalTrimmer({ clock, log, metadata, wal, guard: deleteGuard, isCleaner, onFatal });
   }
 
   /** The WAL segment number up to which all of this registration's entries are in data objects. */
@@ -175,7 +175,7 @@ export class Engine {
     return this.#backlog.bytes;
   }
 
-  get figures(): EngineFigures {
+  get stats(): EngineStats {
     const { clock, uploader } = this.#deps;
     const oldestPendingMs = this.#uploads?.oldestPendingMs ?? null;
     return {
@@ -184,14 +184,14 @@ export class Engine {
       backlogCostBytes: this.#backlog.costBytes,
       oldestPendingAgeMs: oldestPendingMs === null ? null : clock.monotonicMs() - oldestPendingMs,
       isStalled: this.isStarted && (this.isStalled || this.#backlog.isFull),
-      wal: this.#writer?.figures ?? NO_WAL,
-      uploads: uploader.figures,
+      wal: this.#writer?.stats ?? NO_WAL,
+      uploads: uploader.stats,
     };
   }
 
   /** Stats of the upload loop and the WAL trim loop. Each idle poll and each committed upload counts as a success. */
-  get loops(): readonly LoopFigures[] {
-    return [this.#deps.uploader.record, this.trimmer.record];
+  get loops(): readonly LoopStats[] {
+    return [this.#deps.uploader.loopStats, this.trimmer.loopStats];
   }
 
   /** True while WAL writes are being retried or hang. Appends are rejected meanwhile. */
@@ -210,13 +210,13 @@ export class Engine {
   }
 
   /** The latest time at which this registration's WAL shows that it was not fenced. */
-  get provenAt(): SentAt {
-    return this.#writer?.provenAt ?? NEVER_SENT;
+  get notFencedAt(): ClockReading {
+    return this.#writer?.notFencedAt ?? NEVER_SENT;
   }
 
   /** Refreshes `notFencedAt` by writing a WAL segment, regardless of the backlog limit. Rejects if the segment cannot be written. */
-  prove(): Promise<void> {
-    return this.#writer?.prove() ?? Promise.reject(unavailable("the node is not accepting appends"));
+  verifyNotFenced(): Promise<void> {
+    return this.#writer?.verifyNotFenced() ?? Promise.reject(unavailable("the node is not accepting appends"));
   }
 
   /** Starts accepting appends under `registration`, whose WAL must be empty. */
@@ -267,11 +267,11 @@ export class Engine {
   }
 
   /** Deletes the WAL of a registration that has ended. Segments that cannot be deleted now are harmless leftovers. */
-  async removeWal(registration: RegistrationName): Promise<void> {
+  async deleteWal(registration: RegistrationName): Promise<void> {
     const { wal, metadata } = this.#deps;
     // A registration that never wrote has nothing to delete, except for the preallocated files of a local WAL.
     if (wal.kind !== "local" && metadata.view.registration(registration)?.committedNumber === 0) return;
-    this.trimmer.want(registration, ALL_NUMBERS);
+    this.trimmer.requestTrim(registration, ALL_NUMBERS);
     try {
       await this.trimmer.trimNow();
     } catch (error) {
@@ -364,7 +364,7 @@ export class Engine {
       throw error;
     }
     this.#uploads?.noteEntry(append.closes);
-    if (this.#backlog.isUploadDue) this.#uploads?.want();
+    if (this.#backlog.isUploadDue) this.#uploads?.request();
   }
 
   /** Reads a page of a stream. Returns synchronously if the log cache holds the page. */
@@ -386,9 +386,9 @@ export class Engine {
   }
 
   /** Lists the data objects that contain the stream, for operators. Does not open the stream. */
-  holdings(streamId: number, objectsMax: number): Promise<StreamHoldings> {
+  findObjects(streamId: number, objectsMax: number): Promise<StreamObjects> {
     const { metadata, readers } = this.#deps;
-    return findStreamHoldings(metadata, readers, streamId, objectsMax);
+    return findStreamObjects(metadata, readers, streamId, objectsMax);
   }
 
   /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. */
@@ -444,7 +444,7 @@ export class Engine {
     if (this.#writer?.isStalled !== true) return;
     // No attempt has failed yet, so the first attempt is still waiting for a response.
     if (this.#outage.failures === 0) this.#outage.failed(noResponse());
-    this.#pending.answerLate(this.#deps.clock.monotonicMs() - STALL_ANSWER_MS, stalled());
+    this.#pending.notifyOverdue(this.#deps.clock.monotonicMs() - WAL_STALL_MS, stalled());
   }
 
   #logRecovery(): void {
@@ -469,7 +469,7 @@ function stalled(): PicoError {
 }
 
 function noResponse(): PicoError {
-  return new PicoError("unknown_outcome", `a WAL write has had no response for ${STALL_ANSWER_MS / 1000} s`);
+  return new PicoError("unknown_outcome", `a WAL write has had no response for ${WAL_STALL_MS / 1000} s`);
 }
 
 /** The error for callers that wait for durability after `failure` has made it impossible. */

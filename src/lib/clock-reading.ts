@@ -2,15 +2,15 @@
 import type { Clock } from "./clock.ts";
 
 /** Taken just before a request that shows this node is alive, or confirms that it is not fenced. */
-export interface SentAt {
+export interface ClockReading {
   readonly monotonicMs: number;
   readonly wallMs: number;
 }
 
 /** Stands for a request that has not been sent yet. Older than any real reading. */
-export const NEVER_SENT: SentAt = { monotonicMs: Number.NEGATIVE_INFINITY, wallMs: Number.NEGATIVE_INFINITY };
+export const NEVER_SENT: ClockReading = { monotonicMs: Number.NEGATIVE_INFINITY, wallMs: Number.NEGATIVE_INFINITY };
 
-export function sentNow(clock: Clock): SentAt {
+export function readClocks(clock: Clock): ClockReading {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.nowMs() };
 }
 
@@ -18,6 +18,6 @@ export function sentNow(clock: Clock): SentAt {
  * Returns the elapsed time on whichever clock advanced more. The monotonic clock may stop while the machine sleeps, and the
  * wall clock may be set back.
  */
-export function ageMs(reading: SentAt, clock: Clock): number {
+export function ageMs(reading: ClockReading, clock: Clock): number {
   return Math.max(clock.monotonicMs() - reading.monotonicMs, clock.nowMs() - reading.wallMs);
 }

@@ -39,7 +39,7 @@ export type ErrorCode =
   | "locked" // another process holds the directory
   | "settings"; // a setting or flag is wrong: exit code 2
 
-export type Facts = Readonly<Record<string, string | number | boolean | null>>;
+export type ErrorDetails = Readonly<Record<string, string | number | boolean | null>>;
 
 export class PicoError extends Error {
   override readonly name = "PicoError";
@@ -48,7 +48,7 @@ export class PicoError extends Error {
     readonly code: ErrorCode,
     /** One or two sentences for a person: what failed, the value, and the remedy. */
     message: string,
-    readonly facts: Facts = {},
+    readonly details: ErrorDetails = {},
     cause?: unknown,
   ) {
     super(message, cause === undefined ? undefined : { cause });
@@ -56,15 +56,15 @@ export class PicoError extends Error {
 }
 
 interface UnavailableOptions {
-  readonly facts?: Facts;
+  readonly details?: ErrorDetails;
   readonly cause?: unknown;
 }
 
 /** Builds the error for a request that had no effect and may succeed on retry. `cause` is only logged. */
-export function unavailable(reason: string, { facts = {}, cause }: UnavailableOptions = {}): PicoError {
+export function unavailable(reason: string, { details = {}, cause }: UnavailableOptions = {}): PicoError {
   const remedy = "; try again";
   // The reason may quote another `unavailable` error, which already ends with the remedy.
-  return new PicoError("unavailable", reason.endsWith(remedy) ? reason : reason + remedy, { retryAfterSeconds: 1, ...facts }, cause);
+  return new PicoError("unavailable", reason.endsWith(remedy) ? reason : reason + remedy, { retryAfterSeconds: 1, ...details }, cause);
 }
 
 /** Builds the error for an append to a stream that was closed at `tail`. */

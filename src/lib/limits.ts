@@ -30,7 +30,7 @@ export const STREAM_SEQ_BYTES_MAX = 1024;
  * that have been idle for `PRODUCER_IDLE_MS` are evicted.
  */
 export const PRODUCERS_MAX = 10_000;
-export const PRODUCER_PLACE_BYTES = 64;
+export const PRODUCER_SLOT_BYTES = 64;
 export const PRODUCER_IDLE_MS = 7 * 24 * 3600 * 1000;
 /** Offsets, ids and indexes are integers that a double represents exactly. */
 export const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
@@ -65,7 +65,7 @@ export const SEGMENTS_IN_FLIGHT_LOCAL = 2;
 export const WAL_FILE_BYTES = 64 * MIB;
 
 /** After a store outage, reads must succeed for this long before the recovery is logged. */
-export const STORE_CALM_MS = 5_000;
+export const STORE_QUIET_PERIOD_MS = 5_000;
 
 // Upload and data objects.
 /** Target size of a data object. */
@@ -100,19 +100,19 @@ export const STREAM_IDS_PER_RESERVATION = 1 << 20;
 /** How long a node may miss heartbeats before others fence it. */
 export const FAILOVER_TIMEOUT_MS_DEFAULT = 5000;
 /** This long before others may fence it, a node assumes that it is fenced until it verifies otherwise. */
-export const FENCE_DOUBT_MARGIN_MS = 1000;
+export const FENCE_SAFETY_MARGIN_MS = 1000;
 /** No request is routed to a node that has sent no heartbeat for this long (two heartbeat intervals). */
 export const OWNER_SILENCE_MS = 2000;
 /** Interval between polls of peer heartbeats, while there are peers. */
-export const HEARTBEAT_LOOK_MS = 500;
+export const HEARTBEAT_POLL_MS = 500;
 /** If no heartbeat has claimed the recovery of a fenced node for this long, the next candidate recovers it. */
-export const RECOVERY_UNNAMED_MS = 2000;
+export const RECOVERY_UNCLAIMED_MS = 2000;
 /** After a failed recovery attempt, a node leaves the recovery to others for this long. */
 export const RECOVERY_RETRY_MS = 5000;
 /** A recovered registration ends no sooner than this after its tombstone, so that its last ownership check has expired by then. */
 export const RECOVERY_END_MS = 1500;
 /** A check that this node is not fenced stays valid for this long, measured from just before it was requested. */
-export const ANSWER_PROOF_MS = 1000;
+export const OWNERSHIP_CHECK_VALID_MS = 1000;
 // Transfers and balancing.
 /** Node ids are chosen by operators and are signed 32-bit integers. */
 export const NODE_ID_MIN = -(2 ** 31);
@@ -129,15 +129,15 @@ export const HISTORY_EVENTS_MAX = 20;
 export const PROPOSAL_WAIT_MS = 10_000;
 
 // Pausing garbage collection during a backup.
-export const REMOVAL_HOLD_SECONDS_MAX = 7 * 24 * 3600;
+export const GC_HOLD_SECONDS_MAX = 7 * 24 * 3600;
 
 // Object stores and files.
 /** Keys per list page and per delete call. */
 export const OBJECT_LIST_LIMIT_MAX = 1000;
 export const OBJECT_DELETE_KEYS_MAX = 1000;
 /** Backoff for deletes that the store rejected. They are retried indefinitely. */
-export const REMOVAL_RETRY_MS_MIN = 10_000;
-export const REMOVAL_RETRY_MS_MAX = 10 * 60_000;
+export const GC_RETRY_MS_MIN = 10_000;
+export const GC_RETRY_MS_MAX = 10 * 60_000;
 
 /** Backoff between startup attempts while the node cannot write. */
 export const START_RETRY_MS_MIN = 100;

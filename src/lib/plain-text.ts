@@ -16,6 +16,6 @@ export function boundedText(text: string, charactersMax: number): string {
 }
 
 /** Redacts a server URL for display. The part before the host may hold a password, and the query may hold a token. */
-export function hideSecretsOfAddress(text: string): string {
+export function redactUrl(text: string): string {
   return text.replace(/^([a-z][a-z0-9+.-]*:\/\/)?.*@/is, "$1***@").replace(/\?.+$/s, "?***");
 }

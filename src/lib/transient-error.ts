@@ -2,7 +2,7 @@
 import { isPicoError } from "./errors.ts";
 
 /** Whether the error may clear by itself, so that startup should be retried. */
-export function isPassing(error: unknown): boolean {
+export function isTransientError(error: unknown): boolean {
   return (
     isPicoError(error, "unavailable") ||
     isPicoError(error, "storage_failed") ||

@@ -13,19 +13,19 @@
 import { assert } from "../lib/assert.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
-import type { SentAt } from "../lib/clock-reading.ts";
+import type { ClockReading } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
-import { fencedNode } from "../lib/identity/fenced-error.ts";
+import { fencedError } from "../lib/identity/fenced-error.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
-import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
+import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import type { Lease, SqlStore } from "../sql/sql-store.ts";
 import type { CommandRow } from "./apply/apply.ts";
 import type { Command, Outcome } from "./commands/command.ts";
 import { commandVersionOf } from "./commands/command-format.ts";
-import { type CommandOf, refused } from "./commands/outcome.ts";
+import { type CommandOf, rejected } from "./commands/outcome.ts";
 import { LOG_POLL_MS } from "./limits.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
 import type { FenceMark, Proposer } from "./log/proposer.ts";
@@ -33,7 +33,7 @@ import { loadState } from "./log/snapshot-loader.ts";
 import { type SnapshotStats, Snapshotter } from "./log/snapshotter.ts";
 import { LogTailer } from "./log/tailer.ts";
 import { DatabaseClock } from "./membership/database-clock.ts";
-import type { HeartbeatWatch } from "./membership/heartbeat-monitor.ts";
+import type { HeartbeatMonitor } from "./membership/heartbeat-monitor.ts";
 import type { LeaseKeeper } from "./membership/lease-keeper.ts";
 import { Membership, type MembershipSources } from "./membership/membership.ts";
 import type { MetadataState } from "./state/state.ts";
@@ -52,7 +52,7 @@ export interface MetadataLogOptions {
 type AppliedListener = (commands: readonly Command[], outcomes: readonly Outcome[], proposer: RegistrationName) => void;
 
 /** Statistics about the command log as this node sees it, for operators. */
-export interface MetadataFigures {
+export interface MetadataStats {
   readonly appliedIndex: number;
   /** Rows in the log, as of the last read, that are not applied yet. */
   readonly unappliedCount: number;
@@ -159,22 +159,22 @@ export class MetadataLog implements Metadata {
     return this.#databaseClock.steppedAtMs;
   }
 
-  get isAnswerOverdue(): boolean {
+  get isProposalOverdue(): boolean {
     return this.#membership?.proposer.isOverdue ?? false;
   }
 
-  get lastHeartbeat(): SentAt | null {
+  get lastHeartbeat(): ClockReading | null {
     return this.#membership?.heartbeats.lastSuccess ?? null;
   }
 
   /** Monitors the heartbeats of other nodes. Null until this node is registered. */
-  get heartbeatWatch(): HeartbeatWatch | null {
-    return this.#membership?.watch ?? null;
+  get heartbeatMonitor(): HeartbeatMonitor | null {
+    return this.#membership?.monitor ?? null;
   }
 
   /** Sets the registrations that this node's heartbeats report as being recovered. */
-  tellRecovering(victims: readonly RegistrationName[]): void {
-    this.#membership?.tellRecovering(victims);
+  reportRecovering(victims: readonly RegistrationName[]): void {
+    this.#membership?.reportRecovering(victims);
   }
 
   /** Whether this node may do maintenance now. */
@@ -203,8 +203,8 @@ export class MetadataLog implements Metadata {
     return this.#snapshotter.storedIndex;
   }
 
-  get snapshotFigures(): SnapshotStats {
-    return this.#snapshotter.figures;
+  get snapshotStats(): SnapshotStats {
+    return this.#snapshotter.stats;
   }
 
   /** Hash of the state at the applied index. It is the same on every node at that index. */
@@ -213,11 +213,11 @@ export class MetadataLog implements Metadata {
   }
 
   /** Stats of the background loops. The registration's loops are included after `start`. */
-  get loops(): readonly LoopFigures[] {
-    return [this.#tailLoop, ...(this.#membership?.loops ?? [])].map((loop) => loop.record);
+  get loops(): readonly LoopStats[] {
+    return [this.#tailLoop, ...(this.#membership?.loops ?? [])].map((loop) => loop.loopStats);
   }
 
-  get figures(): MetadataFigures {
+  get stats(): MetadataStats {
     const { appliedIndex } = this.#state;
     const proposer = this.#membership?.proposer;
     return {
@@ -226,7 +226,7 @@ export class MetadataLog implements Metadata {
       lastAppliedMs: this.#lastAppliedMs,
       waitingCount: proposer?.waitingCount ?? 0,
       proposals: proposer?.durations ?? NO_PROPOSALS,
-      snapshot: this.#snapshotter.figures,
+      snapshot: this.#snapshotter.stats,
       isLeaseHeld: this.isLeaseHeld,
       differingCount: this.#membership?.differingCount ?? 0,
     };
@@ -315,7 +315,7 @@ export class MetadataLog implements Metadata {
     const { node, replaces } = command;
     const lastEpoch = this.#state.node(node.nodeId)?.lastEpoch ?? 0;
     // The database would reject this too, but only until that registration's first row is truncated.
-    if (this.#state.registration(node) !== null) return refused("epoch_conflict", { lastEpoch });
+    if (this.#state.registration(node) !== null) return rejected("epoch_conflict", { lastEpoch });
     const membership = this.#newMembership(node, command.failoverTimeoutMs);
     this.#membership = membership;
     const fences = replaces === null ? [] : [{ victim: { nodeId: node.nodeId, nodeEpoch: replaces }, counter: predecessorCounter }];
@@ -352,7 +352,7 @@ export class MetadataLog implements Metadata {
     const membership = this.#membership;
     assert(membership !== null, "only a registered node ends its registration");
     this.#isEnding = true;
-    const { outcome } = membership.proposer.propose({ type: "end", victim: membership.name, lastNumber, heir: null });
+    const { outcome } = membership.proposer.propose({ type: "end", victim: membership.name, lastNumber, successor: null });
     const ended = await outcome;
     if (ended.applied) await membership.leave();
     else this.#isEnding = false;
@@ -418,7 +418,7 @@ export class MetadataLog implements Metadata {
     if (membership === null || state === undefined || state === "live") return;
     if (state === "ended" && this.#isEnding)
       membership.proposer.stop(new PicoError("fenced_node", "this node's registration has ended"), true);
-    else this.#fail(fencedNode(membership.name, by, "recorded in the command log"));
+    else this.#fail(fencedError(membership.name, by, "recorded in the command log"));
   }
 
   #fail(error: unknown): void {

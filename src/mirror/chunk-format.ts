@@ -9,7 +9,7 @@
  *     rows    varint time in ms, 16 row id, i32 node id, varint node epoch, varint batch, varint length and payload
  */
 import type { LogRow } from "../sql/sql-store.ts";
-import { beginMirrorObject, damaged, logKey, type MirroredCluster, openMirrorObject, sealMirrorObject } from "./object-format.ts";
+import { beginMirrorObject, corruptObject, logKey, type MirroredCluster, openMirrorObject, sealMirrorObject } from "./object-format.ts";
 
 export interface LogChunk {
   /** Ascending without gaps; at least one. */
@@ -42,10 +42,10 @@ export function decodeLogChunk(
   key = logKey(clusterId, first),
 ): LogChunk & { readonly clusterIdentity: string } {
   const { reader, clusterIdentity } = openMirrorObject(bytes, "log", clusterId, key);
-  if (reader.u64() !== first) throw damaged(key, "its first row does not match its key");
+  if (reader.u64() !== first) throw corruptObject(key, "its first row does not match its key");
   const contiguousFrom = reader.u64();
   const count = reader.varint();
-  if (count === 0 || count > reader.remaining) throw damaged(key, `invalid row count ${count}`);
+  if (count === 0 || count > reader.remaining) throw corruptObject(key, `invalid row count ${count}`);
   const rows: LogRow[] = [];
   for (let at = 0; at < count; at++) {
     rows.push({

@@ -23,7 +23,7 @@ export interface MirrorContents {
   readonly chunks: readonly MirroredChunk[];
 }
 
-export interface DamagedChunk {
+export interface CorruptChunk {
   readonly first: number;
   readonly reason: string;
 }
@@ -33,7 +33,7 @@ export interface MirroredLogEnd {
   /** Index of the last row delivered, or `from - 1` if there was none. */
   readonly lastIndex: number;
   /** The unreadable chunks. Other chunks may hold the same rows. */
-  readonly damage: readonly DamagedChunk[];
+  readonly corruptChunks: readonly CorruptChunk[];
   /** The first row after a gap, or null if the log simply ends at `lastIndex`. */
   readonly resumesAt: number | null;
 }
@@ -67,7 +67,7 @@ export async function readMirroredLog(
 ): Promise<MirroredLogEnd> {
   const start = chunks.findLast(({ first }) => first <= from)?.first ?? from;
   const wanted = chunks.filter(({ first }) => first >= start);
-  const damage: DamagedChunk[] = [];
+  const corruptChunks: CorruptChunk[] = [];
   let next = from;
   for (let at = 0; at < wanted.length; at += MIRROR_READS_MAX) {
     const read = await mapConcurrently(wanted.slice(at, at + MIRROR_READS_MAX), MIRROR_READS_MAX, (chunk) =>
@@ -75,24 +75,24 @@ export async function readMirroredLog(
     );
     for (const chunk of read) {
       if ("reason" in chunk) {
-        damage.push(chunk);
+        corruptChunks.push(chunk);
         continue;
       }
       const rows = chunk.rows.filter(({ index }) => index >= next);
       if (rows.length === 0) continue;
-      if ((rows[0]?.index ?? 0) > next) return { lastIndex: next - 1, damage, resumesAt: rows[0]?.index ?? null };
+      if ((rows[0]?.index ?? 0) > next) return { lastIndex: next - 1, corruptChunks, resumesAt: rows[0]?.index ?? null };
       await onRows(rows, chunk.clusterIdentity);
       next += rows.length;
     }
   }
-  return { lastIndex: next - 1, damage, resumesAt: null };
+  return { lastIndex: next - 1, corruptChunks, resumesAt: null };
 }
 
 async function readChunk(
   store: ObjectStore,
   clusterId: string,
   { key, first }: MirroredChunk,
-): Promise<(LogChunk & { readonly clusterIdentity: string }) | DamagedChunk> {
+): Promise<(LogChunk & { readonly clusterIdentity: string }) | CorruptChunk> {
   const bytes = await store.read(key);
   if (bytes === null) return { first, reason: `${key} is listed but missing` };
   try {

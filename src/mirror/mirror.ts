@@ -7,13 +7,13 @@
  */
 
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
-import { backOffMs } from "../lib/async/backoff.ts";
+import { backoffMs } from "../lib/async/backoff.ts";
 import type { Clock } from "../lib/clock.ts";
-import { MIB, PROBLEM_CHARACTERS_MAX, REMOVAL_RETRY_MS_MAX, REMOVAL_RETRY_MS_MIN } from "../lib/limits.ts";
+import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, MIB, PROBLEM_CHARACTERS_MAX } from "../lib/limits.ts";
 import { boundedText } from "../lib/plain-text.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
-import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
-import { type GcHoldSource, isRemovalHeld } from "../metadata/log/gc-hold.ts";
+import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
+import { type GcHoldSource, isGcHeld } from "../metadata/log/gc-hold.ts";
 import type { View } from "../metadata/state/view.ts";
 import type { SqlStore } from "../sql/sql-store.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
@@ -84,11 +84,11 @@ export class Mirror {
     ];
   }
 
-  get loops(): readonly LoopFigures[] {
-    return this.#loops.map((loop) => loop.record);
+  get loops(): readonly LoopStats[] {
+    return this.#loops.map((loop) => loop.loopStats);
   }
 
-  get figures(): MirrorStats {
+  get stats(): MirrorStats {
     const { coveredIndex } = this.#rows;
     return {
       coveredIndex,
@@ -114,7 +114,7 @@ export class Mirror {
   async cover(index: number): Promise<boolean> {
     if (!(await this.#copyUpTo(index))) return false;
     if (this.#rows.contiguousFrom === 1) return true;
-    await this.#snapshots.known();
+    await this.#snapshots.ensureListed();
     if (!this.#hasBase) await this.takeSnapshot();
     return this.#hasBase;
   }
@@ -145,7 +145,7 @@ export class Mirror {
     const { metadata } = this.#options;
     if (!metadata.isLeaseHeld) return;
     if (this.#isSnapshotDue()) {
-      await this.#snapshots.known();
+      await this.#snapshots.ensureListed();
       this.#rows.forgetUpTo(this.#snapshots.newestIndex);
       if (this.#isSnapshotDue()) await this.takeSnapshot();
     }
@@ -156,11 +156,11 @@ export class Mirror {
   async #removeOlder(): Promise<void> {
     const { metadata, clock, log } = this.#options;
     if (clock.monotonicMs() < this.#removeNotBeforeMs) return;
-    const rejection = await this.#snapshots.removeOlder(() => !metadata.isLeaseHeld || isRemovalHeld(metadata));
+    const rejection = await this.#snapshots.removeOlder(() => !metadata.isLeaseHeld || isGcHeld(metadata));
     if (rejection !== null) {
       this.#rejectedRounds += 1;
       // Only one node retries, so no jitter is needed.
-      const waitMs = backOffMs({ fraction: () => 1 }, this.#rejectedRounds, REMOVAL_RETRY_MS_MIN, REMOVAL_RETRY_MS_MAX);
+      const waitMs = backoffMs({ fraction: () => 1 }, this.#rejectedRounds, GC_RETRY_MS_MIN, GC_RETRY_MS_MAX);
       this.#removeNotBeforeMs = clock.monotonicMs() + waitMs;
       if (this.#rejectedRounds > 1) return;
       const { key, code, message } = rejection;

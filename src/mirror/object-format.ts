@@ -114,21 +114,21 @@ export function openMirrorObject(
   key: string,
 ): { readonly reader: ByteReader; readonly clusterIdentity: string } {
   const reader = new ByteReader(bytes, 0, bytes.length, key);
-  if (reader.bigU64() !== checksum64(bytes.subarray(CHECKSUM_BYTES))) throw damaged(key, "its checksum does not match");
-  if (reader.u32() !== MAGIC) throw damaged(key, "it is not a mirror object");
+  if (reader.bigU64() !== checksum64(bytes.subarray(CHECKSUM_BYTES))) throw corruptObject(key, "its checksum does not match");
+  if (reader.u32() !== MAGIC) throw corruptObject(key, "it is not a mirror object");
   const version = reader.u16();
   if (version !== VERSION) {
     throw new PicoError("incompatible", `${key} has unsupported version ${version} (this build reads up to ${VERSION}); upgrade PicoMQ`, {
       version,
     });
   }
-  if (reader.u8() !== KIND_NUMBERS[kind]) throw damaged(key, "it is the wrong kind of mirror object");
+  if (reader.u8() !== KIND_NUMBERS[kind]) throw corruptObject(key, "it is the wrong kind of mirror object");
   reader.u8();
   const clusterIdentity = reader.bytes(16).toHex();
-  if (reader.text() !== clusterId) throw damaged(key, "it belongs to another cluster");
+  if (reader.text() !== clusterId) throw corruptObject(key, "it belongs to another cluster");
   return { reader, clusterIdentity };
 }
 
-export function damaged(key: string, what: string): PicoError {
+export function corruptObject(key: string, what: string): PicoError {
   return new PicoError("corrupt", `${key} is corrupt: ${what}`, { where: key });
 }

@@ -10,7 +10,7 @@
 import type { SnapshotHead, SnapshotRow } from "../sql/sql-store.ts";
 import {
   beginMirrorObject,
-  damaged,
+  corruptObject,
   type MirroredCluster,
   manifestKey,
   openMirrorObject,
@@ -39,9 +39,9 @@ export function encodeSnapshotPart(cluster: MirroredCluster, index: number, part
 export function decodeSnapshotPart(bytes: Uint8Array, clusterId: string, index: number, part: number): readonly SnapshotRow[] {
   const key = partKey(clusterId, index, part);
   const { reader } = openMirrorObject(bytes, "part", clusterId, key);
-  if (reader.u64() !== index || reader.varint() !== part) throw damaged(key, "its index or part number does not match its key");
+  if (reader.u64() !== index || reader.varint() !== part) throw corruptObject(key, "its index or part number does not match its key");
   const count = reader.varint();
-  if (count > reader.remaining) throw damaged(key, `invalid row count ${count}`);
+  if (count > reader.remaining) throw corruptObject(key, `invalid row count ${count}`);
   const rows: SnapshotRow[] = [];
   for (let at = 0; at < count; at++) rows.push({ key: reader.text(), value: reader.lengthPrefixed().slice() });
   reader.expectEnd();
@@ -70,10 +70,10 @@ export function decodeSnapshotManifest(
 ): SnapshotManifest & { readonly clusterIdentity: string } {
   const key = manifestKey(clusterId, index);
   const { reader, clusterIdentity } = openMirrorObject(bytes, "manifest", clusterId, key);
-  if (reader.u64() !== index) throw damaged(key, "its index does not match its key");
+  if (reader.u64() !== index) throw corruptObject(key, "its index does not match its key");
   const head = { index, rowId: reader.bytes(16).toHex(), rowCount: reader.varint(), rowSum: reader.bigU64() };
   const count = reader.varint();
-  if (count > reader.remaining) throw damaged(key, `invalid part count ${count}`);
+  if (count > reader.remaining) throw corruptObject(key, `invalid part count ${count}`);
   const parts = Array.from({ length: count }, () => ({ bytes: reader.varint(), checksum: reader.bigU64() }));
   reader.expectEnd();
   return { head, parts, clusterIdentity };

@@ -14,7 +14,7 @@ import { isPicoError, PicoError } from "../lib/errors.ts";
 import { MIB, OBJECT_DELETE_KEYS_MAX } from "../lib/limits.ts";
 import { RowSum } from "../metadata/state/state-hash.ts";
 import type { SnapshotHead, SnapshotRow, SqlStore } from "../sql/sql-store.ts";
-import { type DeleteRefusal, listAll, type ObjectStore } from "../storage/object-store.ts";
+import { type DeleteFailure, listAll, type ObjectStore } from "../storage/object-store.ts";
 import {
   checksumOf,
   logPrefix,
@@ -66,7 +66,7 @@ export class SnapshotMirror {
   }
 
   /** Lists the snapshots in the bucket. */
-  async look(): Promise<void> {
+  async list(): Promise<void> {
     const { store, cluster } = this.#options;
     const indexes: number[] = [];
     for await (const { key } of listAll(store, snapshotPrefix(cluster.clusterId))) {
@@ -85,8 +85,8 @@ export class SnapshotMirror {
   }
 
   /** Lists the snapshots unless that has already been done. */
-  async known(): Promise<void> {
-    if (this.#indexes === null) await this.look();
+  async ensureListed(): Promise<void> {
+    if (this.#indexes === null) await this.list();
   }
 
   /**
@@ -95,7 +95,7 @@ export class SnapshotMirror {
    */
   async take(): Promise<boolean> {
     const { cluster, coversLog } = this.#options;
-    await this.known();
+    await this.ensureListed();
     const parts: { bytes: number; checksum: bigint }[] = [];
     const sum = new RowSum();
     let rows: SnapshotRow[] = [];
@@ -155,7 +155,7 @@ export class SnapshotMirror {
    * Deletes the objects made obsolete by the second-newest complete snapshot. `isHeld` is checked before each delete, and
    * returns true if GC is on hold or this node has lost the lease. Returns the first rejected delete, if any.
    */
-  async removeOlder(isHeld: () => boolean): Promise<DeleteRefusal | null> {
+  async removeOlder(isHeld: () => boolean): Promise<DeleteFailure | null> {
     const { store, cluster } = this.#options;
     const { clusterId } = cluster;
     const keep = this.#indexes?.at(-2);
@@ -193,8 +193,8 @@ export class SnapshotMirror {
   }
 
   /** `isDone` is true if all keys were deleted. `rejection` is the first rejected delete. */
-  async #delete(keys: readonly string[], isHeld: () => boolean): Promise<{ isDone: boolean; rejection: DeleteRefusal | null }> {
-    let rejection: DeleteRefusal | null = null;
+  async #delete(keys: readonly string[], isHeld: () => boolean): Promise<{ isDone: boolean; rejection: DeleteFailure | null }> {
+    let rejection: DeleteFailure | null = null;
     for (let at = 0; at < keys.length; at += OBJECT_DELETE_KEYS_MAX) {
       if (isHeld()) return { isDone: false, rejection };
       const outcomes = await this.#options.store.delete(keys.slice(at, at + OBJECT_DELETE_KEYS_MAX));

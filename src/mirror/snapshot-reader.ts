@@ -3,7 +3,7 @@ import { PicoError } from "../lib/errors.ts";
 import { RowSum } from "../metadata/state/state-hash.ts";
 import type { SnapshotRow } from "../sql/sql-store.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
-import { checksumOf, damaged, manifestKey, partKey } from "./object-format.ts";
+import { checksumOf, corruptObject, manifestKey, partKey } from "./object-format.ts";
 import { decodeSnapshotManifest, decodeSnapshotPart, type SnapshotManifest } from "./snapshot-format.ts";
 
 /** Returns null if there is no manifest. Throws `corrupt` or `incompatible`, and propagates store errors. */
@@ -31,13 +31,13 @@ export async function* mirroredRows(
     const key = partKey(clusterId, head.index, part);
     const found = await store.read(key);
     if (found === null) throw new PicoError("corrupt", `${key} is listed in its manifest but missing`, { where: key });
-    if (found.length !== bytes || checksumOf(found) !== checksum) throw damaged(key, "it does not match its manifest");
+    if (found.length !== bytes || checksumOf(found) !== checksum) throw corruptObject(key, "it does not match its manifest");
     const rows = decodeSnapshotPart(found, clusterId, head.index, part);
     for (const row of rows) sum.add(row.key, row.value);
     yield rows;
   }
   if (sum.rowCount === head.rowCount && sum.rowSum === head.rowSum) return;
-  throw damaged(manifestKey(clusterId, head.index), `expected ${head.rowCount} rows, found ${sum.rowCount} with a different sum`);
+  throw corruptObject(manifestKey(clusterId, head.index), `expected ${head.rowCount} rows, found ${sum.rowCount} with a different sum`);
 }
 
 /** Reads the whole snapshot back. Throws the same errors as `mirroredRows`, and `storage_failed` if the stored manifest differs. */

@@ -3,7 +3,7 @@
  * there. A database that cannot be written, for example on a full disk, does not block startup. Until the secret is loaded, this
  * node neither forwards requests nor trusts forwarded ones.
  */
-import { backOffMs } from "../lib/async/backoff.ts";
+import { backoffMs } from "../lib/async/backoff.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { type Random, randomHex } from "../lib/random.ts";
@@ -42,7 +42,7 @@ export class ClusterSecret {
   async #retry(): Promise<void> {
     const { clock, random, stopping } = this.deps;
     for (let attempt = 1; ; attempt++) {
-      await sleep(clock, backOffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
+      await sleep(clock, backoffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
       if (stopping.aborted || (await this.#attempt()) === null) return;
     }
   }

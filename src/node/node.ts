@@ -11,9 +11,9 @@
 
 import { PicoMount } from "../admin/http/pico-mount.ts";
 import { createAdminListener } from "../admin/listener.ts";
-import { NodeWatch } from "../admin/metrics/collector.ts";
-import { ProblemLog } from "../admin/metrics/recent-errors.ts";
-import { createAdminSource } from "../admin/service/node-admin-service.ts";
+import { MetricsCollector } from "../admin/metrics/collector.ts";
+import { RecentErrorLogger } from "../admin/metrics/recent-errors.ts";
+import { createAdminService } from "../admin/service/node-admin-service.ts";
 import { awaitDatabase } from "../backends/await-database.ts";
 import { type OpenedBackends, openBackends } from "../backends/open.ts";
 import {
@@ -34,14 +34,14 @@ import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
 import { WorkQueue } from "../protocol/codec/work-queue.ts";
 import { createDurableStreamsListener } from "../protocol/durable-streams/listener.ts";
-import { ForwardMarks } from "../protocol/http/forward-headers.ts";
+import { ForwardHeaders } from "../protocol/http/forward-headers.ts";
 import type { HttpListener } from "../protocol/http/listener.ts";
 import { makeOriginPolicy } from "../protocol/http/origin-policy.ts";
 import { RequestBodies } from "../protocol/http/request-body.ts";
 import { createPicoListener } from "../protocol/pico/listener.ts";
 import type { ProtocolContext } from "../protocol/pipeline/context.ts";
 import { RequestForwarder } from "../protocol/proxy/forwarder.ts";
-import { findShippedFiles } from "../storage/file/embedded-assets.ts";
+import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
 import { CountedStreams } from "../streams/service/metered-streams.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 
@@ -82,7 +82,7 @@ class Node implements RunningNode {
   readonly stopped: Promise<{ readonly error: unknown }>;
   readonly #settings: Settings;
   readonly #log: Logger;
-  readonly #metrics: NodeWatch;
+  readonly #metrics: MetricsCollector;
   readonly #work = new WorkQueue(systemClock);
   readonly #stopping = new AbortController();
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
@@ -98,13 +98,13 @@ class Node implements RunningNode {
 
   constructor(settings: Settings, log: Logger) {
     this.#settings = settings;
-    const recentErrors = new ProblemLog(log, systemClock);
+    const recentErrors = new RecentErrorLogger(log, systemClock);
     this.#log = recentErrors;
-    this.#metrics = new NodeWatch({
+    this.#metrics = new MetricsCollector({
       clock: systemClock,
       log: recentErrors,
       core: () => this.#core,
-      storeFigures: () => this.#backends?.storeFigures ?? null,
+      storeStats: () => this.#backends?.storeStats ?? null,
       isReady: () => this.#isServing && this.#core?.isReady === true,
     });
     const { promise, resolve } = Promise.withResolvers<{ readonly error: unknown }>();
@@ -155,12 +155,12 @@ class Node implements RunningNode {
     const { admin, adminOrigins } = this.#settings;
     if (admin === null) return;
     this.#metrics.start();
-    const source = createAdminSource({
+    const service = createAdminService({
       settings: this.#settings,
       clock: systemClock,
       core: () => this.#core,
       isServing: () => this.#isServing,
-      watch: this.#metrics,
+      collector: this.#metrics,
       work: this.#work,
       advertisedAddress: () => this.#advertised("pico") ?? this.#advertised("durableStreams") ?? "",
       durableStreamsUrl: () => this.#advertised("durableStreams"),
@@ -170,7 +170,7 @@ class Node implements RunningNode {
     const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins: allowedOrigins, allowedHosts, advertisedUrls });
     const pico = new PicoMount({ policy, log: this.#log, clock: systemClock, observer: this.#metrics.traffic.pico });
     this.#picoMount = pico;
-    this.#admin = createAdminListener({ source, policy, log: this.#log, clock: systemClock, files: findShippedFiles(), pico });
+    this.#admin = createAdminListener({ service, policy, log: this.#log, clock: systemClock, files: findEmbeddedAssets(), pico });
     this.#bound.admin = this.#admin.listen(bindOptions(admin.listen)).address;
   }
 
@@ -179,8 +179,8 @@ class Node implements RunningNode {
     const { pico, durableStreams, streamOrigins, longPollSeconds, sseSeconds, pageBytesDefault, requestBytesMax } = this.#settings;
     const bound = this.#bound;
     const bodies = new RequestBodies(requestBytesMax);
-    const forwardMarks = new ForwardMarks(() => secret.value);
-    const forwarder = this.#createForwarder(core, bodies, forwardMarks);
+    const forwardHeaders = new ForwardHeaders(() => secret.value);
+    const forwarder = this.#createForwarder(core, bodies, forwardHeaders);
     const context: ProtocolContext = {
       service: new CountedStreams(core.streams, systemClock, this.#metrics.streams),
       committed: core.committed,
@@ -200,7 +200,7 @@ class Node implements RunningNode {
       },
       bodies,
       work: this.#work,
-      forwardMarks,
+      forwardHeaders,
       forwarder: this.#settings.routing === "proxy" ? forwarder : null,
       onInvariantBroken: (error) => core.fail(error),
       observers: this.#metrics.traffic,
@@ -220,7 +220,7 @@ class Node implements RunningNode {
     return { pico: this.#advertised("pico"), durableStreams: this.#advertised("durableStreams"), admin: bound.admin };
   }
 
-  #createForwarder({ router }: NodeCore, bodies: RequestBodies, marks: ForwardMarks): RequestForwarder {
+  #createForwarder({ router }: NodeCore, bodies: RequestBodies, marks: ForwardHeaders): RequestForwarder {
     const { longPollSeconds } = this.#settings;
     const stopping = this.#stopping.signal;
     return new RequestForwarder({ marks, router, bodies, clock: systemClock, log: this.#log, longPollSeconds, stopping });

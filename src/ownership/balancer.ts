@@ -14,7 +14,7 @@ import { TRANSFER_TIMEOUT_MS, TRANSFERS_PROPOSED_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { isTransferPending } from "../metadata/apply/ownership.ts";
 import type { Command, Outcome } from "../metadata/commands/command.ts";
-import { isRemovalHeld } from "../metadata/log/gc-hold.ts";
+import { isGcHeld } from "../metadata/log/gc-hold.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../metadata/state/entries.ts";
 import { type BalanceBounds, type BalanceNode, type Move, planMoves } from "./balance-plan.ts";
@@ -102,7 +102,7 @@ export class Balancer {
   async #move(): Promise<boolean> {
     const { isAllowed, metadata, log } = this.#options;
     // Do not balance during a GC hold. A backup uses the database as of its start, so a moved stream would revert to its previous owner.
-    const mayBalance = this.#checkMembersStable() && !isRemovalHeld(metadata);
+    const mayBalance = this.#checkMembersStable() && !isGcHeld(metadata);
     if (!isAllowed() || !metadata.isDatabaseClockSteady) return false;
     const { pending, stale } = this.#transfers();
     await this.#propose(stale);

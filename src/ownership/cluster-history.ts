@@ -3,7 +3,7 @@
  * events for the time since it started. Moves between the same two nodes in quick succession are merged into one event.
  */
 
-import { RecentMap } from "../lib/collections/lru-map.ts";
+import { LruMap } from "../lib/collections/lru-map.ts";
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { HISTORY_EVENTS_MAX } from "../lib/limits.ts";
 import type { Command, Outcome } from "../metadata/commands/command.ts";
@@ -24,7 +24,7 @@ export interface FailoverEvent {
   /** Null while the victim's WAL is still being recovered. */
   readonly endedAtMs: number | null;
   /** The node that took over its streams, or null if none has. */
-  readonly heirNodeId: number | null;
+  readonly successorNodeId: number | null;
 }
 
 export interface MoveEvent {
@@ -41,7 +41,7 @@ export class ClusterHistory {
   #failovers: readonly FailoverEvent[] = [];
   #moves: readonly MoveEvent[] = [];
   /** Stream id → the node that released it, until the stream is acquired again. */
-  readonly #releasedBy = new RecentMap<number, number>(RELEASES_SEEN_MAX);
+  readonly #releasedBy = new LruMap<number, number>(RELEASES_SEEN_MAX);
 
   constructor(metadata: Pick<Metadata, "view" | "onApplied">) {
     this.#view = metadata.view;
@@ -61,7 +61,7 @@ export class ClusterHistory {
       if (outcomes[at]?.applied !== true) continue;
       if (command.type === "fence") this.#fenced(command.victim, nodeId);
       else if (command.type === "register" && command.replaces !== null) this.#replaced({ nodeId, nodeEpoch: command.replaces });
-      else if (command.type === "end") this.#ended(command.victim, command.heir);
+      else if (command.type === "end") this.#ended(command.victim, command.successor);
       else if (command.type === "release_stream") this.#releasedBy.set(command.streamId, nodeId);
       else if (command.type === "acquire_stream") this.#acquired(command.streamId, nodeId);
       else if (command.type === "hand_over_stream") this.#moved(nodeId, command.to.nodeId);
@@ -86,7 +86,7 @@ export class ClusterHistory {
       fencedByNodeId,
       fencedAtMs: this.#view.appliedAtMs,
       endedAtMs: null,
-      heirNodeId: null,
+      successorNodeId: null,
     };
     this.#failovers = [event, ...this.#failovers].slice(0, HISTORY_EVENTS_MAX);
   }
@@ -94,7 +94,7 @@ export class ClusterHistory {
   #ended(victim: RegistrationName, successor: RegistrationName | null): void {
     this.#failovers = this.#failovers.map((event) =>
       sameRegistration(event.victim, victim)
-        ? { ...event, endedAtMs: this.#view.appliedAtMs, heirNodeId: successor?.nodeId ?? null }
+        ? { ...event, endedAtMs: this.#view.appliedAtMs, successorNodeId: successor?.nodeId ?? null }
         : event,
     );
   }

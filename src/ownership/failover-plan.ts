@@ -5,7 +5,7 @@
 
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { isSameWal } from "../lib/identity/wal-identity.ts";
-import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../lib/limits.ts";
+import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../lib/limits.ts";
 import { type HeartbeatObservation, isSilent } from "../metadata/membership/failure-detector.ts";
 import type { RecoveryReport } from "../metadata/membership/heartbeat-monitor.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
@@ -101,7 +101,7 @@ function firstSuspect(input: FailoverInput): RegistrationEntry | null {
   const { self, registrations, knowledge } = input;
   const suspects = registrations.filter(({ name, state }) => {
     const observation = state === "live" && !sameRegistration(name, self.name) ? knowledge.observation(name) : null;
-    return observation !== null && observation.stillMs >= Math.max(OWNER_SILENCE_MS, observation.neededMs - RECOVERY_LEAD_MS);
+    return observation !== null && observation.stalledMs >= Math.max(OWNER_SILENCE_MS, observation.thresholdMs - RECOVERY_LEAD_MS);
   });
   return suspects.sort(byName).find((suspect) => rankOf(self.name, candidatesFor(suspect, input)) === 0) ?? null;
 }
@@ -122,8 +122,8 @@ function isOurTurn(victim: RegistrationEntry, input: FailoverInput): boolean {
   const progressMs = knowledge.progressMs(name);
   const rank = rankOf(self.name, candidatesFor(victim, input));
   const report = knowledge.recovery(name);
-  if (report === null) return nowMs - progressMs >= rank * RECOVERY_UNNAMED_MS;
-  return nowMs - Math.max(progressMs, report.seenMs) >= Math.max(1, rank) * RECOVERY_UNNAMED_MS;
+  if (report === null) return nowMs - progressMs >= rank * RECOVERY_UNCLAIMED_MS;
+  return nowMs - Math.max(progressMs, report.seenMs) >= Math.max(1, rank) * RECOVERY_UNCLAIMED_MS;
 }
 
 /** Whether none of the victim's WAL has been committed for a long time, by any node. */
@@ -159,7 +159,7 @@ function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, know
   };
   return registrations
     .filter((entry) => entry.state === "live" && canTakeOver(entry, victim))
-    .filter(({ name }) => (knowledge.observation(name)?.stillMs ?? 0) < OWNER_SILENCE_MS)
+    .filter(({ name }) => (knowledge.observation(name)?.stalledMs ?? 0) < OWNER_SILENCE_MS)
     .sort((left, right) => priority(right) - priority(left) || byName(left, right));
 }
 

@@ -12,15 +12,15 @@ import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../lib/identity/registration.ts";
-import { HEARTBEAT_LOOK_MS } from "../lib/limits.ts";
+import { HEARTBEAT_POLL_MS } from "../lib/limits.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
-import type { LoopFigures } from "../lib/telemetry/loop-stats.ts";
+import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import type { Outcome } from "../metadata/commands/command.ts";
-import type { HeartbeatWatch } from "../metadata/membership/heartbeat-monitor.ts";
+import type { HeartbeatMonitor } from "../metadata/membership/heartbeat-monitor.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import type { View } from "../metadata/state/view.ts";
 import { type PlannedRecovery, planFailover, type RunningRecovery } from "./failover-plan.ts";
-import { whileGettingOn } from "./recovery-attempt.ts";
+import { withProgressTimeout } from "./recovery-attempt.ts";
 
 export interface FailoverOptions {
   readonly clock: Clock;
@@ -28,7 +28,7 @@ export interface FailoverOptions {
   readonly view: View;
   /** Null before this node is registered. */
   readonly self: () => RegistrationName | null;
-  readonly watch: () => Pick<HeartbeatWatch, "node" | "recovery"> | null;
+  readonly monitor: () => Pick<HeartbeatMonitor, "node" | "recovery"> | null;
   /** Applies other nodes' latest commands to the view. */
   readonly catchUp: () => Promise<void>;
   readonly fence: (victim: RegistrationName, counter: number) => Promise<Outcome>;
@@ -44,7 +44,7 @@ export interface FailoverOptions {
     attempt: { readonly signal: AbortSignal; readonly onProgress: () => void },
   ) => Promise<Readonly<Record<string, number>>>;
   /** Reports the registrations that this node is now recovering. */
-  readonly tell: (victims: readonly RegistrationName[]) => void;
+  readonly reportRecovering: (victims: readonly RegistrationName[]) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -81,11 +81,11 @@ export class Failover {
     this.#options = options;
     const { clock, log: logger, onFatal } = options;
     const round = async () => this.#round();
-    this.#loop = new BackgroundLoop({ name: "failover", task: "failover", intervalMs: HEARTBEAT_LOOK_MS, clock, logger, round, onFatal });
+    this.#loop = new BackgroundLoop({ name: "failover", task: "failover", intervalMs: HEARTBEAT_POLL_MS, clock, logger, round, onFatal });
   }
 
-  get record(): LoopFigures {
-    return this.#loop.record;
+  get loopStats(): LoopStats {
+    return this.#loop.loopStats;
   }
 
   /** Registrations that this node recovers now. */
@@ -116,15 +116,15 @@ export class Failover {
     if (self?.state !== "live" || this.#stopping.signal.aborted) return;
     const registrations = [...view.unendedRegistrations()];
     this.#noteFenced(registrations);
-    const watch = this.#options.watch();
+    const monitor = this.#options.monitor();
     const plan = planFailover({
       nowMs: clock.monotonicMs(),
       self,
       registrations,
       slotsOf: (nodeId) => view.node(nodeId)?.slots ?? 0,
       knowledge: {
-        observation: (name) => watch?.node(name) ?? null,
-        recovery: (victim) => watch?.recovery(victim) ?? null,
+        observation: (name) => monitor?.node(name) ?? null,
+        recovery: (victim) => monitor?.recovery(victim) ?? null,
         progressMs: (victim) => this.#progress.get(formatRegistration(victim))?.seenMs ?? clock.monotonicMs(),
         failedMs: (victim) => this.#failedMs.get(formatRegistration(victim)) ?? null,
         running: (victim) => this.#running.get(formatRegistration(victim)) ?? null,
@@ -177,11 +177,11 @@ export class Failover {
 
   /** Never rejects. */
   async #fence(victim: RegistrationName, counter: number): Promise<void> {
-    const { fence, log, clock, watch } = this.#options;
+    const { fence, log, clock, monitor } = this.#options;
     const registration = formatRegistration(victim);
     if (this.#fencing.has(registration)) return;
     this.#fencing.add(registration);
-    const stillMs = Math.round(watch()?.node(victim)?.stillMs ?? 0);
+    const stillMs = Math.round(monitor()?.node(victim)?.stalledMs ?? 0);
     const startedMs = clock.monotonicMs();
     try {
       const outcome = await fence(victim, counter);
@@ -207,7 +207,7 @@ export class Failover {
     this.#reportRecovering();
     log.info("recovering a fenced node", { registration });
     try {
-      const stats = await whileGettingOn(clock, this.#stopping.signal, attempt, (attempt) => recover(victim, self, attempt));
+      const stats = await withProgressTimeout(clock, this.#stopping.signal, attempt, (attempt) => recover(victim, self, attempt));
       log.info("recovered a fenced node; now serving its streams", {
         registration,
         ...stats,
@@ -254,6 +254,6 @@ export class Failover {
   }
 
   #reportRecovering(): void {
-    this.#options.tell(this.recovering);
+    this.#options.reportRecovering(this.recovering);
   }
 }

@@ -15,48 +15,48 @@
  * evidence until the remaining validity runs out or its next heartbeat is rejected.
  */
 import { type Clock, settlesWithin } from "../lib/clock.ts";
-import { ageMs, type SentAt } from "../lib/clock-reading.ts";
+import { ageMs, type ClockReading } from "../lib/clock-reading.ts";
 import { messageOf, type PicoError, unavailable } from "../lib/errors.ts";
-import { ANSWER_PROOF_MS, FENCE_DOUBT_MARGIN_MS } from "../lib/limits.ts";
-import type { AnswerGate } from "../streams/ownership-gate.ts";
+import { FENCE_SAFETY_MARGIN_MS, OWNERSHIP_CHECK_VALID_MS } from "../lib/limits.ts";
+import type { OwnershipGate } from "../streams/ownership-gate.ts";
 
 /** How long a response waits for evidence that this node is not fenced. */
-export const ANSWER_PROOF_WAIT_MS = 5000;
+export const OWNERSHIP_CHECK_WAIT_MS = 5000;
 
 export interface OwnershipCheckOptions {
   readonly clock: Clock;
   /** This registration's failover timeout. Peers wait at least this long after its last heartbeat before fencing it. */
   readonly failoverTimeoutMs: number;
   /** When the last accepted heartbeat was sent, or null before the first. */
-  readonly lastHeartbeat: () => SentAt | null;
+  readonly lastHeartbeat: () => ClockReading | null;
   /** When the newest durable segment of this node's WAL was sent. */
-  readonly provenAt: () => SentAt;
+  readonly notFencedAt: () => ClockReading;
   /** Writes a WAL segment, shared by concurrent callers, and resolves when it is durable. */
-  readonly prove: () => Promise<void>;
+  readonly verifyNotFenced: () => Promise<void>;
 }
 
 /** Interval at which to check for a new heartbeat while waiting for the WAL segment. */
 const POLL_MS = 100;
 
-export class AnswerProof implements AnswerGate {
+export class OwnershipCheck implements OwnershipGate {
   readonly #options: OwnershipCheckOptions;
   readonly #heartbeatValidMs: number;
 
   constructor(options: OwnershipCheckOptions) {
     this.#options = options;
-    this.#heartbeatValidMs = options.failoverTimeoutMs - FENCE_DOUBT_MARGIN_MS;
+    this.#heartbeatValidMs = options.failoverTimeoutMs - FENCE_SAFETY_MARGIN_MS;
   }
 
   get isOpen(): boolean {
-    const { clock, lastHeartbeat, provenAt } = this.#options;
+    const { clock, lastHeartbeat, notFencedAt } = this.#options;
     const heartbeat = lastHeartbeat();
     if (heartbeat !== null && ageMs(heartbeat, clock) < this.#heartbeatValidMs) return true;
-    return ageMs(provenAt(), clock) < ANSWER_PROOF_MS;
+    return ageMs(notFencedAt(), clock) < OWNERSHIP_CHECK_VALID_MS;
   }
 
   async whenOpen(): Promise<void> {
     const { clock } = this.#options;
-    const giveUpAtMs = clock.monotonicMs() + ANSWER_PROOF_WAIT_MS;
+    const giveUpAtMs = clock.monotonicMs() + OWNERSHIP_CHECK_WAIT_MS;
     while (!this.isOpen) {
       const leftMs = giveUpAtMs - clock.monotonicMs();
       if (leftMs <= 0) throw unverifiedError("neither the database nor the write-ahead log responded in time");
@@ -66,9 +66,9 @@ export class AnswerProof implements AnswerGate {
 
   /** Resolves when the WAL segment is durable, or after `waitMs`. */
   async #probeWal(waitMs: number): Promise<void> {
-    const { clock, prove } = this.#options;
+    const { clock, verifyNotFenced } = this.#options;
     try {
-      const write = prove();
+      const write = verifyNotFenced();
       if (await settlesWithin(clock, write, waitMs)) await write;
     } catch (error) {
       throw unverifiedError(messageOf(error), error);

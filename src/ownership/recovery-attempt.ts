@@ -7,7 +7,7 @@ import { RECOVERY_ATTEMPT_MS } from "./limits.ts";
  * Runs `work` with a signal that aborts if `attempt` or `stopping` aborts, or if the work reports no progress for too long. The
  * signal also aborts when the work finishes, to cancel any reads still in flight.
  */
-export async function whileGettingOn<T>(
+export async function withProgressTimeout<T>(
   clock: Clock,
   stopping: AbortSignal,
   attempt: AbortController,

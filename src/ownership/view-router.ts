@@ -9,7 +9,7 @@
  *   that wait.
  */
 import type { Clock } from "../lib/clock.ts";
-import { RecentMap } from "../lib/collections/lru-map.ts";
+import { LruMap } from "../lib/collections/lru-map.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
 import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS } from "../lib/limits.ts";
 import { isTransferPending } from "../metadata/apply/ownership.ts";
@@ -47,7 +47,7 @@ export class ViewRouter implements Router {
   readonly #transferWait: TransferWait;
   readonly #freshness: ViewFreshness;
   /** Monotonic time by which each transfer's target knows of it. Keyed by stream, target and deadline, since a move can be repeated. */
-  readonly #noticedAtMs = new RecentMap<string, number>(TRANSFERS_SEEN_MAX);
+  readonly #noticedAtMs = new LruMap<string, number>(TRANSFERS_SEEN_MAX);
 
   constructor(deps: ViewRouterDeps) {
     this.#deps = deps;

@@ -5,7 +5,7 @@
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { decodeBatch } from "../metadata/commands/command-format.ts";
 import { MetadataLog } from "../metadata/metadata-log.ts";
-import { type DamagedChunk, findMirror, type MirrorContents, readMirroredLog } from "../mirror/mirror-reader.ts";
+import { type CorruptChunk, findMirror, type MirrorContents, readMirroredLog } from "../mirror/mirror-reader.ts";
 import { mirrorPrefix } from "../mirror/object-format.ts";
 import { mirroredRows, readSnapshotManifest } from "../mirror/snapshot-reader.ts";
 import type { LogRow, SqlStore } from "../sql/sql-store.ts";
@@ -113,11 +113,11 @@ export class RestoredLog {
     if (end.resumesAt !== null) {
       throw new PicoError(
         "corrupt",
-        `the mirrored log has a gap: it stops at ${end.lastIndex} and resumes at ${end.resumesAt} (${reasonsOf(end.damage) || "the objects in between are missing"})`,
+        `the mirrored log has a gap: it stops at ${end.lastIndex} and resumes at ${end.resumesAt} (${reasonsOf(end.corruptChunks) || "the objects in between are missing"})`,
         { where: mirrorPrefix(clusterId) },
       );
     }
-    if (end.lastIndex < from) throw new PicoError("corrupt", `the log has no row ${from}: ${reasonsOf(end.damage)}`, {});
+    if (end.lastIndex < from) throw new PicoError("corrupt", `the log has no row ${from}: ${reasonsOf(end.corruptChunks)}`, {});
     this.#metadata = await MetadataLog.open({
       store: sql,
       clock,
@@ -127,7 +127,7 @@ export class RestoredLog {
     });
     for (const { streamId } of this.#metadata.view.streams()) this.#createdIds.add(streamId);
     // Only rows that no other chunk holds are lost: a node that reads back a corrupt chunk writes its rows again.
-    const lostTail = end.damage.filter(({ first }) => first > end.lastIndex);
+    const lostTail = end.corruptChunks.filter(({ first }) => first > end.lastIndex);
     if (lostTail.length > 0) this.#losses.push(`the last commands of the log cannot be read (${reasonsOf(lostTail)})`);
   }
 
@@ -157,6 +157,6 @@ export class RestoredLog {
   }
 }
 
-function reasonsOf(chunks: readonly DamagedChunk[]): string {
+function reasonsOf(chunks: readonly CorruptChunk[]): string {
   return chunks.map(({ reason }) => reason).join("; ");
 }

@@ -10,7 +10,7 @@ import { randomHex } from "../lib/random.ts";
 import type { Command, Outcome } from "../metadata/commands/command.ts";
 import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../metadata/commands/command-format.ts";
 import type { CommandOf } from "../metadata/commands/outcome.ts";
-import { keptSlots, lastStartedSlots } from "../metadata/membership/persisted-slots.ts";
+import { lastStartedSlots, persistedSlots } from "../metadata/membership/persisted-slots.ts";
 import type { MetadataLog } from "../metadata/metadata-log.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import type { RestoredLog } from "./log.ts";
@@ -25,7 +25,7 @@ const RESTORE_OBJECT_ID_GAP = 2 ** 32;
  * node. `others` are applied in the same row as each registration, because after the last one there may be no sign left that
  * commands were lost.
  */
-export async function takeBack(
+export async function recreateRegistrations(
   options: Pick<RestoreOptions, "wal" | "random">,
   { sql, metadata }: Pick<RestoredLog, "sql" | "metadata">,
   others: readonly Command[] = [],
@@ -72,14 +72,14 @@ export async function registerRestore(
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
   const self = { nodeId, nodeEpoch: Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
   const command = registerCommand(options, metadata, self, replaces);
-  assertApplied("register", await metadata.register(command, null, keptSlots(metadata.view, self.nodeId, command.slots)));
+  assertApplied("register", await metadata.register(command, null, persistedSlots(metadata.view, self.nodeId, command.slots)));
   for (const { name, state } of [...metadata.view.registrations()]) {
     if (state !== "live" || sameRegistration(name, self)) continue;
     // Its database is gone, so a process still running on it is no longer part of this cluster.
     assertApplied("fence", await metadata.propose({ type: "fence", victim: name }, [{ victim: name, counter: null }]).outcome);
   }
   for (const { name, committedNumber } of seen.lost) {
-    await propose(metadata, { type: "end", victim: name, lastNumber: committedNumber, heir: null });
+    await propose(metadata, { type: "end", victim: name, lastNumber: committedNumber, successor: null });
   }
   await propose(metadata, raiseIds(metadata, seen));
   assertApplied("end", await metadata.end(0));

@@ -22,7 +22,7 @@ import { RESTORE_ITEMS_MAX } from "./limits.ts";
 import { RestoredLog } from "./log.ts";
 import { assertMarkerReached, compareObjects } from "./objects.ts";
 import type { RestoreOptions } from "./options.ts";
-import { registerRestore, takeBack } from "./registrations.ts";
+import { recreateRegistrations, registerRestore } from "./registrations.ts";
 import { endMovedWals, type LostStream, scanWals } from "./wal.ts";
 
 /** The limit on attempts while another process keeps writing to the mirror. */
@@ -98,7 +98,7 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
   const mirroredAtMs = metadata.view.appliedAtMs;
   const streams = metadata.view.streamCount;
   await assertMarkerReached(options, log);
-  const takenBack = await takeBack(options, log);
+  const takenBack = await recreateRegistrations(options, log);
   const wal = await scanWals(options, log);
   const objects = await compareObjects(options, log);
   const losses = [...log.losses, ...wal.losses, ...objects.losses];

@@ -6,17 +6,17 @@
 import fs from "node:fs/promises";
 import { dirname } from "node:path";
 import { openStoresOnly } from "../backends/open.ts";
-import type { StoredPlaces } from "../config/settings.ts";
+import type { StateLocations } from "../config/settings.ts";
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { SqliteStore } from "../sql/sqlite/sqlite-store.ts";
-import { makeFolder, syncFolder } from "../storage/file/durable-mkdir.ts";
-import { inFiles } from "../storage/file/errors.ts";
-import { isUnwritten, lookAtPath } from "../storage/file/path-info.ts";
+import { durableMkdir, syncDirectory } from "../storage/file/durable-mkdir.ts";
+import { withFileErrors } from "../storage/file/errors.ts";
+import { isMissingOrEmpty, statPath } from "../storage/file/path-info.ts";
 import { ProcessLock } from "../storage/file/process-lock.ts";
-import { formatS3Place, type S3Place } from "../storage/s3/transport/config.ts";
+import { formatS3Location, type S3Config } from "../storage/s3/transport/config.ts";
 import type { RestoreProgress } from "./options.ts";
 import { type RestoreReport, restoreDatabase } from "./restore.ts";
 
@@ -24,7 +24,7 @@ import { type RestoreReport, restoreDatabase } from "./restore.ts";
 const RESTORE_WAIT_MS = 60_000;
 
 export interface RestoreToFileOptions {
-  readonly places: StoredPlaces;
+  readonly locations: StateLocations;
   readonly nodeId: number;
   readonly isForced: boolean;
   readonly clock: Clock;
@@ -40,8 +40,8 @@ const COMPANIONS = ["", "-wal", "-shm", "-journal"];
  * Throws `settings` (with `isStartup`) if the database already exists, `locked` if another restore is creating it, and the errors
  * of `restoreDatabase`.
  */
-export async function restoreNode(options: RestoreToFileOptions): Promise<RestoreReport> {
-  const path = databasePath(options.places);
+export async function restoreToFile(options: RestoreToFileOptions): Promise<RestoreReport> {
+  const path = databasePath(options.locations);
   await assertAbsent(path);
   const lock = await lockTarget(path);
   try {
@@ -50,7 +50,7 @@ export async function restoreNode(options: RestoreToFileOptions): Promise<Restor
     const report = await restoreTo(path, options);
     // Deleting the lock file is safe now, because the database itself stops the next restore. Any earlier, two restores could lock
     // different files.
-    await inFiles("remove", lock.path, () => fs.rm(lock.path, { force: true }));
+    await withFileErrors("remove", lock.path, () => fs.rm(lock.path, { force: true }));
     return report;
   } finally {
     lock.release();
@@ -58,16 +58,16 @@ export async function restoreNode(options: RestoreToFileOptions): Promise<Restor
 }
 
 async function restoreTo(path: string, options: RestoreToFileOptions): Promise<RestoreReport> {
-  const { places, nodeId, isForced, clock, random, log, onProgress } = options;
+  const { locations, nodeId, isForced, clock, random, log, onProgress } = options;
   const unfinished = unfinishedPath(path);
-  const stores = await openStoresWithTimeout(places, clock, log);
+  const stores = await openStoresWithTimeout(locations, clock, log);
   try {
     const { store, wal } = stores;
     const openDatabase = async () => {
       await removeDatabase(unfinished);
       return new SqliteStore({ path: unfinished, clock, onWarning: (message) => log.warn(message) });
     };
-    const { clusterId } = places;
+    const { clusterId } = locations;
     const report = await restoreDatabase({ store, wal, openDatabase, clusterId, nodeId, clock, random, log, isForced, onProgress });
     await publishDatabase(unfinished, path);
     return report;
@@ -77,12 +77,12 @@ async function restoreTo(path: string, options: RestoreToFileOptions): Promise<R
 }
 
 async function lockTarget(path: string): Promise<ProcessLock> {
-  await inFiles("make", dirname(path), () => makeFolder(dirname(path)));
+  await withFileErrors("make", dirname(path), () => durableMkdir(dirname(path)));
   try {
     return ProcessLock.acquire(`${unfinishedPath(path)}-lock`);
   } catch (error) {
     if (!isPicoError(error, "locked")) throw error;
-    const { holder } = error.facts;
+    const { holder } = error.details;
     const holderName = typeof holder === "number" ? `process ${holder}` : "another process";
     throw new PicoError(
       "locked",
@@ -98,14 +98,14 @@ function unfinishedPath(path: string): string {
 }
 
 /** Unlike a node, a restore does not wait indefinitely for its bucket: an operator is present to correct the settings. */
-async function openStoresWithTimeout(places: StoredPlaces, clock: Clock, log: Logger): ReturnType<typeof openStoresOnly> {
+async function openStoresWithTimeout(locations: StateLocations, clock: Clock, log: Logger): ReturnType<typeof openStoresOnly> {
   const waiting = new AbortController();
   const timer = clock.schedule(RESTORE_WAIT_MS, () => waiting.abort());
   try {
-    return await openStoresOnly(places, log, waiting.signal);
+    return await openStoresOnly(locations, log, waiting.signal);
   } catch (error) {
     if (!waiting.signal.aborted || !isPicoError(error, "unavailable")) throw error;
-    const where = [places.storage, places.wal].flatMap((part) => (part.kind === "s3" ? [describeBucket(part.place)] : []));
+    const where = [locations.storage, locations.wal].flatMap((part) => (part.kind === "s3" ? [describeBucket(part.config)] : []));
     throw new PicoError(
       "unavailable",
       `nothing restored: ${[...new Set(where)].join(" and ")} still cannot be used after ${RESTORE_WAIT_MS / 1000} seconds; see the previous warning for the cause. Check the endpoint (--storage, AWS_ENDPOINT_URL) and the network, and restore again`,
@@ -117,11 +117,11 @@ async function openStoresWithTimeout(places: StoredPlaces, clock: Clock, log: Lo
   }
 }
 
-function describeBucket(place: S3Place): string {
-  return `${formatS3Place(place)} at ${place.endpoint ?? "the endpoint from the environment or AWS profile"}`;
+function describeBucket(place: S3Config): string {
+  return `${formatS3Location(place)} at ${place.endpoint ?? "the endpoint from the environment or AWS profile"}`;
 }
 
-function databasePath({ metadata, storage }: StoredPlaces): string {
+function databasePath({ metadata, storage }: StateLocations): string {
   if (metadata.kind === "postgres") {
     throw new PicoError(
       "settings",
@@ -148,7 +148,7 @@ function databasePath({ metadata, storage }: StoredPlaces): string {
 async function assertAbsent(path: string): Promise<void> {
   for (const companion of COMPANIONS) {
     const name = `${path}${companion}`;
-    if (await isUnwritten(name)) continue;
+    if (await isMissingOrEmpty(name)) continue;
     throw new PicoError(
       "settings",
       `${name} already exists, and a restore never overwrites a database; move it away, or choose another path with --meta-url or --data-dir`,
@@ -158,7 +158,7 @@ async function assertAbsent(path: string): Promise<void> {
 }
 
 async function removeDatabase(path: string): Promise<void> {
-  for (const companion of COMPANIONS) await inFiles("remove", path, () => fs.rm(`${path}${companion}`, { force: true }));
+  for (const companion of COMPANIONS) await withFileErrors("remove", path, () => fs.rm(`${path}${companion}`, { force: true }));
 }
 
 /**
@@ -166,19 +166,19 @@ async function removeDatabase(path: string): Promise<void> {
  * not checkpoint its last changes, which happens if closing the database times out.
  */
 async function publishDatabase(unfinished: string, path: string): Promise<void> {
-  if (!(await isUnwritten(`${unfinished}-wal`))) {
+  if (!(await isMissingOrEmpty(`${unfinished}-wal`))) {
     throw new PicoError("database_failed", `nothing restored: the disk of ${unfinished} was too slow to close the database; restore again`);
   }
-  await inFiles("link", path, async () => {
+  await withFileErrors("link", path, async () => {
     const file = await fs.open(unfinished, "r+");
     try {
       await file.sync();
     } finally {
       await file.close();
     }
-    if ((await lookAtPath(path))?.sizeBytes === 0) await fs.rm(path);
+    if ((await statPath(path))?.sizeBytes === 0) await fs.rm(path);
     await fs.link(unfinished, path);
     await fs.rm(unfinished);
-    await syncFolder(dirname(path));
+    await syncDirectory(dirname(path));
   });
 }

@@ -3,7 +3,7 @@
  * read outages. Failed creates and deletes are logged by the callers that retry them.
  */
 import type { Clock } from "../lib/clock.ts";
-import { STORE_CALM_MS } from "../lib/limits.ts";
+import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
@@ -12,7 +12,7 @@ import type { DeleteOutcome, ListPage, ObjectStore } from "./object-store.ts";
 export const STORE_OPERATIONS = ["create", "read", "size", "list", "delete"] as const;
 export type StoreOperation = (typeof STORE_OPERATIONS)[number];
 
-export interface StoreCallFigures {
+export interface StoreCallStats {
   /** Durations of completed calls, including failed ones. */
   readonly durations: DurationHistogram;
   /** Failed calls. A delete counts as failed if any key was rejected. */
@@ -21,7 +21,7 @@ export interface StoreCallFigures {
   readonly bytes: number;
 }
 
-export type StoreFigures = Readonly<Record<StoreOperation, StoreCallFigures>>;
+export type StoreStats = Readonly<Record<StoreOperation, StoreCallStats>>;
 
 interface CallCounters {
   readonly durations: DurationHistogram;
@@ -30,7 +30,7 @@ interface CallCounters {
 }
 
 /** Call metrics for all of a node's stores, data and WAL combined. */
-export class StoreCounts {
+export class StoreMetrics {
   readonly clock: Clock;
   readonly #metrics: Readonly<Record<StoreOperation, CallCounters>> = {
     create: newCounters(),
@@ -44,7 +44,7 @@ export class StoreCounts {
     this.clock = clock;
   }
 
-  get figures(): StoreFigures {
+  get stats(): StoreStats {
     return this.#metrics;
   }
 
@@ -69,21 +69,21 @@ export class StoreCounts {
   }
 }
 
-export class CountedObjectStore implements ObjectStore {
+export class MeteredObjectStore implements ObjectStore {
   readonly #store: ObjectStore;
-  readonly #metrics: StoreCounts;
+  readonly #metrics: StoreMetrics;
   readonly #outage: OutageLog;
 
-  constructor(store: ObjectStore, metrics: StoreCounts, log: Logger) {
+  constructor(store: ObjectStore, metrics: StoreMetrics, log: Logger) {
     this.#store = store;
     this.#metrics = metrics;
     this.#outage = new OutageLog({
       clock: metrics.clock,
       log,
-      begun: "object store reads are failing; only data in memory can be served until they recover",
-      over: "object store reads recovered",
+      startMessage: "object store reads are failing; only data in memory can be served until they recover",
+      endMessage: "object store reads recovered",
       fields: { store: store.description },
-      calmMs: STORE_CALM_MS,
+      quietPeriodMs: STORE_QUIET_PERIOD_MS,
     });
   }
 

@@ -91,7 +91,7 @@ function contentsOf(key: string, create: 1 | 2): Uint8Array {
 
 /** Recognizes how stores reject an unsupported header. Only the store's message may say which header it was. */
 function isMissingFeature(error: unknown): error is PicoError {
-  return error instanceof PicoError && (error.facts.status === 501 || error.facts.code === "NotImplemented");
+  return error instanceof PicoError && (error.details.status === 501 || error.details.code === "NotImplemented");
 }
 
 const REMEDY = "use a store that supports conditional creates (If-None-Match: *)";

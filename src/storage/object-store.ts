@@ -33,7 +33,7 @@ export type DeleteOutcome =
   /** The delete was rejected or its outcome is unknown, so assume that the object still exists. `code` is the store's error code. */
   | { readonly key: string; readonly deleted: false; readonly code: string; readonly message: string };
 
-export type DeleteRefusal = Extract<DeleteOutcome, { readonly deleted: false }>;
+export type DeleteFailure = Extract<DeleteOutcome, { readonly deleted: false }>;
 
 export interface ObjectStore {
   /** For messages and logs, without secrets: `file:///var/lib/pico/objects`. */

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { connect } from "node:net";
 import { adminRoutes } from "../../src/admin/routes/all.ts";
-import type { AdminSource } from "../../src/admin/service/admin-service.ts";
+import type { AdminService } from "../../src/admin/service/admin-service.ts";
 import { openAdmin, type TestAdmin, testAdminContext } from "../support/admin-listener.ts";
 
 /** These results do not match their schemas. */
@@ -11,9 +11,9 @@ const source = {
   activity: (sinceMs: number | null) => ({ sinceMs }),
   stream: async (name: string) => ({ name }),
   setSlots: async (nodeId: number, slots: number) => ({ nodeId, slots }),
-} as unknown as Partial<AdminSource>;
+} as unknown as Partial<AdminService>;
 
-const { routes } = adminRoutes(testAdminContext().source);
+const { routes } = adminRoutes(testAdminContext().service);
 
 let admin: TestAdmin;
 beforeAll(() => {

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import type { AdminSource } from "../../src/admin/service/admin-service.ts";
+import type { AdminService } from "../../src/admin/service/admin-service.ts";
 import type { HttpListener } from "../../src/protocol/http/listener.ts";
 import { openAdmin } from "../support/admin-listener.ts";
 
@@ -13,7 +13,7 @@ const NOT_READY = {
   stalled: false,
   recovery: null,
 };
-const source: Partial<AdminSource> = {
+const source: Partial<AdminService> = {
   ready: () => NOT_READY,
   cluster: () => {
     throw new Error("secret detail");

@@ -1,8 +1,8 @@
 import { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
-import { startAnswerCutter } from "../sql/postgres/answer-cutter.ts";
-import { testPlace } from "../sql/postgres/test-database.ts";
+import { startResponseDropper } from "../sql/postgres/answer-cutter.ts";
+import { testPostgresConfig } from "../sql/postgres/test-database.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 import { noted } from "../support/noted-log.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
@@ -37,13 +37,13 @@ test("startup fails if the database file cannot be created", async () => {
 
 describeOnPostgres("a node that loads its metadata from Postgres", (server) => {
   test("starts even if a response is lost at each step", async () => {
-    const wire = await startAnswerCutter(server().port);
+    const wire = await startResponseDropper(server().port);
     try {
       const { log, lines } = noted();
-      const place = testPlace(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
+      const config = testPostgresConfig(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
       const steps = ["FROM pg_catalog.pg_class", "pg_advisory_xact_lock", "pico.snapshot_head", "SELECT pico.now_ms()", "WITH bounds"];
-      const uncut = wire.cutAnswersTo(steps);
-      await using node = await MemoryNode.start({ metadata: { kind: "postgres", place } }, log);
+      const uncut = wire.dropResponsesTo(steps);
+      await using node = await MemoryNode.start({ metadata: { kind: "postgres", config } }, log);
       expect((await fetch(`${node.admin}/ready`)).status).toBe(200);
       expect(uncut).toEqual([]);
       expect(lines.filter(({ text }) => text.includes("cannot reach the database yet")).length).toBeGreaterThan(1);

@@ -9,9 +9,9 @@ import { systemClock } from "../../src/lib/clock.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
-import { judgeRules } from "../../src/storage/s3/bucket-settings.ts";
+import { classifyRules } from "../../src/storage/s3/bucket-settings.ts";
 import { S3ObjectStore } from "../../src/storage/s3/s3-object-store.ts";
-import type { S3Place } from "../../src/storage/s3/transport/config.ts";
+import type { S3Config } from "../../src/storage/s3/transport/config.ts";
 import { FAKE_BUCKET, FakeS3, refusal } from "../support/fake-s3.ts";
 import { HastyClock } from "../support/hasty-clock.ts";
 import { describeOnMinio, useTestCredentials } from "../support/minio.ts";
@@ -20,7 +20,7 @@ import { silentLog } from "../support/silent-log.ts";
 const ENABLED = { Status: "Enabled" } as const;
 
 test("a lifecycle rule counts only if it applies to the cluster's keys", () => {
-  const classify = (...rules: Parameters<typeof judgeRules>[0] & object) => judgeRules(rules, "prefix/cluster/");
+  const classify = (...rules: Parameters<typeof classifyRules>[0] & object) => classifyRules(rules, "prefix/cluster/");
   const none = { expiring: [], archiving: [], removesOldVersions: false };
   expect(classify({ ...ENABLED, ID: "all", Filter: {}, Expiration: { Days: 3 } }).expiring).toEqual(['rule "all" after 3 days']);
   for (const prefix of ["", "pre", "prefix/cluster/", "prefix/cluster/data/"]) {
@@ -35,19 +35,19 @@ test("a lifecycle rule counts only if it applies to the cluster's keys", () => {
   expect(classify({ ...ENABLED, Filter: {}, NoncurrentVersionExpiration: { NoncurrentDays: 1 } }).removesOldVersions).toBe(true);
   expect(classify({ ...ENABLED, Filter: {}, Transitions: [{ Days: 1, StorageClass: "GLACIER" }] }).archiving).toHaveLength(1);
   expect(classify({ ...ENABLED, Filter: {}, Transitions: [{ Days: 1, StorageClass: "STANDARD_IA" }] })).toEqual(none);
-  expect(judgeRules(null, "a/").expiring).toBeNull();
+  expect(classifyRules(null, "a/").expiring).toBeNull();
 });
 
-function configAt(endpoint: string, bucket: string): S3Place {
+function configAt(endpoint: string, bucket: string): S3Config {
   return { bucket, prefix: "", region: null, endpoint, isPathStyle: null, isExpress: false, encryption: null };
 }
 
 /** Runs the startup check of the bucket and returns its warnings. */
-async function runCheck(place: S3Place, stopping = new AbortController().signal): Promise<string[]> {
+async function runCheck(config: S3Config, stopping = new AbortController().signal): Promise<string[]> {
   const warnings: string[] = [];
   const log: Logger = { ...silentLog, warn: (message) => warnings.push(message) };
   const clock = new HastyClock();
-  const store = await S3ObjectStore.open({ place, clock, random: systemRandom, log });
+  const store = await S3ObjectStore.open({ config, clock, random: systemRandom, log });
   try {
     await checkBucket({ store, clusterId: "cluster", clock, random: systemRandom, log, stopping });
   } finally {
@@ -72,19 +72,19 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
 test("the bucket check fails immediately on a permanent error and retries a transient one", async () => {
   const restore = useTestCredentials();
   const fake = await FakeS3.start();
-  const place = configAt(fake.endpoint, FAKE_BUCKET);
+  const config = configAt(fake.endpoint, FAKE_BUCKET);
   fake.plan(isSettingsRequest, { kind: "answer", answer: refusal(403, "AccessDenied") }, 1000);
-  expect(await runCheck(place)).toEqual([]);
+  expect(await runCheck(config)).toEqual([]);
   const isProbeWrite = ({ method }: { method: string }) => method === "PUT";
   fake.plan(isProbeWrite, { kind: "answer", answer: refusal(403, "AccessDenied") });
-  expect(await codeOf(runCheck(place))).toBe("storage_failed");
+  expect(await codeOf(runCheck(config))).toBe("storage_failed");
   for (const answer of [refusal(503, "ServiceUnavailable"), refusal(507, "InsufficientStorage")]) {
     fake.plan(isProbeWrite, { kind: "answer", answer }, 12);
-    expect(await runCheck(place)).toEqual(["cannot use the bucket yet; retrying"]);
+    expect(await runCheck(config)).toEqual(["cannot use the bucket yet; retrying"]);
   }
   fake.plan(isProbeWrite, { kind: "answer", answer: refusal(503, "ServiceUnavailable") }, 100_000);
   const stopping = new AbortController();
-  const waiting = codeOf(runCheck(place, stopping.signal));
+  const waiting = codeOf(runCheck(config, stopping.signal));
   stopping.abort();
   expect(await waiting).toBe("unavailable");
   await fake.stop();
@@ -100,8 +100,8 @@ test.each(["storage", "wal"] as const)("startup rejects a %s bucket that ignores
   const parameters = { lingerMs: 0, batchBytesMax: 1, inFlightMax: 1, backlogBytesMax: 1 };
   const settings = {
     clusterId: "cluster",
-    storage: { kind: "s3", id: -2, place: configOf("storage") },
-    wal: { kind: "s3", id: -3, place: configOf("wal"), parameters },
+    storage: { kind: "s3", id: -2, config: configOf("storage") },
+    wal: { kind: "s3", id: -3, config: configOf("wal"), parameters },
   } as unknown as Settings;
   expect(await codeOf(openStoresOnly(settings, silentLog, new AbortController().signal))).toBe("settings");
   for (const fake of [good, bad]) await fake.stop();
@@ -113,13 +113,13 @@ test("a bucket that denies deletes is accepted with one warning", async () => {
   const fake = await FakeS3.start();
   fake.plan(isSettingsRequest, { kind: "answer", answer: refusal(403, "AccessDenied") }, 1000);
   fake.plan(({ method }) => method === "DELETE", { kind: "answer", answer: refusal(403, "AccessDenied") }, 1000);
-  const place = configAt(fake.endpoint, FAKE_BUCKET);
-  const warnings = await runCheck(place);
+  const config = configAt(fake.endpoint, FAKE_BUCKET);
+  const warnings = await runCheck(config);
   expect(warnings).toEqual([expect.stringContaining("failed to delete a probe object from the bucket: cluster/probe/")]);
   expect(warnings[0]).toContain("AccessDenied");
   expect(fake.objects.size).toBe(1);
   const parameters = { lingerMs: 0, batchBytesMax: 1, inFlightMax: 1, backlogBytesMax: 1 };
-  const settings = { storage: { kind: "s3", id: -2, place }, wal: { kind: "s3", id: -2, place, parameters }, clusterId: "cluster" };
+  const settings = { storage: { kind: "s3", id: -2, config }, wal: { kind: "s3", id: -2, config, parameters }, clusterId: "cluster" };
   const levels: string[] = [];
   for await (const { level, what } of checkBuckets(settings as unknown as Settings, systemClock)) levels.push(`${level} ${what}`);
   expect(levels).toEqual(["ok objects bucket clock", "ok objects bucket", "warn objects bucket"]);
@@ -128,7 +128,7 @@ test("a bucket that denies deletes is accepted with one warning", async () => {
 });
 
 describeOnMinio("bucket settings", (server) => {
-  async function newBucket(server: MinioServer, name: string): Promise<S3Place> {
+  async function newBucket(server: MinioServer, name: string): Promise<S3Config> {
     await server.makeBucket(name);
     return configAt(server.endpoint, name);
   }
@@ -139,40 +139,40 @@ describeOnMinio("bucket settings", (server) => {
   });
 
   test("a versioned bucket causes a warning", async () => {
-    const place = await newBucket(server(), "versioned");
+    const config = await newBucket(server(), "versioned");
     const client = server().client();
-    await client.send(new PutBucketVersioningCommand({ Bucket: place.bucket, VersioningConfiguration: { Status: "Enabled" } }));
+    await client.send(new PutBucketVersioningCommand({ Bucket: config.bucket, VersioningConfiguration: { Status: "Enabled" } }));
     client.destroy();
-    expect(await runCheck(place)).toEqual([expect.stringContaining("versioned")]);
+    expect(await runCheck(config)).toEqual([expect.stringContaining("versioned")]);
   });
 
   test("an expiration rule causes a warning only if it covers the cluster's objects", async () => {
-    const place = await newBucket(server(), "expiring");
+    const config = await newBucket(server(), "expiring");
     const client = server().client();
     const rule = (id: string, prefix: string) => ({ ...ENABLED, ID: id, Filter: { Prefix: prefix }, Expiration: { Days: 30 } });
     await client.send(
       new PutBucketLifecycleConfigurationCommand({
-        Bucket: place.bucket,
+        Bucket: config.bucket,
         LifecycleConfiguration: { Rules: [rule("ours", "cluster/"), rule("theirs", "logs/")] },
       }),
     );
     client.destroy();
-    const warnings = await runCheck(place);
+    const warnings = await runCheck(config);
     expect(warnings).toHaveLength(1);
     expect(warnings[0]).toContain('rule "ours" after 30 days');
   });
 
   test("doctor reports a healthy bucket, a missing bucket and clock skew", async () => {
-    const storage = { kind: "s3", id: -2, place: await newBucket(server(), "doctor") } as const;
+    const storage = { kind: "s3", id: -2, config: await newBucket(server(), "doctor") } as const;
     const parameters = { lingerMs: 0, batchBytesMax: 1, inFlightMax: 1, backlogBytesMax: 1 };
-    const wal = { kind: "s3", id: -3, place: configAt(server().endpoint, "missing"), parameters } as const;
+    const wal = { kind: "s3", id: -3, config: configAt(server().endpoint, "missing"), parameters } as const;
     const levels: string[] = [];
     const settings = { storage, wal, clusterId: "cluster" } as unknown as Settings;
     for await (const { level, what } of checkBuckets(settings, systemClock)) levels.push(`${level} ${what}`);
     expect(levels).toEqual(["ok objects bucket clock", "ok objects bucket", "ok WAL bucket clock", "fail WAL bucket"]);
     const ahead: string[] = [];
     for await (const { level, what } of checkBuckets(
-      { ...settings, wal: { ...wal, place: storage.place } },
+      { ...settings, wal: { ...wal, config: storage.config } },
       new HastyClock({ aheadMs: 20 * 60_000 }),
     )) {
       ahead.push(`${level} ${what}`);

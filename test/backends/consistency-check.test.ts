@@ -75,7 +75,7 @@ function withLocalWal() {
     wal,
     create: () => propose({ type: "create_stream", streamId, name: "/a", settings: PLAIN, isClosed: false, fork: null }),
     commit: () => propose({ type: "commit", wal: OWNER, from: 0, to: 1, objects: [], closedStreams: [] }),
-    end: () => propose({ type: "end", victim: OWNER, lastNumber: 1, heir: null }),
+    end: () => propose({ type: "end", victim: OWNER, lastNumber: 1, successor: null }),
   };
 }
 
@@ -255,6 +255,6 @@ test("ignores the WAL location of ended registrations and of peers", async () =>
   Object.assign(stores.wal, { description: "somewhere else" });
   expect(await stores.check()).toBe("corrupt");
   expect(await codeOf(assertDatabaseFitsStores({ ...stores, nodeId: OWNER.nodeId + 1 }))).toBe("none");
-  expect((await stores.metadata.propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null }).outcome).applied).toBe(true);
+  expect((await stores.metadata.propose({ type: "end", victim: OWNER, lastNumber: 0, successor: null }).outcome).applied).toBe(true);
   expect(await stores.check()).toBe("none");
 });

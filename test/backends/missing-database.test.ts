@@ -5,7 +5,7 @@ import { assertDatabaseNotMissing } from "../../src/backends/missing-database.ts
 import { openBackends } from "../../src/backends/open.ts";
 import { FlagValues } from "../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../src/cli/server/serve-settings.ts";
-import { examine } from "../../src/doctor/doctor.ts";
+import { runChecks } from "../../src/doctor/doctor.ts";
 import { markerKey } from "../../src/engine/gc/markers.ts";
 import { formatWalFileName } from "../../src/engine/wal/stores/local-file-format.ts";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -13,7 +13,7 @@ import { isPicoError, PicoError } from "../../src/lib/errors.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { logKey } from "../../src/mirror/object-format.ts";
 import { FileObjectStore } from "../../src/storage/file/file-object-store.ts";
-import { isUnwritten } from "../../src/storage/file/path-info.ts";
+import { isMissingOrEmpty } from "../../src/storage/file/path-info.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { MemoryWal } from "../engine/wal/wal-fixtures.ts";
 import { codeOf } from "../support/code-of.ts";
@@ -39,7 +39,7 @@ async function open(directory: string, given: Record<string, string>): Promise<v
 }
 
 async function databaseFinding(directory: string, given: Record<string, string>) {
-  for await (const finding of examine(settingsOf(directory, given), systemClock)) if (finding.what === "database") return finding;
+  for await (const finding of runChecks(settingsOf(directory, given), systemClock)) if (finding.what === "database") return finding;
   return null;
 }
 
@@ -115,7 +115,7 @@ async function check(path: string, store: MemoryObjectStore, stopping = new Abor
   const stores = { store, wal: new MemoryWal(), clusterId: "picomq", isMirrored: true };
   const deps = { clock: new HastyClock(), random: systemRandom, log: silentLog, stopping };
   return codeOf(() =>
-    assertDatabaseNotMissing({ absence: `there is no database at ${path}`, isMissing: () => isUnwritten(path) }, stores, deps),
+    assertDatabaseNotMissing({ absence: `there is no database at ${path}`, isMissing: () => isMissingOrEmpty(path) }, stores, deps),
   );
 }
 

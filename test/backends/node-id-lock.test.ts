@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { NODE_ID_LOCK_RETRY_MS, NodeIdLock } from "../../src/backends/node-id-lock.ts";
-import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
+import { FsWalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -13,7 +13,7 @@ describe("the node id lock", () => {
   let directory: string;
   const clock = new ManualClock();
   const take = (isOptional: boolean) =>
-    NodeIdLock.take({ directory: new NodeLocalDirectory(join(directory, "1")), clock, log: silentLog, isOptional });
+    NodeIdLock.take({ directory: new FsWalDirectory(join(directory, "1")), clock, log: silentLog, isOptional });
 
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), "pico-id-lock-"));
@@ -46,9 +46,9 @@ describe("the node id lock", () => {
 
   test("proves the death only of incarnations that held it", async () => {
     const first = await take(true);
-    await first.noteLife(100);
+    await first.recordEpoch(100);
     const second = await take(true);
-    await second.noteLife(200);
+    await second.recordEpoch(200);
     // The first process exits, and a third acquires the lock before the second does.
     await first.close();
     const third = await take(true);

@@ -6,7 +6,7 @@ import { takeOverWal } from "../../src/engine/recovery/wal-takeover.ts";
 import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom as random } from "../../src/lib/random.ts";
-import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
+import { FsWalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { runCommand, type ServingNode, serveNode } from "../support/command.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
@@ -254,7 +254,7 @@ test(
     await put(node, "s");
     for (const n of [0, 1, 2]) expect(await append(node, "s", `r${n}`)).toBe(200);
     await node.kill();
-    const store = await LocalDiskWal.open({ directory: new NodeLocalDirectory(join(data, "wal")), random });
+    const store = await LocalDiskWal.open({ directory: new FsWalDirectory(join(data, "wal")), random });
     const [registration] = await store.registrations();
     if (registration === undefined) throw new Error("no WAL");
     const takenBy = { ...registration, nodeEpoch: registration.nodeEpoch + 1 };

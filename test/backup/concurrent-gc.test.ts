@@ -4,7 +4,7 @@ import fs from "node:fs";
 import { join } from "node:path";
 import { type BackupOptions, type BackupProgress, backUp } from "../../src/backup/backup.ts";
 import { WalSource } from "../../src/backup/wal-copy.ts";
-import { type StoredPlaces, walFromUri } from "../../src/config/settings.ts";
+import { type StateLocations, walFromUri } from "../../src/config/settings.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { Command } from "../../src/metadata/commands/command.ts";
@@ -39,7 +39,7 @@ function appendCommands(path: string, commandsOf: (existing: readonly Command[])
   }
 }
 
-function locationsIn(data: string): StoredPlaces {
+function locationsIn(data: string): StateLocations {
   return {
     clusterId: "picomq",
     dataDirectory: data,
@@ -87,7 +87,7 @@ test(
         // Long enough for several uploads.
         Bun.sleepSync(500);
       };
-      await backUp({ places: locationsIn(data), target, clock: systemClock, random: systemRandom, log: silentLog, onProgress });
+      await backUp({ locations: locationsIn(data), target, clock: systemClock, random: systemRandom, log: silentLog, onProgress });
       expect(waits).toBeGreaterThan(0);
     } finally {
       writer.kill();
@@ -132,7 +132,7 @@ test(
       if (step === "metadata") rounds += 1;
     };
     const options: Omit<BackupOptions, "onProgress"> = {
-      places: locationsIn(data),
+      locations: locationsIn(data),
       target: join(temporary.path, "copy"),
       clock: systemClock,
       random: systemRandom,
@@ -182,7 +182,7 @@ test(
       for (const path of objects()) fs.rmSync(join(data, "objects", path));
     };
     const report = await backUp({
-      places: locationsIn(data),
+      locations: locationsIn(data),
       target,
       clock: systemClock,
       random: systemRandom,

@@ -2,13 +2,13 @@ import { expect, test } from "bun:test";
 import { WalSource } from "../../src/backup/wal-copy.ts";
 import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { NodeLocalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
+import { FsWalDirectory } from "../../src/storage/file/fs-wal-directory.ts";
 import { OWNER, segmentBytes } from "../engine/wal/wal-fixtures.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 /** Writes segments 1 and 3. Segment 3 records that everything up to `durableNumber` was durable. */
 async function writeSegments(path: string, durableNumber: number): Promise<LocalDiskWal> {
-  const wal = await LocalDiskWal.open({ directory: new NodeLocalDirectory(path), random: systemRandom });
+  const wal = await LocalDiskWal.open({ directory: new FsWalDirectory(path), random: systemRandom });
   await wal.begin(OWNER);
   await wal.create(OWNER, 1, segmentBytes(1, "one"));
   await wal.create(OWNER, 3, segmentBytes(3, "three", { durableNumber }));

@@ -69,7 +69,7 @@ test("rejects an invalid bucket URI and names the flag", () => {
     "1@file:///a\0b",
   ]) {
     const error = thrownBy(() => parse(text));
-    expect(isPicoError(error, "settings") && error.facts.flag === "--storage").toBe(true);
+    expect(isPicoError(error, "settings") && error.details.flag === "--storage").toBe(true);
   }
 });
 

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { postgresPlaceFromUrl } from "../../src/config/postgres-uri.ts";
+import { postgresConfigFromUrl } from "../../src/config/postgres-uri.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { formatPostgresPlace } from "../../src/sql/postgres/config.ts";
+import { formatPostgresLocation } from "../../src/sql/postgres/config.ts";
 
-const read = (text: string) => postgresPlaceFromUrl(text, "--meta-url", (path) => `/home/me/${path}`);
+const read = (text: string) => postgresConfigFromUrl(text, "--meta-url", (path) => `/home/me/${path}`);
 
 function errorOf(text: string): string {
   try {
@@ -54,7 +54,7 @@ test("parses and percent-decodes hosts, credentials and parameters", () => {
     applicationName: "node 1",
     synchronousCommit: "remote_apply",
   });
-  expect(formatPostgresPlace(config)).toBe("postgres://db.example.com:6432,[::1]:5432,10.0.0.1:1/a b");
+  expect(formatPostgresLocation(config)).toBe("postgres://db.example.com:6432,[::1]:5432,10.0.0.1:1/a b");
 });
 
 test("sslrootcert=system selects the system's certificate authorities", () => {

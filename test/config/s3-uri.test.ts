@@ -9,7 +9,7 @@ function errorOf(text: string): string {
   try {
     parse(text);
   } catch (error) {
-    if (isPicoError(error, "settings") && error.facts.flag === "--storage") return error.message;
+    if (isPicoError(error, "settings") && error.details.flag === "--storage") return error.message;
     throw error;
   }
   return "taken";

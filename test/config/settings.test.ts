@@ -2,24 +2,24 @@ import { expect, test } from "bun:test";
 import { parseBucketUri } from "../../src/config/bucket-uri.ts";
 import {
   adminUrlsOf,
-  assertPlacesDiffer,
+  assertDirectoriesDisjoint,
+  defaultWalFor,
   formatListenAddress,
   isLoopback,
   type StorageSettings,
   storageFromUri,
   unreachableAddressWarning,
   type WalSettings,
-  walBesideStorage,
   walFromUri,
 } from "../../src/config/settings.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import type { PostgresPlace } from "../../src/sql/postgres/config.ts";
+import type { PostgresConfig } from "../../src/sql/postgres/config.ts";
 
 const fromRoot = (path: string) => (path.startsWith("/") ? path : `/base/${path}`);
 const uri = (text: string) => parseBucketUri(text, "--storage");
 const storage = (text: string): StorageSettings => storageFromUri(uri(text), fromRoot, "--storage");
 const wal = (text: string): WalSettings => walFromUri(uri(text), fromRoot, "--wal");
-const defaultWal = (text: string): WalSettings => walBesideStorage(uri(text), fromRoot, "--storage");
+const defaultWal = (text: string): WalSettings => defaultWalFor(uri(text), fromRoot, "--storage");
 
 test("only loopback hosts count as loopback", () => {
   for (const host of ["127.0.0.1", "127.8.9.10", "localhost", "LOCALHOST", "::1", "::ffff:127.0.0.1"]) expect(isLoopback(host)).toBe(true);
@@ -44,19 +44,19 @@ test("a file URI gives a local WAL with an absolute directory", () => {
 });
 
 test("with S3 storage, the default WAL uses the same bucket and parameters", () => {
-  const place = { bucket: "b2b", prefix: "p/", region: "r", endpoint: null, isPathStyle: null, isExpress: false, encryption: null };
-  expect(storage("5@s3://b2b/p?region=r&linger=7")).toEqual({ kind: "s3", id: 5, place });
+  const config = { bucket: "b2b", prefix: "p/", region: "r", endpoint: null, isPathStyle: null, isExpress: false, encryption: null };
+  expect(storage("5@s3://b2b/p?region=r&linger=7")).toEqual({ kind: "s3", id: 5, config });
   expect(defaultWal("5@s3://b2b/p?region=r&linger=7")).toMatchObject({
     kind: "s3",
     id: 4,
-    place,
+    config,
     parameters: { lingerMs: 7, inFlightMax: 16 },
   });
-  expect(wal("s3://other")).toMatchObject({ kind: "s3", place: { bucket: "other" } });
+  expect(wal("s3://other")).toMatchObject({ kind: "s3", config: { bucket: "other" } });
 });
 
 test("storage and WAL may not share or contain each other's directory", () => {
-  const check = (objects: string, log: string) => () => assertPlacesDiffer(storage(objects), wal(log));
+  const check = (objects: string, log: string) => () => assertDirectoriesDisjoint(storage(objects), wal(log));
   for (const log of ["2@file:///d", "2@file:///d/wal", "2@file:///"]) expect(check("1@file:///d", log)).toThrow();
   for (const log of ["2@file:///d2", "2@file:///..d", "2@mem://d"]) expect(check("1@file:///d", log)).not.toThrow();
   let thrown: unknown = null;
@@ -80,7 +80,7 @@ test("the admin origins are its listen address and its port on the advertised ho
 });
 
 test("warns about advertising a wildcard address only if the node is on Postgres", () => {
-  const postgres = { kind: "postgres", place: {} as PostgresPlace } as const;
+  const postgres = { kind: "postgres", config: {} as PostgresConfig } as const;
   const on = (host: string, advertisedUrl: string | null = null) => ({ listen: { host, port: 80 }, advertisedUrl });
   const wildcard = on("0.0.0.0");
   expect(unreachableAddressWarning({ metadata: postgres, pico: wildcard, durableStreams: on("10.0.0.1") })).toContain(

@@ -1,8 +1,8 @@
 /** Nodes without listeners that share one database and one store, while some of them crash, stall or lose the database. */
 import { afterEach, expect, spyOn, test } from "bun:test";
-import { UNPROVEN_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NO_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
-import type { NodeCoreComponents } from "../../src/core/options.ts";
+import type { NodeDeps } from "../../src/core/options.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -10,7 +10,7 @@ import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { RECOVERY_END_MS } from "../../src/lib/limits.ts";
 import type { Command } from "../../src/metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
-import { ANSWER_PROOF_WAIT_MS } from "../../src/ownership/ownership-check.ts";
+import { OWNERSHIP_CHECK_WAIT_MS } from "../../src/ownership/ownership-check.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import type { AppendRequest } from "../../src/streams/stream-service.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
@@ -74,7 +74,7 @@ class Cluster implements AsyncDisposable {
     Object.defineProperty(wal, "kind", { value: kind });
     const random = new SeededRandom(nodeId + this.clock.monotonicMs());
     const settings = { ...coreSettings({ nodeId, failoverTimeoutMs: FAILOVER_TIMEOUT_MS }), acceptsMissing: this.acceptsMissing };
-    const deps: NodeCoreComponents = {
+    const deps: NodeDeps = {
       clock: this.clock,
       random,
       log: this.log,
@@ -82,7 +82,7 @@ class Cluster implements AsyncDisposable {
       store: this.store,
       wal,
       settings,
-      lifeLock: UNPROVEN_LIFE,
+      incarnationLock: NO_INCARNATION_LOCK,
     };
     const core = await settled(NodeCore.open(deps));
     const kill = () => {
@@ -113,7 +113,7 @@ function rollBack({ statements, database }: MemoryDatabase, index: number, other
   database.run(`DELETE FROM log WHERE log_index > ${index}`);
   database.run(`UPDATE log_head SET head = ${index}`);
   const next = { nodeId: other.nodeId, nodeEpoch: other.nodeEpoch + 1 };
-  const commands = [registerCommand(next, other.nodeEpoch), { type: "end", victim: next, lastNumber: 0, heir: null } as const];
+  const commands = [registerCommand(next, other.nodeEpoch), { type: "end", victim: next, lastNumber: 0, successor: null } as const];
   for (const [batch, command] of commands.entries()) {
     const fences = batch === 0 ? [{ victim: other, counter: null }] : [];
     const payload = encodeBatch([encodeCommand(command)]);
@@ -395,7 +395,7 @@ test("an owner without its database and WAL fails requests after a bounded wait 
   const waiting = second.core.streams.wait(info.streamId, 1, 600_000, null);
   await cluster.clock.advance(FAILOVER_TIMEOUT_MS);
   const read = codeOf(() => bodies(second.core, "/s"));
-  await cluster.clock.advance(ANSWER_PROOF_WAIT_MS + 200);
+  await cluster.clock.advance(OWNERSHIP_CHECK_WAIT_MS + 200);
   expect(await settled(read)).toBe("unavailable");
   await cluster.clock.advance(2000);
   expect(await settled(waiting)).toBe("moved");
@@ -432,7 +432,7 @@ test("a silent node with a local WAL is never fenced, and peers report how long 
   await cluster.clock.advance(60_000);
   expect(stateOf(first, second.core)).toBe("live");
   const name = second.core.metadata.registration;
-  expect(name === null ? 0 : first.core.metadata.heartbeatWatch?.silentForMs(name)).toBeGreaterThan(50_000);
+  expect(name === null ? 0 : first.core.metadata.heartbeatMonitor?.silentForMs(name)).toBeGreaterThan(50_000);
 });
 
 test("a node that restarts while a peer recovers its previous incarnation serves, whichever finishes first", async () => {
@@ -637,9 +637,9 @@ test.each([false, true])(
     const again = await cluster.start(1, "object", (core) => {
       hold(core, "commit", async () => core.isReady && isAppended.promise);
       const sql = cluster.members.at(-1)?.sql;
-      const report = core.metadata.tellRecovering.bind(core.metadata);
+      const report = core.metadata.reportRecovering.bind(core.metadata);
       let tries = 0;
-      core.metadata.tellRecovering = (victims) => {
+      core.metadata.reportRecovering = (victims) => {
         report(victims);
         const isFirst = victims.some(({ nodeId }) => nodeId === 2) && ++tries === 1;
         if (hasOutage && sql !== undefined) sql.faultOf = (method) => (isFirst && method === "readHeartbeats" ? "refuse" : null);
@@ -694,9 +694,9 @@ test("records replayed from an incarnation that a peer ended are discarded, and 
       isBack.resolve();
       return isCommitted.promise;
     });
-    const report = core.metadata.tellRecovering.bind(core.metadata);
+    const report = core.metadata.reportRecovering.bind(core.metadata);
     let ends = 0;
-    core.metadata.tellRecovering = (victims) => {
+    core.metadata.reportRecovering = (victims) => {
       report(victims);
       if (victims.length === 0 && ++ends === 2) hasTimedOut.resolve();
     };

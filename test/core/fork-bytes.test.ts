@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
@@ -20,7 +20,7 @@ async function startNode() {
   const store = new MemoryObjectStore(clock);
   const sql = new MemorySqlStore(new MemoryDatabase(clock));
   const deps = { clock, random: new SeededRandom(1), log: silentLog, sql, store, wal: new ObjectWal(store, "c") };
-  const core = await settled(NodeCore.open({ ...deps, settings: coreSettings(), lifeLock: EXCLUSIVE_LIFE }));
+  const core = await settled(NodeCore.open({ ...deps, settings: coreSettings(), incarnationLock: EXCLUSIVE_INCARNATION_LOCK }));
   await settled(core.start(NO_ADDRESSES));
   const bytesStored = async () => {
     const { objects } = await store.list("c/data/", { after: null, limit: 1000 });
@@ -47,7 +47,7 @@ test("a deleted stream's data is deleted after its last fork is, without a compa
   await settled(core.streams.delete("/source"));
   // Let the initial scans of all objects finish.
   await pass(60);
-  expect(core.maintenance.compaction.figures.failureCount).toBe(0);
+  expect(core.maintenance.compaction.stats.failureCount).toBe(0);
   await settled(core.streams.delete("/one"));
   await pass(180);
   expect(await bytesStored()).toBeGreaterThan(RECORDS * RECORD_BYTES);

@@ -3,7 +3,7 @@
  * WAL serves reads while it cannot register, and the previous incarnation is not fenced until it does.
  */
 import { expect, spyOn, test } from "bun:test";
-import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
 import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -40,7 +40,9 @@ class Host {
     const wal = await settled(LocalDiskWal.open({ directory: this.#directory, random }));
     const sql = new MemorySqlStore(this.database);
     const settings = coreSettings({ logCacheBytes: 0 });
-    const core = await settled(NodeCore.open({ clock, random, log: silentLog, sql, store, wal, settings, lifeLock: EXCLUSIVE_LIFE }));
+    const core = await settled(
+      NodeCore.open({ clock, random, log: silentLog, sql, store, wal, settings, incarnationLock: EXCLUSIVE_INCARNATION_LOCK }),
+    );
     return { core, sql, wal };
   }
 

@@ -1,7 +1,7 @@
 /** Starts nodes on a database that has been rolled back to an earlier state. */
 import type { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
-import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import { LOST_HISTORY_MARK_MS, NodeCore } from "../../src/core/node-core.ts";
 import { encodeMarker, listMarkers, markerKey } from "../../src/engine/gc/markers.ts";
 import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
@@ -43,7 +43,7 @@ class Host {
         store: this.store,
         wal,
         settings: coreSettings({ acceptsMissing, nodeId }),
-        lifeLock: EXCLUSIVE_LIFE,
+        incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       }),
     );
   }

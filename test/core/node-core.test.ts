@@ -1,7 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { EXCLUSIVE_LIFE, type IncarnationLock } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK, type IncarnationLock } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
-import type { NodeCoreComponents } from "../../src/core/options.ts";
+import type { NodeDeps } from "../../src/core/options.ts";
 import { LocalDiskWal } from "../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -35,7 +35,7 @@ class HeldWal extends ObjectWal {
 }
 
 /** A lock that another process holds. */
-const NO_LOCK: IncarnationLock = { provesDeathOf: () => false, noteLife: async () => {} };
+const NO_LOCK: IncarnationLock = { provesDeathOf: () => false, recordEpoch: async () => {} };
 
 function makeHost() {
   const clock = new ManualClock();
@@ -46,7 +46,7 @@ function makeHost() {
     const sql = new MemorySqlStore(database);
     const wal = new HeldWal(store, "c");
     const random = new SeededRandom(++seed);
-    const deps: NodeCoreComponents = {
+    const deps: NodeDeps = {
       clock,
       random,
       log,
@@ -54,7 +54,7 @@ function makeHost() {
       store,
       wal,
       settings: SETTINGS,
-      lifeLock: isAlone ? EXCLUSIVE_LIFE : NO_LOCK,
+      incarnationLock: isAlone ? EXCLUSIVE_INCARNATION_LOCK : NO_LOCK,
     };
     return NodeCore.open(deps).then((core) => ({ core, sql, wal }));
   };
@@ -143,7 +143,7 @@ describe("NodeCore", () => {
         const wal = await LocalDiskWal.open({ directory: new MemoryDirectory(), random });
         const sql = new MemorySqlStore(database);
         const settings = { ...SETTINGS, acceptsMissing };
-        return NodeCore.open({ clock, random, log: silentLog, sql, store, wal, settings, lifeLock: EXCLUSIVE_LIFE });
+        return NodeCore.open({ clock, random, log: silentLog, sql, store, wal, settings, incarnationLock: EXCLUSIVE_INCARNATION_LOCK });
       };
       const first = await settled(open(1));
       await settled(first.start(NO_ADDRESSES));

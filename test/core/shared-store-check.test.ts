@@ -1,5 +1,5 @@
 import { expect, spyOn, test } from "bun:test";
-import { UNPROVEN_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { NO_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import type { NodeCoreSettings } from "../../src/core/options.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -37,7 +37,7 @@ async function keysOf(store: ObjectStore): Promise<string[]> {
 }
 
 function rejection(flag: string, key: string) {
-  return { code: "settings", facts: { flag }, message: expect.stringContaining(key) };
+  return { code: "settings", details: { flag }, message: expect.stringContaining(key) };
 }
 
 test("a node with a separate store is rejected even before any upload, and changes nothing", async () => {
@@ -88,7 +88,7 @@ test("a process rejected as a duplicate writes no marker under the running node'
   using group = new NodeGroup();
   await group.start(1);
   const store = anotherStore(group);
-  const duplicate = await group.open(1, {}, new ObjectWal(store, "c"), store, UNPROVEN_LIFE);
+  const duplicate = await group.open(1, {}, new ObjectWal(store, "c"), store, NO_INCARNATION_LOCK);
   const starting = duplicate.start(NO_ADDRESSES).catch((error) => error);
   await group.clock.advance(10_000);
   expect(await starting).toMatchObject({ code: "locked" });

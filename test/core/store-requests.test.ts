@@ -1,6 +1,6 @@
 /** Counts a node's bucket requests: one create for a single append, and none while idle. Time is simulated; the HTTP requests are real. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import { UPLOAD_INTERVAL_MS_DEFAULT } from "../../src/config/limits.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
@@ -40,7 +40,7 @@ async function startNode(lingerMs = 0) {
     isExpress: false,
     encryption: null,
   };
-  const { store, drained } = watch(await S3ObjectStore.open({ place, clock: systemClock, random: systemRandom, log: silentLog }));
+  const { store, drained } = watch(await S3ObjectStore.open({ config: place, clock: systemClock, random: systemRandom, log: silentLog }));
   const clock = new ManualClock(systemClock.nowMs());
   const advance = async (byMs: number) => {
     await clock.advance(byMs);
@@ -54,7 +54,7 @@ async function startNode(lingerMs = 0) {
     store,
     wal: new ObjectWal(store, "c"),
     settings: { ...settings, lingerMs },
-    lifeLock: EXCLUSIVE_LIFE,
+    incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
   });
   await advanceUntilSettled(advance, core.start(NO_ADDRESSES));
   const append = (body: string) =>

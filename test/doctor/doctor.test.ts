@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { FlagValues } from "../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../src/cli/server/serve-settings.ts";
-import { examine } from "../../src/doctor/doctor.ts";
+import { runChecks } from "../../src/doctor/doctor.ts";
 import type { Finding } from "../../src/doctor/finding.ts";
 import { checkClock, describeOpenFiles } from "../../src/doctor/system.ts";
 import { encodeMarker, markerKey } from "../../src/engine/gc/markers.ts";
@@ -23,7 +23,7 @@ function temporaryDirectory(): { readonly path: string; [Symbol.dispose](): void
 async function findingsOf(given: Record<string, string>, clock = systemClock): Promise<Map<string, Finding>> {
   const flags = new Map(Object.entries({ ...ANY_PORTS, ...given }).map(([flag, text]) => [flag, [text]]));
   const findings = new Map<string, Finding>();
-  for await (const finding of examine(readServeSettings(new FlagValues(flags, {}), "/nowhere"), clock)) {
+  for await (const finding of runChecks(readServeSettings(new FlagValues(flags, {}), "/nowhere"), clock)) {
     expect(findings.has(finding.what)).toBe(false);
     findings.set(finding.what, finding);
   }

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { FlagValues } from "../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../src/cli/server/serve-settings.ts";
 import type { Settings } from "../../src/config/settings.ts";
-import { examine } from "../../src/doctor/doctor.ts";
+import { runChecks } from "../../src/doctor/doctor.ts";
 import type { Finding } from "../../src/doctor/finding.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { messageOf } from "../../src/lib/errors.ts";
@@ -30,7 +30,7 @@ async function writeSnapshot({ metadata }: Settings): Promise<void> {
   const clock = systemClock;
   const store =
     metadata.kind === "postgres"
-      ? await openPostgresStore({ place: metadata.place, clock, random: systemRandom })
+      ? await openPostgresStore({ config: metadata.config, clock, random: systemRandom })
       : new SqliteStore({ path: metadata.kind === "sqlite-file" ? metadata.path : "", clock, onWarning: () => {} });
   try {
     await store.open("0".repeat(32));
@@ -66,7 +66,7 @@ function defineTests(open: (directory: string) => Promise<TestDatabase>, garbage
     await startAndStop();
     for (const statement of statements) await database.execute(statement);
 
-    const findings: Finding[] = await Array.fromAsync(examine(settings, systemClock));
+    const findings: Finding[] = await Array.fromAsync(runChecks(settings, systemClock));
     const finding = findings.find(({ what }) => what === "command log");
     expect(finding?.level).toBe(level);
     const startFailure = await startAndStop().then(() => null, messageOf);

@@ -27,12 +27,12 @@ describe("engine stats", () => {
     const { wal, gated } = gate();
     const node = await settled(new TestNode({ clock, wal }).start(1));
     await settled(node.create("/a"));
-    expect(node.engine.figures.wal).toMatchObject({ segmentCount: 0, segmentBytes: 0, inFlightCount: 0, undurableBytes: 0 });
+    expect(node.engine.stats.wal).toMatchObject({ segmentCount: 0, segmentBytes: 0, inFlightCount: 0, undurableBytes: 0 });
     gated().hold();
     const append = node.append("/a", "x".repeat(1000));
-    while (node.engine.figures.wal.inFlightCount < 1) await quiet();
+    while (node.engine.stats.wal.inFlightCount < 1) await quiet();
     await clock.advance(250);
-    const { wal: open, backlogBytes, backlogCostBytes, oldestPendingAgeMs } = node.engine.figures;
+    const { wal: open, backlogBytes, backlogCostBytes, oldestPendingAgeMs } = node.engine.stats;
     expect(open.inFlightCount).toBe(1);
     expect(open.undurableBytes).toBeGreaterThan(1000);
     expect(open.segmentCount).toBe(0);
@@ -41,7 +41,7 @@ describe("engine stats", () => {
     expect(oldestPendingAgeMs).toBe(250);
     gated().release();
     await settled(append);
-    const { wal: durable } = node.engine.figures;
+    const { wal: durable } = node.engine.stats;
     expect(durable).toMatchObject({ segmentCount: 1, segmentBytes: open.undurableBytes, inFlightCount: 0, undurableBytes: 0 });
     expect([durable.flushes.count, durable.flushes.sumMs]).toEqual([1, 250]);
   });
@@ -60,10 +60,10 @@ describe("engine stats", () => {
     const upload = node.engine.uploadNow();
     while ((loop?.failures ?? 0) < 1) await clock.advance(100);
     expect(loop).toMatchObject({ lastSuccessMs: 3000, lastError: "the bucket says 503" });
-    expect(node.engine.figures.uploads).toMatchObject({ uploadCount: 0, failureCount: 1, objectCount: 0 });
+    expect(node.engine.stats.uploads).toMatchObject({ uploadCount: 0, failureCount: 1, objectCount: 0 });
     await clock.advance(60_000);
     await settled(upload);
-    const { uploads, backlogBytes, backlogCostBytes } = node.engine.figures;
+    const { uploads, backlogBytes, backlogCostBytes } = node.engine.stats;
     expect(uploads).toMatchObject({ uploadCount: 1, failureCount: 2, objectCount: store.objects, objectBytes: store.objectBytes });
     expect(uploads.durations.count).toBe(1);
     expect([backlogBytes, backlogCostBytes, loop?.failures]).toEqual([0, 0, 2]);

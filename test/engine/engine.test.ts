@@ -7,7 +7,7 @@ import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { InvariantError } from "../../src/lib/assert.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { SEGMENT_BYTES_MAX, STORE_CALM_MS } from "../../src/lib/limits.ts";
+import { SEGMENT_BYTES_MAX, STORE_QUIET_PERIOD_MS } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { FileObjectStore } from "../../src/storage/file/file-object-store.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
@@ -134,7 +134,7 @@ describe("the engine", () => {
     } finally {
       opened.mockRestore();
     }
-    expect(node.fatal).toMatchObject([{ code: "durability", facts: { path: `${directory.path}/c/data` } }]);
+    expect(node.fatal).toMatchObject([{ code: "durability", details: { path: `${directory.path}/c/data` } }]);
     expect(failures).toBe(1);
   });
 
@@ -159,10 +159,10 @@ describe("the engine", () => {
     const append = () => settled(codeOf(() => node.append("/a", "x".repeat(100))));
     for (let i = 0; i < 100; i++) await append();
     expect(await append()).toBe("unavailable");
-    expect(node.engine.figures.isStalled).toBe(true);
+    expect(node.engine.stats.isStalled).toBe(true);
     upload.letGo();
-    await clock.advance(STORE_CALM_MS);
-    expect(node.engine.figures.isStalled).toBe(false);
+    await clock.advance(STORE_QUIET_PERIOD_MS);
+    expect(node.engine.stats.isStalled).toBe(false);
     expect(await append()).toBeNull();
     expect(lines.map(({ text }) => text)).toEqual([
       expect.stringMatching(/^warn: upload backlog is full .* the limit is 2000/),

@@ -144,7 +144,7 @@ export class RandomCommands {
     const victim = random.pick([...this.fixture.state.registrations()]);
     if (victim.state === "live" && random.fraction() < 0.3) return { type: "fence", victim: victim.name };
     const successor = random.fraction() < 0.5 ? proposer.name : null;
-    return { type: "end", victim: victim.name, lastNumber: victim.committedNumber, heir: successor };
+    return { type: "end", victim: victim.name, lastNumber: victim.committedNumber, successor };
   }
 
   #streamId(): number {

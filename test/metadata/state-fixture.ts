@@ -39,7 +39,7 @@ export function summaryOf(objectId: number, firstId = 1, lastId = 1, level = 0):
 }
 
 /** Returns `applied` or the rejection code. */
-export function verdict(outcome: Outcome): string {
+export function resultOf(outcome: Outcome): string {
   return outcome.applied ? "applied" : outcome.code;
 }
 
@@ -69,7 +69,7 @@ export class StateFixture {
   register(node: RegistrationName, replaces: number | null = null): { readonly node: RegistrationName; readonly firstStreamId: number } {
     const outcome = this.run(node, registerCommand(node, replaces));
     if (!outcome.applied) throw new Error(`register rejected: ${outcome.code}`);
-    return { node, firstStreamId: outcome.facts.firstStreamId ?? 0 };
+    return { node, firstStreamId: outcome.details.firstStreamId ?? 0 };
   }
 
   create(owner: RegistrationName, streamId: number, name: string, settings = PLAIN): StreamEntry {
@@ -93,7 +93,7 @@ export class StateFixture {
   prepare(proposer: RegistrationName, count: number, expiresAtMs = this.atMs + 60_000): number[] {
     const randoms = Array.from({ length: count }, (_, i) => i.toString(16).padStart(16, "0"));
     const outcome = this.run(proposer, { type: "prepare_objects", randoms, expiresAtMs });
-    const first = outcome.facts.firstObjectId ?? 0;
+    const first = outcome.details.firstObjectId ?? 0;
     return randoms.map((_, i) => first + i);
   }
 

@@ -136,7 +136,7 @@ test("a node still using a replaced database fails when it meets the new databas
   f.addStreams(1);
   expect(await codeOf(() => zombie.cover(4))).toBe("corrupt");
   // The covered index must not advance, because garbage collection depends on it.
-  expect(zombie.figures.coveredIndex).toBe(3);
+  expect(zombie.stats.coveredIndex).toBe(3);
 });
 
 test("a longer chunk from a diverged database is not accepted just because it starts with our rows", async () => {
@@ -151,7 +151,7 @@ test("a longer chunk from a diverged database is not accepted just because it st
   restored.add({ nodeId: 1, nodeEpoch: 2 }, [{ type: "reserve_ids" }]);
   expect(await restored.mirror().cover(5)).toBeTrue();
   expect(await codeOf(() => zombie.cover(4))).toBe("corrupt");
-  expect(zombie.figures.coveredIndex).toBe(3);
+  expect(zombie.stats.coveredIndex).toBe(3);
 });
 
 test("the remaining rows are copied after another mirror's shorter chunk", async () => {
@@ -212,7 +212,7 @@ test("a corrupt last chunk is rewritten under a new key", async () => {
   expect(await f.mirror().cover(3)).toBeTrue();
   f.addStreams(2);
   expect(await f.mirror().cover(5)).toBeTrue();
-  await f.damage(logKey(CLUSTER, 4));
+  await f.corrupt(logKey(CLUSTER, 4));
   const mirror = f.mirror();
   expect(await mirror.cover(5)).toBeTrue();
   const repaired = (await f.store.inner.read(logKey(CLUSTER, 4, 1))) ?? new Uint8Array();
@@ -229,7 +229,7 @@ test("a corrupt last chunk does not hide a rolled-back database", async () => {
   expect(await f.mirror().cover(3)).toBeTrue();
   f.addStreams(2);
   expect(await f.mirror().cover(5)).toBeTrue();
-  await f.damage(logKey(CLUSTER, 4));
+  await f.corrupt(logKey(CLUSTER, 4));
   f.loseRows(3);
   f.addStreams(6);
   expect(await codeOf(() => f.mirror().check())).toBe("corrupt");
@@ -253,7 +253,7 @@ test("if the log was truncated past the mirror, nothing is covered until a snaps
   // A later incarnation reaches the same result.
   expect(await f.mirror().cover(f.head)).toBeTrue();
   // So does one that finds the chunk corrupt and rewrites it.
-  await f.damage(logKey(CLUSTER, index));
+  await f.corrupt(logKey(CLUSTER, index));
   expect(await f.mirror().cover(f.head)).toBeTrue();
   const repaired = (await f.store.inner.read(logKey(CLUSTER, index, 1))) ?? new Uint8Array();
   expect(decodeLogChunk(repaired, CLUSTER, index).contiguousFrom).toBe(index);
@@ -328,7 +328,7 @@ test("a snapshot fills a gap only if the contiguous log contains the snapshot's 
   expect(await before.takeSnapshot()).toBeTrue();
   f.addStreams(2);
   expect(await before.cover(6)).toBeTrue();
-  for (const first of [1, 5]) await f.damage(logKey(CLUSTER, first));
+  for (const first of [1, 5]) await f.corrupt(logKey(CLUSTER, first));
   const index = await f.snapshot();
   const mirror = f.mirror();
   expect(await mirror.cover(index)).toBeTrue();

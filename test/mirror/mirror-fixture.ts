@@ -97,7 +97,7 @@ export class MirrorFixture {
       isDatabaseClockSteady: true,
       databaseNowMs: () => clock.nowMs(),
       get view() {
-        return { appliedIndex: database.statements.readLog(0, 1).head, removalHeldUntilMs: null };
+        return { appliedIndex: database.statements.readLog(0, 1).head, gcHeldUntilMs: null };
       },
       get snapshotIndex() {
         return database.statements.readSnapshot(() => undefined).index;
@@ -123,7 +123,7 @@ export class MirrorFixture {
   }
 
   /** Flips a bit of a stored object. */
-  async damage(key: string): Promise<void> {
+  async corrupt(key: string): Promise<void> {
     const bytes = await this.store.inner.read(key);
     if (bytes === null) throw new Error(`no object ${key}`);
     bytes[bytes.length >> 1] = (bytes[bytes.length >> 1] ?? 0) ^ 1;

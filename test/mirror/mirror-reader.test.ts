@@ -31,13 +31,13 @@ test("each row is delivered once even if chunks overlap", async () => {
   await store(3, 6);
   await store(5, 5);
   await store(7, 8);
-  expect(await readFrom(2)).toEqual({ rows: [2, 3, 4, 5, 6, 7, 8], lastIndex: 8, damage: [], resumesAt: null });
+  expect(await readFrom(2)).toEqual({ rows: [2, 3, 4, 5, 6, 7, 8], lastIndex: 8, corruptChunks: [], resumesAt: null });
 });
 
 test("reading stops at a gap and reports where the log resumes", async () => {
   await store(1, 3);
   await store(5, 6);
-  expect(await readFrom(1)).toEqual({ rows: [1, 2, 3], lastIndex: 3, damage: [], resumesAt: 5 });
+  expect(await readFrom(1)).toEqual({ rows: [1, 2, 3], lastIndex: 3, corruptChunks: [], resumesAt: 5 });
 });
 
 test("corrupt and missing chunks are reported, and their rows are read from other chunks if possible", async () => {
@@ -45,9 +45,9 @@ test("corrupt and missing chunks are reported, and their rows are read from othe
   await store(4, 6);
   await store(4, 6, 1);
   await store(7, 8);
-  await f.damage(logKey(CLUSTER, 4));
+  await f.corrupt(logKey(CLUSTER, 4));
   f.store.hides = (key) => key === logKey(CLUSTER, 7);
-  const { damage, ...end } = await readFrom(1);
+  const { corruptChunks: damage, ...end } = await readFrom(1);
   expect(end).toEqual({ rows: [1, 2, 3, 4, 5, 6], lastIndex: 6, resumesAt: null });
   expect(damage.map(({ first }) => first)).toEqual([4, 7]);
 });

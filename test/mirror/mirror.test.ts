@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { REMOVAL_RETRY_MS_MAX } from "../../src/lib/limits.ts";
+import { GC_RETRY_MS_MAX } from "../../src/lib/limits.ts";
 import { encodeLogChunk } from "../../src/mirror/chunk-format.ts";
 import { MIRROR_CHUNKS_MAX } from "../../src/mirror/limits.ts";
 import { MIRROR_SNAPSHOT_INTERVAL_MS } from "../../src/mirror/mirror.ts";
@@ -10,7 +10,7 @@ import { CLUSTER, IDENTITY, MirrorFixture } from "./mirror-fixture.ts";
 
 test("old snapshots are retained during a GC hold, even if a clock jump makes it look expired", async () => {
   const f = new MirrorFixture();
-  const view = { appliedIndex: 0, removalHeldUntilMs: f.clock.nowMs() + 3_600_000 };
+  const view = { appliedIndex: 0, gcHeldUntilMs: f.clock.nowMs() + 3_600_000 };
   let isSteady = true;
   const mirror = f.mirror({
     view,
@@ -33,7 +33,7 @@ test("old snapshots are retained during a GC hold, even if a clock jump makes it
   mirror.start();
   await round();
   expect(await manifests()).toHaveLength(3);
-  view.removalHeldUntilMs = f.clock.nowMs();
+  view.gcHeldUntilMs = f.clock.nowMs();
   isSteady = false;
   await round();
   expect(await manifests()).toHaveLength(3);
@@ -58,13 +58,13 @@ test("rejected deletes are logged once and retried with backoff until they succe
   f.store.refusal = () => "AccessDenied";
   f.store.takeCalls();
   mirror.start();
-  await f.clock.advance(2 * REMOVAL_RETRY_MS_MAX);
+  await f.clock.advance(2 * GC_RETRY_MS_MAX);
   const deletes = f.store.takeCalls().filter((call) => call === "delete").length;
   expect(deletes).toBeGreaterThan(2);
-  expect(deletes).toBeLessThan((2 * REMOVAL_RETRY_MS_MAX) / MIRROR_SNAPSHOT_INTERVAL_MS / 10);
+  expect(deletes).toBeLessThan((2 * GC_RETRY_MS_MAX) / MIRROR_SNAPSHOT_INTERVAL_MS / 10);
   expect(lines.map(({ text, fields }) => [text.slice(0, 5), fields.code])).toEqual([["warn:", "AccessDenied"]]);
   f.store.refusal = () => null;
-  await f.clock.advance(REMOVAL_RETRY_MS_MAX);
+  await f.clock.advance(GC_RETRY_MS_MAX);
   expect((await f.store.keys()).filter((key) => key.endsWith("manifest"))).toHaveLength(2);
   expect(lines.at(-1)?.text).toBe("info: the store accepts deletes of mirror objects again");
   const stopped = mirror.stop();
@@ -89,7 +89,7 @@ test("a large number of chunks triggers a snapshot however small they are", asyn
     const stopped = mirror.stop();
     await f.clock.advance(1);
     await stopped;
-    return mirror.figures.snapshotIndex;
+    return mirror.stats.snapshotIndex;
   };
   expect(await snapshotIndexWith(MIRROR_CHUNKS_MAX - 1)).toBe(0);
   expect(await snapshotIndexWith(MIRROR_CHUNKS_MAX)).toBe(index);

@@ -115,11 +115,11 @@ test("a snapshot with a corrupt or missing manifest is ignored", async () => {
   const [first = 0, second = 0] = indexes;
   f.store.hides = (key) => key === manifestKey(CLUSTER, second);
   const other = snapshots();
-  await other.look();
+  await other.list();
   expect(other.newestIndex).toBe(first);
   f.store.hides = () => false;
-  await f.damage(manifestKey(CLUSTER, second));
-  await other.look();
+  await f.corrupt(manifestKey(CLUSTER, second));
+  await other.list();
   expect(other.newestIndex).toBe(first);
 });
 
@@ -217,7 +217,7 @@ test("a snapshot is due immediately after a gap in the log", async () => {
   mirror.start();
   await f.clock.advance(MIRROR_SNAPSHOT_INTERVAL_MS * 2);
   await quiet();
-  expect(mirror.figures).toMatchObject({ coveredIndex: f.head, snapshotIndex: index });
+  expect(mirror.stats).toMatchObject({ coveredIndex: f.head, snapshotIndex: index });
   const stopped = mirror.stop();
   await f.clock.advance(1);
   await stopped;
@@ -229,13 +229,13 @@ test("the lease holder mirrors new rows, and makes no requests while idle", asyn
   mirror.start();
   await f.clock.advance(MIRROR_SNAPSHOT_INTERVAL_MS * 2);
   await quiet();
-  expect(mirror.figures).toMatchObject({ coveredIndex: 6, behindRows: 0 });
+  expect(mirror.stats).toMatchObject({ coveredIndex: 6, behindRows: 0 });
   f.store.takeCalls();
   await f.clock.advance(60_000);
   expect(f.store.takeCalls()).toEqual([]);
   f.addStreams(1);
   await f.clock.advance(2000);
-  expect(mirror.figures.coveredIndex).toBe(7);
+  expect(mirror.stats.coveredIndex).toBe(7);
   expect(f.store.takeCalls()).toEqual(["create"]);
   const stopped = mirror.stop();
   await f.clock.advance(1);

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { type AdminSourceParts, createAdminSource } from "../../src/admin/service/node-admin-service.ts";
+import { type AdminServiceDeps, createAdminService } from "../../src/admin/service/node-admin-service.ts";
 import { LANE_JOBS_MAX, WorkQueue } from "../../src/protocol/codec/work-queue.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { SteppedLoop } from "../support/stepped-loop.ts";
@@ -8,7 +8,7 @@ test("handles one activity request per event loop turn, and sheds requests beyon
   const loop = new SteppedLoop();
   const described: (number | null)[] = [];
   const watch = { activity: (sinceMs: number | null) => described.push(sinceMs) };
-  const source = createAdminSource({ watch, work: new WorkQueue(loop) } as unknown as AdminSourceParts);
+  const source = createAdminService({ watch, work: new WorkQueue(loop) } as unknown as AdminServiceDeps);
   for (let index = 0; index < LANE_JOBS_MAX.admin; index++) void source.activity(index);
   expect(await source.activity(null).catch((error: unknown) => error)).toMatchObject({ code: "unavailable" });
   loop.turn();

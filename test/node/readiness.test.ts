@@ -1,9 +1,9 @@
 /** Health and readiness probes while a node is in a long recovery, or hangs. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import type { ReadyAnswer } from "../../src/admin/schemas/cluster.ts";
+import type { ReadyResponse } from "../../src/admin/schemas/cluster.ts";
 import { describeReadiness } from "../../src/admin/service/node-admin-service.ts";
-import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -56,7 +56,7 @@ test("during a long recovery /health is 200 from the start, and /ready is 503 wi
       store,
       wal,
       settings: SETTINGS,
-      lifeLock: EXCLUSIVE_LIFE,
+      incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
     });
   const first = await open(new ObjectWal(store, "c"), 1);
   await first.start(NO_ADDRESSES);
@@ -80,7 +80,7 @@ test("during a long recovery /health is 200 from the start, and /ready is 503 wi
   });
   const ready = async () => {
     const response = await fetch(`${address}/ready`);
-    return { status: response.status, body: (await response.json()) as typeof ReadyAnswer.static };
+    return { status: response.status, body: (await response.json()) as typeof ReadyResponse.static };
   };
   const isHealthy = async () => (await fetch(`${address}/health`)).status === 200;
 
@@ -127,14 +127,14 @@ test("/ready reports a stalled WAL, but /ready and /health stay 200 because read
     store,
     wal,
     settings: SETTINGS,
-    lifeLock: EXCLUSIVE_LIFE,
+    incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
   });
   const { listener, address } = openAdmin({
     source: { ready: () => describeReadiness({ settings: SETTINGS, core: () => core, isServing: () => true }) },
   });
   const ready = async () => {
     const response = await fetch(`${address}/ready`);
-    return { status: response.status, body: (await response.json()) as typeof ReadyAnswer.static };
+    return { status: response.status, body: (await response.json()) as typeof ReadyResponse.static };
   };
   // A node that has no WAL yet is starting, not stalled.
   expect(await ready()).toMatchObject({ status: 503, body: { phase: "starting", stalled: false } });

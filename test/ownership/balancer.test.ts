@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { orderTransfer } from "../../src/admin/service/operations.ts";
+import { requestTransfer } from "../../src/admin/service/operations.ts";
 import type { NodeCore } from "../../src/core/node-core.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../src/lib/errors.ts";
@@ -163,7 +163,7 @@ test(
     await group.clock.advance(15_000);
     expect(first.metadata.view.currentRegistration(2)?.state).toBe("live");
     expect([second.isReady, counts(first), first.metadata.view.transferringCount]).toEqual([false, { 1: 20 }, 0]);
-    const code = codeOf(() => orderTransfer(first, group.clock, { stream: "/s0", toNode: 2 }));
+    const code = codeOf(() => requestTransfer(first, group.clock, { stream: "/s0", toNode: 2 }));
     await group.clock.advance(3000);
     expect(await settled(code)).toBe("unavailable");
     wal.isFull = false;

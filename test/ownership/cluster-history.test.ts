@@ -14,10 +14,10 @@ test(
     const victim = second.metadata.registration;
     second.abandon();
     await group.until("the silent node is fenced", () => first.history.failovers.length === 1);
-    expect(first.history.failovers[0]).toMatchObject({ victim, streamCount: 1, endedAtMs: null, heirNodeId: null });
+    expect(first.history.failovers[0]).toMatchObject({ victim, streamCount: 1, endedAtMs: null, successorNodeId: null });
     await group.until("it is recovered", () => ownerOf(third, "/a") === 1);
     const [failover] = third.history.failovers;
-    expect(failover).toMatchObject({ victim, heirNodeId: 1 });
+    expect(failover).toMatchObject({ victim, successorNodeId: 1 });
     expect((failover?.endedAtMs ?? 0) - (failover?.fencedAtMs ?? 0)).toBeGreaterThanOrEqual(1500);
     expect(first.history.moves).toEqual([]);
   },
@@ -33,7 +33,7 @@ test(
     await append(second, "/none", "x").catch(() => undefined);
     second.abandon();
     const again = await group.start(2);
-    await group.until("node 1 records the recovery", () => first.history.failovers[0]?.heirNodeId === 2);
+    await group.until("node 1 records the recovery", () => first.history.failovers[0]?.successorNodeId === 2);
     expect(first.history.failovers).toMatchObject([{ victim: { nodeId: 2 }, fencedByNodeId: 2 }]);
     await again.stop();
     await group.clock.advance(2000);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
-import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
+import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../src/lib/limits.ts";
 import type { WalLocation } from "../../src/metadata/commands/command.ts";
 import type { HeartbeatObservation } from "../../src/metadata/membership/failure-detector.ts";
 import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
@@ -23,8 +23,8 @@ function entry(nodeId: number, state: State = "live", wal: WalLocation = SHARED,
 
 interface Situation {
   /** Milliseconds of silence of each live node, by node id. @default 0 */
-  readonly stillMs?: Readonly<Record<number, number>>;
-  readonly neededMs?: number;
+  readonly stalledMs?: Readonly<Record<number, number>>;
+  readonly thresholdMs?: number;
   /** This and the other `Ago` fields are ages in milliseconds, by node id. */
   readonly fencedAgo?: Readonly<Record<number, number>>;
   readonly reportedAgo?: Readonly<Record<number, number>>;
@@ -39,8 +39,8 @@ interface Situation {
 
 function planOf(selfId: number, registrations: readonly RegistrationEntry[], situation: Situation): FailoverPlan {
   const {
-    stillMs = {},
-    neededMs = 5000,
+    stalledMs = {},
+    thresholdMs = 5000,
     fencedAgo = {},
     reportedAgo = {},
     reportedBy = 1,
@@ -63,10 +63,10 @@ function planOf(selfId: number, registrations: readonly RegistrationEntry[], sit
     knowledge: {
       observation: ({ nodeId }): HeartbeatObservation => ({
         counter: nodeId * 10,
-        movedMs: 0,
+        changedMs: 0,
         sinceMs: 0,
-        stillMs: stillMs[nodeId] ?? 0,
-        neededMs,
+        stalledMs: stalledMs[nodeId] ?? 0,
+        thresholdMs,
       }),
       progressMs: (victim) => at(fencedAgo, victim) ?? NOW_MS,
       recovery: (victim) => {
@@ -98,21 +98,21 @@ const NOTHING = { fence: [], recover: [], leave: [], stranded: [] };
 describe("fencing", () => {
   test("skips this node and nodes that have not been silent for the required time", () => {
     const nodes = [entry(1), entry(2), entry(3)];
-    expect(plan(1, nodes, { stillMs: { 1: 99_999, 2: 4999 } })).toEqual(NOTHING);
-    expect(plan(1, nodes, { stillMs: { 2: 9000 }, neededMs: 9001 })).toEqual(NOTHING);
+    expect(plan(1, nodes, { stalledMs: { 1: 99_999, 2: 4999 } })).toEqual(NOTHING);
+    expect(plan(1, nodes, { stalledMs: { 2: 9000 }, thresholdMs: 9001 })).toEqual(NOTHING);
   });
 
   test("any node fences every silent peer, using its stalled counter", () => {
     const nodes = [entry(3), entry(1), entry(2)];
-    const situation = { stillMs: { 2: 5000, 3: 7000 } };
+    const situation = { stalledMs: { 2: 5000, 3: 7000 } };
     expect(plan(1, nodes, situation)).toEqual({ ...NOTHING, fence: ["2@1 20", "3@1 30"] });
-    expect(plan(3, [entry(1), entry(2), entry(3)], { stillMs: { 2: 5000 } })).toEqual({ ...NOTHING, fence: ["2@1 20"] });
+    expect(plan(3, [entry(1), entry(2), entry(3)], { stalledMs: { 2: 5000 } })).toEqual({ ...NOTHING, fence: ["2@1 20"] });
   });
 
   test("skips nodes that are already fenced or ended", () => {
     const nodes = [entry(1), entry(2, "ended")];
-    expect(plan(1, nodes, { stillMs: { 2: 99_999 } })).toEqual(NOTHING);
-    expect(plan(1, [entry(1), entry(2, "fenced")], { stillMs: { 2: 99_999 } }).fence).toEqual([]);
+    expect(plan(1, nodes, { stalledMs: { 2: 99_999 } })).toEqual(NOTHING);
+    expect(plan(1, [entry(1), entry(2, "fenced")], { stalledMs: { 2: 99_999 } }).fence).toEqual([]);
   });
 
   test("skips a node whose WAL is local or unreachable, and reports it as stranded", () => {
@@ -125,8 +125,8 @@ describe("fencing", () => {
       [SHARED, { kind: "postgres", description: "bucket" }],
     ] as const) {
       const nodes = [entry(1, "live", mine), entry(2, "live", theirs)];
-      expect(plan(1, nodes, { stillMs: { 2: 999_999 } })).toEqual({ ...NOTHING, stranded: [2] });
-      expect(plan(1, nodes, { stillMs: { 2: 1 } })).toEqual(NOTHING);
+      expect(plan(1, nodes, { stalledMs: { 2: 999_999 } })).toEqual({ ...NOTHING, stranded: [2] });
+      expect(plan(1, nodes, { stalledMs: { 2: 1 } })).toEqual(NOTHING);
       expect(plan(1, [entry(1, "live", mine), entry(2, "fenced", theirs)], { fencedAgo: { 2: 999_999 } })).toEqual(NOTHING);
     }
   });
@@ -139,9 +139,9 @@ describe("recovery", () => {
 
   test("starts immediately on the lowest node id, and two seconds later on each next node", () => {
     expect(turns({ fencedAgo: { 4: 0 } })).toEqual([1]);
-    expect(turns({ fencedAgo: { 4: RECOVERY_UNNAMED_MS - 1 } })).toEqual([1]);
-    expect(turns({ fencedAgo: { 4: RECOVERY_UNNAMED_MS } })).toEqual([1, 2]);
-    expect(turns({ fencedAgo: { 4: 2 * RECOVERY_UNNAMED_MS } })).toEqual([1, 2, 3]);
+    expect(turns({ fencedAgo: { 4: RECOVERY_UNCLAIMED_MS - 1 } })).toEqual([1]);
+    expect(turns({ fencedAgo: { 4: RECOVERY_UNCLAIMED_MS } })).toEqual([1, 2]);
+    expect(turns({ fencedAgo: { 4: 2 * RECOVERY_UNCLAIMED_MS } })).toEqual([1, 2, 3]);
   });
 
   test("ranks last the nodes that have 0 slots or lack one of the victim's listeners", () => {
@@ -151,22 +151,22 @@ describe("recovery", () => {
       [{}, [withoutPico, entry(2), entry(3), entry(4, "fenced")]],
     ] as const) {
       expect(turns({ ...situation, fencedAgo: { 4: 0 } }, registrations)).toEqual([2]);
-      expect(turns({ ...situation, fencedAgo: { 4: RECOVERY_UNNAMED_MS } }, registrations)).toEqual([2, 3]);
-      expect(turns({ ...situation, fencedAgo: { 4: 2 * RECOVERY_UNNAMED_MS } }, registrations)).toEqual([1, 2, 3]);
+      expect(turns({ ...situation, fencedAgo: { 4: RECOVERY_UNCLAIMED_MS } }, registrations)).toEqual([2, 3]);
+      expect(turns({ ...situation, fencedAgo: { 4: 2 * RECOVERY_UNCLAIMED_MS } }, registrations)).toEqual([1, 2, 3]);
     }
   });
 
   test("does not wait for silent, fenced or ended candidates", () => {
     const without = [entry(1, "fenced"), entry(2, "ended"), entry(3), entry(4, "fenced")];
     expect(plan(3, without, { fencedAgo: { 4: 0, 1: 0 } }).recover).toEqual([1, 4]);
-    expect(plan(2, nodes, { fencedAgo: { 4: 0 }, stillMs: { 1: OWNER_SILENCE_MS - 1 } }).recover).toEqual([]);
-    expect(plan(2, nodes, { fencedAgo: { 4: 0 }, stillMs: { 1: OWNER_SILENCE_MS } }).recover).toEqual([4]);
+    expect(plan(2, nodes, { fencedAgo: { 4: 0 }, stalledMs: { 1: OWNER_SILENCE_MS - 1 } }).recover).toEqual([]);
+    expect(plan(2, nodes, { fencedAgo: { 4: 0 }, stalledMs: { 1: OWNER_SILENCE_MS } }).recover).toEqual([4]);
   });
 
   test("does not start until two seconds after a peer last reported the recovery", () => {
-    for (const ago of [0, RECOVERY_UNNAMED_MS - 1]) expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: ago } })).toEqual([]);
-    expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: RECOVERY_UNNAMED_MS } })).toEqual([1, 2]);
-    expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: 2 * RECOVERY_UNNAMED_MS } })).toEqual([1, 2, 3]);
+    for (const ago of [0, RECOVERY_UNCLAIMED_MS - 1]) expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: ago } })).toEqual([]);
+    expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: RECOVERY_UNCLAIMED_MS } })).toEqual([1, 2]);
+    expect(turns({ fencedAgo: { 4: 10_000 }, reportedAgo: { 4: 2 * RECOVERY_UNCLAIMED_MS } })).toEqual([1, 2, 3]);
   });
 
   test("measures the wait from the fence if a peer's report came before it", () => {
@@ -182,7 +182,7 @@ describe("recovery", () => {
     const back = [entry(1), entry(2), entry(4, "fenced"), entry(4, "live", SHARED, 2)];
     const due = (nodeId: number, situation: Situation) => plan(nodeId, back, situation).recover.includes(4);
     expect([1, 2].map((nodeId) => due(nodeId, { fencedAgo: { 4: 0 } }))).toEqual([false, false]);
-    expect([1, 2].map((nodeId) => due(nodeId, { fencedAgo: { 4: RECOVERY_UNNAMED_MS } }))).toEqual([true, false]);
+    expect([1, 2].map((nodeId) => due(nodeId, { fencedAgo: { 4: RECOVERY_UNCLAIMED_MS } }))).toEqual([true, false]);
   });
 
   test("is left to other nodes for a while after it fails on this one", () => {
@@ -227,18 +227,18 @@ describe("WAL prefetch", () => {
 
   test("starts shortly before a node is fenced, and only on its likely successor", () => {
     const nodes = [entry(1), entry(2), entry(3)];
-    expect(suspectOf(1, nodes, { stillMs: { 3: SOON_MS - 1 } })).toBeNull();
-    expect(suspectOf(1, nodes, { stillMs: { 3: SOON_MS } })).toBe(3);
-    expect(suspectOf(2, nodes, { stillMs: { 3: SOON_MS } })).toBeNull();
+    expect(suspectOf(1, nodes, { stalledMs: { 3: SOON_MS - 1 } })).toBeNull();
+    expect(suspectOf(1, nodes, { stalledMs: { 3: SOON_MS } })).toBe(3);
+    expect(suspectOf(2, nodes, { stalledMs: { 3: SOON_MS } })).toBeNull();
   });
 
   test("does not count an equally silent node as a successor", () => {
-    expect(suspectOf(3, [entry(1), entry(2), entry(3)], { stillMs: { 1: SOON_MS, 2: SOON_MS } })).toBe(1);
+    expect(suspectOf(3, [entry(1), entry(2), entry(3)], { stalledMs: { 1: SOON_MS, 2: SOON_MS } })).toBe(1);
   });
 
   test("does not start while the recovery limit is reached", () => {
     const fenced = Array.from({ length: RECOVERIES_MAX }, (_, at) => entry(10 + at, "fenced"));
     const runningFor = Object.fromEntries(fenced.map(({ name }) => [name.nodeId, 100]));
-    expect(suspectOf(1, [entry(1), entry(2), ...fenced], { stillMs: { 2: SOON_MS }, runningFor })).toBeNull();
+    expect(suspectOf(1, [entry(1), entry(2), ...fenced], { stalledMs: { 2: SOON_MS }, runningFor })).toBeNull();
   });
 });

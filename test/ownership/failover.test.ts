@@ -1,7 +1,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../src/lib/identity/registration.ts";
-import { HEARTBEAT_LOOK_MS, RECOVERY_RETRY_MS, RECOVERY_UNNAMED_MS } from "../../src/lib/limits.ts";
+import { HEARTBEAT_POLL_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../src/lib/limits.ts";
 import type { Outcome } from "../../src/metadata/commands/command.ts";
 import type { RecoveryReport } from "../../src/metadata/membership/heartbeat-monitor.ts";
 import { Failover } from "../../src/ownership/failover.ts";
@@ -42,15 +42,15 @@ function setUp(self = SELF) {
     log: noted.log,
     view: fixture.state,
     self: () => self,
-    watch: () => ({
+    monitor: () => ({
       node: (name) => {
         const stillMs = silent.some((other) => sameRegistration(other, name)) ? 5000 : 0;
         return {
           counter: 7,
-          movedMs: 0,
+          changedMs: 0,
           sinceMs: 0,
-          stillMs,
-          neededMs: 5000,
+          stalledMs: stillMs,
+          thresholdMs: 5000,
           registration: name,
           appliedIndex: 0,
           recovering: null,
@@ -71,14 +71,14 @@ function setUp(self = SELF) {
     recover: (victim, self, { signal, onProgress }) => {
       const { promise, resolve, reject } = Promise.withResolvers<Record<string, number>>();
       const end = () => {
-        fixture.batch(self, [{ type: "end", victim, lastNumber: 0, heir: self }]);
+        fixture.batch(self, [{ type: "end", victim, lastNumber: 0, successor: self }]);
         resolve({ segments: 3 });
       };
       signal.addEventListener("abort", () => reject(new PicoError("unavailable", "aborted")));
       recoveries.push({ victim: formatRegistration(victim), signal, onProgress, end, fail: reject });
       return promise;
     },
-    tell: (victims) => reported.push(victims.map(formatRegistration)),
+    reportRecovering: (victims) => reported.push(victims.map(formatRegistration)),
     onFatal: (error) => fatal.push(error),
   });
   return { clock, fixture, silent, fences, recoveries, reported, fatal, noted, state, failover };
@@ -87,7 +87,7 @@ function setUp(self = SELF) {
 test("a silent node is fenced once with its counter, recovered, and reported during the recovery", async () => {
   const { clock, silent, fences, recoveries, reported, failover, fixture } = setUp();
   failover.start();
-  await clock.advance(HEARTBEAT_LOOK_MS);
+  await clock.advance(HEARTBEAT_POLL_MS);
   expect(fences).toEqual([]);
   silent.push(SECOND);
   failover.wake();
@@ -113,12 +113,12 @@ test("a pending fence is not proposed again, and a rejected one is retried while
   failover.start();
   await clock.advance(5000);
   expect(fences).toHaveLength(1);
-  result.resolve({ applied: false, code: "node_alive", facts: {} });
-  await clock.advance(HEARTBEAT_LOOK_MS);
+  result.resolve({ applied: false, code: "node_alive", details: {} });
+  await clock.advance(HEARTBEAT_POLL_MS);
   expect(fences.length).toBeGreaterThan(1);
   expect(recoveries).toEqual([]);
   silent.pop();
-  await clock.advance(HEARTBEAT_LOOK_MS);
+  await clock.advance(HEARTBEAT_POLL_MS);
   const proposed = fences.length;
   await clock.advance(5000);
   expect(fences).toHaveLength(proposed);
@@ -190,17 +190,17 @@ test("a recovery yields to a slow peer that reports it again, and restarts if th
   const { clock, silent, recoveries, noted, state, failover } = setUp(THIRD);
   silent.push(SECOND);
   failover.start();
-  await clock.advance(HEARTBEAT_LOOK_MS);
+  await clock.advance(HEARTBEAT_POLL_MS);
   state.report = { seenMs: clock.monotonicMs(), by: SELF };
-  await clock.advance(RECOVERY_UNNAMED_MS);
+  await clock.advance(RECOVERY_UNCLAIMED_MS);
   expect(recoveries).toHaveLength(1);
-  await clock.advance(HEARTBEAT_LOOK_MS);
+  await clock.advance(HEARTBEAT_POLL_MS);
   state.report = { seenMs: clock.monotonicMs(), by: SELF };
-  await clock.advance(HEARTBEAT_LOOK_MS);
+  await clock.advance(HEARTBEAT_POLL_MS);
   expect([recoveries[0]?.signal.aborted, failover.recovering]).toEqual([true, []]);
   expect(noted.lines.map(({ text }) => text)).toContain("info: skipping recovery: another node is already recovering the fenced node");
   expect(recoveries).toHaveLength(1);
-  await clock.advance(RECOVERY_UNNAMED_MS);
+  await clock.advance(RECOVERY_UNCLAIMED_MS);
   expect(recoveries).toHaveLength(2);
   await failover.stop();
 });
@@ -245,7 +245,7 @@ test("losing the race to another recovering node is not logged as a failure", as
   silent.push(SECOND);
   failover.start();
   await clock.advance(0);
-  fixture.batch(THIRD, [{ type: "end", victim: SECOND, lastNumber: 0, heir: THIRD }]);
+  fixture.batch(THIRD, [{ type: "end", victim: SECOND, lastNumber: 0, successor: THIRD }]);
   recoveries[0]?.fail(new PicoError("corrupt", "segments are missing, for they were trimmed"));
   await clock.advance(60_000);
   expect(recoveries).toHaveLength(1);
@@ -265,9 +265,9 @@ test("a recovery that lost a commit race restarts as soon as the faster node sto
   fixture.batch(THIRD, [{ type: "commit", wal: SECOND, from: 0, to: 5, objects: [], closedStreams: [] }]);
   state.report = { seenMs: clock.monotonicMs(), by: THIRD };
   recoveries[0]?.fail(new PicoError("fenced_node", "the commit was rejected"));
-  await clock.advance(RECOVERY_UNNAMED_MS - 1);
+  await clock.advance(RECOVERY_UNCLAIMED_MS - 1);
   expect(recoveries).toHaveLength(1);
-  await clock.advance(HEARTBEAT_LOOK_MS + 1);
+  await clock.advance(HEARTBEAT_POLL_MS + 1);
   expect(recoveries).toHaveLength(2);
   // A rejection without progress by another node is an ordinary failure.
   recoveries[1]?.fail(new PicoError("fenced_node", "the commit was rejected"));

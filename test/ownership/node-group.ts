@@ -1,6 +1,6 @@
 /** Nodes that share a database and a bucket, with simulated time and no sockets. */
 
-import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
 import type { NodeCoreSettings } from "../../src/core/options.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
@@ -51,7 +51,7 @@ export class NodeGroup {
     changes: Partial<NodeCoreSettings> = {},
     wal: WalStore = new ObjectWal(this.store, "c"),
     store = this.store,
-    lifeLock = EXCLUSIVE_LIFE,
+    incarnationLock = EXCLUSIVE_INCARNATION_LOCK,
   ): Promise<NodeCore> {
     const core = await settled(
       NodeCore.open({
@@ -62,7 +62,7 @@ export class NodeGroup {
         store,
         wal,
         settings: coreSettings({ nodeId, ...changes }),
-        lifeLock,
+        incarnationLock,
       }),
     );
     this.nodes.push(core);

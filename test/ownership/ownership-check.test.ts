@@ -1,19 +1,19 @@
 import { expect, spyOn, test } from "bun:test";
-import { NEVER_SENT, type SentAt, sentNow } from "../../src/lib/clock-reading.ts";
+import { type ClockReading, NEVER_SENT, readClocks } from "../../src/lib/clock-reading.ts";
 import { PicoError, unavailable } from "../../src/lib/errors.ts";
-import { ANSWER_PROOF_MS, FENCE_DOUBT_MARGIN_MS } from "../../src/lib/limits.ts";
-import { ANSWER_PROOF_WAIT_MS, AnswerProof } from "../../src/ownership/ownership-check.ts";
+import { FENCE_SAFETY_MARGIN_MS, OWNERSHIP_CHECK_VALID_MS } from "../../src/lib/limits.ts";
+import { OWNERSHIP_CHECK_WAIT_MS, OwnershipCheck } from "../../src/ownership/ownership-check.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 
 const LIMIT_MS = 5000;
-const VALID_MS = LIMIT_MS - FENCE_DOUBT_MARGIN_MS;
+const VALID_MS = LIMIT_MS - FENCE_SAFETY_MARGIN_MS;
 
 function setUp() {
   const clock = new ManualClock();
   const state = {
-    heartbeat: null as SentAt | null,
-    provenAt: NEVER_SENT,
+    heartbeat: null as ClockReading | null,
+    notFencedAt: NEVER_SENT,
     proofs: 0,
     /** How long the store takes to write a segment. Null means that it never finishes. */
     createMs: 50 as number | null,
@@ -21,21 +21,21 @@ function setUp() {
     shared: null as Promise<void> | null,
     failure: null as PicoError | null,
   };
-  const check = new AnswerProof({
+  const check = new OwnershipCheck({
     clock,
     failoverTimeoutMs: LIMIT_MS,
     lastHeartbeat: () => state.heartbeat,
-    provenAt: () => state.provenAt,
-    prove: () => {
+    notFencedAt: () => state.notFencedAt,
+    verifyNotFenced: () => {
       state.proofs += 1;
       if (state.shared !== null) return state.shared;
       if (state.failure !== null) return Promise.reject(state.failure);
       const { createMs } = state;
       if (createMs === null) return new Promise(() => {});
-      const sentAt = sentNow(clock);
+      const sentAt = readClocks(clock);
       return new Promise((resolve) => {
         clock.schedule(createMs, () => {
-          state.provenAt = sentAt;
+          state.notFencedAt = sentAt;
           resolve();
         });
       });
@@ -47,7 +47,7 @@ function setUp() {
 test("an accepted heartbeat is valid from when it was sent until a second before the failover timeout", async () => {
   const { clock, state, check } = setUp();
   expect(check.isOpen).toBe(false);
-  state.heartbeat = sentNow(clock);
+  state.heartbeat = readClocks(clock);
   await clock.advance(VALID_MS - 1);
   expect(check.isOpen).toBe(true);
   await settled(check.whenOpen());
@@ -58,8 +58,8 @@ test("an accepted heartbeat is valid from when it was sent until a second before
 
 test("a durable WAL segment is valid for a second from when it was sent", async () => {
   const { clock, state, check } = setUp();
-  state.provenAt = sentNow(clock);
-  await clock.advance(ANSWER_PROOF_MS - 1);
+  state.notFencedAt = readClocks(clock);
+  await clock.advance(OWNERSHIP_CHECK_VALID_MS - 1);
   expect(check.isOpen).toBe(true);
   await clock.advance(1);
   expect(check.isOpen).toBe(false);
@@ -67,11 +67,11 @@ test("a durable WAL segment is valid for a second from when it was sent", async 
 
 test("age is measured by whichever clock advanced more, so a suspend is detected", () => {
   const { clock, state, check } = setUp();
-  state.heartbeat = sentNow(clock);
-  state.provenAt = sentNow(clock);
+  state.heartbeat = readClocks(clock);
+  state.notFencedAt = readClocks(clock);
   clock.stepWall(VALID_MS);
   expect(check.isOpen).toBe(false);
-  state.heartbeat = sentNow(clock);
+  state.heartbeat = readClocks(clock);
   clock.stepWall(-3_600_000);
   expect(check.isOpen).toBe(true);
   clock.stall(VALID_MS);
@@ -96,13 +96,13 @@ test("a heartbeat that succeeds while the segment is in flight ends the wait", a
   state.createMs = null;
   const waiting = check.whenOpen();
   await clock.advance(1000);
-  state.heartbeat = sentNow(clock);
+  state.heartbeat = readClocks(clock);
   await clock.advance(200);
   await settled(waiting);
 });
 
 test("the wait times out if segment writes are slower than their validity or never finish", async () => {
-  for (const createMs of [ANSWER_PROOF_MS, null]) {
+  for (const createMs of [OWNERSHIP_CHECK_VALID_MS, null]) {
     const { clock, state, check } = setUp();
     state.createMs = createMs;
     const code = codeOf(() => check.whenOpen());
@@ -110,7 +110,7 @@ test("the wait times out if segment writes are slower than their validity or nev
     void code.then(() => {
       isOver = true;
     });
-    await clock.advance(ANSWER_PROOF_WAIT_MS - 1);
+    await clock.advance(OWNERSHIP_CHECK_WAIT_MS - 1);
     expect(isOver).toBe(false);
     await clock.advance(200);
     expect(await settled(code)).toBe("unavailable");
@@ -130,7 +130,7 @@ test("waiting reads do not accumulate callbacks on the shared pending write", as
   const reactions = spyOn(pending, "then");
   state.shared = pending;
   const codes = Array.from({ length: 100 }, () => codeOf(() => check.whenOpen()));
-  await clock.advance(ANSWER_PROOF_WAIT_MS + 200);
+  await clock.advance(OWNERSHIP_CHECK_WAIT_MS + 200);
   expect(new Set(await settled(Promise.all(codes)))).toEqual(new Set(["unavailable"]));
   expect(reactions).toHaveBeenCalledTimes(1);
 });

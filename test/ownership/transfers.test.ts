@@ -79,10 +79,10 @@ test(
     const names = Array.from({ length: 300 }, (_, at) => `/s${at}`);
     await Promise.all(names.map((name, at) => create(first, name, at % 3 === 0 ? [] : [name])));
     await Promise.all(names.filter((_, at) => at % 3 === 1).map((name) => append(first, name, "more")));
-    const before = first.engine.figures.uploads.uploadCount;
+    const before = first.engine.stats.uploads.uploadCount;
     await Promise.all(names.map((name) => startTransfer(first, name, 2)));
     await group.until("node 2 owns every stream", () => names.every((name) => ownerOf(first, name) === 2));
-    expect(first.engine.figures.uploads.uploadCount - before).toBe(1);
+    expect(first.engine.stats.uploads.uploadCount - before).toBe(1);
     expect(await bodies(second, "/s1")).toEqual(["/s1", "more"]);
     expect(await bodies(second, "/s299")).toEqual(["/s299"]);
     expect(await bodies(second, "/s0")).toEqual([]);

@@ -69,7 +69,7 @@ test("streams that are owned here, unowned or unknown are served here", async ()
 
 test("a stopped node's stream is routed to a node with all of its listeners, if one is available", async () => {
   const { metadata, propose, routerOf } = await setUp();
-  expect(await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null })).toMatchObject({ applied: true });
+  expect(await propose({ type: "end", victim: OWNER, lastNumber: 0, successor: null })).toMatchObject({ applied: true });
   const picoOnly = { nodeId: 4, nodeEpoch: 1 };
   metadata.addresses = { pico: "http://n4:1", durableStreams: null, admin: null };
   metadata.register(picoOnly);
@@ -92,7 +92,7 @@ test("a released stream goes to a node with more listeners, because its clients 
 
 test("nodes that lack the same listener do not redirect a stopped node's stream to each other", async () => {
   const { metadata, propose, routerOf } = await setUp();
-  await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null });
+  await propose({ type: "end", victim: OWNER, lastNumber: 0, successor: null });
   for (const nodeId of [4, 5]) {
     metadata.addresses = { pico: `http://n${nodeId}:1`, durableStreams: null, admin: null };
     metadata.register({ nodeId, nodeEpoch: 1 });
@@ -125,10 +125,10 @@ test("a stream whose owner is fenced but not yet recovered is unavailable on eve
 test("a node that ended gracefully is not lost, but a fenced or unknown one is", async () => {
   const { metadata, propose, routerOf } = await setUp();
   const router = routerOf(OTHER);
-  expect(await propose({ type: "end", victim: OWNER, lastNumber: 0, heir: null })).toMatchObject({ applied: true });
+  expect(await propose({ type: "end", victim: OWNER, lastNumber: 0, successor: null })).toMatchObject({ applied: true });
   expect(router.isLost(OWNER)).toBe(false);
   metadata.register({ nodeId: 3, nodeEpoch: 2 });
-  expect(await propose({ type: "end", victim: THIRD, lastNumber: 0, heir: null })).toMatchObject({ applied: true });
+  expect(await propose({ type: "end", victim: THIRD, lastNumber: 0, successor: null })).toMatchObject({ applied: true });
   expect(metadata.view.registration(THIRD)?.state).toBe("ended");
   expect(router.isLost(THIRD)).toBe(true);
   expect(router.isLost({ nodeId: 9, nodeEpoch: 1 })).toBe(true);

@@ -1,6 +1,6 @@
 /** Decoded, a body of small records takes a hundred times its size, and only the body counts against the memory budget. */
 import { describe, expect, test } from "bun:test";
-import { CountedStreams, StreamFigures } from "../../src/streams/service/metered-streams.ts";
+import { CountedStreams, StreamStats } from "../../src/streams/service/metered-streams.ts";
 import type { AppendRequest, CreateRequest } from "../../src/streams/stream-service.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
 import { gate } from "../support/gated-wal.ts";
@@ -33,7 +33,7 @@ describe.each(LISTENERS)("%s: decoded records are garbage collected while the WA
     const node = await new TestNode({ wal }).start(1);
     const names = Array.from({ length: 10 }, (_, at) => `/${at}`);
     if (method === "POST") for (const name of names) await node.create(name, { contentType: "application/json" });
-    const streams = new WatchedStreams(node.streams, node.clock, new StreamFigures());
+    const streams = new WatchedStreams(node.streams, node.clock, new StreamStats());
     const listeners = listenTo(streams);
     gated().hold();
     const responses = names.map((name) => fetch(listeners[protocol] + name, { method, headers: { "content-type": type }, body }));

@@ -1,6 +1,6 @@
 /** Restores the lost database of a node from its bucket. */
 import { expect, test } from "bun:test";
-import { EXCLUSIVE_LIFE } from "../../src/backends/incarnation-lock.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/core/node-core.ts";
 import { encodeMarker, markerKey, markerPrefix } from "../../src/engine/gc/markers.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
@@ -46,7 +46,7 @@ class Host {
         store: this.store,
         wal: Object.assign(new ObjectWal(this.store, "c"), { kind: this.walKind }),
         settings: SETTINGS,
-        lifeLock: EXCLUSIVE_LIFE,
+        incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       }),
     );
     await settled(core.start(NO_ADDRESSES));
@@ -125,7 +125,7 @@ test("a node on a restored database has every acknowledged record of the streams
   );
   await host.clock.advance(2000);
   const known = first.metadata.stateHash();
-  expect(first.mirror?.figures).toMatchObject({ coveredIndex: known.index, behindRows: 0 });
+  expect(first.mirror?.stats).toMatchObject({ coveredIndex: known.index, behindRows: 0 });
   // Just before the crash: an append to a known stream, and a create that never reaches the mirror.
   host.store.onCreate = (key) => {
     if (key.includes("/mirror/")) throw failure();

@@ -4,7 +4,7 @@ import fs from "node:fs/promises";
 import { systemClock } from "../../src/lib/clock.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { type RestoreToFileOptions, restoreNode } from "../../src/restore/to-file.ts";
+import { type RestoreToFileOptions, restoreToFile } from "../../src/restore/to-file.ts";
 import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 import { FileObjectStore } from "../../src/storage/file/file-object-store.ts";
 import { CLUSTER, MirrorFixture } from "../mirror/mirror-fixture.ts";
@@ -40,7 +40,7 @@ test("a restore from an unresponsive endpoint times out and names the endpoint",
   } as const;
   const clock = new HastyClock({ haste: 600 });
   const options: RestoreToFileOptions = {
-    places,
+    locations: places,
     nodeId: 1,
     isForced: false,
     clock,
@@ -48,7 +48,7 @@ test("a restore from an unresponsive endpoint times out and names the endpoint",
     log: silentLog,
     onProgress: () => undefined,
   };
-  const error = await restoreNode(options).catch((thrown: unknown) => thrown);
+  const error = await restoreToFile(options).catch((thrown: unknown) => thrown);
   expect(String(error)).toContain(`s3://b2b at ${endpoint} still cannot be used`);
   restore();
 }, 60_000);
@@ -72,13 +72,13 @@ async function writeMirror(root: string): Promise<RestoreToFileOptions> {
     wal: { kind: "memory", id: -2, label: "", parameters },
   } as const;
   const silent = { log: silentLog, onProgress: () => undefined };
-  return { places, nodeId: 1, isForced: true, clock: systemClock, random: systemRandom, ...silent };
+  return { locations: places, nodeId: 1, isForced: true, clock: systemClock, random: systemRandom, ...silent };
 }
 
 test("of two concurrent restores to one path, one creates the database and the other is rejected", async () => {
   await using temporary = await makeTemporaryFolder();
   const options = await writeMirror(temporary.path);
-  const ends = await Promise.allSettled([restoreNode(options), restoreNode(options)]);
+  const ends = await Promise.allSettled([restoreToFile(options), restoreToFile(options)]);
   expect(ends.map(({ status }) => status).sort()).toEqual(["fulfilled", "rejected"]);
   const rejection = ends.find((end) => end.status === "rejected");
   expect(isPicoError(rejection?.reason, "locked")).toBeTrue();
@@ -93,12 +93,12 @@ test("files left by a killed restore do not block the next one", async () => {
   const path = `${temporary.path}/meta.db`;
   const killed = await startLockHolder(`${path}.unfinished-lock`);
   await Bun.write(`${path}.unfinished`, "half a database");
-  const rejection = await restoreNode(options).catch((thrown: unknown) => thrown);
+  const rejection = await restoreToFile(options).catch((thrown: unknown) => thrown);
   expect(isPicoError(rejection, "locked")).toBeTrue();
   expect(String(rejection)).toContain(`process ${killed.pid} is restoring`);
   expect(await Bun.file(`${path}.unfinished`).text()).toBe("half a database");
   await killed.kill();
-  expect((await restoreNode(options)).streams).toBe(20);
+  expect((await restoreToFile(options)).streams).toBe(20);
   expect(existsSync(path)).toBeTrue();
 });
 
@@ -110,12 +110,12 @@ test("a database that was not checkpointed on close does not get the target's na
   const close = spyOn(SqliteStore.prototype, "close").mockImplementation(async function (this: SqliteStore) {
     opened.push(this);
   });
-  const rejection = await restoreNode(options).catch((thrown: unknown) => thrown);
+  const rejection = await restoreToFile(options).catch((thrown: unknown) => thrown);
   close.mockRestore();
   expect(isPicoError(rejection, "database_failed")).toBeTrue();
   expect(existsSync(`${temporary.path}/meta.db`)).toBeFalse();
   for (const store of opened) await store.close();
-  expect((await restoreNode(options)).streams).toBe(20);
+  expect((await restoreToFile(options)).streams).toBe(20);
 });
 
 test("a restore replaces an empty file, but not a leftover -wal file or a database created meanwhile", async () => {
@@ -123,16 +123,16 @@ test("a restore replaces an empty file, but not a leftover -wal file or a databa
   const options = await writeMirror(temporary.path);
   const path = `${temporary.path}/meta.db`;
   await Bun.write(`${path}-wal`, "the log of a database");
-  expect(await codeOf(() => restoreNode(options))).toBe("settings");
+  expect(await codeOf(() => restoreToFile(options))).toBe("settings");
   await fs.rm(`${path}-wal`);
   // A rejected restore leaves no files.
   expect((await fs.readdir(temporary.path)).filter((name) => name.startsWith("meta.db"))).toEqual([]);
   const meanwhile = () => writeFileSync(path, "another database");
-  await restoreNode({ ...options, onProgress: ({ step }) => step === "mirror" && meanwhile() }).then(
+  await restoreToFile({ ...options, onProgress: ({ step }) => step === "mirror" && meanwhile() }).then(
     () => expect.unreachable(),
     () => {},
   );
   expect(await Bun.file(path).text()).toBe("another database");
   await Bun.write(path, "");
-  expect((await restoreNode(options)).streams).toBe(20);
+  expect((await restoreToFile(options)).streams).toBe(20);
 });

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { STORE_CALM_MS } from "../../src/lib/limits.ts";
+import { STORE_QUIET_PERIOD_MS } from "../../src/lib/limits.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
-import { CountedObjectStore, StoreCounts } from "../../src/storage/metered-object-store.ts";
+import { MeteredObjectStore, StoreMetrics } from "../../src/storage/metered-object-store.ts";
 import { codeOf } from "../support/code-of.ts";
 import { FaultyStore, failure } from "../support/faulty-store.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -12,14 +12,14 @@ import { silentLog } from "../support/silent-log.ts";
 import { describeObjectStore } from "./object-store-contract.ts";
 
 describeObjectStore("metered", async () => {
-  const store = new CountedObjectStore(new MemoryObjectStore(systemClock), new StoreCounts(systemClock), silentLog);
+  const store = new MeteredObjectStore(new MemoryObjectStore(systemClock), new StoreMetrics(systemClock), silentLog);
   return { store, twin: store, dispose: () => store.close() };
 });
 
 test("metrics calls, bytes, failures and rejected deletes", async () => {
   const faulty = new FaultyStore();
-  const metrics = new StoreCounts(systemClock);
-  const store = new CountedObjectStore(faulty, metrics, silentLog);
+  const metrics = new StoreMetrics(systemClock);
+  const store = new MeteredObjectStore(faulty, metrics, silentLog);
   await store.create("c/a", new Uint8Array(10));
   await store.create("c/a", new Uint8Array(10));
   await store.read("c/a");
@@ -34,7 +34,7 @@ test("metrics calls, bytes, failures and rejected deletes", async () => {
   faulty.refusal = () => "AccessDenied";
   await store.delete(["c/a"]);
 
-  const { create, read, size, list, delete: deletes } = metrics.figures;
+  const { create, read, size, list, delete: deletes } = metrics.stats;
   expect([create.durations.count, create.failureCount, create.bytes]).toEqual([3, 1, 10]);
   expect([read.durations.count, read.failureCount, read.bytes]).toEqual([3, 0, 13]);
   expect([size.durations.count, list.durations.count]).toEqual([1, 1]);
@@ -45,7 +45,7 @@ test("logs one line when a read outage starts, and one after failures have stopp
   const clock = new ManualClock();
   const faulty = new FaultyStore(clock);
   const { log, lines } = noted();
-  const store = new CountedObjectStore(faulty, new StoreCounts(clock), log);
+  const store = new MeteredObjectStore(faulty, new StoreMetrics(clock), log);
   await store.create("c/a", new Uint8Array(10));
   const fail = () => {
     throw failure();
@@ -62,7 +62,7 @@ test("logs one line when a read outage starts, and one after failures have stopp
   faulty.onRead = () => {};
   for (let i = 0; i < 5; i++) {
     await store.read("c/a");
-    await clock.advance(STORE_CALM_MS - 1);
+    await clock.advance(STORE_QUIET_PERIOD_MS - 1);
     expect(await codeOf(() => store.list("c/", { after: null, limit: 10 }))).toBe("storage_failed");
   }
   // A read that was in flight during a failure does not show recovery.
@@ -72,12 +72,12 @@ test("logs one line when a read outage starts, and one after failures have stopp
   expect(await codeOf(() => store.list("c/", { after: null, limit: 10 }))).toBe("storage_failed");
   release();
   await slow;
-  await clock.advance(STORE_CALM_MS);
+  await clock.advance(STORE_QUIET_PERIOD_MS);
   expect(lines).toHaveLength(1);
 
   faulty.onList = () => {};
   await store.read("c/a");
-  await clock.advance(STORE_CALM_MS);
+  await clock.advance(STORE_QUIET_PERIOD_MS);
   expect(lines.slice(1)).toEqual([{ text: "info: object store reads recovered", fields: { store: "faulty:", failures: 10 } }]);
   faulty.onRead = fail;
   expect(await codeOf(() => store.read("c/a"))).toBe("storage_failed");

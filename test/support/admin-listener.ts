@@ -2,18 +2,18 @@
 import type { AdminContext } from "../../src/admin/http/context.ts";
 import { PicoMount } from "../../src/admin/http/pico-mount.ts";
 import { createAdminListener } from "../../src/admin/listener.ts";
-import type { AdminSource } from "../../src/admin/service/admin-service.ts";
+import type { AdminService } from "../../src/admin/service/admin-service.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
 import type { HttpListener } from "../../src/protocol/http/listener.ts";
 import { makeOriginPolicy } from "../../src/protocol/http/origin-policy.ts";
 import type { RequestObserver } from "../../src/protocol/http/request-stats.ts";
-import type { ShippedFile } from "../../src/storage/file/embedded-assets.ts";
+import type { EmbeddedAsset } from "../../src/storage/file/embedded-assets.ts";
 import { silentLog } from "./silent-log.ts";
 
 export interface TestAdminOptions {
-  readonly source?: Partial<AdminSource>;
-  readonly files?: readonly ShippedFile[];
+  readonly source?: Partial<AdminService>;
+  readonly files?: readonly EmbeddedAsset[];
   readonly corsOrigins?: readonly string[];
   readonly log?: Logger;
   /** Observes the requests under /pico. */
@@ -41,7 +41,7 @@ export function testAdminContext({
   observer,
 }: TestAdminOptions = {}): AdminContext {
   const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins, allowedHosts: [], advertisedUrls: [] });
-  const missing: AdminSource = {
+  const missing: AdminService = {
     ready: notProvided,
     cluster: notProvided,
     nodes: notProvided,
@@ -49,16 +49,16 @@ export function testAdminContext({
     activity: notProvided,
     scrub: notProvided,
     startScrub: notProvided,
-    holdRemoval: notProvided,
+    setGcHold: notProvided,
     transfer: notProvided,
     setSlots: notProvided,
     removeNode: notProvided,
-    removalHold: notProvided,
+    gcHold: notProvided,
     metrics: notProvided,
     durableStreamsUrl: () => null,
   };
   const pico = new PicoMount({ policy, log, clock: systemClock, observer });
-  return { source: { ...missing, ...source }, policy, log, clock: systemClock, files, pico };
+  return { service: { ...missing, ...source }, policy, log, clock: systemClock, files, pico };
 }
 
 function notProvided(): never {

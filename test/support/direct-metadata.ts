@@ -4,7 +4,7 @@
  * not answer, would.
  */
 import type { Clock } from "../../src/lib/clock.ts";
-import type { SentAt } from "../../src/lib/clock-reading.ts";
+import type { ClockReading } from "../../src/lib/clock-reading.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import { apply } from "../../src/metadata/apply/apply.ts";
@@ -17,9 +17,9 @@ export class DirectMetadata implements Metadata {
   registration: RegistrationName | null = null;
   isDatabaseClockSteady = true;
   databaseSteppedAtMs = 0;
-  isAnswerOverdue = false;
+  isProposalOverdue = false;
   viewAgeMs = 0;
-  lastHeartbeat: SentAt | null = null;
+  lastHeartbeat: ClockReading | null = null;
   /** What registrations say of their WAL. */
   walLocation: WalLocation = { kind: "local", description: "test" };
   /** What registrations are advertised with. */
@@ -60,7 +60,7 @@ export class DirectMetadata implements Metadata {
       replaces: this.view.node(node.nodeId)?.lastEpoch ?? null,
     });
     if (!outcome.applied) throw new Error(`register was refused: ${outcome.code}`);
-    return outcome.facts.firstStreamId ?? 0;
+    return outcome.details.firstStreamId ?? 0;
   }
 
   propose(command: Command): Proposal {

@@ -12,8 +12,8 @@ import { systemClock } from "../../src/lib/clock.ts";
 import type { RoutingMode } from "../../src/ownership/router.ts";
 import { type Exchange, targetOf } from "../../src/protocol/http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../../src/protocol/http/listener.ts";
-import type { BodyPieces } from "../../src/protocol/http/request-body.ts";
-import { roomOf } from "../../src/protocol/http/response-budget.ts";
+import type { BodyChunks } from "../../src/protocol/http/request-body.ts";
+import { budgetOf } from "../../src/protocol/http/response-budget.ts";
 import { ConnectionPool } from "../../src/protocol/proxy/connection-pool.ts";
 import { responseHeaders } from "../../src/protocol/proxy/headers.ts";
 import { OwnerRequest } from "../../src/protocol/proxy/owner-request.ts";
@@ -117,7 +117,7 @@ class Front {
     const init = { status: response.statusCode ?? 502, headers: responseHeaders(response, exchange.method === "HEAD") };
     const hasBody = exchange.method !== "HEAD" && init.status !== 204 && init.status !== 304;
     if (hasBody && response.headers["content-length"] === undefined) {
-      return new Response(new RelayedBody(response, roomOf(exchange), { onProgress() {}, onEnd() {} }).stream, init);
+      return new Response(new RelayedBody(response, budgetOf(exchange), { onProgress() {}, onEnd() {} }).stream, init);
     }
     const bytes = Buffer.concat(await response.toArray());
     return new Response(bytes.length === 0 ? null : bytes, init);
@@ -129,7 +129,7 @@ class Front {
     return (await this.#pass(this.owner, exchange, "HEAD", null)).resume().statusCode === 404;
   }
 
-  #pass(to: string, exchange: Exchange, method: string, body: BodyPieces | null): Promise<IncomingMessage> {
+  #pass(to: string, exchange: Exchange, method: string, body: BodyChunks | null): Promise<IncomingMessage> {
     const headers = Object.fromEntries(Object.entries(exchange.headers).filter(([name]) => !NOT_PASSED_ON.has(name)));
     if (body?.length === null) headers["transfer-encoding"] = "chunked";
     else if (body !== null) headers["content-length"] = String(body.length);
@@ -143,11 +143,11 @@ class Front {
 }
 
 /** Whatever it is: the nodes refuse what they do not take. */
-function bodyOf({ request, headers }: Exchange): BodyPieces | null {
+function bodyOf({ request, headers }: Exchange): BodyChunks | null {
   const length = headers["content-length"];
   // Trailers are refused by the runtime itself once the body is read; the nodes refuse what announces them.
   if (request.body === null || length === "0" || headers.trailer !== undefined) return null;
-  return { length: length === undefined ? null : Number(length), pieces: piecesOf(request.body, length !== undefined) };
+  return { length: length === undefined ? null : Number(length), chunks: piecesOf(request.body, length !== undefined) };
 }
 
 /** The head of what tells its length goes out at once, as some of what is refused has no other part. */

@@ -60,7 +60,7 @@ function checkTallies(state: MetadataState): void {
 }
 
 function checkObjectFigures(state: MetadataState): void {
-  const { levels, prepared, destroyed, oldestDestroyedIndex } = state.objectFigures();
+  const { levels, prepared, destroyed, oldestDestroyedIndex } = state.objectStats();
   const objects = [...state.objects()];
   const gone = objects.filter((entry) => entry.state === "destroyed").map((entry) => entry.destroyedIndex ?? 0);
   assert(destroyed === gone.length, "destroyed objects are counted");
@@ -82,7 +82,7 @@ function checkRegistrations(state: MetadataState): void {
     const node = state.node(nodeId);
     assert(node !== null && nodeEpoch <= node.lastEpoch, `node ${nodeId} knows its epochs`);
     assert((entry.endedAtMs !== null) === (entry.state === "ended"), `an end has a time, at ${nodeId}@${nodeEpoch}`);
-    assert(entry.heir === null || state.registration(entry.heir) !== null, `the heir of ${nodeId}@${nodeEpoch} is known`);
+    assert(entry.successor === null || state.registration(entry.successor) !== null, `the successor of ${nodeId}@${nodeEpoch} is known`);
     if (entry.fencedNumber !== null) assert(entry.fencedNumber <= entry.committedNumber, "a committed position never falls");
     if (entry.state === "live") live.set(nodeId, (live.get(nodeId) ?? 0) + 1);
   }

@@ -12,7 +12,7 @@ import { createDurableStreamsListener } from "../../src/protocol/durable-streams
 import { RequestBodies } from "../../src/protocol/http/request-body.ts";
 import { createPicoListener } from "../../src/protocol/pico/listener.ts";
 import type { ProtocolContext, ProtocolSettings } from "../../src/protocol/pipeline/context.ts";
-import type { AnswerGate } from "../../src/streams/ownership-gate.ts";
+import type { OwnershipGate } from "../../src/streams/ownership-gate.ts";
 import { notFound } from "../../src/streams/sessions/session-table.ts";
 import type { StreamService } from "../../src/streams/stream-service.ts";
 import { silentLog } from "./silent-log.ts";
@@ -31,7 +31,7 @@ export interface TestListenerOptions {
   readonly idleSeconds?: number;
   readonly bodies?: RequestBodies;
   readonly work?: WorkQueue;
-  readonly gate?: AnswerGate;
+  readonly gate?: OwnershipGate;
   readonly observers?: NonNullable<ProtocolContext["observers"]>;
   /** @default every stream is served here */
   readonly router?: ProtocolContext["router"];

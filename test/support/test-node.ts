@@ -5,10 +5,10 @@
 
 import { RECOVERY_BATCH_BYTES } from "../../src/core/limits.ts";
 import { Engine, type EngineSettings } from "../../src/engine/engine.ts";
-import { RemovalGate } from "../../src/engine/gc/delete-guard.ts";
+import { DeleteGuard } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
-import { DataObjectReaders } from "../../src/engine/read/object-reader.ts";
-import { Recovery } from "../../src/engine/recovery/self-recovery.ts";
+import { ObjectReader } from "../../src/engine/read/object-reader.ts";
+import { SelfRecovery } from "../../src/engine/recovery/self-recovery.ts";
 import { Uploader } from "../../src/engine/upload/uploader.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
@@ -19,8 +19,8 @@ import { systemRandom } from "../../src/lib/random.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import type { ObjectStore } from "../../src/storage/object-store.ts";
-import { type AnswerGate, OPEN_GATE } from "../../src/streams/ownership-gate.ts";
-import { StreamIds } from "../../src/streams/service/id-allocator.ts";
+import { OPEN_GATE, type OwnershipGate } from "../../src/streams/ownership-gate.ts";
+import { StreamIdAllocator } from "../../src/streams/service/id-allocator.ts";
 import { Streams } from "../../src/streams/service/streams.ts";
 import type { AppendRequest, CreateRequest, ReadPage } from "../../src/streams/stream-service.ts";
 import { DirectMetadata } from "./direct-metadata.ts";
@@ -32,7 +32,7 @@ export interface TestNodeOptions {
   readonly metadata?: DirectMetadata;
   readonly settings?: Partial<EngineSettings>;
   readonly log?: Logger;
-  readonly gate?: AnswerGate;
+  readonly gate?: OwnershipGate;
   /** @default RECOVERY_BATCH_BYTES */
   readonly recoveryBatchBytes?: number;
   /** Puts something between the writer and the WAL store. */
@@ -44,7 +44,7 @@ export class TestNode {
   readonly blockCache = new BlockCache(MIB);
   readonly engine: Engine;
   readonly streams: Streams;
-  readonly ids: StreamIds;
+  readonly ids: StreamIdAllocator;
   readonly uploader: Uploader;
   readonly wal: WalStore;
   readonly store: ObjectStore;
@@ -77,9 +77,9 @@ export class TestNode {
       log,
       metadata,
       wal: this.wal,
-      readers: new DataObjectReaders(store, this.blockCache, "c", clock),
+      readers: new ObjectReader(store, this.blockCache, "c", clock),
       uploader: this.uploader,
-      gate: new RemovalGate({ store, clusterId: "c", clusterIdentity: "0".repeat(32), metadata, log }),
+      deleteGuard: new DeleteGuard({ store, clusterId: "c", clusterIdentity: "0".repeat(32), metadata, log }),
       isCleaner: () => true,
       settings: {
         clusterId: "c",
@@ -94,7 +94,7 @@ export class TestNode {
       },
       onFatal: (error) => this.fatal.push(error),
     });
-    this.ids = new StreamIds(metadata);
+    this.ids = new StreamIdAllocator(metadata);
     const isOwn = (name: RegistrationName) => this.own.has(formatRegistration(name));
     this.streams = new Streams({ clock, log, metadata, engine: this.engine, ids: this.ids, isOwn, gate: options.gate ?? OPEN_GATE });
   }
@@ -110,13 +110,13 @@ export class TestNode {
     return this;
   }
 
-  recovery(victim: RegistrationName, signal = new AbortController().signal): Recovery {
+  recovery(victim: RegistrationName, signal = new AbortController().signal): SelfRecovery {
     const { clock, metadata, wal, uploader } = this;
     const { cache, trimmer } = this.engine;
-    const stores = { metadata, wal, cache, uploader, trimmer, toldNumber: async () => 0 };
+    const stores = { metadata, wal, cache, uploader, trimmer, reportedNumber: async () => 0 };
     const { settings, recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = this.options;
     const limits = { backlogBytesMax: settings?.backlogBytesMax ?? BACKLOG_BYTES_DEFAULT, batchBytes };
-    return new Recovery({ clock, random: systemRandom, log: silentLog, ...stores, ...limits, signal, report: () => {} }, victim);
+    return new SelfRecovery({ clock, random: systemRandom, log: silentLog, ...stores, ...limits, signal, report: () => {} }, victim);
   }
 
   /** A new life on the same store and state. */

@@ -2,16 +2,16 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { OriginPolicy } from "../../protocol/http/origin-policy.ts";
-import type { ShippedFile } from "../../storage/file/embedded-assets.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { EmbeddedAsset } from "../../storage/file/embedded-assets.ts";
+import type { AdminService } from "../service/admin-service.ts";
 import type { PicoMount } from "./pico-mount.ts";
 
 export interface AdminContext {
-  readonly source: AdminSource;
+  readonly service: AdminService;
   readonly policy: OriginPolicy;
   readonly log: Logger;
   readonly clock: Clock;
   readonly pico: PicoMount;
   /** The files of the dashboard and the API explorer. */
-  readonly files: readonly ShippedFile[];
+  readonly files: readonly EmbeddedAsset[];
 }

@@ -5,7 +5,7 @@ import { utf8Decoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import { RequestBodies } from "../../protocol/http/request-body.ts";
-import { shorten } from "../../protocol/wire/quote-input.ts";
+import { quoteInput } from "../../protocol/wire/quote-input.ts";
 import { annotate } from "../schemas/response-schema.ts";
 import { exchangeOf } from "./api-request.ts";
 import { ADMIN_BODY_BYTES_MAX } from "./limits.ts";
@@ -46,7 +46,7 @@ export function jsonBody<Schema extends TSchema>(schema: Schema, options: JsonBo
     }
     const contentType = exchange.headers["content-type"] ?? "";
     if (mimeOf(contentType) !== JSON_TYPE) {
-      throw badRequest(`header Content-Type must be ${JSON_TYPE}; it is ${shorten(contentType)}`, "content-type");
+      throw badRequest(`header Content-Type must be ${JSON_TYPE}; it is ${quoteInput(contentType)}`, "content-type");
     }
     const value = parseJson(bytes);
     if (validator.Check(value)) return value;
@@ -71,7 +71,7 @@ export function invalidValue(part: string, error: ValueError | undefined): PicoE
 /** Describes a value in a few words, however large it is. */
 function summarize(value: unknown): string {
   if (value === undefined) return "missing";
-  if (typeof value === "string") return shorten(value);
+  if (typeof value === "string") return quoteInput(value);
   if (Array.isArray(value)) return "a list";
   return typeof value === "object" && value !== null ? "an object" : String(value);
 }

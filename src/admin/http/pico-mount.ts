@@ -12,7 +12,7 @@ import { openPicoContext, type PicoContext } from "../../protocol/pico/context.t
 import { picoProtocol } from "../../protocol/pico/handler.ts";
 import type { ProtocolContext } from "../../protocol/pipeline/context.ts";
 import { Pipeline } from "../../protocol/pipeline/pipeline.ts";
-import { shorten } from "../../protocol/wire/quote-input.ts";
+import { quoteInput } from "../../protocol/wire/quote-input.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 
 export const PICO_PATH = "/pico";
@@ -73,5 +73,5 @@ export class PicoMount {
 function checkDestination(exchange: Exchange): void {
   const destination = exchange.headers["sec-fetch-dest"];
   if (destination === undefined || ALLOWED_DESTINATIONS.has(destination)) return;
-  throw new PicoError("forbidden_origin", `records are data: a page may fetch them, not load them as ${shorten(destination)}`);
+  throw new PicoError("forbidden_origin", `records are data: a page may fetch them, not load them as ${quoteInput(destination)}`);
 }

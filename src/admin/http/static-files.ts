@@ -3,9 +3,9 @@
  * own scripts and connect only to this listener.
  */
 
-import type { Exchange, Head } from "../../protocol/http/exchange.ts";
+import type { Exchange, ResponseHeaders } from "../../protocol/http/exchange.ts";
 import type { Body } from "../../protocol/http/response.ts";
-import type { ShippedFile } from "../../storage/file/embedded-assets.ts";
+import type { EmbeddedAsset } from "../../storage/file/embedded-assets.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { adminResponse, methodNotAllowedResponse } from "./responses.ts";
 
@@ -22,7 +22,7 @@ const CONTENT_TYPES: Readonly<Record<string, string>> = {
 const CONTENT_SECURITY_POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-const SECURITY_HEADERS: Head = {
+const SECURITY_HEADERS: ResponseHeaders = {
   "content-security-policy": CONTENT_SECURITY_POLICY,
   "referrer-policy": "no-referrer",
   "cross-origin-opener-policy": "same-origin",
@@ -47,7 +47,7 @@ interface StaticFile {
 export class StaticFiles {
   readonly #files = new Map<string, StaticFile>();
 
-  constructor(files: readonly ShippedFile[]) {
+  constructor(files: readonly EmbeddedAsset[]) {
     for (const file of files) for (const path of pathsOf(file.path)) this.#files.set(path, toStaticFile(file));
     if (!this.#files.has("/"))
       this.#files.set("/", toStaticFile({ path: "index.html", bytes: async () => new TextEncoder().encode(FALLBACK_PAGE) }));
@@ -74,7 +74,7 @@ function pathsOf(path: string): string[] {
   return [directory, `${directory}/`, `/${path}`];
 }
 
-function toStaticFile(file: ShippedFile): StaticFile {
+function toStaticFile(file: EmbeddedAsset): StaticFile {
   const extension = file.path.slice(file.path.lastIndexOf(".") + 1);
   return {
     contentType: CONTENT_TYPES[extension] ?? "application/octet-stream",
@@ -90,7 +90,7 @@ function toStaticFile(file: ShippedFile): StaticFile {
 }
 
 function contentResponse(exchange: Exchange, file: StaticFile, { body, etag }: Content): Response {
-  const headers: Head = { ...SECURITY_HEADERS, "cache-control": file.cacheControl, etag };
+  const headers: ResponseHeaders = { ...SECURITY_HEADERS, "cache-control": file.cacheControl, etag };
   if (exchange.headers["if-none-match"] === etag) return adminResponse(exchange, 304, null, headers);
   return adminResponse(exchange, 200, body, { ...headers, "content-type": file.contentType });
 }

@@ -7,8 +7,8 @@
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { DurationHistogram, DurationWindow } from "../../lib/telemetry/duration-histogram.ts";
-import type { Traffic } from "../../protocol/http/request-stats.ts";
-import type { StreamFigures } from "../../streams/service/metered-streams.ts";
+import type { RequestStats } from "../../protocol/http/request-stats.ts";
+import type { StreamStats } from "../../streams/service/metered-streams.ts";
 import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
 
 /** The number of samples retained: ten minutes' worth. */
@@ -51,8 +51,8 @@ export class ActivitySampler {
   /** All event loop delays since startup. */
   readonly eventLoopDelays = new DurationHistogram();
   readonly #clock: Clock;
-  readonly #streams: StreamFigures;
-  readonly #traffic: readonly Traffic[];
+  readonly #streams: StreamStats;
+  readonly #traffic: readonly RequestStats[];
   readonly #appends: DurationWindow;
   readonly #reads: DurationWindow;
   /** `atMs` is monotonic. Oldest first. */
@@ -65,7 +65,7 @@ export class ActivitySampler {
   #offsetMs: number;
   #timer: Timer | null = null;
 
-  constructor(clock: Clock, streams: StreamFigures, traffic: readonly Traffic[]) {
+  constructor(clock: Clock, streams: StreamStats, traffic: readonly RequestStats[]) {
     this.#clock = clock;
     this.#streams = streams;
     this.#traffic = traffic;

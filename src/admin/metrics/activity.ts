@@ -1,11 +1,11 @@
 /** Formats a node's statistics as the response of `GET /admin/activity`. */
-import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
+import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Activity } from "../schemas/activity.ts";
 import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
-import type { CacheFigures, NodeFigures } from "./node-stats.ts";
+import type { CacheStats, NodeStats } from "./node-stats.ts";
 
 /** Reported until the caches exist. */
-const NO_CACHE: CacheFigures = { bytes: 0, bytesMax: 0, entries: 0, hits: 0, misses: 0, evictions: 0 };
+const NO_CACHE: CacheStats = { bytes: 0, bytesMax: 0, entries: 0, hits: 0, misses: 0, evictions: 0 };
 
 export interface RecentActivity {
   readonly nowMs: number;
@@ -13,7 +13,7 @@ export interface RecentActivity {
   readonly errors: Activity["errors"];
 }
 
-export function describeActivity(stats: NodeFigures, { nowMs, samples, errors }: RecentActivity): Activity {
+export function describeActivity(stats: NodeStats, { nowMs, samples, errors }: RecentActivity): Activity {
   const { core, traffic } = stats;
   const toWallMs = (monotonicMs: number | null) => (monotonicMs === null ? null : stats.toWallMs(monotonicMs));
   return {
@@ -43,7 +43,7 @@ export function describeActivity(stats: NodeFigures, { nowMs, samples, errors }:
   };
 }
 
-type EngineStats = NonNullable<NodeFigures["core"]>["engine"];
+type EngineStats = NonNullable<NodeStats["core"]>["engine"];
 
 function describeBacklog(engine: EngineStats | undefined): Activity["backlog"] {
   return {
@@ -67,7 +67,7 @@ function describeUploads(engine: EngineStats | undefined): Activity["uploads"] {
   };
 }
 
-function describeLoop(loop: LoopFigures, toWallMs: (monotonicMs: number | null) => number | null): Activity["loops"][number] {
+function describeLoop(loop: LoopStats, toWallMs: (monotonicMs: number | null) => number | null): Activity["loops"][number] {
   const { name, intervalMs, lastSuccessMs, lastFailureMs, lastError, failures } = loop;
   return { name, intervalMs, lastSuccessAtMs: toWallMs(lastSuccessMs), lastFailureAtMs: toWallMs(lastFailureMs), lastError, failures };
 }

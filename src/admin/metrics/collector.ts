@@ -4,43 +4,43 @@ import type { NodeCore } from "../../core/node-core.ts";
 import type { LogCache } from "../../engine/log-cache/log-cache.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { Traffic } from "../../protocol/http/request-stats.ts";
-import type { StoreFigures } from "../../storage/metered-object-store.ts";
-import { StreamFigures } from "../../streams/service/metered-streams.ts";
+import { RequestStats } from "../../protocol/http/request-stats.ts";
+import type { StoreStats } from "../../storage/metered-object-store.ts";
+import { StreamStats } from "../../streams/service/metered-streams.ts";
 import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";
 import { METRICS } from "./definitions.ts";
-import type { CacheFigures, CoreFigures, NodeFigures } from "./node-stats.ts";
+import type { CacheStats, CoreStats, NodeStats } from "./node-stats.ts";
 import { countOpenFiles } from "./open-files.ts";
-import { MetricsText } from "./prometheus.ts";
-import type { ProblemLog } from "./recent-errors.ts";
+import { PrometheusRenderer } from "./prometheus.ts";
+import type { RecentErrorLogger } from "./recent-errors.ts";
 
 export interface MetricsCollectorDeps {
   readonly clock: Clock;
-  readonly log: ProblemLog;
+  readonly log: RecentErrorLogger;
   /** Null while the metadata is being loaded. */
   readonly core: () => NodeCore | null;
   /** Null before the stores are opened. */
-  readonly storeFigures: () => StoreFigures | null;
+  readonly storeStats: () => StoreStats | null;
   /** Whether the node is ready for requests. */
   readonly isReady: () => boolean;
 }
 
-export class NodeWatch {
+export class MetricsCollector {
   /** Request stats for each protocol's listener. */
-  readonly traffic = { pico: new Traffic(), durableStreams: new Traffic() };
+  readonly traffic = { pico: new RequestStats(), durableStreams: new RequestStats() };
   /** Stream operation stats, shared by both protocols. */
-  readonly streams = new StreamFigures();
+  readonly streams = new StreamStats();
   readonly #deps: MetricsCollectorDeps;
   readonly #sampler: ActivitySampler;
   readonly #startedAtMs: number;
-  readonly #metrics: MetricsText;
+  readonly #metrics: PrometheusRenderer;
 
   constructor(deps: MetricsCollectorDeps) {
     this.#deps = deps;
     this.#startedAtMs = deps.clock.nowMs();
-    this.#metrics = new MetricsText(METRICS, deps.clock, async () => this.stats(await countOpenFiles()));
+    this.#metrics = new PrometheusRenderer(METRICS, deps.clock, async () => this.stats(await countOpenFiles()));
     this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic));
   }
 
@@ -56,7 +56,7 @@ export class NodeWatch {
     return describeActivity(this.stats(), {
       nowMs: this.#sampler.nowMs(),
       samples: [...this.#sampler.samples(sinceMs)],
-      errors: [...this.#deps.log.problems],
+      errors: [...this.#deps.log.recentErrors],
     });
   }
 
@@ -64,7 +64,7 @@ export class NodeWatch {
     return this.#metrics.text();
   }
 
-  stats(openFileDescriptors: number | null = null): NodeFigures {
+  stats(openFileDescriptors: number | null = null): NodeStats {
     const core = this.#deps.core();
     const { user, system } = process.cpuUsage();
     return {
@@ -78,38 +78,38 @@ export class NodeWatch {
       cpuSeconds: (user + system) / 1e6,
       openFileDescriptors,
       isReady: this.#deps.isReady(),
-      problems: this.#deps.log.counts,
+      logCounts: this.#deps.log.counts,
       core: core === null ? null : coreStats(core),
-      store: this.#deps.storeFigures(),
+      store: this.#deps.storeStats(),
       toWallMs: (monotonicMs) => this.#sampler.toWallMs(monotonicMs),
     };
   }
 }
 
-function coreStats(core: NodeCore): CoreFigures {
+function coreStats(core: NodeCore): CoreStats {
   const { metadata, engine, streams, blockCache } = core;
-  const { removal, scrubber, compaction } = core.maintenance;
+  const { gc, scrubber, compaction } = core.maintenance;
   return {
     streamCount: metadata.view.streamCount,
     openCount: streams.sessionCount,
     waiterCount: streams.waiterCount,
     watchedCount: streams.watchedCount,
-    engine: engine.figures,
-    metadata: metadata.figures,
-    objects: metadata.view.objectFigures(),
+    engine: engine.stats,
+    metadata: metadata.stats,
+    objects: metadata.view.objectStats(),
     caches: { log: logCacheStats(engine.cache), block: blockCacheStats(blockCache) },
-    removal: removal.figures,
+    gc: gc.stats,
     lastScrub: scrubber.lastRun,
     scrubSucceededAtMs: scrubber.lastSuccessAtMs,
-    compaction: compaction.figures,
+    compaction: compaction.stats,
     loops: core.loops,
   };
 }
 
-function logCacheStats({ sizeBytes, sizeBytesMax, entryCount, hitCount, missCount, evictionCount }: LogCache): CacheFigures {
+function logCacheStats({ sizeBytes, sizeBytesMax, entryCount, hitCount, missCount, evictionCount }: LogCache): CacheStats {
   return { bytes: sizeBytes, bytesMax: sizeBytesMax, entries: entryCount, hits: hitCount, misses: missCount, evictions: evictionCount };
 }
 
-function blockCacheStats({ bytes, bytesMax, count, hitCount, missCount, evictionCount }: BlockCache): CacheFigures {
+function blockCacheStats({ bytes, bytesMax, count, hitCount, missCount, evictionCount }: BlockCache): CacheStats {
   return { bytes, bytesMax, entries: count, hits: hitCount, misses: missCount, evictions: evictionCount };
 }

@@ -5,10 +5,10 @@
  */
 
 import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
-import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
-import { ERROR_CODES, STATUS_CLASSES, type Traffic } from "../../protocol/http/request-stats.ts";
-import { STORE_OPERATIONS, type StoreCallFigures } from "../../storage/metered-object-store.ts";
-import type { CoreFigures, NodeFigures } from "./node-stats.ts";
+import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
+import { ERROR_CODES, type RequestStats, STATUS_CLASSES } from "../../protocol/http/request-stats.ts";
+import { STORE_OPERATIONS, type StoreCallStats } from "../../storage/metered-object-store.ts";
+import type { CoreStats, NodeStats } from "./node-stats.ts";
 
 export type Labels = Readonly<Record<string, string>>;
 
@@ -28,12 +28,12 @@ interface Definition {
   readonly labels: readonly string[];
 }
 
-export type ValueDefinition = Definition & { readonly type: "gauge" | "counter"; read(stats: NodeFigures): readonly Value[] };
-export type HistogramDefinition = Definition & { readonly type: "histogram"; read(stats: NodeFigures): readonly Durations[] };
+export type ValueDefinition = Definition & { readonly type: "gauge" | "counter"; read(stats: NodeStats): readonly Value[] };
+export type HistogramDefinition = Definition & { readonly type: "histogram"; read(stats: NodeStats): readonly Durations[] };
 export type MetricDefinition = ValueDefinition | HistogramDefinition;
 
 /** A metric without labels. It has no value while `read` returns null. */
-function single(type: "gauge" | "counter", name: string, help: string, read: (stats: NodeFigures) => number | null): ValueDefinition {
+function single(type: "gauge" | "counter", name: string, help: string, read: (stats: NodeStats) => number | null): ValueDefinition {
   return {
     type,
     name,
@@ -46,13 +46,13 @@ function single(type: "gauge" | "counter", name: string, help: string, read: (st
   };
 }
 
-const gauge = (name: string, help: string, read: (stats: NodeFigures) => number | null) => single("gauge", name, help, read);
-const counter = (name: string, help: string, read: (stats: NodeFigures) => number | null) => single("counter", name, help, read);
+const gauge = (name: string, help: string, read: (stats: NodeStats) => number | null) => single("gauge", name, help, read);
+const counter = (name: string, help: string, read: (stats: NodeStats) => number | null) => single("counter", name, help, read);
 
 /** These have no value until the metadata is loaded. */
-const coreGauge = (name: string, help: string, read: (core: CoreFigures) => number | null) =>
+const coreGauge = (name: string, help: string, read: (core: CoreStats) => number | null) =>
   gauge(name, help, ({ core }) => (core === null ? null : read(core)));
-const coreCounter = (name: string, help: string, read: (core: CoreFigures) => number) =>
+const coreCounter = (name: string, help: string, read: (core: CoreStats) => number) =>
   counter(name, help, ({ core }) => (core === null ? null : read(core)));
 
 /** A metric with one value per combination of labels. */
@@ -61,12 +61,12 @@ function labelled(
   name: string,
   help: string,
   labels: readonly string[],
-  read: (stats: NodeFigures) => readonly Value[],
+  read: (stats: NodeStats) => readonly Value[],
 ): ValueDefinition {
   return { type, name, help, labels, read };
 }
 
-function histogram(name: string, help: string, read: (stats: NodeFigures) => DurationHistogram | null): HistogramDefinition {
+function histogram(name: string, help: string, read: (stats: NodeStats) => DurationHistogram | null): HistogramDefinition {
   return {
     type: "histogram",
     name,
@@ -79,20 +79,20 @@ function histogram(name: string, help: string, read: (stats: NodeFigures) => Dur
   };
 }
 
-const coreHistogram = (name: string, help: string, read: (core: CoreFigures) => DurationHistogram) =>
+const coreHistogram = (name: string, help: string, read: (core: CoreStats) => DurationHistogram) =>
   histogram(name, help, ({ core }) => (core === null ? null : read(core)));
 
-function perProtocol(stats: NodeFigures, values: (traffic: Traffic) => readonly Value[]): Value[] {
+function perProtocol(stats: NodeStats, values: (traffic: RequestStats) => readonly Value[]): Value[] {
   return Object.entries(stats.traffic).flatMap(([protocol, traffic]) =>
     values(traffic).map(({ labels, value }) => ({ labels: { protocol, ...labels }, value })),
   );
 }
 
-function perCache(stats: NodeFigures, read: (cache: CoreFigures["caches"]["log"]) => number): Value[] {
+function perCache(stats: NodeStats, read: (cache: CoreStats["caches"]["log"]) => number): Value[] {
   return Object.entries(stats.core?.caches ?? {}).map(([cache, cacheStats]) => ({ labels: { cache }, value: read(cacheStats) }));
 }
 
-function perLoop(stats: NodeFigures, read: (loop: LoopFigures) => number | null): Value[] {
+function perLoop(stats: NodeStats, read: (loop: LoopStats) => number | null): Value[] {
   return (stats.core?.loops ?? []).flatMap((loop) => {
     const value = read(loop);
     return value === null ? [] : [{ labels: { loop: loop.name }, value }];
@@ -105,8 +105,8 @@ const flag = (isSet: boolean) => (isSet ? 1 : 0);
 const REQUESTS: readonly MetricDefinition[] = [
   labelled("counter", "pico_http_requests_total", "Requests served", ["protocol", "operation", "status"], (stats) =>
     perProtocol(stats, ({ operations }) =>
-      [...operations].flatMap(([operation, { answers }]) =>
-        STATUS_CLASSES.map((status) => ({ labels: { operation, status }, value: answers[status] })),
+      [...operations].flatMap(([operation, { responses }]) =>
+        STATUS_CLASSES.map((status) => ({ labels: { operation, status }, value: responses[status] })),
       ),
     ),
   ),
@@ -198,18 +198,18 @@ const UPLOADS: readonly MetricDefinition[] = [
   ),
   coreCounter("pico_dead_objects_total", "Data objects destroyed without a merge", ({ compaction }) => compaction.deadObjectCount),
   coreGauge("pico_compaction_unusable_objects", "Data objects that cannot be compacted", ({ compaction }) => compaction.unusableCount),
-  coreCounter("pico_removed_objects_total", "Destroyed data objects that this process deleted", ({ removal }) => removal.removedCount),
+  coreCounter("pico_removed_objects_total", "Destroyed data objects that this process deleted", ({ gc }) => gc.removedCount),
   coreCounter(
     "pico_removal_refusals_total",
     "Deletes of data objects that the store rejected or did not respond to",
-    ({ removal }) => removal.refusalCount,
+    ({ gc }) => gc.failureCount,
   ),
-  coreGauge("pico_removal_refused_objects", "Destroyed data objects whose last delete was rejected", ({ removal }) => removal.refused),
+  coreGauge("pico_removal_refused_objects", "Destroyed data objects whose last delete was rejected", ({ gc }) => gc.refused),
   coreGauge("pico_object_bytes", "Bytes of live data objects", ({ objects }) => objects.levels.reduce((sum, { bytes }) => sum + bytes, 0)),
 ];
 
 /** Returns one value per store operation, or none until the stores are opened. */
-function perStoreOperation<T>(stats: NodeFigures, read: (calls: StoreCallFigures) => T): readonly { labels: Labels; value: T }[] {
+function perStoreOperation<T>(stats: NodeStats, read: (calls: StoreCallStats) => T): readonly { labels: Labels; value: T }[] {
   const { store } = stats;
   return store === null ? [] : STORE_OPERATIONS.map((operation) => ({ labels: { operation }, value: read(store[operation]) }));
 }
@@ -320,9 +320,9 @@ const LOOPS: readonly MetricDefinition[] = [
 
 const PROCESS: readonly MetricDefinition[] = [
   gauge("pico_ready", "1 while this node is ready for requests", ({ isReady }) => flag(isReady)),
-  labelled("counter", "pico_problems_total", "Warnings and errors logged", ["level"], ({ problems }) => [
-    { labels: { level: "warn" }, value: problems.warn },
-    { labels: { level: "error" }, value: problems.error },
+  labelled("counter", "pico_problems_total", "Warnings and errors logged", ["level"], ({ logCounts }) => [
+    { labels: { level: "warn" }, value: logCounts.warn },
+    { labels: { level: "error" }, value: logCounts.error },
   ]),
   histogram(
     "pico_event_loop_delay_seconds",

@@ -1,17 +1,17 @@
 /** A node's statistics for operators: plain numbers, collected from its components on request. */
-import type { CompactionFigures } from "../../engine/compaction/compactor.ts";
-import type { EngineFigures } from "../../engine/engine.ts";
-import type { RemovalFigures } from "../../engine/gc/collector.ts";
+import type { CompactionStats } from "../../engine/compaction/compactor.ts";
+import type { EngineStats } from "../../engine/engine.ts";
+import type { GcStats } from "../../engine/gc/collector.ts";
 import type { ScrubRun } from "../../engine/scrub/report.ts";
 import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
-import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
-import type { MetadataFigures } from "../../metadata/metadata-log.ts";
-import type { ObjectFigures } from "../../metadata/state/object-counts.ts";
-import type { Traffic } from "../../protocol/http/request-stats.ts";
-import type { StoreFigures } from "../../storage/metered-object-store.ts";
-import type { StreamFigures } from "../../streams/service/metered-streams.ts";
+import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
+import type { MetadataStats } from "../../metadata/metadata-log.ts";
+import type { ObjectStats } from "../../metadata/state/object-counts.ts";
+import type { RequestStats } from "../../protocol/http/request-stats.ts";
+import type { StoreStats } from "../../storage/metered-object-store.ts";
+import type { StreamStats } from "../../streams/service/metered-streams.ts";
 
-export interface CacheFigures {
+export interface CacheStats {
   /** Bytes cached, including overhead. `bytesMax` is the limit. */
   readonly bytes: number;
   readonly bytesMax: number;
@@ -23,7 +23,7 @@ export interface CacheFigures {
 }
 
 /** The statistics that exist once the metadata is loaded. */
-export interface CoreFigures {
+export interface CoreStats {
   readonly streamCount: number;
   /** Streams in use on this node. */
   readonly openCount: number;
@@ -31,26 +31,26 @@ export interface CoreFigures {
   readonly waiterCount: number;
   /** Streams whose expiry deadlines this node tracks. */
   readonly watchedCount: number;
-  readonly engine: EngineFigures;
-  readonly metadata: MetadataFigures;
-  readonly objects: ObjectFigures;
-  readonly removal: RemovalFigures;
-  readonly compaction: CompactionFigures;
-  readonly caches: Readonly<Record<"log" | "block", CacheFigures>>;
+  readonly engine: EngineStats;
+  readonly metadata: MetadataStats;
+  readonly objects: ObjectStats;
+  readonly gc: GcStats;
+  readonly compaction: CompactionStats;
+  readonly caches: Readonly<Record<"log" | "block", CacheStats>>;
   /** The last scrub that ended, or null if none has since startup. */
   readonly lastScrub: ScrubRun | null;
   /** Wall-clock end time of the last complete scrub, or null if there was none since startup. */
   readonly scrubSucceededAtMs: number | null;
-  readonly loops: readonly LoopFigures[];
+  readonly loops: readonly LoopStats[];
 }
 
-export interface NodeFigures {
+export interface NodeStats {
   /** Wall-clock start time of the process. */
   readonly startedAtMs: number;
   readonly version: string;
   readonly bunVersion: string;
-  readonly traffic: Readonly<Record<"pico" | "durable_streams", Traffic>>;
-  readonly streams: StreamFigures;
+  readonly traffic: Readonly<Record<"pico" | "durable_streams", RequestStats>>;
+  readonly streams: StreamStats;
   /** How late timers fired. */
   readonly eventLoopDelays: DurationHistogram;
   readonly residentBytes: number;
@@ -61,11 +61,11 @@ export interface NodeFigures {
   /** Whether the node is ready for requests. */
   readonly isReady: boolean;
   /** Warnings and errors logged since startup. */
-  readonly problems: Readonly<Record<"warn" | "error", number>>;
+  readonly logCounts: Readonly<Record<"warn" | "error", number>>;
   /** Null while the metadata is being loaded. */
-  readonly core: CoreFigures | null;
+  readonly core: CoreStats | null;
   /** Calls to the object stores; null until the stores are opened. */
-  readonly store: StoreFigures | null;
+  readonly store: StoreStats | null;
   /** Converts a monotonic time to wall-clock time, in ms. */
   toWallMs(monotonicMs: number): number;
 }

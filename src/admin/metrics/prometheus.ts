@@ -5,21 +5,21 @@
 import { Counter, Gauge, Histogram, Registry } from "prom-client";
 import type { Clock } from "../../lib/clock.ts";
 import type { Durations, HistogramDefinition, Labels, MetricDefinition, ValueDefinition } from "./definitions.ts";
-import type { NodeFigures } from "./node-stats.ts";
+import type { NodeStats } from "./node-stats.ts";
 
 /** Upper bounds of the exported buckets. They are powers of two, which align exactly with the buckets of `DurationHistogram`. */
 export const BUCKET_BOUNDS_MS: readonly number[] = Array.from({ length: 18 }, (_, index) => 2 ** (index - 2));
 
-export class MetricsText {
+export class PrometheusRenderer {
   readonly #registry = new Registry();
   readonly #definitions: readonly MetricDefinition[];
   readonly #clock: Pick<Clock, "soon">;
-  readonly #stats: () => Promise<NodeFigures>;
+  readonly #stats: () => Promise<NodeStats>;
   /** The statistics that the scrape in progress renders. */
-  #current: NodeFigures | null = null;
+  #current: NodeStats | null = null;
   #scrape: Promise<string> | null = null;
 
-  constructor(definitions: readonly MetricDefinition[], clock: Pick<Clock, "soon">, stats: () => Promise<NodeFigures>) {
+  constructor(definitions: readonly MetricDefinition[], clock: Pick<Clock, "soon">, stats: () => Promise<NodeStats>) {
     this.#definitions = definitions;
     this.#clock = clock;
     this.#stats = stats;
@@ -49,7 +49,7 @@ export class MetricsText {
   }
 }
 
-function registerValues({ type, name, help, labels, read }: ValueDefinition, registry: Registry, current: () => NodeFigures | null): void {
+function registerValues({ type, name, help, labels, read }: ValueDefinition, registry: Registry, current: () => NodeStats | null): void {
   const base = { name, help, labelNames: [...labels], registers: [registry] };
   const values = () => {
     const stats = current();
@@ -83,9 +83,9 @@ function registerValues({ type, name, help, labels, read }: ValueDefinition, reg
  */
 class PrecountedHistogram extends Histogram {
   readonly #definition: HistogramDefinition;
-  readonly #current: () => NodeFigures | null;
+  readonly #current: () => NodeStats | null;
 
-  constructor(definition: HistogramDefinition, registry: Registry, current: () => NodeFigures | null) {
+  constructor(definition: HistogramDefinition, registry: Registry, current: () => NodeStats | null) {
     const { name, help, labels } = definition;
     super({ name, help, labelNames: [...labels], registers: [registry] });
     this.#definition = definition;

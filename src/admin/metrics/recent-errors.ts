@@ -3,7 +3,7 @@
  * merged and counted. Like every logger, it never throws.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { RecentMap } from "../../lib/collections/lru-map.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
@@ -12,7 +12,7 @@ import type { LogFields, Logger } from "../../lib/telemetry/log.ts";
 /** The number of distinct warnings and errors retained. */
 export const RECENT_ERRORS_MAX = 20;
 
-export interface Problem {
+export interface RecentError {
   /** The wall-clock time of the latest occurrence. */
   readonly atMs: number;
   readonly level: "warn" | "error";
@@ -22,28 +22,28 @@ export interface Problem {
   readonly count: number;
 }
 
-export class ProblemLog implements Logger {
+export class RecentErrorLogger implements Logger {
   /** Keyed by level and message, oldest first. Shared with child loggers, as are the counts. */
-  readonly #problems: RecentMap<string, Problem>;
-  readonly #counts: Record<Problem["level"], number>;
+  readonly #recentErrors: LruMap<string, RecentError>;
+  readonly #counts: Record<RecentError["level"], number>;
 
   constructor(
     private readonly log: Logger,
     private readonly clock: Pick<Clock, "nowMs">,
-    problems = new RecentMap<string, Problem>(RECENT_ERRORS_MAX),
+    problems = new LruMap<string, RecentError>(RECENT_ERRORS_MAX),
     counts = { warn: 0, error: 0 },
   ) {
-    this.#problems = problems;
+    this.#recentErrors = problems;
     this.#counts = counts;
   }
 
   /** Newest first. */
-  get problems(): readonly Problem[] {
-    return this.#problems.values().reverse();
+  get recentErrors(): readonly RecentError[] {
+    return this.#recentErrors.values().reverse();
   }
 
   /** Totals since startup. */
-  get counts(): Readonly<Record<Problem["level"], number>> {
+  get counts(): Readonly<Record<RecentError["level"], number>> {
     return this.#counts;
   }
 
@@ -70,15 +70,15 @@ export class ProblemLog implements Logger {
   }
 
   child(fields: LogFields): Logger {
-    return new ProblemLog(this.log.child(fields), this.clock, this.#problems, this.#counts);
+    return new RecentErrorLogger(this.log.child(fields), this.clock, this.#recentErrors, this.#counts);
   }
 
-  #record(level: Problem["level"], text: string, fields: LogFields | undefined): void {
+  #record(level: RecentError["level"], text: string, fields: LogFields | undefined): void {
     this.#counts[level] += 1;
     const message = boundedText(describe(text, fields?.error), PROBLEM_CHARACTERS_MAX);
     const key = `${level} ${message}`;
-    const count = (this.#problems.get(key)?.count ?? 0) + 1;
-    this.#problems.set(key, { atMs: this.clock.nowMs(), level, message, count });
+    const count = (this.#recentErrors.get(key)?.count ?? 0) + 1;
+    this.#recentErrors.set(key, { atMs: this.clock.nowMs(), level, message, count });
   }
 }
 

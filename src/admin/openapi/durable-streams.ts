@@ -5,7 +5,7 @@ import {
   durableStreamsCreateHeaders,
   durableStreamsReadQuery,
 } from "../../protocol/durable-streams/schemas.ts";
-import type { AnswerAbout, BodyAbout, HeaderAbout } from "./operation-spec.ts";
+import type { BodySpec, HeaderSpec, ResponseSpec } from "./operation-spec.ts";
 import {
   Bytes,
   COMMITTED_READ,
@@ -28,7 +28,7 @@ const TEXT = "text/plain; charset=utf-8";
 const Token = t.String({ pattern: "^[0-9]{20}(_[0-9a-f]{2,6})?$", description: "Opaque; sorts as text" });
 const UnavailableResponse = t.Object({ error: t.String(), message: t.String() }, { $id: "DurableStreamsUnavailable" });
 
-const errorSpec = (description: string, message: string, headers: Readonly<Record<string, HeaderAbout>> = {}): AnswerAbout => ({
+const errorSpec = (description: string, message: string, headers: Readonly<Record<string, HeaderSpec>> = {}): ResponseSpec => ({
   description,
   contentType: TEXT,
   schema: t.String(),
@@ -47,12 +47,12 @@ const TOO_LARGE = errorSpec("The body exceeds `--max-request-size`", "request bo
 const badRequest = (message: string) => errorSpec("Invalid request; the body gives the reason", message);
 
 /** Sent when a producer's sequence number is rejected. */
-const SEQUENCE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
+const SEQUENCE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Producer-Expected-Seq": header("The expected sequence number"),
   "Producer-Received-Seq": header("The sequence number in the request"),
 };
 
-const STREAM_RESPONSES: Readonly<Record<number, AnswerAbout>> = {
+const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
   307: REDIRECT,
   403: errorSpec("The request's origin is not allowed", "origin is not allowed; add it with --cors-origin"),
   404: NOT_FOUND,
@@ -66,14 +66,14 @@ const STREAM_RESPONSES: Readonly<Record<number, AnswerAbout>> = {
   },
 };
 
-const STATE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
+const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Stream-Next-Offset": { ...NEXT_OFFSET, isRequired: true },
   "Stream-TTL": header("Sliding TTL in seconds, if set"),
   "Stream-Expires-At": header("Expiry time in RFC 3339 format, if set"),
   "Stream-Closed": CLOSED,
 };
 
-const DATA_BODY: BodyAbout = {
+const DATA_BODY: BodySpec = {
   description: "Data in the stream's content type. For JSON, either one value or an array whose elements are appended.",
   contents: {
     "application/octet-stream": { schema: Bytes },
@@ -84,15 +84,15 @@ const DATA_BODY: BodyAbout = {
 
 export function durableStreamsOperations(): readonly StreamOperation[] {
   return [
-    { path: DURABLE_STREAMS_PATH, method: "PUT", about: createSpec() },
-    { path: DURABLE_STREAMS_PATH, method: "POST", about: appendSpec() },
-    { path: DURABLE_STREAMS_PATH, method: "GET", about: readSpec() },
-    { path: DURABLE_STREAMS_PATH, method: "HEAD", about: headSpec() },
-    { path: DURABLE_STREAMS_PATH, method: "DELETE", about: deleteSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "PUT", spec: createSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "POST", spec: appendSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "GET", spec: readSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "HEAD", spec: headSpec() },
+    { path: DURABLE_STREAMS_PATH, method: "DELETE", spec: deleteSpec() },
   ];
 }
 
-function createSpec(): StreamOperation["about"] {
+function createSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Create a stream, or a fork of one",
@@ -100,7 +100,7 @@ function createSpec(): StreamOperation["about"] {
       "Idempotent: also succeeds if the stream exists with the same settings. The body becomes its first data. With `Stream-Forked-From` it shares the source's data up to an offset.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsCreateHeaders, { "stream-ttl": "86400" })],
     body: DATA_BODY,
-    answers: {
+    responses: {
       ...STREAM_RESPONSES,
       200: { description: "The stream already exists with these settings; the body was ignored", headers: STATE_HEADERS },
       201: {
@@ -119,14 +119,14 @@ function createSpec(): StreamOperation["about"] {
   };
 }
 
-function appendSpec(): StreamOperation["about"] {
+function appendSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Append or close",
     description: "The response is sent once the data is durable. `Stream-Closed: true` closes the stream after the data, if there is any.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsAppendHeaders)],
     body: DATA_BODY,
-    answers: {
+    responses: {
       ...STREAM_RESPONSES,
       200: {
         description: "New data from a producer is durable",
@@ -169,7 +169,7 @@ function appendSpec(): StreamOperation["about"] {
   };
 }
 
-function readSpec(): StreamOperation["about"] {
+function readSpec(): StreamOperation["spec"] {
   const pageHeaders = {
     "Stream-Next-Offset": NEXT_OFFSET,
     "Stream-Up-To-Date": header("The page reaches the tail", FlagValue),
@@ -192,7 +192,7 @@ function readSpec(): StreamOperation["about"] {
       LAST_EVENT_ID,
       COMMITTED_READ,
     ],
-    answers: {
+    responses: {
       ...STREAM_RESPONSES,
       200: {
         description: "Data in the stream's content type",
@@ -211,13 +211,13 @@ function readSpec(): StreamOperation["about"] {
   };
 }
 
-function headSpec(): StreamOperation["about"] {
+function headSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Get a stream's metadata",
     description: "Returns the stream's tail, content type and expiry. Does not renew a sliding TTL.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
-    answers: {
+    responses: {
       200: { description: "The stream", headers: { ...STATE_HEADERS, ETag: header("The stream's current state, for `If-Match`") } },
       304: { description: "`If-None-Match` matches the current state" },
       307: REDIRECT,
@@ -232,13 +232,13 @@ function headSpec(): StreamOperation["about"] {
   };
 }
 
-function deleteSpec(): StreamOperation["about"] {
+function deleteSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Delete a stream",
     description: "Deletes the stream permanently. Its name can be reused immediately, unless it has forks, which retain its data.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH],
-    answers: {
+    responses: {
       ...STREAM_RESPONSES,
       204: { description: "Deleted" },
       400: badRequest('stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),

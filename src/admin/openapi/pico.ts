@@ -4,7 +4,7 @@ import { BATCH_RECORDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, RECORD_HEADERS_M
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../protocol/pico/schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
 import { PICO_PATH } from "../http/pico-mount.ts";
-import type { AnswerAbout, BodyAbout, HeaderAbout, ParameterAbout } from "./operation-spec.ts";
+import type { BodySpec, HeaderSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 import {
   Bytes,
   COMMITTED_READ,
@@ -92,8 +92,8 @@ const errorSpec = (
   description: string,
   code: string,
   message: string,
-  headers: Readonly<Record<string, HeaderAbout>> = {},
-): AnswerAbout => ({
+  headers: Readonly<Record<string, HeaderSpec>> = {},
+): ResponseSpec => ({
   description,
   schema: PicoError,
   example: { error: code, message },
@@ -129,13 +129,13 @@ const TOO_LARGE = errorSpec(
 const badRequest = (message: string) => errorSpec("Invalid request; the message gives the reason", "bad_request", message);
 
 /** Sent when a producer's sequence number is rejected. */
-const SEQUENCE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
+const SEQUENCE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Pico-Expected-Seq": header("The expected sequence number"),
   "Pico-Received-Seq": header("The sequence number in the request"),
 };
 
 /** The responses that all stream operations share. */
-const STREAM_RESPONSES: Readonly<Record<number, AnswerAbout>> = {
+const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
   307: REDIRECT,
   403: FORBIDDEN,
   404: NOT_FOUND,
@@ -144,9 +144,9 @@ const STREAM_RESPONSES: Readonly<Record<number, AnswerAbout>> = {
   503: UNAVAILABLE,
 };
 
-const bodyless = (description: string): AnswerAbout => ({ description });
+const bodyless = (description: string): ResponseSpec => ({ description });
 /** Responses to `HEAD` have no body. */
-function withoutBodies(responses: Readonly<Record<number, AnswerAbout>>): Record<number, AnswerAbout> {
+function withoutBodies(responses: Readonly<Record<number, ResponseSpec>>): Record<number, ResponseSpec> {
   return Object.fromEntries(
     Object.entries(responses).map(([status, { description, headers }]) => [
       status,
@@ -155,7 +155,7 @@ function withoutBodies(responses: Readonly<Record<number, AnswerAbout>>): Record
   );
 }
 
-const STATE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
+const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Pico-Start-Seq": { ...START_SEQ, isRequired: true },
   "Pico-Next-Seq": header("The tail: the position of the next record", Offset, true),
   "Pico-TTL": header("Sliding TTL in seconds, if set"),
@@ -163,7 +163,7 @@ const STATE_HEADERS: Readonly<Record<string, HeaderAbout>> = {
   "Pico-Closed": CLOSED,
 };
 
-const RECORDS_BODY: BodyAbout = {
+const RECORDS_BODY: BodySpec = {
   description:
     "A batch of records if the content type is a batch type, and otherwise one record, stored byte for byte. The stream's own type does not matter.",
   contents: {
@@ -174,7 +174,7 @@ const RECORDS_BODY: BodyAbout = {
   },
 };
 
-const KEY_PARAMETER: ParameterAbout = {
+const KEY_PARAMETER: ParameterSpec = {
   name: "Pico-Key",
   in: "header",
   description: "The record's key, if the body is a single record.",
@@ -183,23 +183,23 @@ const KEY_PARAMETER: ParameterAbout = {
 
 export function picoOperations(): readonly StreamOperation[] {
   return [
-    { path: PICO_PATH, method: "GET", about: listSpec() },
-    { path: STREAM_PATH, method: "PUT", about: createSpec() },
-    { path: STREAM_PATH, method: "POST", about: appendSpec() },
-    { path: STREAM_PATH, method: "GET", about: readSpec() },
-    { path: STREAM_PATH, method: "HEAD", about: headSpec() },
-    { path: STREAM_PATH, method: "DELETE", about: deleteSpec() },
+    { path: PICO_PATH, method: "GET", spec: listSpec() },
+    { path: STREAM_PATH, method: "PUT", spec: createSpec() },
+    { path: STREAM_PATH, method: "POST", spec: appendSpec() },
+    { path: STREAM_PATH, method: "GET", spec: readSpec() },
+    { path: STREAM_PATH, method: "HEAD", spec: headSpec() },
+    { path: STREAM_PATH, method: "DELETE", spec: deleteSpec() },
   ];
 }
 
-function listSpec(): StreamOperation["about"] {
+function listSpec(): StreamOperation["spec"] {
   const item = { name: "/orders/live", content_type: "text/plain", partitions: 1, closed: false, start_seq: 0, next_seq: 3 };
   return {
     tag: TAG,
     summary: "List streams",
     description: `Returns one page of streams in byte order of their names: ${LIST_LIMIT_DEFAULT} by default, at most ${LIST_LIMIT_MAX}. Any node can respond. Also served at \`${PICO_PATH}/\`.`,
     parameters: parametersOf(picoListQuery, { prefix: "/orders/", limit: "100" }),
-    answers: {
+    responses: {
       200: { description: "A page", schema: PicoList, example: { items: [item], next: "L29yZGVycy9saXZl" } },
       400: badRequest("parameter cursor must be the next field of the previous response; it is x"),
       403: FORBIDDEN,
@@ -209,7 +209,7 @@ function listSpec(): StreamOperation["about"] {
   };
 }
 
-function createSpec(): StreamOperation["about"] {
+function createSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Create a stream",
@@ -217,7 +217,7 @@ function createSpec(): StreamOperation["about"] {
       "Idempotent: also succeeds if the stream exists with the same content type, expiry and closed flag. The body becomes the first records of a new stream.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoCreateHeaders, { "pico-ttl": "86400" }), KEY_PARAMETER],
     body: RECORDS_BODY,
-    answers: {
+    responses: {
       ...STREAM_RESPONSES,
       200: { description: "The stream already exists with these settings; the body was ignored", headers: STATE_HEADERS },
       201: {
@@ -243,7 +243,7 @@ function createSpec(): StreamOperation["about"] {
   };
 }
 
-function appendSpec(): StreamOperation["about"] {
+function appendSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Append, close or trim",
@@ -253,7 +253,7 @@ function appendSpec(): StreamOperation["about"] {
       "The three producer headers make retries safe: a repeated request is applied only once.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoAppendHeaders)],
     body: RECORDS_BODY,
-    answers: {
+    responses: {
       ...STREAM_RESPONSES,
       200: {
         description: "The records are durable, the request was a duplicate, or the stream was trimmed",
@@ -299,7 +299,7 @@ function appendSpec(): StreamOperation["about"] {
   };
 }
 
-function readSpec(): StreamOperation["about"] {
+function readSpec(): StreamOperation["spec"] {
   const record = { seq: 0, timestamp: 1_760_000_000_123, key: "customer-7", body: "hello" };
   const pageHeaders = {
     "Pico-Next-Seq": header("`seq` of the next page", Offset),
@@ -322,7 +322,7 @@ function readSpec(): StreamOperation["about"] {
       COMMITTED_READ,
       LAST_EVENT_ID,
     ],
-    answers: {
+    responses: {
       ...STREAM_RESPONSES,
       200: {
         description: "Records, or an empty page at the tail. `format=raw` uses the stream's content type",
@@ -359,13 +359,13 @@ function readSpec(): StreamOperation["about"] {
   };
 }
 
-function headSpec(): StreamOperation["about"] {
+function headSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Get a stream's metadata",
     description: "Returns the stream's start, tail, content type and expiry. Does not renew a sliding TTL.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
-    answers: {
+    responses: {
       ...withoutBodies(STREAM_RESPONSES),
       200: { description: "The stream", headers: { ...STATE_HEADERS, ETag: header("The stream's current state, for `If-Match`") } },
       304: { description: "`If-None-Match` matches the current state" },
@@ -375,13 +375,13 @@ function headSpec(): StreamOperation["about"] {
   };
 }
 
-function deleteSpec(): StreamOperation["about"] {
+function deleteSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Delete a stream",
     description: "Deletes the stream permanently. Its name can be reused immediately, unless it has forks, which retain its records.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH],
-    answers: {
+    responses: {
       ...STREAM_RESPONSES,
       204: bodyless("Deleted"),
       400: badRequest('stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),

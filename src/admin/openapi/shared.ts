@@ -1,19 +1,19 @@
 /** Shared by the OpenAPI descriptions of both stream protocols. Parameters are derived from the schemas that validate them. */
 import { type TProperties, type TSchema, Type as t } from "@sinclair/typebox";
 import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
-import { type CheckedPart, titleCase } from "../../protocol/wire/schema-check.ts";
-import type { AnswerAbout, HeaderAbout, OperationAbout, ParameterAbout } from "./operation-spec.ts";
+import { type CompiledFields, titleCase } from "../../protocol/wire/schema-check.ts";
+import type { HeaderSpec, OperationSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 
 export interface StreamOperation {
   readonly path: string;
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE" | "OPTIONS";
-  readonly about: OperationAbout;
+  readonly spec: OperationSpec;
 }
 
 /** The rules of `checkStreamName`, except for the length in bytes. */
 const NAME_PATTERN = "^(?!(.*/)?\\.\\.?(/|$))[^\\u0000-\\u001f\\u007f-\\u009f]+$";
 
-export const NAME_PARAMETER: ParameterAbout = {
+export const NAME_PARAMETER: ParameterSpec = {
   name: "name",
   in: "path",
   description: `Stream name without its leading slash. It is the rest of the path, including further slashes, percent-decoded once. With the leading slash it has at most ${STREAM_NAME_BYTES_MAX} bytes. It must not contain control characters or the segments "." and "..".`,
@@ -22,28 +22,28 @@ export const NAME_PARAMETER: ParameterAbout = {
 };
 
 /** A header of reads in both protocols. */
-export const COMMITTED_READ: ParameterAbout = {
+export const COMMITTED_READ: ParameterSpec = {
   name: "Pico-Read",
   in: "header",
   description: "`committed` reads only what is in data objects, regardless of which node owns the stream. Not allowed for live reads.",
   schema: t.Literal("committed"),
 };
 
-export const IF_MATCH: ParameterAbout = {
+export const IF_MATCH: ParameterSpec = {
   name: "If-Match",
   in: "header",
   description: "An `ETag` from HEAD or from a read that reached the tail. The request gets 412 if the stream has changed since.",
   schema: t.String(),
 };
 
-export const IF_NONE_MATCH: ParameterAbout = {
+export const IF_NONE_MATCH: ParameterSpec = {
   name: "If-None-Match",
   in: "header",
   description: "An `ETag` that the client has, or `*` for any. If it matches, a read gets 304 and any other request 412.",
   schema: t.String(),
 };
 
-export const LAST_EVENT_ID: ParameterAbout = {
+export const LAST_EVENT_ID: ParameterSpec = {
   name: "Last-Event-ID",
   in: "header",
   description: "The id of the last event received, as `EventSource` sends it. With `live=sse` it overrides the position in the URL.",
@@ -56,9 +56,9 @@ export const FlagValue = t.Literal("true");
 
 /** Returns the parameters that a header or query schema validates. `Content-Type` is left out, because the body's description has it. */
 export function parametersOf<T extends TProperties>(
-  part: CheckedPart<T>,
+  part: CompiledFields<T>,
   examples: Readonly<Record<string, string>> = {},
-): ParameterAbout[] {
+): ParameterSpec[] {
   return Object.entries<TSchema>(part.schema.properties)
     .filter(([name]) => name !== "content-type")
     .map(([name, { title = "", description = "", ...schema }]) => ({
@@ -70,14 +70,14 @@ export function parametersOf<T extends TProperties>(
     }));
 }
 
-export function header(description: string, schema: TSchema = t.String(), isRequired = false): HeaderAbout {
+export function header(description: string, schema: TSchema = t.String(), isRequired = false): HeaderSpec {
   return { description, schema, isRequired };
 }
 
 export const RETRY_AFTER = { "Retry-After": header("Seconds to wait before retrying", t.Integer({ minimum: 0 }), true) };
 
 /** The 307 response of operations that only a stream's owner serves. */
-export const REDIRECT: AnswerAbout = {
+export const REDIRECT: ResponseSpec = {
   description: "Another node owns the stream. Repeat the request there unchanged, including its body",
   headers: { Location: header("URL of the stream on the owner's listener for the same protocol", t.String({ format: "uri" }), true) },
 };

@@ -1,26 +1,26 @@
 /** Converts the hand-written operations of the stream protocols to OpenAPI paths. They are not Elysia routes. */
 import { type Json, mapValues, type Paths } from "./admin-paths.ts";
-import type { AnswerAbout, OperationAbout } from "./operation-spec.ts";
+import type { OperationSpec, ResponseSpec } from "./operation-spec.ts";
 import type { StreamOperation } from "./shared.ts";
 
 export function streamPaths(operations: readonly StreamOperation[]): Paths {
   const paths: Paths = {};
-  for (const { path, method, about } of operations) paths[path] = { ...paths[path], [method.toLowerCase()]: toOperation(about) };
+  for (const { path, method, spec } of operations) paths[path] = { ...paths[path], [method.toLowerCase()]: toOperation(spec) };
   return paths;
 }
 
-function toOperation({ tag, summary, description, parameters, body, answers }: OperationAbout): Json {
+function toOperation({ tag, summary, description, parameters, body, responses }: OperationSpec): Json {
   return {
     tags: [tag],
     summary,
     description,
     parameters: parameters?.map((parameter) => (parameter.in === "path" ? { ...parameter, required: true } : parameter)),
     requestBody: body && { description: body.description, required: body.isRequired || undefined, content: body.contents },
-    responses: mapValues<AnswerAbout, Json>(answers, toResponse),
+    responses: mapValues<ResponseSpec, Json>(responses, toResponse),
   };
 }
 
-function toResponse({ description, schema, example, contentType = "application/json", contents, headers }: AnswerAbout): Json {
+function toResponse({ description, schema, example, contentType = "application/json", contents, headers }: ResponseSpec): Json {
   return {
     description,
     headers: headers && mapValues(headers, ({ isRequired, ...header }) => ({ ...header, required: isRequired || undefined })),

@@ -6,9 +6,9 @@ import { queryOf } from "../../protocol/http/exchange.ts";
 import { STRICT_U64_PATTERN } from "../../protocol/wire/integers.ts";
 import { exchangeOf } from "../http/api-request.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
-import { type Activity, ActivityAnswer } from "../schemas/activity.ts";
+import { type Activity, ActivityResponse } from "../schemas/activity.ts";
 import { response } from "../schemas/response-schema.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
 const CACHE_EXAMPLE: Activity["caches"]["log"] = {
   bytes: 1_048_576,
@@ -84,7 +84,7 @@ const ActivityQuery = t.Object({
   ),
 });
 
-export function activityRoutes(source: AdminSource) {
+export function activityRoutes(source: AdminService) {
   return new Elysia({ tags: ["Node"] }).get(
     "/admin/activity",
     ({ query }) => source.activity(query.since === undefined ? null : Math.min(Number(query.since), OFFSET_MAX)),
@@ -95,7 +95,7 @@ export function activityRoutes(source: AdminSource) {
         context.query = queryOf(exchangeOf(context.request)).pick(["since"]);
       },
       response: {
-        200: response(ActivityAnswer, "The samples and the current state", ACTIVITY_EXAMPLE),
+        200: response(ActivityResponse, "The samples and the current state", ACTIVITY_EXAMPLE),
         400: failure("`since` is not a whole number", 'since of the query is "yesterday": send a whole number of ms since 1970'),
         503: unavailable("Too many of these requests are waiting"),
       },

@@ -2,7 +2,7 @@
 import { type AnyElysia, Elysia } from "elysia";
 import { openApiDocument } from "../openapi/document.ts";
 import { COMMON_FAILURES } from "../openapi/error-responses.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { AdminService } from "../service/admin-service.ts";
 import { activityRoutes } from "./activity.ts";
 import { clusterRoutes } from "./cluster.ts";
 import { gcRoutes } from "./gc.ts";
@@ -15,7 +15,7 @@ import { streamRoutes } from "./streams.ts";
 import { transferRoutes } from "./transfers.ts";
 
 /** The `routes` property of the result lists the method and path of every route that is served. */
-export function adminRoutes(source: AdminSource): AnyElysia {
+export function adminRoutes(source: AdminService): AnyElysia {
   const app: AnyElysia = new Elysia()
     .guard({ response: COMMON_FAILURES })
     .use(healthRoutes(source))

@@ -1,10 +1,10 @@
 /** The cluster state that this node has applied, served from memory. */
 import { Elysia } from "elysia";
-import { ClusterAnswer } from "../schemas/cluster.ts";
+import { ClusterResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
-const CLUSTER_EXAMPLE: typeof ClusterAnswer.static = {
+const CLUSTER_EXAMPLE: typeof ClusterResponse.static = {
   clusterId: "picomq",
   clusterIdentity: "5f0c2f6f0b7b4f0e9d1c8a7e63b2d491",
   nodeId: 1,
@@ -53,9 +53,9 @@ const CLUSTER_EXAMPLE: typeof ClusterAnswer.static = {
   moves: [{ fromNode: 1, toNode: 2, streamCount: 60, firstAtMs: 1_760_000_200_000, lastAtMs: 1_760_000_201_300 }],
 };
 
-export function clusterRoutes(source: AdminSource) {
+export function clusterRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get("/admin/cluster", () => source.cluster(), {
-    response: { 200: response(ClusterAnswer, "The state as of `appliedIndex`", CLUSTER_EXAMPLE) },
+    response: { 200: response(ClusterResponse, "The state as of `appliedIndex`", CLUSTER_EXAMPLE) },
     detail: {
       summary: "Get the cluster state as this node sees it",
       description: "Returns counts from the metadata that this node has applied, its snapshot statistics, and whether it holds the lease.",

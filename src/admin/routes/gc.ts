@@ -2,27 +2,27 @@
 import { Elysia } from "elysia";
 import { jsonBody } from "../http/json-body.ts";
 import { BODY_TOO_LARGE, invalidBody, unavailable } from "../openapi/error-responses.ts";
-import { GcAnswer, GcOrder } from "../schemas/gc.ts";
+import { GcRequest, GcResponse } from "../schemas/gc.ts";
 import { response } from "../schemas/response-schema.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
-export function gcRoutes(source: AdminSource) {
+export function gcRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
-    .get("/admin/gc", () => source.removalHold(), {
-      response: { 200: response(GcAnswer, "The current hold", { heldUntilMs: null }) },
+    .get("/admin/gc", () => source.gcHold(), {
+      response: { 200: response(GcResponse, "The current hold", { heldUntilMs: null }) },
       detail: {
         summary: "Get the garbage collection hold",
         description: "Returns the current hold as this node has applied it. `gc` in `/admin/cluster` shows what is waiting to be deleted.",
       },
     })
-    .post("/admin/gc", async ({ body }) => source.holdRemoval(body), {
-      ...jsonBody(GcOrder, {
+    .post("/admin/gc", async ({ body }) => source.setGcHold(body), {
+      ...jsonBody(GcRequest, {
         description: "The duration of the hold, or its release",
         example: { holdSeconds: 3600 },
         ifEmpty: { send: '{"holdSeconds": 3600} or {"release": true}' },
       }),
       response: {
-        200: response(GcAnswer, "The resulting hold", { heldUntilMs: 1_760_000_003_600 }),
+        200: response(GcResponse, "The resulting hold", { heldUntilMs: 1_760_000_003_600 }),
         400: invalidBody("the body is an object: Expected union value"),
         413: BODY_TOO_LARGE,
         503: unavailable("This node is not serving, the database does not respond, or a node of the cluster runs an older version"),

@@ -1,11 +1,11 @@
 /** The liveness and readiness probes. */
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
-import { ReadyAnswer } from "../schemas/cluster.ts";
+import { ReadyResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
-const READY_EXAMPLE: typeof ReadyAnswer.static = {
+const READY_EXAMPLE: typeof ReadyResponse.static = {
   ready: true,
   serving: true,
   registered: true,
@@ -16,7 +16,7 @@ const READY_EXAMPLE: typeof ReadyAnswer.static = {
   recovery: null,
 };
 
-const NOT_READY_EXAMPLE: typeof ReadyAnswer.static = {
+const NOT_READY_EXAMPLE: typeof ReadyResponse.static = {
   ...READY_EXAMPLE,
   ready: false,
   registered: false,
@@ -24,7 +24,7 @@ const NOT_READY_EXAMPLE: typeof ReadyAnswer.static = {
   recovery: { step: "replay", segments: 812, bytes: 104_857_600 },
 };
 
-export function healthRoutes(source: AdminSource) {
+export function healthRoutes(source: AdminService) {
   return new Elysia({ tags: ["Health"] })
     .get(
       "/health",
@@ -50,8 +50,8 @@ export function healthRoutes(source: AdminSource) {
       },
       {
         response: {
-          200: response(ReadyAnswer, "The node is ready", READY_EXAMPLE),
-          503: response(ReadyAnswer, "The node is not ready; `phase` and `recovery` show its progress", NOT_READY_EXAMPLE),
+          200: response(ReadyResponse, "The node is ready", READY_EXAMPLE),
+          503: response(ReadyResponse, "The node is not ready; `phase` and `recovery` show its progress", NOT_READY_EXAMPLE),
         },
         detail: {
           summary: "Check that the node is ready for requests",

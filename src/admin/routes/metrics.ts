@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { response } from "../schemas/response-schema.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
 /** The text format that every version of Prometheus reads. */
 const CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
@@ -12,7 +12,7 @@ const EXAMPLE = `# HELP pico_appended_records_total Records appended
 pico_appended_records_total 2048
 `;
 
-export function metricsRoutes(source: AdminSource) {
+export function metricsRoutes(source: AdminService) {
   return new Elysia({ tags: ["Node"] }).get(
     "/metrics",
     async ({ set }) => {

@@ -3,15 +3,15 @@ import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { PicoError } from "../../lib/errors.ts";
 import { NODE_ID_MAX, NODE_ID_MIN, SLOTS_MAX } from "../../lib/limits.ts";
-import { shorten } from "../../protocol/wire/quote-input.ts";
+import { quoteInput } from "../../protocol/wire/quote-input.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { BODY_TOO_LARGE, failure, invalidBody, unavailable } from "../openapi/error-responses.ts";
-import { NodeAnswer, NodesAnswer } from "../schemas/cluster.ts";
+import { NodeResponse, NodesResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
-import { RemovedNodeAnswer, SlotsOrder } from "../schemas/transfer.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import { RemovedNodeResponse, SlotsRequest } from "../schemas/transfer.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
-const NODE_EXAMPLE: typeof NodeAnswer.static = {
+const NODE_EXAMPLE: typeof NodeResponse.static = {
   nodeId: 1,
   nodeEpoch: 1_760_000_000_000,
   advertisedAddress: "http://127.0.0.1:4437",
@@ -33,11 +33,14 @@ const NodeParams = t.Object({ id: t.Integer({ minimum: NODE_ID_MIN, maximum: NOD
 const UNKNOWN_NODE = failure("No node has this id, or the node was removed", "there is no node 9");
 const UNAVAILABLE = unavailable("This node is not serving, or the database does not respond");
 
-export function nodeRoutes(source: AdminSource) {
+export function nodeRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
     .get("/admin/nodes", () => source.nodes(), {
       response: {
-        200: response(NodesAnswer, "The nodes, ordered by id; empty until the metadata is loaded", { nodes: [NODE_EXAMPLE], nodeCount: 1 }),
+        200: response(NodesResponse, "The nodes, ordered by id; empty until the metadata is loaded", {
+          nodes: [NODE_EXAMPLE],
+          nodeCount: 1,
+        }),
       },
       detail: {
         summary: "List the nodes of the cluster",
@@ -47,13 +50,13 @@ export function nodeRoutes(source: AdminSource) {
     .post("/admin/nodes/:id", async ({ params, body }) => source.setSlots(params.id, body.slots), {
       params: NodeParams,
       transform: parseNodeId,
-      ...jsonBody(SlotsOrder, {
+      ...jsonBody(SlotsRequest, {
         description: "The new weight",
         example: { slots: 4 },
         ifEmpty: { send: `{"slots": N} with N from 0 to ${SLOTS_MAX}` },
       }),
       response: {
-        200: response(NodeAnswer, "The updated node", { ...NODE_EXAMPLE, slots: 4 }),
+        200: response(NodeResponse, "The updated node", { ...NODE_EXAMPLE, slots: 4 }),
         400: invalidBody("slots of the body is -1: Expected integer to be greater or equal to 0"),
         404: UNKNOWN_NODE,
         413: BODY_TOO_LARGE,
@@ -72,7 +75,7 @@ export function nodeRoutes(source: AdminSource) {
       transform: parseNodeId,
       parse: "none",
       response: {
-        200: response(RemovedNodeAnswer, "The node was removed", { nodeId: 2, removed: true }),
+        200: response(RemovedNodeResponse, "The node was removed", { nodeId: 2, removed: true }),
         400: failure("The id is not an integer", `node id "x" is not an integer from ${NODE_ID_MIN} to ${NODE_ID_MAX}`),
         404: UNKNOWN_NODE,
         409: failure("The node is live or being recovered", "node 2 at http://127.0.0.1:4437 is live; stop it first"),
@@ -92,6 +95,6 @@ function parseNodeId({ params }: { params: { id: number } }): void {
   const text = String(params.id);
   params.id = /^-?\d{1,10}$/.test(text) ? Number(text) : Number.NaN;
   if (params.id >= NODE_ID_MIN && params.id <= NODE_ID_MAX) return;
-  const message = `node id ${shorten(text)} is not an integer from ${NODE_ID_MIN} to ${NODE_ID_MAX}`;
+  const message = `node id ${quoteInput(text)} is not an integer from ${NODE_ID_MIN} to ${NODE_ID_MAX}`;
   throw new PicoError("bad_request", message, { what: "node id" });
 }

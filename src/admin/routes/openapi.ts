@@ -4,7 +4,7 @@ import { Elysia } from "elysia";
 import { exchangeOf } from "../http/api-request.ts";
 import { adminResponse } from "../http/responses.ts";
 import { response } from "../schemas/response-schema.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
 const OpenApi = t.Object(
   { openapi: t.String({ description: "OpenAPI version" }), info: t.Object({}), paths: t.Object({}) },
@@ -12,7 +12,7 @@ const OpenApi = t.Object(
 );
 
 export function documentRoutes(
-  source: Pick<AdminSource, "durableStreamsUrl">,
+  source: Pick<AdminService, "durableStreamsUrl">,
   buildDocument: (durableStreamsUrl: string | null) => unknown,
 ) {
   // Building the document blocks the event loop for milliseconds. The cache keeps a burst of requests from delaying appends.

@@ -5,13 +5,13 @@ import { SCRUB_AGE_SECONDS_DEFAULT } from "../../lib/limits.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { BODY_TOO_LARGE, failure, invalidBody, unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
-import { ScrubAnswer, ScrubOrder, type ScrubRunTold } from "../schemas/scrub.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import { ScrubResponse, type ScrubRunResponse, StartScrubRequest } from "../schemas/scrub.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
 const ALREADY_RUNNING = "a scrub is already running on this node; GET /admin/scrub shows its progress";
 
 const NONE = { count: 0, items: [] };
-const RUN_EXAMPLE: ScrubRunTold = {
+const RUN_EXAMPLE: ScrubRunResponse = {
   by: "operator",
   verify: true,
   deleteOrphans: false,
@@ -39,8 +39,8 @@ const RUN_EXAMPLE: ScrubRunTold = {
   refused: NONE,
   nothingDeletedBecause: null,
 };
-const DONE_EXAMPLE: Static<typeof ScrubAnswer> = { running: false, intervalSeconds: 86_400, run: RUN_EXAMPLE };
-const STARTED_EXAMPLE: Static<typeof ScrubAnswer> = {
+const DONE_EXAMPLE: Static<typeof ScrubResponse> = { running: false, intervalSeconds: 86_400, run: RUN_EXAMPLE };
+const STARTED_EXAMPLE: Static<typeof ScrubResponse> = {
   running: true,
   intervalSeconds: 86_400,
   run: {
@@ -57,10 +57,10 @@ const STARTED_EXAMPLE: Static<typeof ScrubAnswer> = {
   },
 };
 
-export function scrubRoutes(source: AdminSource) {
+export function scrubRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
     .get("/admin/scrub", () => source.scrub(), {
-      response: { 200: response(ScrubAnswer, "The scrub; `run` is null if none has run", DONE_EXAMPLE) },
+      response: { 200: response(ScrubResponse, "The scrub; `run` is null if none has run", DONE_EXAMPLE) },
       detail: {
         summary: "Get this node's latest scrub",
         description:
@@ -74,13 +74,13 @@ export function scrubRoutes(source: AdminSource) {
         return scrub === null ? status(409, { error: ALREADY_RUNNING }) : status(202, scrub);
       },
       {
-        ...jsonBody(ScrubOrder, {
+        ...jsonBody(StartScrubRequest, {
           description: "What to do in addition to the comparison. An empty body is the same as `{}`.",
           example: { verify: true },
           ifEmpty: { default: {} },
         }),
         response: {
-          202: response(ScrubAnswer, "The scrub has started", STARTED_EXAMPLE),
+          202: response(ScrubResponse, "The scrub has started", STARTED_EXAMPLE),
           400: invalidBody("minAgeSeconds of the body is 5: Expected integer to be greater or equal to 1800"),
           409: failure("A scrub is already running on this node", ALREADY_RUNNING),
           413: BODY_TOO_LARGE,

@@ -4,9 +4,9 @@ import { Elysia } from "elysia";
 import { parseStreamName } from "../../protocol/wire/stream-name.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { NAME_PARAMETER } from "../openapi/shared.ts";
-import { StreamAnswer } from "../schemas/cluster.ts";
+import { StreamResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
 const STREAM_EXAMPLE = {
   name: "/orders/live",
@@ -37,7 +37,7 @@ const STREAM_EXAMPLE = {
     liveReads: 2,
     producers: { count: 1, items: [{ id: "worker-1", epoch: "0", lastSeq: "4", lastUsedMs: 1_760_000_000_123 }] },
   },
-} satisfies typeof StreamAnswer.static;
+} satisfies typeof StreamResponse.static;
 
 /** `parseStreamName` validates the name, because the rules apply to its decoded bytes. */
 const StreamParams = t.Object(
@@ -45,7 +45,7 @@ const StreamParams = t.Object(
   { noValidate: true },
 );
 
-export function streamRoutes(source: AdminSource) {
+export function streamRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get(
     "/admin/streams/:name",
     async ({ params, status }) => {
@@ -55,7 +55,7 @@ export function streamRoutes(source: AdminSource) {
     {
       params: StreamParams,
       response: {
-        200: response(StreamAnswer, "The stream", STREAM_EXAMPLE),
+        200: response(StreamResponse, "The stream", STREAM_EXAMPLE),
         400: failure("The name is invalid", 'stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),
         404: failure("No stream has this name", "there is no stream /orders/live"),
         503: unavailable("The metadata is not loaded yet, or the object store does not respond"),

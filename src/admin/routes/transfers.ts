@@ -1,30 +1,30 @@
 /** Moves one stream to another node. */
 import { Elysia } from "elysia";
 import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
-import { shorten } from "../../protocol/wire/quote-input.ts";
+import { quoteInput } from "../../protocol/wire/quote-input.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { BODY_TOO_LARGE, failure, unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
-import { TransferAnswer, TransferOrder } from "../schemas/transfer.ts";
-import type { AdminSource } from "../service/admin-service.ts";
+import { TransferRequest, TransferResponse } from "../schemas/transfer.ts";
+import type { AdminService } from "../service/admin-service.ts";
 
-export function transferRoutes(source: AdminSource) {
+export function transferRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).post(
     "/admin/transfer",
     async ({ body, status }) => {
       const stream = body.stream.startsWith("/") ? body.stream : `/${body.stream}`;
       // No stream can have a name this long. Shortening it keeps the response from growing with the request.
-      if (stream.length > STREAM_NAME_BYTES_MAX) return status(404, { error: `there is no stream ${shorten(stream)}` });
+      if (stream.length > STREAM_NAME_BYTES_MAX) return status(404, { error: `there is no stream ${quoteInput(stream)}` });
       return status(202, await source.transfer({ stream, toNode: body.toNode }));
     },
     {
-      ...jsonBody(TransferOrder, {
+      ...jsonBody(TransferRequest, {
         description: "The stream and the target node",
         example: { stream: "/orders/live", toNode: 2 },
         ifEmpty: { send: '{"stream": NAME, "toNode": NODE}' },
       }),
       response: {
-        202: response(TransferAnswer, "The transfer has started", { stream: "/orders/live", streamId: 7, toNode: 2, pending: true }),
+        202: response(TransferResponse, "The transfer has started", { stream: "/orders/live", streamId: 7, toNode: 2, pending: true }),
         400: failure("The body is invalid, or the node cannot be the target", "node 2 has 0 slots; give it some with set-slots first"),
         404: failure("No stream has this name", "there is no stream /orders/live"),
         409: failure("The stream is already moving to another node", "stream /orders/live is already being transferred to node 3"),

@@ -34,7 +34,7 @@ const Cache = t.Object({
   evictions: Count("Evictions since startup"),
 });
 
-export const ActivityAnswer = t.Object(
+export const ActivityResponse = t.Object(
   {
     nowMs: Timestamp("Current time on the node's clock, which all other times here use"),
     startedAtMs: Timestamp("When the process started"),
@@ -97,4 +97,4 @@ export const ActivityAnswer = t.Object(
   { $id: "Activity" },
 );
 
-export type Activity = typeof ActivityAnswer.static;
+export type Activity = typeof ActivityResponse.static;

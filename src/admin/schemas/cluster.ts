@@ -12,7 +12,7 @@ const Registered = t.Boolean({ description: "The node is registered, and its pre
 const RespondingNodeId = t.Integer({ description: "Id of the responding node" });
 const Level = Count("0 for objects as uploaded, higher for compacted ones");
 
-export const ReadyAnswer = t.Object(
+export const ReadyResponse = t.Object(
   {
     ready: t.Boolean({ description: "The node is serving and registered, so requests may be sent to it" }),
     serving: t.Boolean({ description: "Turns false when a graceful shutdown begins" }),
@@ -41,7 +41,7 @@ export const ReadyAnswer = t.Object(
   { $id: "Ready" },
 );
 
-export const ClusterAnswer = t.Object(
+export const ClusterResponse = t.Object(
   {
     clusterId: t.String({ description: "First part of every key in the object store" }),
     clusterIdentity: Nullable(
@@ -163,7 +163,7 @@ export const ClusterAnswer = t.Object(
 
 const NO_HEARTBEAT = "if no heartbeat is received from the node";
 
-export const NodeAnswer = t.Object(
+export const NodeResponse = t.Object(
   {
     nodeId: NodeId("Node id, chosen by the operator"),
     nodeEpoch: Count("Epoch of the node's latest registration, which identifies one incarnation"),
@@ -192,9 +192,9 @@ export const NodeAnswer = t.Object(
   { $id: "Node" },
 );
 
-export const NodesAnswer = t.Object(
+export const NodesResponse = t.Object(
   {
-    nodes: t.Array(NodeAnswer, {
+    nodes: t.Array(NodeResponse, {
       maxItems: ADMIN_ITEMS_MAX,
       description: `At most ${ADMIN_ITEMS_MAX} nodes, ordered by id. Ended nodes are omitted first`,
     }),
@@ -250,7 +250,7 @@ const Serving = t.Object(
   { description: "The state of the stream on the responding node" },
 );
 
-export const StreamAnswer = t.Object(
+export const StreamResponse = t.Object(
   {
     name: UserText("Stream name as stored, not percent-encoded"),
     streamId: Count("Never reused; a stream that is recreated under the same name gets a new id"),

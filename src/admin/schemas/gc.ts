@@ -1,15 +1,15 @@
 /** Request and response schemas of `/admin/gc`. */
 import { Type as t } from "@sinclair/typebox";
-import { REMOVAL_HOLD_SECONDS_MAX } from "../../lib/limits.ts";
+import { GC_HOLD_SECONDS_MAX } from "../../lib/limits.ts";
 import { Nullable, Timestamp } from "./common.ts";
 
-export const GcOrder = t.Union(
+export const GcRequest = t.Union(
   [
     t.Object(
       {
         holdSeconds: t.Integer({
           minimum: 1,
-          maximum: REMOVAL_HOLD_SECONDS_MAX,
+          maximum: GC_HOLD_SECONDS_MAX,
           description: "Delete nothing from the store for this long from now, by the database's clock. Replaces the current hold",
         }),
       },
@@ -25,4 +25,4 @@ export const HeldUntil = Nullable(
   "if there is no hold",
 );
 
-export const GcAnswer = t.Object({ heldUntilMs: HeldUntil }, { $id: "Gc" });
+export const GcResponse = t.Object({ heldUntilMs: HeldUntil }, { $id: "Gc" });

@@ -4,7 +4,7 @@ import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN
 import { Count, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
 
 /** The node applies the defaults. They are not `default` keywords, because Elysia would then apply them too. */
-export const ScrubOrder = t.Object(
+export const StartScrubRequest = t.Object(
   {
     verify: t.Optional(t.Boolean({ description: "Read every live data object in full and verify its checksums. Default: false" })),
     deleteOrphans: t.Optional(t.Boolean({ description: "Delete orphans that are old enough. Default: false" })),
@@ -97,7 +97,7 @@ const ScrubRun = t.Object(
   { description: "The running scrub, or else the last one of this process" },
 );
 
-export const ScrubAnswer = t.Object(
+export const ScrubResponse = t.Object(
   {
     running: t.Boolean({ description: "A scrub is running on this node" }),
     intervalSeconds: Count("Time between scheduled scrubs on the node that runs maintenance (`--scrub-interval-sec`); 0 if they are off"),
@@ -106,4 +106,4 @@ export const ScrubAnswer = t.Object(
   { $id: "Scrub" },
 );
 
-export type ScrubRunTold = typeof ScrubRun.static;
+export type ScrubRunResponse = typeof ScrubRun.static;

@@ -4,7 +4,7 @@ import { SLOTS_MAX } from "../../lib/limits.ts";
 import { Count, NodeId } from "./common.ts";
 
 /** Unknown fields are ignored. */
-export const TransferOrder = t.Object(
+export const TransferRequest = t.Object(
   {
     stream: t.String({ minLength: 1, description: "Stream name as stored, not percent-encoded. A missing leading slash is added" }),
     toNode: NodeId("Id of the target node"),
@@ -12,7 +12,7 @@ export const TransferOrder = t.Object(
   { $id: "TransferOrder" },
 );
 
-export const TransferAnswer = t.Object(
+export const TransferResponse = t.Object(
   {
     stream: t.String({ description: "Stream name" }),
     streamId: Count("Stream id"),
@@ -24,12 +24,12 @@ export const TransferAnswer = t.Object(
   { $id: "Transfer" },
 );
 
-export const SlotsOrder = t.Object(
+export const SlotsRequest = t.Object(
   { slots: t.Integer({ minimum: 0, maximum: SLOTS_MAX, description: "Capacity weight; a node with 0 slots gets no streams" }) },
   { $id: "SlotsOrder" },
 );
 
-export const RemovedNodeAnswer = t.Object(
+export const RemovedNodeResponse = t.Object(
   { nodeId: NodeId("Id of the removed node"), removed: t.Literal(true, { description: "The node is no longer listed" }) },
   { $id: "RemovedNode" },
 );

@@ -5,53 +5,53 @@ import type { NodeCore } from "../../core/node-core.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { ADMIN_ITEMS_MAX, PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
-import { isRemovalHeld } from "../../metadata/log/gc-hold.ts";
-import type { ObjectFigures } from "../../metadata/state/object-counts.ts";
+import { isGcHeld } from "../../metadata/log/gc-hold.ts";
+import type { ObjectStats } from "../../metadata/state/object-counts.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { FailoverEvent, MoveEvent } from "../../ownership/cluster-history.ts";
 import { takeTurn, type WorkQueue } from "../../protocol/codec/work-queue.ts";
-import type { NodeWatch } from "../metrics/collector.ts";
-import type { ClusterAnswer, ReadyAnswer } from "../schemas/cluster.ts";
-import type { GcAnswer } from "../schemas/gc.ts";
-import type { AdminSource } from "./admin-service.ts";
+import type { MetricsCollector } from "../metrics/collector.ts";
+import type { ClusterResponse, ReadyResponse } from "../schemas/cluster.ts";
+import type { GcResponse } from "../schemas/gc.ts";
+import type { AdminService } from "./admin-service.ts";
 import { describeNodes, statusLookupOf } from "./nodes.ts";
-import { orderRemoval, orderSlots, orderTransfer } from "./operations.ts";
+import { removeNode, requestTransfer, setNodeSlots } from "./operations.ts";
 import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
 import { describeStream } from "./stream.ts";
 
-export interface AdminSourceParts {
+export interface AdminServiceDeps {
   readonly settings: Settings;
   readonly clock: Clock;
   /** Null while the metadata is being loaded. */
   readonly core: () => NodeCore | null;
   readonly isServing: () => boolean;
-  readonly watch: NodeWatch;
+  readonly collector: MetricsCollector;
   readonly work: WorkQueue;
   readonly advertisedAddress: () => string;
   readonly durableStreamsUrl: () => string | null;
 }
 
-const NO_OBJECTS: ObjectFigures = { levels: [], prepared: 0, destroyed: 0, oldestDestroyedIndex: null };
+const NO_OBJECTS: ObjectStats = { levels: [], prepared: 0, destroyed: 0, oldestDestroyedIndex: null };
 
-export function createAdminSource(deps: AdminSourceParts): AdminSource {
+export function createAdminService(deps: AdminServiceDeps): AdminService {
   const { settings, clock, core, advertisedAddress } = deps;
   return {
     ready: () => describeReadiness(deps),
     cluster: () => describeCluster(deps),
-    activity: (sinceMs) => takeTurn(deps.work, "admin").then(() => deps.watch.activity(sinceMs)),
-    metrics: () => deps.watch.metrics(),
+    activity: (sinceMs) => takeTurn(deps.work, "admin").then(() => deps.collector.activity(sinceMs)),
+    metrics: () => deps.collector.metrics(),
     durableStreamsUrl: deps.durableStreamsUrl,
     nodes: () => {
       const node = core();
       if (node === null) return { nodes: [], nodeCount: 0 };
       return describeNodes(node.metadata, settings.nodeId, statusLookupOf(node, clock));
     },
-    transfer: async (request) => withTimeout(clock, orderTransfer(requireReady(core()), clock, request)),
+    transfer: async (request) => withTimeout(clock, requestTransfer(requireReady(core()), clock, request)),
     setSlots: async (nodeId, slots) => {
       const node = requireReady(core());
-      return withTimeout(clock, orderSlots(node.metadata, nodeId, slots, settings.nodeId, statusLookupOf(node, clock)));
+      return withTimeout(clock, setNodeSlots(node.metadata, nodeId, slots, settings.nodeId, statusLookupOf(node, clock)));
     },
-    removeNode: async (nodeId) => withTimeout(clock, orderRemoval(requireReady(core()), nodeId)),
+    removeNode: async (nodeId) => withTimeout(clock, removeNode(requireReady(core()), nodeId)),
     scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
     startScrub: (request) => {
       const node = core();
@@ -59,8 +59,8 @@ export function createAdminSource(deps: AdminSourceParts): AdminSource {
       const running = node.maintenance.scrubber.start(toScrubRequest(request));
       return running === null ? null : describeScrub(node.maintenance.scrubber.run, settings.scrubIntervalSeconds);
     },
-    removalHold: () => describeHold(core()),
-    holdRemoval: async (request) => {
+    gcHold: () => describeHold(core()),
+    setGcHold: async (request) => {
       const node = requireReady(core());
       const { metadata } = node;
       const untilMs = "holdSeconds" in request ? metadata.databaseNowMs() + request.holdSeconds * 1000 : null;
@@ -102,7 +102,7 @@ export interface ReadinessDeps {
   readonly isServing: () => boolean;
 }
 
-export function describeReadiness({ settings, core, isServing }: ReadinessDeps): typeof ReadyAnswer.static {
+export function describeReadiness({ settings, core, isServing }: ReadinessDeps): typeof ReadyResponse.static {
   const node = core();
   const serving = isServing();
   const registered = node?.isReady ?? false;
@@ -114,15 +114,15 @@ export function describeReadiness({ settings, core, isServing }: ReadinessDeps):
     appliedIndex: node?.metadata.view.appliedIndex ?? 0,
     nodeId: settings.nodeId,
     phase: node?.phase ?? "opening",
-    stalled: node?.engine.figures.isStalled ?? false,
+    stalled: node?.engine.stats.isStalled ?? false,
     recovery: recovery === null ? null : { step: recovery.step, segments: recovery.segments, bytes: recovery.bytes },
   };
 }
 
-function describeCluster({ settings, core, advertisedAddress }: AdminSourceParts): typeof ClusterAnswer.static {
+function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps): typeof ClusterResponse.static {
   const node = core();
   const view = node?.metadata.view ?? null;
-  const { levels, prepared, destroyed, oldestDestroyedIndex } = view?.objectFigures() ?? NO_OBJECTS;
+  const { levels, prepared, destroyed, oldestDestroyedIndex } = view?.objectStats() ?? NO_OBJECTS;
   const live = levels.reduce((sum, level) => sum + level.objects, 0);
   const uploaded = levels.find(({ level }) => level === 0)?.objects ?? 0;
   return {
@@ -147,11 +147,11 @@ function describeCluster({ settings, core, advertisedAddress }: AdminSourceParts
       nextSeq: view?.appliedIndex ?? 0,
       ...describeHold(node),
       ...describeGcRejections(node),
-      refusedSegments: node?.engine.trimmer.refusedCount ?? 0,
+      refusedSegments: node?.engine.trimmer.failedCount ?? 0,
     },
     destroyedObjectBacklog: destroyed,
-    snapshot: node?.metadata.snapshotFigures ?? { lastAppliedIndex: 0, lastBytes: 0, lastDurationMs: 0, lastAtMs: 0, taken: 0, failed: 0 },
-    mirror: node?.mirror?.figures ?? null,
+    snapshot: node?.metadata.snapshotStats ?? { lastAppliedIndex: 0, lastBytes: 0, lastDurationMs: 0, lastAtMs: 0, taken: 0, failed: 0 },
+    mirror: node?.mirror?.stats ?? null,
     scrub: summarizeScrub(node?.maintenance.scrubber.run ?? null),
     leaseHolder: node?.metadata.lease == null ? null : node.metadata.isLeaseHeld,
     pendingTransfers: view === null ? [] : describeTransfers(view),
@@ -160,32 +160,32 @@ function describeCluster({ settings, core, advertisedAddress }: AdminSourceParts
   };
 }
 
-function describeFailover(event: FailoverEvent): (typeof ClusterAnswer.static)["failovers"][number] {
-  const { victim, streamCount, fencedByNodeId, fencedAtMs, endedAtMs, heirNodeId } = event;
-  return { ...victim, streamCount, fencedByNode: fencedByNodeId, fencedAtMs, recoveredAtMs: endedAtMs, heirNode: heirNodeId };
+function describeFailover(event: FailoverEvent): (typeof ClusterResponse.static)["failovers"][number] {
+  const { victim, streamCount, fencedByNodeId, fencedAtMs, endedAtMs, successorNodeId } = event;
+  return { ...victim, streamCount, fencedByNode: fencedByNodeId, fencedAtMs, recoveredAtMs: endedAtMs, heirNode: successorNodeId };
 }
 
-function describeMove({ fromNodeId, toNodeId, ...rest }: MoveEvent): (typeof ClusterAnswer.static)["moves"][number] {
+function describeMove({ fromNodeId, toNodeId, ...rest }: MoveEvent): (typeof ClusterResponse.static)["moves"][number] {
   return { fromNode: fromNodeId, toNode: toNodeId, ...rest };
 }
 
 /** An expired hold is reported as none. While the database clock is unreliable, no hold counts as expired. */
-function describeHold(node: NodeCore | null): typeof GcAnswer.static {
-  if (node === null || !isRemovalHeld(node.metadata)) return { heldUntilMs: null };
-  return { heldUntilMs: node.metadata.view.removalHeldUntilMs };
+function describeHold(node: NodeCore | null): typeof GcResponse.static {
+  if (node === null || !isGcHeld(node.metadata)) return { heldUntilMs: null };
+  return { heldUntilMs: node.metadata.view.gcHeldUntilMs };
 }
 
 /** Only the lease holder runs GC, so the stats of a previous holder are stale and are not reported. */
 function describeGcRejections(
   node: NodeCore | null,
-): Pick<(typeof ClusterAnswer.static)["gc"], "refused" | "refusedSinceMs" | "lastRefusal"> {
+): Pick<(typeof ClusterResponse.static)["gc"], "refused" | "refusedSinceMs" | "lastRefusal"> {
   if (node === null || !node.metadata.isLeaseHeld) return { refused: 0, refusedSinceMs: null, lastRefusal: null };
-  const { refused, refusedSinceMs, lastRefusal } = node.maintenance.removal.figures;
+  const { refused, refusedSinceMs, lastRefusal } = node.maintenance.gc.stats;
   return { refused, refusedSinceMs, lastRefusal };
 }
 
-function describeTransfers(view: View): (typeof ClusterAnswer.static)["pendingTransfers"] {
-  const transfers: (typeof ClusterAnswer.static)["pendingTransfers"] = [];
+function describeTransfers(view: View): (typeof ClusterResponse.static)["pendingTransfers"] {
+  const transfers: (typeof ClusterResponse.static)["pendingTransfers"] = [];
   for (const entry of view.transferringStreams()) {
     const { streamId, transfer } = entry;
     if (transfer === null) continue;

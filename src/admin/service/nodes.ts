@@ -8,7 +8,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import { decodeLoad } from "../../metadata/membership/heartbeat-payload.ts";
 import type { NodeEntry, RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
-import type { NodeAnswer, NodesAnswer } from "../schemas/cluster.ts";
+import type { NodeResponse, NodesResponse } from "../schemas/cluster.ts";
 
 /** A node's status according to its last heartbeat. Each field is null if it is unknown. */
 export interface NodeStatus {
@@ -31,7 +31,7 @@ const NO_STATUS: StatusLookup = () => UNKNOWN_STATUS;
 export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
   const ageOf = (seenMs: number) => Math.round(clock.monotonicMs() - seenMs);
   return (name) => {
-    const { registration, lastHeartbeat, heartbeatWatch, view } = core.metadata;
+    const { registration, lastHeartbeat, heartbeatMonitor, view } = core.metadata;
     if (sameRegistration(name, registration)) {
       return {
         ageMs: lastHeartbeat === null ? null : ageOf(lastHeartbeat.monotonicMs),
@@ -40,16 +40,16 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
         recovering: core.failover.recovering[0] ?? null,
       };
     }
-    const seen = heartbeatWatch?.node(name) ?? null;
+    const seen = heartbeatMonitor?.node(name) ?? null;
     if (seen === null || seen.counter === 0) return UNKNOWN_STATUS;
     const { openStreams, backlogBytes } = decodeLoad(seen.load);
-    return { ageMs: ageOf(seen.movedMs), appliedIndex: seen.appliedIndex, openStreams, backlogBytes, recovering: seen.recovering };
+    return { ageMs: ageOf(seen.changedMs), appliedIndex: seen.appliedIndex, openStreams, backlogBytes, recovering: seen.recovering };
   };
 }
 
 type NodesSource = Pick<Metadata, "view">;
 
-export function describeNodes(metadata: NodesSource, localId: number, statusOf = NO_STATUS): Static<typeof NodesAnswer> {
+export function describeNodes(metadata: NodesSource, localId: number, statusOf = NO_STATUS): Static<typeof NodesResponse> {
   const { view } = metadata;
   const counts = countStreams(view);
   const nodes = [...view.nodes()].sort(byId);
@@ -67,7 +67,7 @@ function stateOf(registration: RegistrationEntry | null): RegistrationEntry["sta
   return registration?.state ?? "ended";
 }
 
-export function describeNode({ view }: NodesSource, node: NodeEntry, localId: number, statusOf = NO_STATUS): Static<typeof NodeAnswer> {
+export function describeNode({ view }: NodesSource, node: NodeEntry, localId: number, statusOf = NO_STATUS): Static<typeof NodeResponse> {
   return describe(view, node, localId, countStreams(view), statusOf);
 }
 
@@ -92,7 +92,7 @@ function describe(
   localId: number,
   { owned, incoming }: StreamCounts,
   statusOf: StatusLookup,
-): Static<typeof NodeAnswer> {
+): Static<typeof NodeResponse> {
   const registration = view.currentRegistration(nodeId);
   const addresses = registration?.addresses;
   const status = registration?.state === "live" ? statusOf(registration.name) : UNKNOWN_STATUS;

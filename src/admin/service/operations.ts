@@ -3,25 +3,25 @@ import type { Static } from "@sinclair/typebox";
 import type { NodeCore } from "../../core/node-core.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import { HEARTBEAT_LOOK_MS, OWNER_SILENCE_MS, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
+import { HEARTBEAT_POLL_MS, OWNER_SILENCE_MS, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
 import { isTransferPending } from "../../metadata/apply/ownership.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
-import type { NodeAnswer } from "../schemas/cluster.ts";
-import type { RemovedNodeAnswer, TransferAnswer, TransferOrder } from "../schemas/transfer.ts";
+import type { NodeResponse } from "../schemas/cluster.ts";
+import type { RemovedNodeResponse, TransferRequest, TransferResponse } from "../schemas/transfer.ts";
 import { describeNode, type StatusLookup } from "./nodes.ts";
 
 type OperationDeps = Pick<NodeCore, "metadata" | "liveness">;
 
 /** Rejects with `bad_request`, `not_found`, `conflict`, `unavailable`, or any error of proposing a command. */
-export async function orderTransfer(
+export async function requestTransfer(
   { metadata, liveness }: OperationDeps,
   clock: Clock,
-  request: Static<typeof TransferOrder>,
-): Promise<Static<typeof TransferAnswer>> {
+  request: Static<typeof TransferRequest>,
+): Promise<Static<typeof TransferResponse>> {
   const { stream: name, toNode } = request;
   await metadata.catchUp();
   const entry = metadata.view.streamByName(name);
@@ -66,7 +66,7 @@ async function waitForHeartbeat(clock: Clock, condition: () => boolean): Promise
   const deadlineMs = clock.monotonicMs() + OWNER_SILENCE_MS;
   while (!condition()) {
     if (clock.monotonicMs() >= deadlineMs) return false;
-    await sleep(clock, HEARTBEAT_LOOK_MS);
+    await sleep(clock, HEARTBEAT_POLL_MS);
   }
   return true;
 }
@@ -87,13 +87,13 @@ function transferError(name: string, toNode: number, code: string, now: StreamEn
 }
 
 /** Rejects with `not_found`, or any error of proposing a command. */
-export async function orderSlots(
+export async function setNodeSlots(
   metadata: Metadata,
   nodeId: number,
   slots: number,
   localId: number,
   statusOf?: StatusLookup,
-): Promise<Static<typeof NodeAnswer>> {
+): Promise<Static<typeof NodeResponse>> {
   const outcome = await metadata.propose({ type: "resize", nodeId, slots }).outcome;
   const node = metadata.view.node(nodeId);
   if (!outcome.applied && outcome.code !== "unknown_node") throw unavailable(`the change was rejected (${outcome.code})`);
@@ -102,7 +102,7 @@ export async function orderSlots(
 }
 
 /** Rejects with `not_found`, with `conflict` if the node is live or in recovery, or with any error of proposing a command. */
-export async function orderRemoval({ metadata, liveness }: OperationDeps, nodeId: number): Promise<Static<typeof RemovedNodeAnswer>> {
+export async function removeNode({ metadata, liveness }: OperationDeps, nodeId: number): Promise<Static<typeof RemovedNodeResponse>> {
   const outcome: Outcome = await metadata.propose({ type: "remove_node", nodeId }).outcome;
   if (outcome.applied) return { nodeId, removed: true };
   if (outcome.code === "unknown_node") throw unknownNode(nodeId);

@@ -2,10 +2,10 @@
 import type { Static } from "@sinclair/typebox";
 import type { Findings, ScrubRequest, ScrubRun } from "../../engine/scrub/report.ts";
 import { SCRUB_AGE_SECONDS_DEFAULT } from "../../lib/limits.ts";
-import type { ClusterAnswer } from "../schemas/cluster.ts";
-import type { ScrubAnswer, ScrubOrder, ScrubRunTold } from "../schemas/scrub.ts";
+import type { ClusterResponse } from "../schemas/cluster.ts";
+import type { ScrubResponse, ScrubRunResponse, StartScrubRequest } from "../schemas/scrub.ts";
 
-export function toScrubRequest({ verify, deleteOrphans, minAgeSeconds }: Static<typeof ScrubOrder>): ScrubRequest {
+export function toScrubRequest({ verify, deleteOrphans, minAgeSeconds }: Static<typeof StartScrubRequest>): ScrubRequest {
   return {
     verifies: verify ?? false,
     deletesOrphans: deleteOrphans ?? false,
@@ -14,12 +14,12 @@ export function toScrubRequest({ verify, deleteOrphans, minAgeSeconds }: Static<
   };
 }
 
-export function describeScrub(run: ScrubRun | null, intervalSeconds: number): Static<typeof ScrubAnswer> {
+export function describeScrub(run: ScrubRun | null, intervalSeconds: number): Static<typeof ScrubResponse> {
   return { running: run !== null && run.endedAtMs === null, intervalSeconds, run: run === null ? null : describeRun(run) };
 }
 
 /** Returns the short form that the cluster overview includes. */
-export function summarizeScrub(run: ScrubRun | null): (typeof ClusterAnswer.static)["scrub"] {
+export function summarizeScrub(run: ScrubRun | null): (typeof ClusterResponse.static)["scrub"] {
   if (run === null) return null;
   const { report } = run;
   return {
@@ -32,7 +32,7 @@ export function summarizeScrub(run: ScrubRun | null): (typeof ClusterAnswer.stat
   };
 }
 
-function describeRun(run: ScrubRun): ScrubRunTold {
+function describeRun(run: ScrubRun): ScrubRunResponse {
   const { request, report, progress } = run;
   return {
     by: request.by,
@@ -57,7 +57,7 @@ function describeRun(run: ScrubRun): ScrubRunTold {
     deleted: { count: report.deletedCount, bytes: report.deletedBytes },
     tooYoung: report.youngCount,
     refused: firstOf(report.refused, (item) => item),
-    nothingDeletedBecause: report.deletionRefusal,
+    nothingDeletedBecause: report.deletionBlocker,
   };
 }
 
@@ -65,9 +65,9 @@ function describeKey({ key, sizeBytes, modifiedMs }: { key: string; sizeBytes: n
   return { key, bytes: sizeBytes, modifiedAtMs: Math.max(0, Math.floor(modifiedMs)) };
 }
 
-function outcomeOf({ endedAtMs, error, report }: ScrubRun): ScrubRunTold["outcome"] {
+function outcomeOf({ endedAtMs, error, report }: ScrubRun): ScrubRunResponse["outcome"] {
   if (endedAtMs === null) return "running";
-  if (report.hasDamage) return "damage";
+  if (report.hasCorruption) return "damage";
   return error === null ? "sound" : "failed";
 }
 

@@ -1,16 +1,16 @@
 /** Describes one stream for the admin API. */
 
 import type { Engine } from "../../engine/engine.ts";
-import type { StreamHoldings } from "../../engine/read/stream-objects.ts";
+import type { StreamObjects } from "../../engine/read/stream-objects.ts";
 import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
 import { isTransferPending } from "../../metadata/apply/ownership.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
-import type { SessionFigures, Streams } from "../../streams/service/streams.ts";
-import type { StreamAnswer } from "../schemas/cluster.ts";
+import type { SessionStats, Streams } from "../../streams/service/streams.ts";
+import type { StreamResponse } from "../schemas/cluster.ts";
 
-type Description = typeof StreamAnswer.static;
+type Description = typeof StreamResponse.static;
 
 /** The node that handles the request. */
 export interface LocalNode {
@@ -32,7 +32,7 @@ export async function describeStream(
 ): Promise<Description | null> {
   const { view } = metadata;
   // Fetch one extra to detect truncation.
-  const holdings = await engine.holdings(streamId, ADMIN_ITEMS_MAX + 1);
+  const objects = await engine.findObjects(streamId, ADMIN_ITEMS_MAX + 1);
   // Read everything else after the await, so that it reflects a single point in time.
   const entry = view.streamById(streamId);
   if (entry === null) return null;
@@ -52,14 +52,14 @@ export async function describeStream(
     epoch: entry.streamEpoch,
     nodeId,
     startOffset,
-    endOffset: Math.max(startOffset, holdings.tail?.nextOffset ?? entry.fork?.offset ?? 0),
+    endOffset: Math.max(startOffset, objects.tail?.nextOffset ?? entry.fork?.offset ?? 0),
     pendingTransfer: transfer === null ? null : { fromNode: nodeId, toNode: transfer.toNodeId },
     createdAtMs: entry.createdAtMs,
     deadlineMs: streams.deadlineOf(entry),
     deleted: entry.isDeleted,
     fork: describeSource(view, entry),
     forks: describeForks(view, entry),
-    objects: describeObjects(holdings),
+    objects: describeObjects(objects),
     serving: stats === null ? null : describeServing(stats),
   };
 }
@@ -95,18 +95,18 @@ function describeForks(view: View, entry: StreamEntry): Description["forks"] {
   return { count: entry.forkCount, items };
 }
 
-function describeObjects({ holdings, coveringCount, isComplete }: StreamHoldings): Description["objects"] {
-  const items = holdings.slice(0, ADMIN_ITEMS_MAX).map(({ object: { objectId, summary }, startOffset, endOffset }) => ({
+function describeObjects({ objects, coveringCount, isComplete }: StreamObjects): Description["objects"] {
+  const items = objects.slice(0, ADMIN_ITEMS_MAX).map(({ object: { objectId, summary }, startOffset, endOffset }) => ({
     objectId,
     level: summary?.level ?? 0,
     startOffset,
     endOffset,
     bytes: summary?.sizeBytes ?? 0,
   }));
-  return { coveringCount, isComplete: isComplete && items.length === holdings.length, items };
+  return { coveringCount, isComplete: isComplete && items.length === objects.length, items };
 }
 
-function describeServing({ nextOffset, isClosed, waiterCount, producers }: SessionFigures): NonNullable<Description["serving"]> {
+function describeServing({ nextOffset, isClosed, waiterCount, producers }: SessionStats): NonNullable<Description["serving"]> {
   const items: NonNullable<Description["serving"]>["producers"]["items"] = [];
   for (const [id, { producerEpoch, lastSeq, lastUsedMs }] of producers) {
     if (items.length === ADMIN_ITEMS_MAX) break;

@@ -5,18 +5,18 @@
 import { STATUS_CODES } from "node:http";
 import type { Static, TSchema } from "@sinclair/typebox";
 import { TypeCompiler } from "@sinclair/typebox/compiler";
-import { ClusterAnswer, NodeAnswer, NodesAnswer, StreamAnswer } from "../../admin/schemas/cluster.ts";
-import { GcAnswer, type GcOrder } from "../../admin/schemas/gc.ts";
-import { ScrubAnswer, type ScrubOrder } from "../../admin/schemas/scrub.ts";
-import { RemovedNodeAnswer, TransferAnswer, type TransferOrder } from "../../admin/schemas/transfer.ts";
+import { ClusterResponse, NodeResponse, NodesResponse, StreamResponse } from "../../admin/schemas/cluster.ts";
+import { type GcRequest, GcResponse } from "../../admin/schemas/gc.ts";
+import { ScrubResponse, type StartScrubRequest } from "../../admin/schemas/scrub.ts";
+import { RemovedNodeResponse, type TransferRequest, TransferResponse } from "../../admin/schemas/transfer.ts";
 import { CLIENT_TIMEOUT_MS } from "../../client/core/limits.ts";
 import { isStreamError, StreamError } from "../../client/core/stream-error.ts";
 import { normalizeName, pathOf } from "../../client/core/stream-path.ts";
 import { codeByStatus } from "../../client/http/error-response.ts";
-import { type HttpRequest, type Refusal, Transport } from "../../client/http/transport.ts";
+import { type ErrorResponse, type HttpRequest, Transport } from "../../client/http/transport.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { shorten } from "../../protocol/wire/quote-input.ts";
+import { quoteInput } from "../../protocol/wire/quote-input.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { describeError, isRefusedConnection } from "../framework/format-error.ts";
@@ -65,48 +65,48 @@ export class AdminClient {
     return new AdminClient(readAdminSettings(values));
   }
 
-  cluster(): Promise<AdminReply<Static<typeof ClusterAnswer>>> {
-    return this.#call(ClusterAnswer, { method: "GET", path: "/admin/cluster" });
+  cluster(): Promise<AdminReply<Static<typeof ClusterResponse>>> {
+    return this.#call(ClusterResponse, { method: "GET", path: "/admin/cluster" });
   }
 
-  nodes(): Promise<AdminReply<Static<typeof NodesAnswer>>> {
-    return this.#call(NodesAnswer, { method: "GET", path: "/admin/nodes" });
+  nodes(): Promise<AdminReply<Static<typeof NodesResponse>>> {
+    return this.#call(NodesResponse, { method: "GET", path: "/admin/nodes" });
   }
 
   /** Throws `settings` for an invalid stream name. */
-  stream(name: string): Promise<AdminReply<Static<typeof StreamAnswer>>> {
-    return this.#call(StreamAnswer, { method: "GET", path: `/admin/streams${streamPath(name)}` });
+  stream(name: string): Promise<AdminReply<Static<typeof StreamResponse>>> {
+    return this.#call(StreamResponse, { method: "GET", path: `/admin/streams${streamPath(name)}` });
   }
 
-  scrub(): Promise<AdminReply<Static<typeof ScrubAnswer>>> {
-    return this.#call(ScrubAnswer, { method: "GET", path: "/admin/scrub" });
+  scrub(): Promise<AdminReply<Static<typeof ScrubResponse>>> {
+    return this.#call(ScrubResponse, { method: "GET", path: "/admin/scrub" });
   }
 
   /** Rejects with status 409 if a scrub is already running. */
-  startScrub(request: Static<typeof ScrubOrder>): Promise<AdminReply<Static<typeof ScrubAnswer>>> {
-    return this.#call(ScrubAnswer, { method: "POST", path: "/admin/scrub", ...jsonBody(request) }, "scrub --show");
+  startScrub(request: Static<typeof StartScrubRequest>): Promise<AdminReply<Static<typeof ScrubResponse>>> {
+    return this.#call(ScrubResponse, { method: "POST", path: "/admin/scrub", ...jsonBody(request) }, "scrub --show");
   }
 
-  setGcHold(request: Static<typeof GcOrder>): Promise<AdminReply<Static<typeof GcAnswer>>> {
-    return this.#call(GcAnswer, { method: "POST", path: "/admin/gc", ...jsonBody(request) }, "gc status");
+  setGcHold(request: Static<typeof GcRequest>): Promise<AdminReply<Static<typeof GcResponse>>> {
+    return this.#call(GcResponse, { method: "POST", path: "/admin/gc", ...jsonBody(request) }, "gc status");
   }
 
   /** Idempotent: repeating the request returns the same response. */
-  transfer(request: Static<typeof TransferOrder>): Promise<AdminReply<Static<typeof TransferAnswer>>> {
+  transfer(request: Static<typeof TransferRequest>): Promise<AdminReply<Static<typeof TransferResponse>>> {
     const stream = checkedName(request.stream);
     return this.#call(
-      TransferAnswer,
+      TransferResponse,
       { method: "POST", path: "/admin/transfer", ...jsonBody({ ...request, stream }) },
       `stream ${shellQuote(stream)}`,
     );
   }
 
-  setSlots(nodeId: number, slots: number): Promise<AdminReply<Static<typeof NodeAnswer>>> {
-    return this.#call(NodeAnswer, { method: "POST", path: `/admin/nodes/${nodeId}`, ...jsonBody({ slots }) }, "nodes");
+  setSlots(nodeId: number, slots: number): Promise<AdminReply<Static<typeof NodeResponse>>> {
+    return this.#call(NodeResponse, { method: "POST", path: `/admin/nodes/${nodeId}`, ...jsonBody({ slots }) }, "nodes");
   }
 
-  removeNode(nodeId: number): Promise<AdminReply<Static<typeof RemovedNodeAnswer>>> {
-    return this.#call(RemovedNodeAnswer, { method: "DELETE", path: `/admin/nodes/${nodeId}` }, "nodes");
+  removeNode(nodeId: number): Promise<AdminReply<Static<typeof RemovedNodeResponse>>> {
+    return this.#call(RemovedNodeResponse, { method: "DELETE", path: `/admin/nodes/${nodeId}` }, "nodes");
   }
 
   /** For a request that changes something, `check` is the admin command that shows whether it took effect. */
@@ -157,7 +157,7 @@ function checkedName(name: string): string {
   }
 }
 
-function toStreamError({ status, text }: Refusal): StreamError {
+function toStreamError({ status, text }: ErrorResponse): StreamError {
   return new StreamError(codeByStatus(status), readMessage(text), { status });
 }
 
@@ -185,7 +185,8 @@ function readReply<Schema extends TSchema>(schema: Schema, text: string): AdminR
   const compiled = TypeCompiler.Compile(schema);
   if (!compiled.Check(body)) {
     const first = compiled.Errors(body).First();
-    const where = first === undefined ? "" : `: ${first.path || "/"} is ${shorten(String(JSON.stringify(first.value)))}, ${first.message}`;
+    const where =
+      first === undefined ? "" : `: ${first.path || "/"} is ${quoteInput(String(JSON.stringify(first.value)))}, ${first.message}`;
     throw new StreamError("malformed_answer", `the response does not match this version of the admin API${where}`);
   }
   return { body, toJson: () => `${JSON.stringify(parseWithSource(text, keepDigits), null, 2)}\n` };

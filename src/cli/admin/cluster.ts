@@ -1,5 +1,5 @@
 /** `pico admin cluster`: the cluster as one node sees it. */
-import type { ClusterAnswer } from "../../admin/schemas/cluster.ts";
+import type { ClusterResponse } from "../../admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { AdminClient } from "./client.ts";
@@ -29,7 +29,7 @@ export const ADMIN_CLUSTER_COMMAND: CommandDefinition = {
   },
 };
 
-function describe(body: typeof ClusterAnswer.static): readonly string[] {
+function describe(body: typeof ClusterResponse.static): readonly string[] {
   const { clusterId, nodeId, nodeEpoch, advertisedAddress, registered, appliedIndex, pendingTransfers, gc } = body;
   return [
     `cluster=${clusterId} node=${nodeId} epoch=${nodeEpoch} address=${textOrDash(advertisedAddress)} registered=${registered} appliedIndex=${appliedIndex}`,
@@ -38,7 +38,7 @@ function describe(body: typeof ClusterAnswer.static): readonly string[] {
   ];
 }
 
-function describeHistory({ failovers, moves }: typeof ClusterAnswer.static): readonly string[] {
+function describeHistory({ failovers, moves }: typeof ClusterResponse.static): readonly string[] {
   return [
     ...failovers.map(
       ({ nodeId, streamCount, fencedByNode, fencedAtMs, recoveredAtMs, heirNode }) =>

@@ -1,5 +1,5 @@
 /** `pico admin gc`: shows the garbage collection backlog, and pauses GC while the object store is being copied. */
-import { REMOVAL_HOLD_SECONDS_MAX } from "../../lib/limits.ts";
+import { GC_HOLD_SECONDS_MAX } from "../../lib/limits.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
@@ -55,6 +55,6 @@ function readSeconds(values: FlagValues): number {
   if (given === null) return GC_HOLD_SECONDS_DEFAULT;
   const [, count = "", unit = ""] = /^(\d{1,9})([smhd])$/.exec(given.text) ?? [];
   const seconds = Number(count) * (SECONDS_BY_UNIT[unit] ?? 0);
-  if (seconds >= 1 && seconds <= REMOVAL_HOLD_SECONDS_MAX) return seconds;
+  if (seconds >= 1 && seconds <= GC_HOLD_SECONDS_MAX) return seconds;
   throw invalidFlagValue(given, "is not a duration from 1s to 7d; use an integer followed by s, m, h or d, such as 90m");
 }

@@ -1,5 +1,5 @@
 /** `pico admin nodes`: the nodes of the cluster. */
-import type { NodesAnswer } from "../../admin/schemas/cluster.ts";
+import type { NodesResponse } from "../../admin/schemas/cluster.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
@@ -32,7 +32,7 @@ export const ADMIN_NODES_COMMAND: CommandDefinition = {
   },
 };
 
-type Node = (typeof NodesAnswer.static)["nodes"][number];
+type Node = (typeof NodesResponse.static)["nodes"][number];
 
 function describe(node: Node): string {
   const { nodeId, nodeEpoch, advertisedAddress, slots, openingCount, placedCount, local } = node;
@@ -41,7 +41,7 @@ function describe(node: Node): string {
 }
 
 /** Returns the notes for stderr. A dead node looks like an idle one on stdout, whose format scripts rely on. */
-function notesOn({ nodes, nodeCount }: typeof NodesAnswer.static): readonly string[] {
+function notesOn({ nodes, nodeCount }: typeof NodesResponse.static): readonly string[] {
   const notes = nodes.flatMap((node) => noteOn(node) ?? []);
   if (nodeCount > nodes.length) return [...notes, `there are ${formatCount(nodeCount - nodes.length, "more node")}`];
   const live = nodes.filter(({ state }) => state === "live");

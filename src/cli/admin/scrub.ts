@@ -1,5 +1,5 @@
 /** `pico admin scrub`: starts a scrub on a node and waits for its result. */
-import type { ScrubRunTold } from "../../admin/schemas/scrub.ts";
+import type { ScrubRunResponse } from "../../admin/schemas/scrub.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
@@ -100,7 +100,7 @@ async function follow(client: AdminClient, started: ScrubReply, clock: Clock, pr
 }
 
 /** Formats a progress bar: `verify  [##########..............]  42 %  1.2 GiB of 2.9 GiB`. */
-export function describeProgress({ progress: { phase, done, total } }: Pick<ScrubRunTold, "progress">): string {
+export function describeProgress({ progress: { phase, done, total } }: Pick<ScrubRunResponse, "progress">): string {
   const amount = (count: number) => (phase === "verify" ? formatBytes(count) : formatCount(count, phase === "confirm" ? "object" : "key"));
   if (total === null) return `${phase}  ${amount(done)}`;
   const share = total === 0 ? 1 : Math.min(1, done / total);
@@ -109,7 +109,7 @@ export function describeProgress({ progress: { phase, done, total } }: Pick<Scru
   return `${phase}  ${bar}  ${Math.floor(share * 100)} %  ${amount(done)} of ${amount(total)}`;
 }
 
-function describe(run: ScrubRunTold): readonly string[] {
+function describe(run: ScrubRunResponse): readonly string[] {
   const { missing, wrongSize, damaged, orphans, unexplained, refused } = run;
   return [
     `outcome=${run.outcome} keys=${run.keys} bytes=${run.bytes} objects=${run.liveObjects} verified=${run.verified.count}`,
@@ -125,7 +125,7 @@ function describe(run: ScrubRunTold): readonly string[] {
   ];
 }
 
-function describeDeletion({ deleted, tooYoung, refused, nothingDeletedBecause }: ScrubRunTold): string {
+function describeDeletion({ deleted, tooYoung, refused, nothingDeletedBecause }: ScrubRunResponse): string {
   return `deleted=${deleted.count} deletedBytes=${deleted.bytes} tooYoung=${tooYoung} refused=${refused.count} keptBecause=${nothingDeletedBecause ?? "-"}`;
 }
 

@@ -1,5 +1,5 @@
 /** `pico admin stream`: shows a stream's owner and metadata. */
-import type { StreamAnswer } from "../../admin/schemas/cluster.ts";
+import type { StreamResponse } from "../../admin/schemas/cluster.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { AdminClient } from "./client.ts";
 import { printReply, textOrDash } from "./output.ts";
@@ -23,7 +23,7 @@ export const ADMIN_STREAM_COMMAND: CommandDefinition = {
   },
 };
 
-function describe(body: typeof StreamAnswer.static): readonly string[] {
+function describe(body: typeof StreamResponse.static): readonly string[] {
   const { name, streamId, ownerNodeId, ownerAdvertisedAddress, ownerLocal, pendingTransfer } = body;
   const { state, epoch, startOffset, endOffset, closed, contentType } = body;
   return [

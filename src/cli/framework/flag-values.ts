@@ -8,7 +8,7 @@
 
 import { isLoopback, type ListenAddress } from "../../config/settings.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { hideSecretsOfAddress } from "../../lib/plain-text.ts";
+import { redactUrl } from "../../lib/plain-text.ts";
 
 /** A raw value and its source, such as `--node-id` or `PICO_NODE_ID`. */
 export interface RawValue {
@@ -35,7 +35,7 @@ export function invalidFlagValue(given: RawValue, remedy: string): PicoError {
 
 /** Like `invalidFlagValue`, but redacts any password in the address. */
 export function invalidFlagAddress({ text, origin }: RawValue, remedy: string): PicoError {
-  return invalidFlagValue({ text: hideSecretsOfAddress(text), origin }, remedy);
+  return invalidFlagValue({ text: redactUrl(text), origin }, remedy);
 }
 
 export class FlagValues {

@@ -1,7 +1,7 @@
 /** `pico backup`: copies a running node's state to a directory. Prints a report on stdout, and progress on stderr if it is a terminal. */
 import { resolve } from "node:path";
 import { type BackupReport, backUp } from "../../backup/backup.ts";
-import type { StoredPlaces } from "../../config/settings.ts";
+import type { StateLocations } from "../../config/settings.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
@@ -50,7 +50,7 @@ async function backup({ values, self }: CommandCall): Promise<number> {
   const progress = new ProgressLine(self);
   try {
     const report = await backUp({
-      places: locations,
+      locations,
       target,
       clock: self.clock,
       random: self.random,
@@ -66,7 +66,7 @@ async function backup({ values, self }: CommandCall): Promise<number> {
   }
 }
 
-function describe(report: BackupReport, locations: StoredPlaces, target: string): string[] {
+function describe(report: BackupReport, locations: StateLocations, target: string): string[] {
   const { nodeId, streams, objects, objectBytes, segments, segmentBytes, appliedIndex, stateHash } = report;
   const node = nodeId === 1 ? "" : ` --node-id ${nodeId}`;
   const cluster = locations.clusterId === "picomq" ? "" : ` --cluster-id ${locations.clusterId}`;

@@ -1,6 +1,6 @@
 /** `pico doctor`: checks for problems that would keep a node from starting or running well, and prints one line per finding. */
 
-import { examine } from "../../doctor/doctor.ts";
+import { runChecks } from "../../doctor/doctor.ts";
 import type { Finding } from "../../doctor/finding.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatCount } from "../../lib/format-count.ts";
@@ -34,7 +34,7 @@ export const DOCTOR_COMMAND: CommandDefinition = {
     const settings = readServeSettings(values, self.workingDirectory);
     const isColored = hasColors(self.environment, self.isOutputTerminal);
     const counts = { ok: 0, warn: 0, fail: 0 };
-    for await (const finding of examine(settings, self.clock)) {
+    for await (const finding of runChecks(settings, self.clock)) {
       counts[finding.level] += 1;
       await self.output.write(utf8Encoder.encode(lineOf(finding, isColored)));
     }

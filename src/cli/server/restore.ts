@@ -4,7 +4,7 @@ import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { createLogger } from "../../lib/telemetry/log.ts";
 import type { RestoreProgress } from "../../restore/options.ts";
 import type { RestoreReport } from "../../restore/restore.ts";
-import { restoreNode } from "../../restore/to-file.ts";
+import { restoreToFile } from "../../restore/to-file.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
@@ -45,15 +45,15 @@ export const RESTORE_COMMAND: CommandDefinition = {
   run: restore,
 };
 
-/** Throws `settings`, and any error of `restoreNode`. */
+/** Throws `settings`, and any error of `restoreToFile`. */
 async function restore({ values, self }: CommandCall): Promise<number> {
   const nodeId = readNodeId(values);
   const locations = readStorageLocations(values, self.workingDirectory);
   const log = createLogger({ level: "warn", format: self.isErrorsTerminal ? "text" : "json", destination: self.errors, clock: self.clock });
   const progress = new ProgressLine(self);
   try {
-    const report = await restoreNode({
-      places: locations,
+    const report = await restoreToFile({
+      locations,
       nodeId,
       isForced: values.isOn("--force"),
       clock: self.clock,

@@ -37,13 +37,13 @@ export const SERVE_COMMAND: CommandDefinition = {
 function withDoctorHint(error: unknown): PicoError | null {
   if (!isPicoError(error, "storage_failed")) return null;
   const remedy = "run pico doctor with the same flags to find the cause";
-  return new PicoError("storage_failed", `${error.message}; ${remedy}`, error.facts, error);
+  return new PicoError("storage_failed", `${error.message}; ${remedy}`, error.details, error);
 }
 
 /** Rewrites a WAL lock error in terms of flags, which the lock does not know. Returns null for any other error. */
 function lockedWal({ wal }: Settings, error: unknown): PicoError | null {
-  if (wal.kind !== "local" || !isPicoError(error, "locked") || !String(error.facts.path).startsWith(wal.directory)) return null;
-  const holder = error.facts.holder === null ? "another process" : `process ${error.facts.holder}`;
+  if (wal.kind !== "local" || !isPicoError(error, "locked") || !String(error.details.path).startsWith(wal.directory)) return null;
+  const holder = error.details.holder === null ? "another process" : `process ${error.details.holder}`;
   const remedy = "stop it, or choose another --data-dir; a second node in the same cluster needs its own --wal and --node-id";
-  return new PicoError("locked", `${holder} is using the write-ahead log in ${wal.directory}; ${remedy}`, error.facts, error);
+  return new PicoError("locked", `${holder} is using the write-ahead log in ${wal.directory}; ${remedy}`, error.details, error);
 }

@@ -10,20 +10,20 @@ import {
   UPLOAD_BYTES_DEFAULT,
   UPLOAD_INTERVAL_MS_DEFAULT,
 } from "../../config/limits.ts";
-import { isPostgresUrl, postgresPlaceFromUrl, postgresWalFromUri } from "../../config/postgres-uri.ts";
+import { isPostgresUrl, postgresConfigFromUrl, postgresWalFromUri } from "../../config/postgres-uri.ts";
 import {
-  assertPlacesDiffer,
+  assertDirectoriesDisjoint,
+  defaultWalFor,
+  defaultWalId,
   formatListenAddress,
   type ListenAddress,
   type MetadataSettings,
   type Settings,
-  type StoredPlaces,
+  type StateLocations,
   type StreamListenerSettings,
   storageFromUri,
   type WalSettings,
-  walBesideStorage,
   walFromUri,
-  walIdBeside,
 } from "../../config/settings.ts";
 import { PicoError } from "../../lib/errors.ts";
 import {
@@ -109,7 +109,7 @@ export function readServeSettings(values: FlagValues, workingDirectory: string):
 }
 
 /** Returns the locations of a node's state. Throws `settings`. */
-export function readStorageLocations(values: FlagValues, workingDirectory: string): StoredPlaces {
+export function readStorageLocations(values: FlagValues, workingDirectory: string): StateLocations {
   const dataDirectory = resolve(workingDirectory, values.text("--data-dir")?.text ?? "data");
   return {
     clusterId: readClusterId(values),
@@ -120,9 +120,9 @@ export function readStorageLocations(values: FlagValues, workingDirectory: strin
 }
 
 /** Whether a store is usually lost with the machine, in which case a mirror in it adds no safety. */
-const IS_LOST_WITH_MACHINE: Readonly<Record<StoredPlaces["storage"]["kind"], boolean>> = { file: true, memory: true, s3: false };
+const IS_LOST_WITH_MACHINE: Readonly<Record<StateLocations["storage"]["kind"], boolean>> = { file: true, memory: true, s3: false };
 
-function readMirrored(values: FlagValues, { storage, metadata }: StoredPlaces): boolean {
+function readMirrored(values: FlagValues, { storage, metadata }: StateLocations): boolean {
   const word = values.choice("--mirror", ["auto", "on", "off"]) ?? "auto";
   return word === "auto" ? !IS_LOST_WITH_MACHINE[storage.kind] && metadata.kind === "sqlite-file" : word === "on";
 }
@@ -180,8 +180,8 @@ function readMetadata(given: RawValue | null, dataDirectory: string, workingDire
       isStartup: true,
     });
   if (isPostgresUrl(given.text)) {
-    const config = postgresPlaceFromUrl(given.text, given.origin, (path) => resolve(workingDirectory, path));
-    return { kind: "postgres", place: config };
+    const config = postgresConfigFromUrl(given.text, given.origin, (path) => resolve(workingDirectory, path));
+    return { kind: "postgres", config };
   }
   const path = /^sqlite:(?:\/\/)?(.*)$/s.exec(given.text)?.[1];
   if (path === undefined) throw invalid("use sqlite:PATH, sqlite::memory: or postgres://USER:PASSWORD@HOST/DATABASE");
@@ -195,14 +195,14 @@ function readBuckets(values: FlagValues, dataDirectory: string, workingDirectory
   const given = readBucket(values, "--storage", STORAGE_ID_DEFAULT) ?? { uri: objects, origin: "--storage" };
   const storage = storageFromUri(given.uri, toAbsolute, given.origin);
   const wal = readWal(values, given, toAbsolute);
-  assertPlacesDiffer(storage, wal);
+  assertDirectoriesDisjoint(storage, wal);
   return { storage, wal };
 }
 
 function readWal(values: FlagValues, storage: GivenBucket, toAbsolute: (path: string) => string): WalSettings {
-  const idDefault = walIdBeside(storage.uri);
+  const idDefault = defaultWalId(storage.uri);
   const text = values.text("--wal");
-  if (text === null) return walBesideStorage(storage.uri, toAbsolute, storage.origin);
+  if (text === null) return defaultWalFor(storage.uri, toAbsolute, storage.origin);
   const inPostgres = postgresWalFromUri(text.text, idDefault, text.origin, toAbsolute);
   return inPostgres ?? walFromUri(parseBucketUri(text.text, text.origin, idDefault), toAbsolute, text.origin);
 }

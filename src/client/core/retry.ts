@@ -1,5 +1,5 @@
 /** Retry policy: limited in attempts and time, with exponential backoff and jitter, and never sooner than `Retry-After`. */
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import { type ClientClock, type ClientRandom, pause } from "./environment.ts";
 import { CLIENT_ATTEMPTS_MAX, CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_TOTAL_MS } from "./limits.ts";
 import { StreamError } from "./stream-error.ts";
@@ -60,7 +60,7 @@ export class RetryBudget {
     this.#isOutcomeUnknown ||= error.isOutcomeUnknown;
     const { attemptsMax = CLIENT_ATTEMPTS_MAX, totalMs = CLIENT_RETRY_TOTAL_MS } = this.#options;
     const { pauseMsMin = CLIENT_RETRY_MS_MIN, pauseMsMax = CLIENT_RETRY_MS_MAX } = this.#options;
-    const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backOffMs(this.#random, this.#failures, pauseMsMin, pauseMsMax));
+    const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backoffMs(this.#random, this.#failures, pauseMsMin, pauseMsMax));
     const isExhausted = this.#failures >= attemptsMax || nowMs + pauseMs > this.#firstFailureMs + totalMs;
     if (!error.isRetryable || isExhausted) throw this.#final(error);
     this.#options.onPause?.({ error, failures: this.#failures, pauseMs });

@@ -7,7 +7,7 @@ import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-nam
 import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { readFlag, tryNumber } from "../http/headers.ts";
-import { isRead, type Refusal } from "../http/transport.ts";
+import { type ErrorResponse, isRead } from "../http/transport.ts";
 
 /** The names that other Durable Streams clients use. Any other code is `request_failed`. */
 const WIRE_CODES: Partial<Readonly<Record<StreamErrorCode, string>>> = {
@@ -23,13 +23,13 @@ const WIRE_CODES: Partial<Readonly<Record<StreamErrorCode, string>>> = {
   offset_gone: "offset_gone",
 };
 
-export function durableStreamsError(response: Refusal): StreamError {
+export function durableStreamsError(response: ErrorResponse): StreamError {
   const facts = readDetails(response.headers);
   const code = codeOf(response, facts);
   return toStreamError(response, { code, wireCode: WIRE_CODES[code] ?? "request_failed", message: messageOf(response.text), facts });
 }
 
-function codeOf({ request, status, headers }: Refusal, facts: StreamErrorFacts): StreamErrorCode {
+function codeOf({ request, status, headers }: ErrorResponse, facts: StreamErrorFacts): StreamErrorCode {
   switch (status) {
     case 403:
       return facts.producerEpoch === undefined ? "permission_denied" : "fenced";

@@ -1,7 +1,7 @@
 /** A stream over Durable Streams: bytes, or JSON values, at opaque offsets. */
 import { concatBytes, utf8Encoder } from "../../lib/bytes.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
-import { formatInstant } from "../../protocol/wire/rfc3339.ts";
+import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
 import type { CallOptions } from "../core/options.ts";
 import { readOutcome, StreamError } from "../core/stream-error.ts";
 import type {
@@ -119,7 +119,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
       headers: {
         "content-type": contentType,
         [NAMES.ttl]: options.ttlSeconds?.toString(),
-        [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatInstant(options.expiresAt.getTime()),
+        [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
         [NAMES.closed]: options.close === true ? "true" : undefined,
         [NAMES.forkedFrom]: fork === undefined ? undefined : this.#transport.prefix + pathOf(normalizeName(fork.from)),
         [NAMES.forkOffset]: fork?.offset,

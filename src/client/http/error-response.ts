@@ -2,7 +2,7 @@
 
 import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
 import { isObject } from "../core/values.ts";
-import { isRead, type Refusal } from "./transport.ts";
+import { type ErrorResponse, isRead } from "./transport.ts";
 
 /** Fallback codes for responses that carry only a status. */
 const CODES_BY_STATUS: Readonly<Record<number, StreamErrorCode>> = {
@@ -47,7 +47,7 @@ export function parseErrorBody(text: string): Readonly<Record<string, unknown>> 
   }
 }
 
-export function toStreamError(response: Refusal, parsed: ParsedError): StreamError {
+export function toStreamError(response: ErrorResponse, parsed: ParsedError): StreamError {
   const { request, status, retryAfterMs } = response;
   const { code, wireCode, facts } = parsed;
   // PicoMQ sends its 503 before doing any work. After a gateway error or a 500, the outcome of a write is unknown.
@@ -63,7 +63,7 @@ export function toStreamError(response: Refusal, parsed: ParsedError): StreamErr
 }
 
 /** Recognizes a 503 sent by PicoMQ itself, on either listener. */
-function isOwnUnavailable({ status, retryAfterMs, text }: Refusal): boolean {
+function isOwnUnavailable({ status, retryAfterMs, text }: ErrorResponse): boolean {
   return status === 503 && retryAfterMs !== undefined && typeof parseErrorBody(text).error === "string";
 }
 

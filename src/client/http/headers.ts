@@ -1,5 +1,5 @@
 /** Parses and validates response headers. A missing or invalid value is a protocol violation. */
-import { parseInstant } from "../../protocol/wire/rfc3339.ts";
+import { parseTimestamp } from "../../protocol/wire/rfc3339.ts";
 import { malformed, type StreamError } from "../core/stream-error.ts";
 
 const DIGITS = /^\d{1,16}$/;
@@ -48,7 +48,7 @@ export function readFlag(headers: Headers, name: string): boolean {
 export function readInstant(headers: Headers, name: string): number | null {
   const text = headers.get(name);
   if (text === null) return null;
-  const ms = parseInstant(text);
+  const ms = parseTimestamp(text);
   if (ms === null) throw malformed(`invalid header ${name} ${JSON.stringify(text)}: expected an RFC 3339 timestamp`);
   return ms;
 }

@@ -6,7 +6,7 @@
  * - Only idempotent requests are retried. For any other request, a lost response is an `unknown_outcome`.
  */
 import { KIB } from "../../lib/limits.ts";
-import { hideSecretsOfAddress } from "../../lib/plain-text.ts";
+import { redactUrl } from "../../lib/plain-text.ts";
 import { Deadline, TimedOut } from "../core/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
 import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
@@ -48,7 +48,7 @@ export interface StreamingResponse {
 }
 
 /** An error response, which each protocol converts to a `StreamError`. */
-export interface Refusal {
+export interface ErrorResponse {
   readonly request: HttpRequest;
   readonly status: number;
   readonly headers: Headers;
@@ -73,9 +73,9 @@ export class Transport {
   readonly #token: string | null;
   readonly #timeoutMs: number;
   readonly #silenceMs: number;
-  readonly #toError: (response: Refusal) => StreamError;
+  readonly #toError: (response: ErrorResponse) => StreamError;
 
-  constructor(options: ClientOptions, toError: (response: Refusal) => StreamError) {
+  constructor(options: ClientOptions, toError: (response: ErrorResponse) => StreamError) {
     const url = parseAddress(options.url);
     this.prefix = url.pathname.replace(/\/+$/, "");
     this.#base = url.origin + this.prefix;
@@ -210,7 +210,7 @@ export class Transport {
   #checkHop(location: string, url: string, hops: readonly string[]): string {
     const next = URL.canParse(location, url) ? new URL(location, url) : null;
     if (next === null || !isServerUrl(next)) {
-      throw redirectError(`${url} redirected to ${hideSecretsOfAddress(location)}, which is not a valid server URL`, hops);
+      throw redirectError(`${url} redirected to ${redactUrl(location)}, which is not a valid server URL`, hops);
     }
     if (this.#token !== null && url.startsWith("https:") && next.protocol === "http:") {
       throw redirectError(`a redirect of ${url} to ${next.href} would send the token in clear text`, hops);
@@ -252,7 +252,7 @@ function parseAddress(text: string): URL {
   if (url !== null && isServerUrl(url) && url.search === "") return url;
   throw new StreamError(
     "bad_request",
-    `invalid server URL ${JSON.stringify(hideSecretsOfAddress(text))}: expected a URL such as http://127.0.0.1:4437`,
+    `invalid server URL ${JSON.stringify(redactUrl(text))}: expected a URL such as http://127.0.0.1:4437`,
   );
 }
 

@@ -7,7 +7,7 @@
  *   page of memory.
  * - A `RetryBudget` limits each outage, and resets on progress.
  */
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import { TimedOut } from "../core/deadline.ts";
 import { pause } from "../core/environment.ts";
 import { CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN } from "../core/limits.ts";
@@ -209,6 +209,6 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
     this.#quickResponses = isQuick ? this.#quickResponses + 1 : 0;
     if (!isQuick) return;
     const { clock, random } = this.#transport.seams;
-    await pause(clock, backOffMs(random, this.#quickResponses, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_MS_MAX), this.#signal);
+    await pause(clock, backoffMs(random, this.#quickResponses, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_MS_MAX), this.#signal);
   }
 }

@@ -3,7 +3,7 @@ import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { tryNumber } from "../http/headers.ts";
-import type { Refusal } from "../http/transport.ts";
+import type { ErrorResponse } from "../http/transport.ts";
 
 /** Wire codes that the client passes on unchanged. `internal` is absent because a 413 also uses it, so the status decides. */
 const WIRE_CODES: readonly string[] = [
@@ -26,7 +26,7 @@ const WIRE_CODES: readonly string[] = [
   "unknown_outcome",
 ] satisfies StreamErrorCode[];
 
-export function picoError(response: Refusal): StreamError {
+export function picoError(response: ErrorResponse): StreamError {
   const { request, status, headers, text } = response;
   // A gateway with no route to the server returns its own 404. Every Pico error has `no-store`, with or without a body.
   if (status === 404 && !headers.get("cache-control")?.includes("no-store")) {

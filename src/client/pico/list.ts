@@ -1,5 +1,5 @@
 /** Parses the Pico protocol's list of streams. */
-import { parseInstant } from "../../protocol/wire/rfc3339.ts";
+import { parseTimestamp } from "../../protocol/wire/rfc3339.ts";
 import { malformed } from "../core/stream-error.ts";
 import { isObject, parseJson } from "../core/values.ts";
 import { readInteger } from "./records.ts";
@@ -39,7 +39,7 @@ function readItem(item: unknown): PicoListItem {
     isClosed: item.closed === true,
     // A TTL may be any u64. Rounding one above 2^53 seconds is harmless.
     ttlSeconds: typeof item.ttl === "number" ? item.ttl : null,
-    expiresAtMs: typeof item.expires_at === "string" ? parseInstant(item.expires_at) : null,
+    expiresAtMs: typeof item.expires_at === "string" ? parseTimestamp(item.expires_at) : null,
     start: item.start_seq === undefined ? null : readInteger(item, "start_seq"),
     tail: item.next_seq === undefined ? null : readInteger(item, "next_seq"),
   };

@@ -2,7 +2,7 @@
 
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
-import { formatInstant } from "../../protocol/wire/rfc3339.ts";
+import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
 import type { CallOptions } from "../core/options.ts";
 import { readOutcome, StreamError } from "../core/stream-error.ts";
 import type {
@@ -108,7 +108,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
       headers: {
         "content-type": options.contentType ?? "application/octet-stream",
         [NAMES.ttl]: options.ttlSeconds?.toString(),
-        [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatInstant(options.expiresAt.getTime()),
+        [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
         [NAMES.closed]: options.close === true ? "true" : undefined,
       },
       body: options.body === undefined ? undefined : toBytes(options.body),

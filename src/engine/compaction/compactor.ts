@@ -9,7 +9,7 @@
  * - Compaction uses the event loop for at most half of the time.
  */
 
-import { PacedWork } from "../../lib/async/throttled-slicer.ts";
+import { ThrottledSlicer } from "../../lib/async/throttled-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -19,13 +19,13 @@ import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
 import { ObjectScan } from "../objects/object-scan.ts";
 import { type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
-import { MissingObject, type ScanComponents } from "../objects/scan-source.ts";
+import { MissingObject, type ScanDeps } from "../objects/scan-source.ts";
 import { DataObjectWriter } from "../objects/writer.ts";
-import { InputsDisagree, mergeObjects } from "./merge.ts";
+import { InconsistentInputs, mergeObjects } from "./merge.ts";
 import type { CompactionPlan } from "./plan.ts";
 import type { CompactionSettings } from "./settings.ts";
 
-export interface CompactorComponents {
+export interface CompactorDeps {
   readonly clusterId: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -40,7 +40,7 @@ export interface CompactorComponents {
 }
 
 /** Compaction statistics, for operators. */
-export interface CompactionFigures {
+export interface CompactionStats {
   /** The number of plans completed. `failureCount` is the number of rounds that ended in an error. */
   readonly planCount: number;
   readonly failureCount: number;
@@ -77,13 +77,13 @@ class NoGain extends Error {}
 export class CompactionTooSlow extends Error {}
 
 export class Compactor {
-  readonly #deps: CompactorComponents;
+  readonly #deps: CompactorDeps;
   readonly #storer: ObjectStorer;
   planCount = 0;
   bytesRead = 0;
   bytesDropped = 0;
 
-  constructor(deps: CompactorComponents) {
+  constructor(deps: CompactorDeps) {
     this.#deps = deps;
     this.#storer = new ObjectStorer(deps);
   }
@@ -106,11 +106,11 @@ export class Compactor {
       const inputs = plan.inputs.map(({ objectId }) => objectId);
       const outcome = await metadata.proposeUnderLease({ type: "compact", inputs, outputs: objects.forCommit() }).outcome;
       if (outcome.applied) this.#noteDone(plan, objects);
-      else await objects.giveUp();
+      else await objects.abandon();
       return outcome.applied ? "done" : "void";
     } catch (error) {
       // If the command's outcome is unknown, the outputs may be live and must not be abandoned.
-      if (!isPicoError(error, "unknown_outcome") || !objects.isInCommit) await objects.giveUp();
+      if (!isPicoError(error, "unknown_outcome") || !objects.isInCommit) await objects.abandon();
       // The object may have been deleted after this view was read.
       if (error instanceof MissingObject) await metadata.catchUp();
       if (this.#isObsolete(plan)) return "void";
@@ -120,7 +120,7 @@ export class Compactor {
   }
 
   /** Returns the dependencies for scanning one object. The dead object scan uses them too. */
-  scanComponents(pace: PacedWork): ScanComponents {
+  scanDeps(pace: ThrottledSlicer): ScanDeps {
     const { store, clusterId } = this.#deps;
     return {
       store,
@@ -135,7 +135,7 @@ export class Compactor {
   async #merge(plan: CompactionPlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
     const { clusterId, clock, metadata, settings } = this.#deps;
     const { objectBytesTarget, blockBytesTarget, leafBytes } = settings;
-    const pace = new PacedWork(clock, signal);
+    const pace = new ThrottledSlicer(clock, signal);
     const check = () => {
       this.#assertMayContinue(objects, signal);
       if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the compaction is no longer live");
@@ -143,7 +143,7 @@ export class Compactor {
     const windowBytes = Math.min(settings.windowBytesMax, Math.floor(settings.readBytes / plan.inputs.length));
     const scans: ObjectScan[] = [];
     for (const input of plan.inputs) {
-      scans.push(await ObjectScan.open(this.scanComponents(pace), input, windowBytes));
+      scans.push(await ObjectScan.open(this.scanDeps(pace), input, windowBytes));
       check();
     }
     const level = plan.outputLevel;
@@ -192,9 +192,9 @@ export class Compactor {
 
 export function toUnusable(error: unknown): unknown {
   if (error instanceof MissingObject) return new UnusableInputs([error.objectId], error);
-  if (error instanceof InputsDisagree) return new UnusableInputs(error.objectIds, error);
+  if (error instanceof InconsistentInputs) return new UnusableInputs(error.objectIds, error);
   if (!isPicoError(error, "corrupt") && !isPicoError(error, "incompatible")) return error;
-  const { objectId } = error.facts;
+  const { objectId } = error.details;
   return typeof objectId === "number" ? new UnusableInputs([objectId], error) : error;
 }
 

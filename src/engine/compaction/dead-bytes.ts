@@ -6,7 +6,7 @@
  * is enough, because it only triggers a rewrite, which checks every record. Only `isWhollyDead` is certain, and it is true
  * only if the id of every stream in the object is known.
  */
-import type { RecordPlace } from "../../metadata/commands/command.ts";
+import type { RecordPosition } from "../../metadata/commands/command.ts";
 import type { OffsetRange } from "../objects/writer.ts";
 
 /** The streams in an object, in ascending id order. */
@@ -14,7 +14,7 @@ export interface ObjectStreams {
   readonly ids: readonly number[];
   /** Each stream's next offset according to its tail state in the object, or null if it has none there. */
   readonly nextOffsets: readonly (number | null)[];
-  /** The range of each stream that is still needed (see `keptRangeOf`), or null if the stream is not in the view. */
+  /** The range of each stream that is still needed (see `retainedRangeOf`), or null if the stream is not in the view. */
   readonly kept: readonly (OffsetRange | null)[];
 }
 
@@ -22,8 +22,8 @@ export interface IndexedObject {
   readonly recordCount: number;
   /** The number of streams in the object. */
   readonly streamCount: number;
-  readonly last: RecordPlace;
-  readonly recordBlocks: readonly (RecordPlace & { readonly length: number })[];
+  readonly last: RecordPosition;
+  readonly recordBlocks: readonly (RecordPosition & { readonly length: number })[];
   /** The total size of the state blocks. */
   readonly stateBytes: number;
 }

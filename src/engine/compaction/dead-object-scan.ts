@@ -17,27 +17,27 @@
  * the object and none of them is in the view.
  */
 
-import type { PacedWork } from "../../lib/async/throttled-slicer.ts";
+import type { ThrottledSlicer } from "../../lib/async/throttled-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { PREPARED_OBJECT_TTL_MS } from "../objects/limits.ts";
 import { ObjectScan } from "../objects/object-scan.ts";
-import { keptRangeOf } from "../objects/retained-range.ts";
-import type { ScanComponents } from "../objects/scan-source.ts";
+import { retainedRangeOf } from "../objects/retained-range.ts";
+import type { ScanDeps } from "../objects/scan-source.ts";
 import type { OffsetRange } from "../objects/writer.ts";
 import { type DeadBytes, estimateDeadBytes } from "./dead-bytes.ts";
 
 export interface DeadObjectScanOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly metadata: Pick<Metadata, "view">;
-  readonly scanComponents: (pace: PacedWork) => ScanComponents;
+  readonly scanDeps: (pace: ThrottledSlicer) => ScanDeps;
   readonly windowBytes: number;
   readonly deadShareMin: number;
-  readonly lookAgainMs: number;
+  readonly recheckAfterMs: number;
   /** The minimum time between two checks of an object, however many of its streams die. */
-  readonly lookPauseMs: number;
+  readonly checkIntervalMsMin: number;
   readonly isUsable: (entry: ObjectEntry) => boolean;
 }
 
@@ -73,7 +73,7 @@ export class DeadObjectScan {
   }
 
   /** Restarts the scan, so that every live object is checked. */
-  begin(): void {
+  reset(): void {
     this.#deaths.clear();
     this.#overestimates.clear();
     this.#lastDeathMs = this.#options.clock.monotonicMs();
@@ -100,7 +100,7 @@ export class DeadObjectScan {
   }
 
   /** Schedules another check as if all of the object's streams had died. Used when a check, or the action after it, failed. */
-  again(objectId: number): void {
+  requeue(objectId: number): void {
     const count = this.#options.metadata.view.object(objectId)?.summary?.streamCount ?? 0;
     // Move it to the back, so that an object that keeps failing does not starve the others.
     this.#deaths.delete(objectId);
@@ -116,7 +116,7 @@ export class DeadObjectScan {
   }
 
   /** Notes that a rewrite gained nothing. The object is rewritten again only once the same share of its remaining bytes seems dead. */
-  distrust({ entry, deadBytes }: DeadFinding): void {
+  noteOverestimate({ entry, deadBytes }: DeadFinding): void {
     this.#overestimates.set(entry.objectId, deadBytes);
   }
 
@@ -126,7 +126,7 @@ export class DeadObjectScan {
   }
 
   /** Checks up to `checksMax` objects and returns the first that has enough dead bytes, or null if none has. */
-  async next(checksMax: number, pace: PacedWork): Promise<DeadFinding | null> {
+  async next(checksMax: number, pace: ThrottledSlicer): Promise<DeadFinding | null> {
     for (let checked = 0; checked < checksMax; checked++) {
       const entry = this.#take();
       if (entry === null) return null;
@@ -136,7 +136,7 @@ export class DeadObjectScan {
         const isWorthIt = deadBytes - overestimate >= (bytes - overestimate) * this.#options.deadShareMin;
         if (isWhollyDead || isWorthIt) return { entry, deadBytes, isWhollyDead };
       } catch (error) {
-        this.again(entry.objectId);
+        this.requeue(entry.objectId);
         throw error;
       }
     }
@@ -150,7 +150,7 @@ export class DeadObjectScan {
       const deaths = this.#deaths.get(objectId);
       return deaths !== undefined && deaths.count > deaths.mergedCount;
     });
-    if (hasDeaths) for (const { objectId } of command.outputs) this.again(objectId);
+    if (hasDeaths) for (const { objectId } of command.outputs) this.requeue(objectId);
     for (const objectId of command.inputs) {
       this.#deaths.delete(objectId);
       this.#overestimates.delete(objectId);
@@ -187,9 +187,9 @@ export class DeadObjectScan {
   #isDue(entry: ObjectEntry, { count, checkedAtMs }: DeathCount): boolean {
     const { summary } = entry;
     if (count === 0 || summary === null) return false;
-    if (this.#options.clock.monotonicMs() - checkedAtMs < this.#options.lookPauseMs) return false;
+    if (this.#options.clock.monotonicMs() - checkedAtMs < this.#options.checkIntervalMsMin) return false;
     if (count >= summary.streamCount * this.#options.deadShareMin) return true;
-    return this.#options.clock.monotonicMs() - checkedAtMs >= this.#options.lookAgainMs;
+    return this.#options.clock.monotonicMs() - checkedAtMs >= this.#options.recheckAfterMs;
   }
 
   #markChecked(objectId: number): void {
@@ -200,16 +200,16 @@ export class DeadObjectScan {
     this.#deaths.set(objectId, { count: 0, mergedCount: 0, checkedAtMs: this.#options.clock.monotonicMs() });
   }
 
-  async #check(entry: ObjectEntry, pace: PacedWork): Promise<DeadBytes> {
-    const { scanComponents, windowBytes, metadata } = this.#options;
-    const scan = await ObjectScan.open(scanComponents(pace), entry, windowBytes);
+  async #check(entry: ObjectEntry, pace: ThrottledSlicer): Promise<DeadBytes> {
+    const { scanDeps, windowBytes, metadata } = this.#options;
+    const scan = await ObjectScan.open(scanDeps(pace), entry, windowBytes);
     const { footer, recordEntries, stateEntries } = scan;
     const named = idsOfIndex(scan);
     const { ids, nextOffsets } =
       named.length === footer.streamCount ? { ids: named, nextOffsets: [] } : await idsOfStates(scan, named, pace);
     const kept: (OffsetRange | null)[] = [];
     for (const streamId of ids) {
-      kept.push(keptRangeOf(metadata.view, streamId));
+      kept.push(retainedRangeOf(metadata.view, streamId));
       await pace.step(STREAM_BYTES);
     }
     const stateBytes = stateEntries.reduce((sum, { length }) => sum + length, 0);
@@ -227,7 +227,7 @@ function idsOfIndex({ footer, recordEntries, stateEntries }: ObjectScan): number
 }
 
 /** Adds the streams that have a tail state in the object to `named`. Only streams that continue in another object have none. */
-async function idsOfStates({ states }: ObjectScan, named: readonly number[], pace: PacedWork) {
+async function idsOfStates({ states }: ObjectScan, named: readonly number[], pace: ThrottledSlicer) {
   const ids: number[] = [];
   const nextOffsets: (number | null)[] = [];
   let namedAt = 0;

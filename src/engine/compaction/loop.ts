@@ -12,15 +12,15 @@
  */
 
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
-import { backOffMs } from "../../lib/async/backoff.ts";
-import { PacedWork } from "../../lib/async/throttled-slicer.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
+import { ThrottledSlicer } from "../../lib/async/throttled-slicer.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
+import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { MissingObject } from "../objects/scan-source.ts";
-import { type CompactionFigures, CompactionTooSlow, Compactor, type CompactorComponents, toUnusable, UnusableInputs } from "./compactor.ts";
+import { type CompactionStats, CompactionTooSlow, Compactor, type CompactorDeps, toUnusable, UnusableInputs } from "./compactor.ts";
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
 import { type CompactionPlan, planCompaction } from "./plan.ts";
 
@@ -31,9 +31,9 @@ const COMPACTION_RETRY_MS_MAX = 60_000;
 /** After this many failed reads, an object is skipped for `recheckAfterMs`. */
 const COMPACTION_READ_FAILURES_MAX = 3;
 /** How long a corrupt or missing input is skipped. */
-export const COMPACTION_DAMAGE_RETRY_MS = 60 * 60_000;
+export const COMPACTION_CORRUPTION_RETRY_MS = 60 * 60_000;
 
-export interface CompactionLoopDeps extends CompactorComponents {
+export interface CompactionLoopDeps extends CompactorDeps {
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -76,11 +76,11 @@ export class CompactionLoop {
     this.#scan = new DeadObjectScan({
       clock,
       metadata,
-      scanComponents: (pace) => this.#compactor.scanComponents(pace),
+      scanDeps: (pace) => this.#compactor.scanDeps(pace),
       windowBytes: settings.windowBytesMax,
       deadShareMin: settings.deadShareMin,
-      lookAgainMs: settings.lookAgainMs,
-      lookPauseMs: settings.lookPauseMs,
+      recheckAfterMs: settings.recheckAfterMs,
+      checkIntervalMsMin: settings.checkIntervalMsMin,
       isUsable: (entry) => this.#isUsable(entry),
     });
     this.#unsubscribe = metadata.onApplied((commands, outcomes) => this.#note(commands, outcomes));
@@ -98,18 +98,18 @@ export class CompactionLoop {
   }
 
   /** A merge may take minutes, so each step of progress counts as a success. */
-  get record(): LoopFigures {
-    const { name, intervalMs, lastSuccessMs, lastFailureMs, lastError, failures } = this.#loop.record;
+  get loopStats(): LoopStats {
+    const { name, intervalMs, lastSuccessMs, lastFailureMs, lastError, failures } = this.#loop.loopStats;
     const progressMs = Math.max(lastSuccessMs ?? 0, this.#progressMs ?? 0);
     const hasSucceeded = lastSuccessMs !== null || this.#progressMs !== null;
     return { name, intervalMs, lastSuccessMs: hasSucceeded ? progressMs : null, lastFailureMs, lastError, failures };
   }
 
-  get figures(): CompactionFigures {
+  get stats(): CompactionStats {
     const { planCount, bytesRead, bytesWritten, bytesDropped } = this.#compactor;
     return {
       planCount,
-      failureCount: this.#loop.record.failures,
+      failureCount: this.#loop.loopStats.failures,
       bytesRead,
       bytesWritten,
       bytesDropped,
@@ -139,7 +139,7 @@ export class CompactionLoop {
     const { clock, random, settings } = this.#deps;
     // Back off, so that a full or unreachable store does not make this node reread the same inputs every second.
     if (this.#failedRounds > 0) {
-      await sleep(clock, backOffMs(random, this.#failedRounds, settings.intervalMs, COMPACTION_RETRY_MS_MAX), this.#stopping.signal);
+      await sleep(clock, backoffMs(random, this.#failedRounds, settings.intervalMs, COMPACTION_RETRY_MS_MAX), this.#stopping.signal);
     }
     if (this.#stopping.signal.aborted || !this.#deps.isAllowed()) {
       this.#wasAllowed = false;
@@ -148,7 +148,7 @@ export class CompactionLoop {
     if (!this.#wasAllowed) {
       this.#wasAllowed = true;
       this.#isPlanDue = true;
-      this.#scan.begin();
+      this.#scan.reset();
     }
     this.#endQuarantines();
     this.#roundCount += 1;
@@ -196,14 +196,14 @@ export class CompactionLoop {
 
   async #scanForDead(): Promise<boolean> {
     const { clock, settings } = this.#deps;
-    const pace = new PacedWork(clock, this.#stopping.signal);
-    const finding = await this.#scan.next(settings.looksPerRound, pace);
+    const pace = new ThrottledSlicer(clock, this.#stopping.signal);
+    const finding = await this.#scan.next(settings.checksPerRound, pace);
     if (finding === null) return false;
     try {
       if (finding.isWhollyDead) await this.#destroy(finding);
       else await this.#rewrite(finding);
     } catch (error) {
-      this.#scan.again(finding.entry.objectId);
+      this.#scan.requeue(finding.entry.objectId);
       throw error;
     }
     return true;
@@ -212,7 +212,7 @@ export class CompactionLoop {
   async #rewrite(finding: DeadFinding): Promise<void> {
     const { entry } = finding;
     const isWorthIt = await this.#run({ inputs: [entry], outputLevel: entry.summary?.level ?? 0, reason: "dead" });
-    if (!isWorthIt) this.#scan.distrust(finding);
+    if (!isWorthIt) this.#scan.noteOverestimate(finding);
   }
 
   /** Returns false if the plan would gain nothing, in which case the inputs stay. */
@@ -241,7 +241,7 @@ export class CompactionLoop {
 
   #quarantine({ objectIds, message }: UnusableInputs): void {
     const { clock, log } = this.#deps;
-    for (const objectId of objectIds) this.#unusable.set(objectId, clock.monotonicMs() + COMPACTION_DAMAGE_RETRY_MS);
+    for (const objectId of objectIds) this.#unusable.set(objectId, clock.monotonicMs() + COMPACTION_CORRUPTION_RETRY_MS);
     this.#isPlanDue = true;
     log.error("failed to compact data objects; skipping them", { objects: objectIds.join(", "), reason: message });
   }
@@ -249,13 +249,13 @@ export class CompactionLoop {
   /** Quarantines an object whose reads keep failing, so that it does not block the compaction of the others. */
   #countReadFailure(error: unknown): void {
     const { clock, log, settings } = this.#deps;
-    const objectId = isPicoError(error, "storage_failed") ? error.facts.objectId : null;
+    const objectId = isPicoError(error, "storage_failed") ? error.details.objectId : null;
     if (typeof objectId !== "number") return;
     const readFailures = (this.#failedReads.get(objectId) ?? 0) + 1;
     this.#failedReads.set(objectId, readFailures);
     if (readFailures < COMPACTION_READ_FAILURES_MAX) return;
     this.#failedReads.delete(objectId);
-    this.#unusable.set(objectId, clock.monotonicMs() + settings.lookAgainMs);
+    this.#unusable.set(objectId, clock.monotonicMs() + settings.recheckAfterMs);
     this.#isPlanDue = true;
     log.warn("failed to read a data object for compaction; skipping it for a while", { object: objectId, error });
   }
@@ -266,7 +266,7 @@ export class CompactionLoop {
       if (this.#deps.clock.monotonicMs() < untilMs) continue;
       this.#unusable.delete(objectId);
       this.#isPlanDue = true;
-      this.#scan.again(objectId);
+      this.#scan.requeue(objectId);
     }
   }
 

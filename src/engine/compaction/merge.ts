@@ -11,11 +11,11 @@
  *   names the inputs.
  */
 import { InvariantError } from "../../lib/assert.ts";
-import type { PacedWork } from "../../lib/async/throttled-slicer.ts";
+import type { ThrottledSlicer } from "../../lib/async/throttled-slicer.ts";
 import { messageOf } from "../../lib/errors.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { ObjectScan } from "../objects/object-scan.ts";
-import { keptRangeOf } from "../objects/retained-range.ts";
+import { retainedRangeOf } from "../objects/retained-range.ts";
 import { type DataObjectWriter, type OffsetRange, workBytesOf } from "../objects/writer.ts";
 import type { TailState } from "../records/tail-state.ts";
 
@@ -23,7 +23,7 @@ export interface MergeDeps {
   readonly scans: readonly ObjectScan[];
   readonly view: Pick<View, "streamById" | "forksOf">;
   readonly writer: DataObjectWriter;
-  readonly pace: PacedWork;
+  readonly pace: ThrottledSlicer;
   /** Called often. Throws to abort the merge. */
   readonly check: () => void;
   /** Takes the finished objects out of the writer. */
@@ -31,7 +31,7 @@ export interface MergeDeps {
 }
 
 /** Thrown if inputs are each intact but contradict each other. */
-export class InputsDisagree extends Error {
+export class InconsistentInputs extends Error {
   constructor(
     readonly objectIds: readonly number[],
     reason: string,
@@ -46,7 +46,7 @@ const STREAM_BYTES = 64;
 export async function mergeObjects(deps: MergeDeps): Promise<void> {
   const { scans, view, writer, pace, check, drain } = deps;
   for (let streamId = lowestStream(scans); streamId !== null; streamId = lowestStream(scans)) {
-    const kept = keptRangeOf(view, streamId);
+    const kept = retainedRangeOf(view, streamId);
     if (kept === null) await skipStream(scans, streamId);
     else await mergeStream(deps, streamId, kept);
     const pause = pace.step(STREAM_BYTES);
@@ -87,7 +87,7 @@ async function mergeStream({ scans, writer, pace, check, drain }: MergeDeps, str
     const batch = await source.records.batch();
     if (last !== null && batch.baseOffset < last.endOffset) {
       const reason = `stream ${streamId} has offset ${batch.baseOffset} in both`;
-      throw new InputsDisagree([last.source.entry.objectId, source.entry.objectId], reason);
+      throw new InconsistentInputs([last.source.entry.objectId, source.entry.objectId], reason);
     }
     if (batch.baseOffset >= kept.end) break;
     guard(() => writer.add(batch));
@@ -134,7 +134,7 @@ function blameInputs<Result>(step: () => Result, sources: readonly ObjectScan[],
     return step();
   } catch (error) {
     if (!(error instanceof InvariantError)) throw error;
-    throw new InputsDisagree(
+    throw new InconsistentInputs(
       sources.map(({ entry }) => entry.objectId),
       `stream ${streamId}: ${messageOf(error)}`,
     );

@@ -13,9 +13,9 @@
  * level, and each level takes several times as many objects to fill as the previous one.
  */
 import { assert } from "../../lib/assert.ts";
-import type { ObjectSummary, RecordPlace } from "../../metadata/commands/command.ts";
+import type { ObjectSummary, RecordPosition } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
-import { comparePlaces } from "../../metadata/state/object-index.ts";
+import { comparePositions } from "../../metadata/state/object-index.ts";
 
 export interface CompactionLimits {
   /** The number of objects in level 0, or covering one position of a deeper level, that triggers a merge. At least 2. */
@@ -43,19 +43,19 @@ interface Candidate {
 }
 
 /** What earlier plans have shown about objects. */
-export interface ObjectKnowledge {
+export interface PlanHints {
   /** True if the object could not be read. Planning ignores it. */
   isUnusable(entry: ObjectEntry): boolean;
   /** True if the object is small, but merging it with small neighbours does not reduce their number. */
   isDense(entry: ObjectEntry): boolean;
 }
 
-const NOTHING_KNOWN: ObjectKnowledge = { isUnusable: () => false, isDense: () => false };
+const NOTHING_KNOWN: PlanHints = { isUnusable: () => false, isDense: () => false };
 
 export function planCompaction(
   objects: Iterable<ObjectEntry>,
   limits: CompactionLimits,
-  known: ObjectKnowledge = NOTHING_KNOWN,
+  known: PlanHints = NOTHING_KNOWN,
 ): CompactionPlan | null {
   assert(limits.depthMax >= 2, "a merge has two inputs");
   const levels = new Map<number, Candidate[]>();
@@ -79,16 +79,11 @@ function planUploaded(candidates: readonly Candidate[], limits: CompactionLimits
 }
 
 /** `candidates` must be sorted by first position. */
-function planLevel(
-  level: number,
-  candidates: readonly Candidate[],
-  limits: CompactionLimits,
-  known: ObjectKnowledge,
-): CompactionPlan | null {
+function planLevel(level: number, candidates: readonly Candidate[], limits: CompactionLimits, known: PlanHints): CompactionPlan | null {
   /** The objects that cover the first position of the current candidate. */
   let covering: Candidate[] = [];
   for (const candidate of candidates) {
-    covering = covering.filter(({ summary }) => comparePlaces(summary.last, candidate.summary.first) >= 0);
+    covering = covering.filter(({ summary }) => comparePositions(summary.last, candidate.summary.first) >= 0);
     covering.push(candidate);
     if (covering.length < limits.depthMax) continue;
     return { inputs: oldest(covering, limits), outputLevel: Math.min(level + 1, limits.levelMax), reason: "depth" };
@@ -118,15 +113,15 @@ function byAge(left: Candidate, right: Candidate): number {
 }
 
 function byPosition(left: Candidate, right: Candidate): number {
-  return comparePlaces(left.summary.first, right.summary.first) || left.entry.objectId - right.entry.objectId;
+  return comparePositions(left.summary.first, right.summary.first) || left.entry.objectId - right.entry.objectId;
 }
 
 /** Returns the largest number of the objects that cover one position. */
-export function depthOf(summaries: readonly { readonly first: RecordPlace; readonly last: RecordPlace }[]): number {
+export function depthOf(summaries: readonly { readonly first: RecordPosition; readonly last: RecordPosition }[]): number {
   let depth = 0;
-  let covering: { readonly last: RecordPlace }[] = [];
-  for (const summary of [...summaries].sort((left, right) => comparePlaces(left.first, right.first))) {
-    covering = covering.filter(({ last }) => comparePlaces(last, summary.first) >= 0);
+  let covering: { readonly last: RecordPosition }[] = [];
+  for (const summary of [...summaries].sort((left, right) => comparePositions(left.first, right.first))) {
+    covering = covering.filter(({ last }) => comparePositions(last, summary.first) >= 0);
     covering.push(summary);
     depth = Math.max(depth, covering.length);
   }

@@ -30,11 +30,11 @@ export interface CompactionSettings extends CompactionLimits {
   /** Objects with this share of dead bytes are rewritten. A lower value wastes less space but rewrites more. */
   readonly deadShareMin: number;
   /** How many objects one round checks for dead bytes. */
-  readonly looksPerRound: number;
+  readonly checksPerRound: number;
   /** An object in which only a few streams have died is checked again this long after its last check. */
-  readonly lookAgainMs: number;
+  readonly recheckAfterMs: number;
   /** The minimum time between two checks of an object, however many of its streams die. */
-  readonly lookPauseMs: number;
+  readonly checkIntervalMsMin: number;
 }
 
 export const COMPACTION_SETTINGS: CompactionSettings = {
@@ -50,7 +50,7 @@ export const COMPACTION_SETTINGS: CompactionSettings = {
   readBytes: COMPACTION_READ_BYTES,
   windowBytesMax: COMPACTION_WINDOW_BYTES_MAX,
   deadShareMin: COMPACTION_DEAD_SHARE_MIN,
-  looksPerRound: COMPACTION_CHECKS_PER_ROUND,
-  lookAgainMs: COMPACTION_RECHECK_AFTER_MS,
-  lookPauseMs: COMPACTION_CHECK_INTERVAL_MS_MIN,
+  checksPerRound: COMPACTION_CHECKS_PER_ROUND,
+  recheckAfterMs: COMPACTION_RECHECK_AFTER_MS,
+  checkIntervalMsMin: COMPACTION_CHECK_INTERVAL_MS_MIN,
 };

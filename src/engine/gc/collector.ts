@@ -8,10 +8,10 @@
  *   missing from the response, stays listed and is retried with backoff.
  * - The first error ends a round. No further delete is sent in it.
  */
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { OBJECT_DELETE_KEYS_MAX, PROBLEM_CHARACTERS_MAX, REMOVAL_RETRY_MS_MAX, REMOVAL_RETRY_MS_MIN } from "../../lib/limits.ts";
+import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, OBJECT_DELETE_KEYS_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -19,20 +19,20 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { objectKey } from "../../metadata/state/entries.ts";
 import type { DeleteOutcome, ObjectStore } from "../../storage/object-store.ts";
-import type { RemovalGate } from "./delete-guard.ts";
-import { planRemoval, type RemovalPlan, type RemovalTry } from "./plan.ts";
+import type { DeleteGuard } from "./delete-guard.ts";
+import { type DeleteAttempt, type GcPlan, planGc } from "./plan.ts";
 
 /** Delete requests in one round, each of up to `OBJECT_DELETE_KEYS_MAX` keys. */
 const GC_BATCHES_PER_ROUND = 16;
 
-export interface ObjectRemovalOptions {
+export interface GarbageCollectorDeps {
   readonly clusterId: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
   readonly store: ObjectStore;
   readonly metadata: Metadata;
-  readonly gate: RemovalGate;
+  readonly guard: DeleteGuard;
   /** Whether this node may collect garbage. Checked before each step, because the lease can be lost at any time. */
   readonly isAllowed: () => boolean;
   /** The lowest index that any live node has applied. */
@@ -40,7 +40,7 @@ export interface ObjectRemovalOptions {
 }
 
 /** A delete that the store rejected or did not confirm. */
-export interface RemovalRefusal {
+export interface DeleteFailure {
   readonly key: string;
   /** The store's error code. */
   readonly code: string;
@@ -49,39 +49,39 @@ export interface RemovalRefusal {
 }
 
 /** Statistics of this process, for operators. */
-export interface RemovalFigures {
+export interface GcStats {
   /** Objects removed from the metadata. */
   readonly removedCount: number;
   /** Failed deletes, counted per key and attempt. */
-  readonly refusalCount: number;
+  readonly failureCount: number;
   /** Destroyed objects whose last delete failed. */
   readonly refused: number;
   /** The newest of those failures, or null if there is none. */
-  readonly lastRefusal: RemovalRefusal | null;
+  readonly lastRefusal: DeleteFailure | null;
   /** The wall clock time since which deletes have been failing continuously, or null if none is failing. */
   readonly refusedSinceMs: number | null;
 }
 
-export class ObjectRemoval {
-  readonly #options: ObjectRemovalOptions;
-  readonly #attempts = new Map<number, RemovalTry>();
+export class GarbageCollector {
+  readonly #options: GarbageCollectorDeps;
+  readonly #attempts = new Map<number, DeleteAttempt>();
   /** The objects whose last delete failed, by id. */
-  readonly #failures = new Map<number, RemovalRefusal>();
-  #lastFailure: RemovalRefusal | null = null;
+  readonly #failures = new Map<number, DeleteFailure>();
+  #lastFailure: DeleteFailure | null = null;
   #failingSinceMs: number | null = null;
   /** The error codes that were last logged, sorted. */
   #loggedCodes = "";
   #removedCount = 0;
   #failureCount = 0;
 
-  constructor(options: ObjectRemovalOptions) {
+  constructor(options: GarbageCollectorDeps) {
     this.#options = options;
   }
 
-  get figures(): RemovalFigures {
+  get stats(): GcStats {
     return {
       removedCount: this.#removedCount,
-      refusalCount: this.#failureCount,
+      failureCount: this.#failureCount,
       refused: this.#failures.size,
       lastRefusal: this.#lastFailure,
       refusedSinceMs: this.#failingSinceMs,
@@ -103,17 +103,17 @@ export class ObjectRemoval {
 
   /** Returns false if there is nothing more to do in this round. */
   async #deleteBatch(appliedByAll: number): Promise<boolean> {
-    const { gate, isAllowed } = this.#options;
+    const { guard, isAllowed } = this.#options;
     const plan = this.#plan(appliedByAll);
-    if (plan.objects.length === 0 || !(await gate.allow(plan.index)) || !isAllowed()) return false;
+    if (plan.objects.length === 0 || !(await guard.allow(plan.index)) || !isAllowed()) return false;
     const confirmed = await this.#delete(plan);
     if (confirmed.length > 0 && isAllowed()) await this.#removeFromMetadata(confirmed);
     return true;
   }
 
-  #plan(appliedByAll: number): RemovalPlan {
+  #plan(appliedByAll: number): GcPlan {
     const { metadata, clock } = this.#options;
-    return planRemoval({
+    return planGc({
       destroyed: metadata.view.destroyedObjects(),
       appliedByAll,
       databaseNowMs: metadata.databaseNowMs(),
@@ -124,7 +124,7 @@ export class ObjectRemoval {
   }
 
   /** Returns the objects whose final delete the store confirmed. */
-  async #delete({ objects, finalIds }: RemovalPlan): Promise<readonly ObjectEntry[]> {
+  async #delete({ objects, finalIds }: GcPlan): Promise<readonly ObjectEntry[]> {
     const { store, clusterId } = this.#options;
     const keys = objects.map((entry) => objectKey(clusterId, entry));
     let response: readonly DeleteOutcome[];
@@ -165,11 +165,11 @@ export class ObjectRemoval {
     this.#failures.delete(objectId);
   }
 
-  #noteFailure({ objectId }: ObjectEntry, { key, code, message }: RemovalRefusal): void {
+  #noteFailure({ objectId }: ObjectEntry, { key, code, message }: DeleteFailure): void {
     const { clock, random } = this.#options;
     const before = this.#attempts.get(objectId);
     const failures = (before?.failures ?? 0) + 1;
-    const notBeforeMs = clock.monotonicMs() + backOffMs(random, failures, REMOVAL_RETRY_MS_MIN, REMOVAL_RETRY_MS_MAX);
+    const notBeforeMs = clock.monotonicMs() + backoffMs(random, failures, GC_RETRY_MS_MIN, GC_RETRY_MS_MAX);
     this.#attempts.set(objectId, { isDeletedOnce: before?.isDeletedOnce ?? false, failures, notBeforeMs });
     const failure = {
       key,

@@ -16,14 +16,14 @@ import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { OBJECT_DELETE_KEYS_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { isRemovalHeld } from "../../metadata/log/gc-hold.ts";
+import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { LOST_HISTORY } from "../../metadata/log/tailer.ts";
-import type { DeleteRefusal, ObjectStore } from "../../storage/object-store.ts";
+import type { DeleteFailure, ObjectStore } from "../../storage/object-store.ts";
 import { findLostMarkers } from "./lost-markers.ts";
 import { encodeMarker, listMarkers, markerKey, readMarker, type StoreMarker } from "./markers.ts";
 
-export interface RemovalGateOptions {
+export interface DeleteGuardDeps {
   readonly store: ObjectStore;
   readonly clusterId: string;
   /** Identifies the database: 32 hex digits. */
@@ -34,8 +34,8 @@ export interface RemovalGateOptions {
   readonly cover?: (index: number) => Promise<boolean>;
 }
 
-export class RemovalGate {
-  readonly #options: RemovalGateOptions;
+export class DeleteGuard {
+  readonly #options: DeleteGuardDeps;
   /** The index of the highest marker that is certainly stored, or 0 until this process has stored one. */
   #markedIndex = 0;
   /** The marker write in flight, shared by all callers. */
@@ -46,7 +46,7 @@ export class RemovalGate {
   #isDeleteFailing = false;
   #isClosed = false;
 
-  constructor(options: RemovalGateOptions) {
+  constructor(options: DeleteGuardDeps) {
     this.#options = options;
   }
 
@@ -108,7 +108,7 @@ export class RemovalGate {
    * Throws `corrupt` if a marker records commands that this log is missing, and the node must then stop. Also rejects if the
    * store or the database fails.
    */
-  async assertReached(): Promise<void> {
+  async assertNoLostCommands(): Promise<void> {
     const { store, clusterId } = this.#options;
     const indexes = await listMarkers(store, clusterId);
     const unknown = indexes.filter((index) => !this.#reached.has(index));
@@ -123,7 +123,7 @@ export class RemovalGate {
   }
 
   get #isHeld(): boolean {
-    return this.#isClosed || isRemovalHeld(this.#options.metadata);
+    return this.#isClosed || isGcHeld(this.#options.metadata);
   }
 
   /** Stores one marker at the applied index for all concurrent callers. Returns false if the mirror has not reached that index. */
@@ -135,7 +135,7 @@ export class RemovalGate {
   }
 
   async #replaceMarkers(): Promise<boolean> {
-    await this.assertReached();
+    await this.assertNoLostCommands();
     if (!(await this.mark())) return false;
     await this.#deleteOlderMarkers();
     return true;
@@ -184,8 +184,8 @@ export class RemovalGate {
   }
 
   /** Returns the first failure, or null if all keys were deleted. */
-  async #delete(keys: readonly string[]): Promise<DeleteRefusal | null> {
-    let failure: DeleteRefusal | null = null;
+  async #delete(keys: readonly string[]): Promise<DeleteFailure | null> {
+    let failure: DeleteFailure | null = null;
     for (let at = 0; at < keys.length; at += OBJECT_DELETE_KEYS_MAX) {
       const outcomes = await this.#options.store.delete(keys.slice(at, at + OBJECT_DELETE_KEYS_MAX));
       for (const outcome of outcomes) if (!outcome.deleted) failure ??= outcome;
@@ -194,7 +194,7 @@ export class RemovalGate {
   }
 
   /** Logs only changes, because every new marker retries the delete. */
-  #logChange(failure: DeleteRefusal | null): void {
+  #logChange(failure: DeleteFailure | null): void {
     const { log } = this.#options;
     if (failure !== null && !this.#isDeleteFailing) {
       const { key, code, message } = failure;

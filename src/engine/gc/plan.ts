@@ -7,10 +7,10 @@
  * starts after `LATE_WRITE_MS` is final.
  */
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
-import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "./limits.ts";
+import { GC_DELAY_MS, LATE_WRITE_MS } from "./limits.ts";
 
 /** What this process knows about an object that it has tried to delete. */
-export interface RemovalTry {
+export interface DeleteAttempt {
   /** Whether the store confirmed a delete that was not the final one. */
   readonly isDeletedOnce: boolean;
   /** Consecutive deletes that the store rejected or did not confirm. */
@@ -19,18 +19,18 @@ export interface RemovalTry {
   readonly notBeforeMs: number;
 }
 
-export interface RemovalFacts {
+export interface GcPlanInput {
   /** In the order in which they were destroyed. */
   readonly destroyed: Iterable<ObjectEntry>;
   /** Every live node has applied the log up to here. */
   readonly appliedByAll: number;
   readonly databaseNowMs: number;
   readonly monotonicMs: number;
-  readonly attempts: ReadonlyMap<number, RemovalTry>;
+  readonly attempts: ReadonlyMap<number, DeleteAttempt>;
   readonly keysMax: number;
 }
 
-export interface RemovalPlan {
+export interface GcPlan {
   /** The objects to delete now. */
   readonly objects: readonly ObjectEntry[];
   /** The ids of those for which this delete is final. They leave the metadata once it is confirmed. */
@@ -39,7 +39,7 @@ export interface RemovalPlan {
   readonly index: number;
 }
 
-export function planRemoval({ destroyed, appliedByAll, databaseNowMs, monotonicMs, attempts, keysMax }: RemovalFacts): RemovalPlan {
+export function planGc({ destroyed, appliedByAll, databaseNowMs, monotonicMs, attempts, keysMax }: GcPlanInput): GcPlan {
   const objects: ObjectEntry[] = [];
   const finalIds = new Set<number>();
   let index = 0;
@@ -51,7 +51,7 @@ export function planRemoval({ destroyed, appliedByAll, databaseNowMs, monotonicM
     const ageMs = databaseNowMs - destroyedAtMs;
     // A time far in the future means that the database's clock has moved back, so the age is unknown. Deleting is safe, because a reader
     // that misses the object searches again.
-    if (Math.abs(ageMs) < REMOVAL_DELAY_MS) continue;
+    if (Math.abs(ageMs) < GC_DELAY_MS) continue;
     const isLast = ageMs >= LATE_WRITE_MS;
     const before = attempts.get(objectId);
     if (before !== undefined && (monotonicMs < before.notBeforeMs || (before.isDeletedOnce && !isLast))) continue;

@@ -15,21 +15,21 @@ import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
+import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { ALL_NUMBERS, HELD_BACK, type WalStore } from "../wal/wal-store.ts";
-import type { RemovalGate } from "./delete-guard.ts";
+import { ALL_NUMBERS, DELETE_ON_HOLD, type WalStore } from "../wal/wal-store.ts";
+import type { DeleteGuard } from "./delete-guard.ts";
 import { LATE_WRITE_MS } from "./limits.ts";
 
 /** The interval between checks for leftover segments. A requested trim starts immediately. */
 export const WAL_TRIM_INTERVAL_MS = 60_000;
 
-export interface WalTrimmerOptions {
+export interface WalTrimmerDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly wal: WalStore;
-  readonly gate: RemovalGate;
+  readonly guard: DeleteGuard;
   /** Whether this node also cleans up after the ended registrations of other nodes. Checked before each step. */
   readonly isCleaner: () => boolean;
   readonly onFatal: (error: unknown) => void;
@@ -43,7 +43,7 @@ interface PendingTrim {
 }
 
 export class WalTrimmer {
-  readonly #options: WalTrimmerOptions;
+  readonly #options: WalTrimmerDeps;
   /** Keyed by registration. */
   readonly #pending = new Map<string, PendingTrim>();
   /** For each registration, how many segments the store failed to delete in the last attempt. */
@@ -54,7 +54,7 @@ export class WalTrimmer {
   /** Chains the rounds so that they never overlap. */
   #round: Promise<void> = Promise.resolve();
 
-  constructor(options: WalTrimmerOptions) {
+  constructor(options: WalTrimmerDeps) {
     this.#options = options;
     const { clock, log: logger, onFatal } = options;
     const round = () => this.trimNow();
@@ -69,17 +69,17 @@ export class WalTrimmer {
     });
   }
 
-  get record(): LoopFigures {
-    return this.#loop.record;
+  get loopStats(): LoopStats {
+    return this.#loop.loopStats;
   }
 
   /** The number of registrations with a pending trim. */
-  get wantedCount(): number {
+  get pendingCount(): number {
     return this.#pending.size;
   }
 
   /** The number of segments that this node failed to delete and will retry. */
-  get refusedCount(): number {
+  get failedCount(): number {
     return [...this.#failedCounts.values()].reduce((sum, count) => sum + count, 0);
   }
 
@@ -94,7 +94,7 @@ export class WalTrimmer {
   }
 
   /** Requests a trim up to `upTo`. The commit or end that justifies it must be applied. Use `ALL_NUMBERS` only after an end. */
-  want(registration: RegistrationName, upTo: number): void {
+  requestTrim(registration: RegistrationName, upTo: number): void {
     const key = formatRegistration(registration);
     const before = this.#pending.get(key);
     const index = this.#options.metadata.view.appliedIndex;
@@ -116,7 +116,7 @@ export class WalTrimmer {
     await this.#queueLeftovers();
     for (const [key, pending] of [...this.#pending]) {
       try {
-        if (!(await this.#options.gate.allow(pending.index))) return;
+        if (!(await this.#options.guard.allow(pending.index))) return;
         await this.#trim(pending);
       } catch (error) {
         // End the round, and move this registration to the back so that the others go first next time.
@@ -131,11 +131,11 @@ export class WalTrimmer {
   }
 
   async #trim({ registration, upTo, index }: PendingTrim): Promise<void> {
-    const { wal, gate } = this.#options;
+    const { wal, guard } = this.#options;
     // Trimming many segments takes a while, so keep checking the guard in case a hold is set.
-    const left = await wal.trim(registration, upTo, () => gate.allow(index));
+    const left = await wal.trim(registration, upTo, () => guard.allow(index));
     const key = formatRegistration(registration);
-    this.#failedCounts.set(key, left.filter(({ reason }) => reason !== HELD_BACK).length);
+    this.#failedCounts.set(key, left.filter(({ reason }) => reason !== DELETE_ON_HOLD).length);
     const [first] = left;
     if (first === undefined) {
       this.#failedCounts.delete(key);

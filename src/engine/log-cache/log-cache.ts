@@ -12,7 +12,7 @@
  * - `durableOffset` never decreases and never passes an entry whose segment is not durable.
  */
 import { assert } from "../../lib/assert.ts";
-import type { WorkSlices } from "../../lib/async/time-slicer.ts";
+import type { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import { TailFold } from "../records/tail-fold.ts";
@@ -313,7 +313,7 @@ function foldEntries(entries: readonly LogEntry[], wal: RegistrationName): TailF
 }
 
 /** Like `foldEntries`, but yields to the event loop, since there may be hundreds of thousands of entries. */
-export async function foldEntriesInSlices(entries: readonly LogEntry[], wal: RegistrationName, slices: WorkSlices): Promise<TailFold> {
+export async function foldEntriesInSlices(entries: readonly LogEntry[], wal: RegistrationName, slices: TimeSlicer): Promise<TailFold> {
   const { fold, rest } = startFold(entries, wal);
   for (const entry of rest) {
     fold.apply(decode(entry, wal));

@@ -6,7 +6,7 @@ import type { PicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { CachedSegment, EntryCompletion, LogEntry } from "./log-cache.ts";
 
-export class UndurableSegments {
+export class PendingSegments {
   readonly #log: Logger;
   /** Keyed by segment number, in ascending order. */
   readonly #segments = new Map<number, CachedSegment>();
@@ -32,7 +32,7 @@ export class UndurableSegments {
   }
 
   /** Reports `error` for the entries of segments started at or before `startedMs`. The entries stay pending. */
-  answerLate(startedMs: number, error: PicoError): void {
+  notifyOverdue(startedMs: number, error: PicoError): void {
     for (const cached of this.#segments.values()) {
       if (cached.startedMs > startedMs) return;
       for (const { completion } of cached.entries) this.#notify(completion, error);

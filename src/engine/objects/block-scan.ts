@@ -7,7 +7,7 @@ import { assert } from "../../lib/assert.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import { readU32, readU64 } from "../records/record-batch-view.ts";
 import { DIRECTORY_ENTRY_BYTES, type IndexEntry, PART_COUNT_BYTES } from "./format.ts";
-import { corrupt, type ScannedObject } from "./scan-source.ts";
+import { corrupt, type ScanSource } from "./scan-source.ts";
 
 /** One stream's part of a block. */
 interface BlockPart {
@@ -33,7 +33,7 @@ export class BlockScan {
   #window: { readonly bytes: Uint8Array; readonly start: number; readonly endAt: number } | null = null;
 
   constructor(
-    readonly object: ScannedObject,
+    readonly object: ScanSource,
     private readonly entries: readonly IndexEntry[],
     private readonly lastStreamId: number,
     private readonly windowBytes: number,

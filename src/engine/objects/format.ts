@@ -37,7 +37,7 @@
 import { ByteReader, type ByteWriter } from "../../lib/bytes.ts";
 import { CHECKSUM_BYTES, checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { RecordPlace } from "../../metadata/commands/command.ts";
+import type { RecordPosition } from "../../metadata/commands/command.ts";
 import { readU32, readU64 } from "../records/record-batch-view.ts";
 
 export const DATA_OBJECT_MAGIC = "PICODATA";
@@ -51,7 +51,7 @@ export const INDEX_ENTRY_BYTES = 32;
 const FOOTER_END_BYTES = 16;
 
 /** A byte range of an object, and the record position at which it begins. */
-export interface IndexEntry extends RecordPlace {
+export interface IndexEntry extends RecordPosition {
   readonly position: number;
   readonly length: number;
   readonly checksum: bigint;
@@ -62,8 +62,8 @@ export interface DataObjectFooter {
   readonly level: number;
   readonly streamCount: number;
   readonly recordCount: number;
-  readonly first: RecordPlace;
-  readonly last: RecordPlace;
+  readonly first: RecordPosition;
+  readonly last: RecordPosition;
   readonly recordLeafCount: number;
   readonly stateLeafCount: number;
   readonly filterPosition: number;

@@ -10,7 +10,7 @@ import { checkHead, DataObjectHead, headStart } from "./footer.ts";
 import { type DataObjectFooter, IndexEntries, type IndexEntry } from "./format.ts";
 import { OBJECT_HEAD_READ_BYTES } from "./limits.ts";
 import { RecordScan } from "./record-scan.ts";
-import { corrupt, type ScanComponents, ScannedObject } from "./scan-source.ts";
+import { corrupt, type ScanDeps, ScanSource } from "./scan-source.ts";
 import { StateScan } from "./state-scan.ts";
 
 export class ObjectScan {
@@ -25,8 +25,8 @@ export class ObjectScan {
   ) {}
 
   /** Reads the object's head and leaves. `windowBytes` limits how many bytes of blocks one request reads. */
-  static async open(deps: ScanComponents, entry: ObjectEntry, windowBytes: number): Promise<ObjectScan> {
-    const object = new ScannedObject(deps, entry);
+  static async open(deps: ScanDeps, entry: ObjectEntry, windowBytes: number): Promise<ObjectScan> {
+    const object = new ScanSource(deps, entry);
     const readFrom = Math.max(0, object.sizeBytes - OBJECT_HEAD_READ_BYTES);
     let end = await object.read(readFrom, object.sizeBytes);
     let from = readFrom;

@@ -9,7 +9,7 @@
  *   if the commit's result was lost.
  */
 import { assert } from "../../lib/assert.ts";
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
@@ -26,9 +26,9 @@ import type { DataObjectDraft } from "./writer.ts";
 /** Attempts to create one object before the whole upload or compaction starts over. */
 const OBJECT_CREATE_ATTEMPTS_MAX = 5;
 /** How long a failed attempt waits for the commands that destroy its objects. */
-export const OBJECT_GIVE_UP_MS = 10_000;
+export const OBJECT_ABANDON_TIMEOUT_MS = 10_000;
 
-export interface ObjectStorerComponents {
+export interface ObjectStorerDeps {
   readonly clusterId: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -42,7 +42,7 @@ export class ObjectStorer {
   objectCount = 0;
   objectBytes = 0;
 
-  constructor(readonly deps: ObjectStorerComponents) {}
+  constructor(readonly deps: ObjectStorerDeps) {}
 
   /** Starts a batch of objects that one command will commit. Each object expires `ttlMs` after it is prepared. */
   begin(signal: AbortSignal, ttlMs = PREPARED_OBJECT_TTL_MS): ObjectBatch {
@@ -83,7 +83,7 @@ export class ObjectBatch {
     const expiresAtMs = metadata.databaseNowMs() + this.ttlMs;
     const outcome = await metadata.propose({ type: "prepare_objects", randoms: [objectRandom], expiresAtMs }).outcome;
     if (!outcome.applied) throw lostRegistration(`failed to prepare a data object (${outcome.code})`);
-    const objectId = outcome.facts.firstObjectId;
+    const objectId = outcome.details.firstObjectId;
     assert(objectId !== undefined, "a prepared object has an id");
     this.#preparedIds.push(objectId);
     this.expiresAtMs = Math.min(this.expiresAtMs, expiresAtMs);
@@ -98,7 +98,7 @@ export class ObjectBatch {
    * Destroys the batch's objects that are still prepared. The caller must know that none of its commands can still make
    * them live. Best effort: after a timeout, maintenance destroys the rest once they expire.
    */
-  async giveUp(): Promise<void> {
+  async abandon(): Promise<void> {
     const { metadata, clock, log } = this.storer.deps;
     const proposals: Proposal[] = [];
     for (const objectId of this.#preparedIds) {
@@ -110,7 +110,7 @@ export class ObjectBatch {
     const waited = new AbortController();
     const isLate = Promise.race([
       Promise.allSettled(proposals.map(({ outcome }) => outcome)).then(() => false),
-      sleep(clock, OBJECT_GIVE_UP_MS, AbortSignal.any([waited.signal, this.signal])).then(() => true),
+      sleep(clock, OBJECT_ABANDON_TIMEOUT_MS, AbortSignal.any([waited.signal, this.signal])).then(() => true),
     ]);
     if (await isLate) {
       for (const proposal of proposals) proposal.withdraw();
@@ -135,7 +135,7 @@ export class ObjectBatch {
       } catch (error) {
         if (!isRetryable(error) || attempt >= OBJECT_CREATE_ATTEMPTS_MAX || this.signal.aborted) throw error;
       }
-      await sleep(clock, backOffMs(random, attempt, UPLOAD_RETRY_MS_MIN, UPLOAD_RETRY_MS_MAX), this.signal);
+      await sleep(clock, backoffMs(random, attempt, UPLOAD_RETRY_MS_MIN, UPLOAD_RETRY_MS_MAX), this.signal);
       if (this.signal.aborted) throw stopping();
     }
   }

@@ -14,7 +14,7 @@ import type { OffsetRange } from "./writer.ts";
 const ALL: OffsetRange = { start: 0, end: OFFSET_MAX };
 
 /** Returns an empty range if only the tail state is needed, and null if the view does not know the stream. */
-export function keptRangeOf(view: Pick<View, "streamById" | "forksOf">, streamId: number): OffsetRange | null {
+export function retainedRangeOf(view: Pick<View, "streamById" | "forksOf">, streamId: number): OffsetRange | null {
   const stream = view.streamById(streamId);
   if (stream === null) return null;
   if (stream.startOffset === 0 && !stream.isDeleted) return ALL;

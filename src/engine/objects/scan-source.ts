@@ -9,7 +9,7 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
 
-export interface ScanComponents {
+export interface ScanDeps {
   readonly store: ObjectStore;
   readonly clusterId: string;
   /** Wraps each wait for the store. */
@@ -28,13 +28,13 @@ export class MissingObject extends Error {
   }
 }
 
-export class ScannedObject {
+export class ScanSource {
   readonly objectId: number;
   readonly key: string;
   readonly sizeBytes: number;
 
   constructor(
-    readonly deps: ScanComponents,
+    readonly deps: ScanDeps,
     entry: ObjectEntry,
   ) {
     assert(entry.summary !== null, "only committed objects are scanned");
@@ -57,7 +57,7 @@ export class ScannedObject {
   /** Adds the object id to a store error, because a store may fail permanently on one object while serving the others. */
   #throwWithObjectId(error: unknown): never {
     if (!isPicoError(error, "storage_failed")) throw error;
-    throw new PicoError(error.code, error.message, { ...error.facts, objectId: this.objectId }, error);
+    throw new PicoError(error.code, error.message, { ...error.details, objectId: this.objectId }, error);
   }
 
   /** Runs a check on a byte range, and names the object in the message and details of any error. */
@@ -66,7 +66,7 @@ export class ScannedObject {
       return check(`data object ${this.key}, bytes ${start} to ${end}`);
     } catch (error) {
       if (!isPicoError(error)) throw error;
-      throw new PicoError(error.code, error.message, { ...error.facts, objectKey: this.key, objectId: this.objectId, start, end }, error);
+      throw new PicoError(error.code, error.message, { ...error.details, objectKey: this.key, objectId: this.objectId, start, end }, error);
     }
   }
 }

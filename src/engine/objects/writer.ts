@@ -21,7 +21,7 @@ import { assert } from "../../lib/assert.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import { KIB, OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../lib/limits.ts";
-import type { ObjectSummary, RecordPlace } from "../../metadata/commands/command.ts";
+import type { ObjectSummary, RecordPosition } from "../../metadata/commands/command.ts";
 import { mergeRecordBatches } from "../records/record-batch.ts";
 import { BATCH_HEADER_BYTES, type RecordBatchView, RecordCursor } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
@@ -115,8 +115,8 @@ class ObjectInProgress {
   readonly states = new BlockSectionWriter(new ByteWriter(4096));
   readonly streamIds: number[] = [];
   recordCount = 0;
-  first: RecordPlace | null = null;
-  last: RecordPlace | null = null;
+  first: RecordPosition | null = null;
+  last: RecordPosition | null = null;
 
   constructor(readonly out: ByteWriter) {
     out.bytes(utf8Encoder.encode(DATA_OBJECT_MAGIC));

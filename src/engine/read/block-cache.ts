@@ -10,7 +10,7 @@
  *   so they are rarely evicted before they are used.
  */
 import { assert } from "../../lib/assert.ts";
-import { RecentMap } from "../../lib/collections/lru-map.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
 import { READ_AHEAD_BYTES_MAX } from "./limits.ts";
 
 /** The share of the block cache that read-ahead may take. */
@@ -50,7 +50,7 @@ export class BlockCache {
   #bytes = 0;
   readonly #entries = new Map<string, Entry>();
   /** Least recently used first. */
-  readonly #groups = new RecentMap<Group, null>(Number.POSITIVE_INFINITY);
+  readonly #groups = new LruMap<Group, null>(Number.POSITIVE_INFINITY);
   readonly #fetches = new Map<string, Fetch>();
   /** The size of each prefetched block that has not been read yet, including those in flight. */
   readonly #prefetched = new Map<string, number>();
@@ -63,12 +63,12 @@ export class BlockCache {
   constructor(readonly bytesMax: number) {}
 
   /** The limit on unread prefetched bytes. 0 if the cache is too small for prefetching. */
-  get aheadBytesMax(): number {
+  get prefetchBytesMax(): number {
     return Math.min(READ_AHEAD_BYTES_MAX, Math.floor(this.bytesMax * READ_AHEAD_CACHE_SHARE));
   }
 
   /** Prefetched bytes that have not been read yet, including those in flight. */
-  get aheadBytes(): number {
+  get prefetchBytes(): number {
     return this.#prefetchBytes;
   }
 
@@ -122,11 +122,11 @@ export class BlockCache {
    * Starts a background fetch of the longest prefix of `wanted` that is not cached or in flight and fits in the prefetch
    * budget. Passes the length of that prefix to `load`, and returns it. Readers get the bytes through `find`.
    */
-  fetchAhead(wanted: readonly PrefetchKey[], load: (count: number) => Promise<readonly Uint8Array[]>): number {
+  prefetch(wanted: readonly PrefetchKey[], load: (count: number) => Promise<readonly Uint8Array[]>): number {
     const keys: string[] = [];
     for (const { key, length } of wanted) {
       const bytes = length + ENTRY_OVERHEAD_BYTES;
-      if (this.has(key) || this.#prefetchBytes + bytes > this.aheadBytesMax) break;
+      if (this.has(key) || this.#prefetchBytes + bytes > this.prefetchBytesMax) break;
       keys.push(key);
       this.#prefetched.set(key, bytes);
       this.#prefetchBytes += bytes;

@@ -4,10 +4,10 @@
  *
  * The number of entries is bounded. The least recently updated entry is evicted first.
  */
-import { RecentMap } from "../../lib/collections/lru-map.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
 
 /** What is known about one stream in one object. */
-export interface StreamGap {
+export interface ObjectRangeInfo {
   /** The object has no records of the stream in `[from, to)`. */
   readonly from: number;
   readonly to: number;
@@ -17,13 +17,13 @@ export interface StreamGap {
   readonly isHolder: boolean;
 }
 
-const UNKNOWN: StreamGap = { from: 0, to: 0, end: Number.POSITIVE_INFINITY, isHolder: false };
+const UNKNOWN: ObjectRangeInfo = { from: 0, to: 0, end: Number.POSITIVE_INFINITY, isHolder: false };
 
-export class StreamGaps {
-  readonly #gaps: RecentMap<string, StreamGap>;
+export class ObjectRangeCache {
+  readonly #gaps: LruMap<string, ObjectRangeInfo>;
 
   constructor(countMax: number) {
-    this.#gaps = new RecentMap(countMax);
+    this.#gaps = new LruMap(countMax);
   }
 
   get count(): number {
@@ -31,7 +31,7 @@ export class StreamGaps {
   }
 
   /** Returns null if nothing is known. */
-  find(objectId: number, streamId: number): StreamGap | null {
+  find(objectId: number, streamId: number): ObjectRangeInfo | null {
     return this.#gaps.get(keyOf(objectId, streamId)) ?? null;
   }
 
@@ -56,7 +56,7 @@ export class StreamGaps {
     this.#update(objectId, streamId, { isHolder: true });
   }
 
-  #update(objectId: number, streamId: number, update: Partial<StreamGap>): void {
+  #update(objectId: number, streamId: number, update: Partial<ObjectRangeInfo>): void {
     const key = keyOf(objectId, streamId);
     this.#gaps.set(key, { ...(this.#gaps.get(key) ?? UNKNOWN), ...update });
   }

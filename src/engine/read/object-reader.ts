@@ -9,7 +9,7 @@
  * first and the last is omitted.
  */
 import { assert } from "../../lib/assert.ts";
-import { CallGate } from "../../lib/async/semaphore.ts";
+import { Semaphore } from "../../lib/async/semaphore.ts";
 import { ByteReader, concatBytes } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -60,12 +60,12 @@ interface Target {
 /** Thrown if the store does not have the object. Always caught within this file. */
 class MissingObject extends Error {}
 
-export class DataObjectReaders {
+export class ObjectReader {
   /** The parsed form of cached heads. Each read of a stream uses an object's head several times. */
   readonly #heads = new WeakMap<Uint8Array, DataObjectHead>();
   readonly #targets = new WeakMap<ReadableObject, Target>();
   /** Limits memory use when hundreds of readers request large records at the same time. */
-  readonly #largeReads: CallGate;
+  readonly #largeReads: Semaphore;
 
   constructor(
     private readonly store: ObjectStore,
@@ -74,7 +74,7 @@ export class DataObjectReaders {
     private readonly clock: Clock,
     largeReadsBytesMax = LARGE_READS_BYTES_MAX,
   ) {
-    this.#largeReads = new CallGate(largeReadsBytesMax);
+    this.#largeReads = new Semaphore(largeReadsBytesMax);
   }
 
   /** Names the object for error messages, by its key in the store. */
@@ -169,7 +169,7 @@ export class DataObjectReaders {
       countWhile(wanted, (entry, at) => at === 0 || isNextTo(wanted[at - 1], entry)),
     );
     const keys = neighbors.map(({ position, length }) => ({ key: blockKey(target, position), length }));
-    const started = this.cache.fetchAhead(keys, (count) => this.#loadBlocks(target, neighbors.slice(0, count)));
+    const started = this.cache.prefetch(keys, (count) => this.#loadBlocks(target, neighbors.slice(0, count)));
     return neighbors.slice(0, started);
   }
 
@@ -289,7 +289,7 @@ export class DataObjectReaders {
   async #readLarge(target: Target, start: number, end: number): Promise<Uint8Array> {
     const timeout = new AbortController();
     const timer = this.clock.schedule(LARGE_READ_WAIT_MS, () => timeout.abort());
-    const isAcquired = await this.#largeReads.enter(timeout.signal, end - start);
+    const isAcquired = await this.#largeReads.acquire(timeout.signal, end - start);
     timer.cancel();
     if (!isAcquired) {
       const waited = `timed out after ${LARGE_READ_WAIT_MS / 1000} s waiting for other large reads`;
@@ -298,7 +298,7 @@ export class DataObjectReaders {
     try {
       return await this.#read(target, start, end);
     } finally {
-      this.#largeReads.leave(end - start);
+      this.#largeReads.release(end - start);
     }
   }
 
@@ -343,7 +343,7 @@ function checked<Result>(target: Target, start: number, end: number, check: (wha
     return check(`data object ${target.key}, bytes ${start} to ${end}`);
   } catch (error) {
     if (!isPicoError(error)) throw error;
-    throw new PicoError(error.code, error.message, { ...error.facts, objectKey: target.key, start, end }, error.cause);
+    throw new PicoError(error.code, error.message, { ...error.details, objectKey: target.key, start, end }, error.cause);
   }
 }
 

@@ -6,7 +6,7 @@
  * is charged for those buffers in full, however little of each it uses.
  */
 import { assert } from "../../lib/assert.ts";
-import { RecentMap } from "../../lib/collections/lru-map.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { PageSlice } from "./page-builder.ts";
 
@@ -21,9 +21,9 @@ export interface PageHolder {
   releasePage(): void;
 }
 
-export class KeptPages {
+export class PageCache {
   /** The size charged for each holder's page, oldest first. */
-  readonly #pages = new RecentMap<PageHolder, number>(Number.POSITIVE_INFINITY);
+  readonly #pages = new LruMap<PageHolder, number>(Number.POSITIVE_INFINITY);
   #sizeBytes = 0;
 
   constructor(readonly sizeBytesMax = PAGE_CACHE_BYTES_MAX) {}

@@ -6,7 +6,7 @@
  * number of readers is bounded, and the least recently active one is evicted first.
  */
 
-import { RecentMap } from "../../lib/collections/lru-map.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
 import { READ_AHEAD_WINDOW_BYTES } from "./limits.ts";
 
 /** The state of one sequential reader. Byte positions count from the start of its first page. */
@@ -24,16 +24,16 @@ export class SequentialRead {
   }
 
   /** True if at most half of the window is prefetched and no prefetch is being planned. */
-  get isDue(): boolean {
+  get needsPrefetch(): boolean {
     return !this.isPlanning && (this.prefetchedUntil - this.readBytes) * 2 <= this.windowBytes;
   }
 }
 
-export class SequentialReads {
-  readonly #reads: RecentMap<string, SequentialRead>;
+export class ReadAheadTracker {
+  readonly #reads: LruMap<string, SequentialRead>;
 
   constructor(countMax: number) {
-    this.#reads = new RecentMap(countMax);
+    this.#reads = new LruMap(countMax);
   }
 
   get count(): number {

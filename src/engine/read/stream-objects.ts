@@ -10,12 +10,12 @@ import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
-import type { DataObjectReaders } from "./object-reader.ts";
+import type { ObjectReader } from "./object-reader.ts";
 
 /** The most data objects that one search reads. */
-export const HOLDING_LOOKS_MAX = 256;
+export const INSPECTED_OBJECTS_MAX = 256;
 
-export interface StreamHolding {
+export interface StreamObject {
   readonly object: ObjectEntry;
   /** The stream's first offset in the object, or null if the object has only its tail state. */
   readonly startOffset: number | null;
@@ -23,11 +23,11 @@ export interface StreamHolding {
   readonly endOffset: number | null;
 }
 
-export interface StreamHoldings {
+export interface StreamObjects {
   /** The newest tail state in the objects that were read, or null if they have none. */
   readonly tail: TailState | null;
   /** Newest first. */
-  readonly holdings: readonly StreamHolding[];
+  readonly objects: readonly StreamObject[];
   /** The number of live objects whose range covers the stream. An upper bound on the number that contain it. */
   readonly coveringCount: number;
   /** Whether all of the covering objects were read. */
@@ -36,7 +36,7 @@ export interface StreamHoldings {
 
 interface Found {
   readonly tail: TailState | null;
-  readonly holding: StreamHolding;
+  readonly streamObject: StreamObject;
 }
 
 /** How many times to search if objects are replaced during the search. */
@@ -53,15 +53,15 @@ class MissingObject extends Error {
  * Throws `corrupt` if an object is corrupt, or is missing although it is live in the newest view. Throws `unavailable` if
  * objects are replaced faster than they can be read. Errors from the store and the database are passed on.
  */
-export async function findStreamHoldings(
+export async function findStreamObjects(
   metadata: Pick<Metadata, "view" | "catchUp">,
-  readers: DataObjectReaders,
+  readers: ObjectReader,
   streamId: number,
-  holdingsMax: number,
-): Promise<StreamHoldings> {
+  objectsMax: number,
+): Promise<StreamObjects> {
   for (let search = 1; search <= SEARCHES_MAX; search++) {
     try {
-      return await searchOnce(metadata.view, readers, streamId, holdingsMax);
+      return await searchOnce(metadata.view, readers, streamId, objectsMax);
     } catch (error) {
       if (!(error instanceof MissingObject)) throw error;
       // The object may have been compacted since the view was read. If so, search again to include its replacement.
@@ -75,12 +75,12 @@ export async function findStreamHoldings(
   throw new PicoError("unavailable", message, { retryAfterSeconds: 1 });
 }
 
-async function searchOnce(view: View, readers: DataObjectReaders, streamId: number, holdingsMax: number): Promise<StreamHoldings> {
+async function searchOnce(view: View, readers: ObjectReader, streamId: number, objectsMax: number): Promise<StreamObjects> {
   const covering = view.liveObjectsOf(streamId);
-  const holdings: StreamHolding[] = [];
+  const objects: StreamObject[] = [];
   let tail: TailState | null = null;
   let inspectedCount = 0;
-  const isEnough = () => inspectedCount >= HOLDING_LOOKS_MAX || (tail !== null && holdings.length >= holdingsMax);
+  const isEnough = () => inspectedCount >= INSPECTED_OBJECTS_MAX || (tail !== null && objects.length >= objectsMax);
   while (inspectedCount < covering.length && !isEnough()) {
     const group = covering.slice(inspectedCount, inspectedCount + OBJECT_READS_MAX);
     inspectedCount += group.length;
@@ -88,18 +88,18 @@ async function searchOnce(view: View, readers: DataObjectReaders, streamId: numb
     for (const held of found) {
       if (held === null) continue;
       if (held.tail !== null && held.tail.changeNumber > (tail?.changeNumber ?? -1)) tail = held.tail;
-      if (holdings.length < holdingsMax) holdings.push(held.holding);
+      if (objects.length < objectsMax) objects.push(held.streamObject);
     }
   }
-  return { tail, holdings, coveringCount: covering.length, isComplete: inspectedCount >= covering.length };
+  return { tail, objects, coveringCount: covering.length, isComplete: inspectedCount >= covering.length };
 }
 
 /** Returns what one object contains of the stream, or null if it contains nothing. */
-async function inspectObject(readers: DataObjectReaders, object: ObjectEntry, streamId: number): Promise<Found | null> {
+async function inspectObject(readers: ObjectReader, object: ObjectEntry, streamId: number): Promise<Found | null> {
   const tail = await readers.readTailState(object, streamId);
   const batches = tail === "object_missing" ? tail : await readers.readBatches(object, streamId, 0, 1);
   if (tail === "object_missing" || batches === "object_missing") throw new MissingObject(object);
   const [first] = batches;
   if (tail === null && first === undefined) return null;
-  return { tail, holding: { object, startOffset: first?.baseOffset ?? null, endOffset: tail?.nextOffset ?? null } };
+  return { tail, streamObject: { object, startOffset: first?.baseOffset ?? null, endOffset: tail?.nextOffset ?? null } };
 }

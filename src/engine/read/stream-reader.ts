@@ -18,10 +18,10 @@ import type { LogCache } from "../log-cache/log-cache.ts";
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
-import { StreamGaps } from "./object-range-cache.ts";
-import type { DataObjectReaders } from "./object-reader.ts";
+import { ObjectRangeCache } from "./object-range-cache.ts";
+import type { ObjectReader } from "./object-reader.ts";
 import { PageBuilder } from "./page-builder.ts";
-import { SequentialRead, SequentialReads } from "./read-ahead-tracker.ts";
+import { ReadAheadTracker, SequentialRead } from "./read-ahead-tracker.ts";
 
 /** The size of the object range cache, at about 200 bytes per entry. */
 const OBJECT_RANGES_MAX = 65_536;
@@ -57,15 +57,15 @@ interface Source {
 }
 
 export class StreamReader {
-  readonly #ranges = new StreamGaps(OBJECT_RANGES_MAX);
-  readonly #sequentialReads = new SequentialReads(SEQUENTIAL_READS_MAX);
+  readonly #ranges = new ObjectRangeCache(OBJECT_RANGES_MAX);
+  readonly #sequentialReads = new ReadAheadTracker(SEQUENTIAL_READS_MAX);
   /** The number of prefetches being planned. */
   #prefetchPlanCount = 0;
 
   constructor(
     private readonly cache: LogCache,
     private readonly metadata: Metadata,
-    private readonly objects: DataObjectReaders,
+    private readonly objects: ObjectReader,
   ) {}
 
   /** Reads one page. Synchronous if the whole page is in the log cache. */
@@ -109,7 +109,7 @@ export class StreamReader {
     const reader = known ?? new SequentialRead();
     reader.readBytes += bytesMax - page.bytesLeft;
     this.#sequentialReads.note(entry.streamId, page.next, reader);
-    if (known !== null && reader.isDue) this.#readAhead(reader, lastSource, page.next);
+    if (known !== null && reader.needsPrefetch) this.#readAhead(reader, lastSource, page.next);
     return page;
   }
 
@@ -229,10 +229,10 @@ export class StreamReader {
     this.#prefetchPlanCount += 1;
     reader.isPlanning = true;
     const readBytes = reader.readBytes;
-    const done = (aheadBytes: number) => {
+    const done = (prefetchBytes: number) => {
       this.#prefetchPlanCount -= 1;
       reader.isPlanning = false;
-      reader.prefetchedUntil = Math.max(reader.prefetchedUntil, readBytes + aheadBytes);
+      reader.prefetchedUntil = Math.max(reader.prefetchedUntil, readBytes + prefetchBytes);
     };
     this.#prefetch(lastSource, from, reader.windowBytes).then(done, () => done(0));
   }

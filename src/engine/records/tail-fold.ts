@@ -8,7 +8,7 @@
  * - States passed in or returned are never mutated. The producer map is copied at most once between two `state` calls.
  */
 import { PicoError } from "../../lib/errors.ts";
-import { PRODUCER_IDLE_MS, PRODUCER_PLACE_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
+import { PRODUCER_IDLE_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 
 /** The fields of an entry that change a tail state. A decoded `WalEntry` satisfies it. */
@@ -43,7 +43,7 @@ export class TailFold {
     this.#isClosed = base.isClosed;
     this.#closedBy = base.closedBy;
     this.#producers = base.producers;
-    this.#producerSlots = producerPlaces(base.producers.keys());
+    this.#producerSlots = producerSlots(base.producers.keys());
   }
 
   get changeNumber(): number {
@@ -79,7 +79,7 @@ export class TailFold {
   }
 
   /** Producer slots in use, out of `PRODUCERS_MAX`. */
-  get producerPlaces(): number {
+  get producerSlots(): number {
     return this.#producerSlots;
   }
 
@@ -87,7 +87,7 @@ export class TailFold {
    * Whether the producer can be tracked at `nowMs`: either slots are free, or evicting producers that have been idle for
    * `PRODUCER_IDLE_MS` frees enough. If not, the stream's owner rejects the append.
    */
-  hasProducerRoom(producerId: string, nowMs: number): boolean {
+  hasProducerCapacity(producerId: string, nowMs: number): boolean {
     return this.#evictionsFor(producerId, nowMs) !== null;
   }
 
@@ -132,7 +132,7 @@ export class TailFold {
       // The owner accepted this append, so track the producer even if the owner counted slots differently. Never evict early.
       const evicted = this.#evictionsFor(stamp.producerId, timestampMs) ?? [];
       for (const producerId of evicted) this.#ownProducers.delete(producerId);
-      this.#producerSlots += producerPlaces([stamp.producerId]) - producerPlaces(evicted);
+      this.#producerSlots += producerSlots([stamp.producerId]) - producerSlots(evicted);
     }
     this.#ownProducers.set(stamp.producerId, { producerEpoch: stamp.producerEpoch, lastSeq: stamp.seq, lastUsedMs: timestampMs });
   }
@@ -143,14 +143,14 @@ export class TailFold {
    */
   #evictionsFor(producerId: string, nowMs: number): Iterable<string> | null {
     if (this.#producers.has(producerId)) return [];
-    const slots = producerPlaces([producerId]);
+    const slots = producerSlots([producerId]);
     const evicted = new Set<string>();
     // An older way of counting may have left the stream over the limit. Then free only the slots that this producer needs.
     for (let missing = Math.min(slots, this.#producerSlots + slots - PRODUCERS_MAX); missing > 0; ) {
       const oldest = longestIdle(this.#producers, evicted);
       if (nowMs - oldest.lastUsedMs < PRODUCER_IDLE_MS) return null;
       evicted.add(oldest.producerId);
-      missing -= producerPlaces([oldest.producerId]);
+      missing -= producerSlots([oldest.producerId]);
     }
     return evicted;
   }
@@ -168,9 +168,9 @@ function longestIdle(
 }
 
 /** Counts the slots that these producers use, out of `PRODUCERS_MAX`. A long id uses several. */
-export function producerPlaces(producerIds: Iterable<string>): number {
+export function producerSlots(producerIds: Iterable<string>): number {
   let slots = 0;
-  for (const id of producerIds) slots += Math.max(1, Math.ceil(Buffer.byteLength(id) / PRODUCER_PLACE_BYTES));
+  for (const id of producerIds) slots += Math.max(1, Math.ceil(Buffer.byteLength(id) / PRODUCER_SLOT_BYTES));
   return slots;
 }
 

@@ -8,7 +8,7 @@
  * are, and the upload starts at the current committed position.
  */
 
-import { WorkSlices } from "../../lib/async/time-slicer.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
@@ -25,7 +25,7 @@ import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
 import type { ReplayedSegment, TakenWal } from "./wal-takeover.ts";
 
-export interface BatchReplayComponents {
+export interface BatchReplayDeps {
   readonly clock: Clock;
   readonly metadata: Metadata;
   readonly uploader: Uploader;
@@ -50,7 +50,7 @@ export interface ReplayedWal {
 
 /** Rejects with `corrupt` if the WAL is corrupt, `fenced_node` if a commit is rejected, and `unavailable` once `signal` aborts. */
 export async function replayInBatches(
-  deps: BatchReplayComponents,
+  deps: BatchReplayDeps,
   registration: RegistrationName,
   taken: TakenWal,
   { signal, onReplayed }: BatchReplayOptions,
@@ -76,10 +76,10 @@ class BatchReplay {
   uploadedNumber: number;
   /** The most recently started upload. */
   #uploading: Promise<void> = Promise.resolve();
-  readonly #deps: BatchReplayComponents;
+  readonly #deps: BatchReplayDeps;
   readonly #registration: RegistrationName;
   readonly #signal: AbortSignal;
-  readonly #slices: WorkSlices;
+  readonly #slices: TimeSlicer;
   readonly #folds = new Map<number, TailFold>();
   /** Segments that have been read but not uploaded. */
   #batch: CachedSegment[] = [];
@@ -89,11 +89,11 @@ class BatchReplay {
   /** Streams with entries in the batch. */
   #batchLogs = new Map<number, StreamLog>();
 
-  constructor(deps: BatchReplayComponents, registration: RegistrationName, signal: AbortSignal) {
+  constructor(deps: BatchReplayDeps, registration: RegistrationName, signal: AbortSignal) {
     this.#deps = deps;
     this.#registration = registration;
     this.#signal = signal;
-    this.#slices = new WorkSlices(deps.clock);
+    this.#slices = new TimeSlicer(deps.clock);
     const entry = deps.metadata.view.registration(registration);
     if (entry === null) throw new PicoError("internal", `registration ${formatRegistration(registration)} is not known`);
     this.uploadedNumber = entry.committedNumber;

@@ -4,14 +4,14 @@
  * discarded, so correctness does not depend on this.
  */
 
-import { WorkSlices } from "../../lib/async/time-slicer.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Engine } from "../engine.ts";
 import { OBJECT_READS_MAX } from "../read/limits.ts";
 
-export interface CacheWarmingComponents {
+export interface CacheWarmingDeps {
   readonly clock: Clock;
   readonly view: Pick<View, "streamById">;
   readonly engine: Pick<Engine, "committedTailState" | "read">;
@@ -21,8 +21,8 @@ export interface CacheWarmingComponents {
  * Stops early if `signal` aborts or a read fails; a client that requests that stream gets the error itself. Rejects only
  * with errors other than `PicoError`.
  */
-export async function warmCache(deps: CacheWarmingComponents, streamIds: readonly number[], signal: AbortSignal): Promise<void> {
-  const slices = new WorkSlices(deps.clock);
+export async function warmCache(deps: CacheWarmingDeps, streamIds: readonly number[], signal: AbortSignal): Promise<void> {
+  const slices = new TimeSlicer(deps.clock);
   for (let from = 0; from < streamIds.length && !signal.aborted; from += OBJECT_READS_MAX) {
     const reads = streamIds.slice(from, from + OBJECT_READS_MAX).map((streamId) => readTail(deps, streamId));
     const failures = (await Promise.allSettled(reads)).filter((read) => read.status === "rejected");
@@ -32,7 +32,7 @@ export async function warmCache(deps: CacheWarmingComponents, streamIds: readonl
   }
 }
 
-async function readTail({ view, engine }: CacheWarmingComponents, streamId: number): Promise<void> {
+async function readTail({ view, engine }: CacheWarmingDeps, streamId: number): Promise<void> {
   const end = (await engine.committedTailState(streamId))?.nextOffset ?? 0;
   const entry = view.streamById(streamId);
   if (entry === null || entry.isDeleted || end <= entry.startOffset) return;

@@ -17,21 +17,21 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
 import { stopping } from "../objects/put.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
-import { type BatchReplayComponents, replayInBatches } from "./batch-replay.ts";
-import { type EarlySurvey, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
+import { type BatchReplayDeps, replayInBatches } from "./batch-replay.ts";
+import { type PrefetchedWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 
 /** A larger WAL does not warm the block cache, since that could evict blocks that the successor's own readers need. */
 const RECOVERY_WARM_BYTES_MAX = 32 * MIB;
 
-export interface ForeignRecoveryComponents extends BatchReplayComponents {
+export interface PeerRecoveryDeps extends BatchReplayDeps {
   readonly random: Random;
   readonly log: Logger;
   readonly wal: WalStore;
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
-  readonly toldNumber: number | null;
+  readonly reportedNumber: number | null;
   /** See `TakeoverOptions`. */
-  readonly onOutrun?: TakeoverOptions["onOutrun"];
+  readonly onRaceLost?: TakeoverOptions["onRaceLost"];
   /** Called with the streams of a small WAL once it is uploaded, while there is still time to prepare for their clients. */
   readonly warm?: (streamIds: readonly number[]) => void;
 }
@@ -41,7 +41,7 @@ export interface RecoveryAttempt {
   /** Called for each segment that is read or replayed. */
   readonly onProgress?: () => void;
   /** See `TakeoverOptions`. */
-  readonly early?: EarlySurvey | null;
+  readonly prefetched?: PrefetchedWal | null;
 }
 
 export interface RecoveredWal {
@@ -57,13 +57,13 @@ export interface RecoveredWal {
  * are, with `fenced_node` if a commit or the `end` command is rejected, and with `unavailable` once `signal` aborts. It
  * can be retried.
  */
-export async function recoverForeign(
-  deps: ForeignRecoveryComponents,
+export async function recoverPeer(
+  deps: PeerRecoveryDeps,
   victim: RegistrationName,
   self: RegistrationName,
-  { signal, onProgress = () => {}, early = null }: RecoveryAttempt,
+  { signal, onProgress = () => {}, prefetched = null }: RecoveryAttempt,
 ): Promise<RecoveredWal> {
-  const { wal: store, clock, random, log, metadata, trimmer, toldNumber, onOutrun } = deps;
+  const { wal: store, clock, random, log, metadata, trimmer, reportedNumber, onRaceLost } = deps;
   const position = metadata.view.registration(victim)?.fencedNumber ?? null;
   if (position === null) throw new PicoError("internal", `cannot recover registration ${formatRegistration(victim)}: it is not fenced`);
   const startedMs = clock.monotonicMs();
@@ -74,9 +74,9 @@ export async function recoverForeign(
     log,
     registration: victim,
     position,
-    toldNumber,
-    early,
-    onOutrun,
+    reportedNumber,
+    prefetched,
+    onRaceLost,
     takenBy: self,
     signal,
     onScanned: onProgress,
@@ -87,11 +87,11 @@ export async function recoverForeign(
   if (bytes <= RECOVERY_WARM_BYTES_MAX) deps.warm?.(streamIds);
   await sleep(clock, tombstoneMs + RECOVERY_END_MS - clock.monotonicMs(), signal);
   if (signal.aborted) throw stopping();
-  const outcome = await metadata.propose({ type: "end", victim, lastNumber, heir: self }).outcome;
+  const outcome = await metadata.propose({ type: "end", victim, lastNumber, successor: self }).outcome;
   if (!outcome.applied) {
     throw new PicoError("fenced_node", `the command to end registration ${formatRegistration(victim)} was rejected (${outcome.code})`);
   }
   // The trim keeps the tombstone.
-  trimmer.want(victim, ALL_NUMBERS);
+  trimmer.requestTrim(victim, ALL_NUMBERS);
   return { segments, bytes, takeoverMs: Math.round(tombstoneMs - startedMs), uploadMs };
 }

@@ -23,10 +23,10 @@ import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
-import { type BatchReplayComponents, replayInBatches } from "./batch-replay.ts";
+import { type BatchReplayDeps, replayInBatches } from "./batch-replay.ts";
 import { inspectWal, type ReplayedSegment, type TakenWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 
-export interface RecoveryComponents extends BatchReplayComponents {
+export interface SelfRecoveryDeps extends BatchReplayDeps {
   readonly random: Random;
   readonly log: Logger;
   readonly wal: WalStore;
@@ -35,9 +35,9 @@ export interface RecoveryComponents extends BatchReplayComponents {
   readonly backlogBytesMax: number;
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
-  readonly toldNumber: (victim: RegistrationName) => Promise<number | null>;
+  readonly reportedNumber: (victim: RegistrationName) => Promise<number | null>;
   /** See `TakeoverOptions`. */
-  readonly onOutrun?: TakeoverOptions["onOutrun"];
+  readonly onRaceLost?: TakeoverOptions["onRaceLost"];
   /** Aborts when the node stops. */
   readonly signal: AbortSignal;
   /** Called after each failed upload attempt. The replayed entries stay in the log cache meanwhile. */
@@ -56,8 +56,8 @@ export interface RecoveryProgress {
   readonly bytes: number;
 }
 
-export class Recovery {
-  readonly #deps: RecoveryComponents;
+export class SelfRecovery {
+  readonly #deps: SelfRecoveryDeps;
   readonly #victim: RegistrationName;
   /** Segments added to the log cache. An interrupted replay resumes after them, since none may be added twice. */
   readonly #replayed: CachedSegment[] = [];
@@ -73,7 +73,7 @@ export class Recovery {
   #replayedBytes = 0;
   #progress: RecoveryProgress;
 
-  constructor(deps: RecoveryComponents, victim: RegistrationName) {
+  constructor(deps: SelfRecoveryDeps, victim: RegistrationName) {
     this.#deps = deps;
     this.#victim = victim;
     this.#progress = { victim, step: "survey", segments: 0, bytes: 0 };
@@ -105,21 +105,21 @@ export class Recovery {
    * waits until `endMs` after the tombstone. Pass 0 if the old process is certainly dead and cannot respond to clients.
    */
   async run(self: RegistrationName, endMs = 0): Promise<void> {
-    const { wal, clock, random, trimmer, log, signal, onOutrun } = this.#deps;
+    const { wal, clock, random, trimmer, log, signal, onRaceLost } = this.#deps;
     const registration = this.#victim;
     const position = this.#entry().fencedNumber;
     if (position === null)
       throw new PicoError("internal", `cannot recover registration ${formatRegistration(registration)}: it is not fenced`);
-    const toldNumber = await this.#deps.toldNumber(registration);
+    const reportedNumber = await this.#deps.reportedNumber(registration);
     const onScanned = this.#beginStep("survey");
-    const options: TakeoverOptions = { store: wal, clock, random, registration, position, toldNumber, onScanned, onOutrun, signal };
+    const options: TakeoverOptions = { store: wal, clock, random, registration, position, reportedNumber, onScanned, onRaceLost, signal };
     const taken = await takeOverWal({ ...options, log, takenBy: self });
     this.#tombstoneMs ??= clock.monotonicMs();
     const lastNumber = this.#exceedsBacklog(taken) ? await this.#uploadInBatches(taken) : await this.#uploadThroughCache(taken);
     this.#report({ step: "end" });
     if (endMs > 0) await sleep(clock, this.#tombstoneMs + endMs - clock.monotonicMs(), signal);
     await this.#end(lastNumber, self);
-    this.letGo();
+    this.releaseCache();
     this.#report({ step: "done" });
     log.info("recovered a registration", {
       registration: formatRegistration(registration),
@@ -127,11 +127,11 @@ export class Recovery {
       bytes: this.#progress.bytes,
     });
     // The trim keeps the tombstone.
-    trimmer.want(registration, ALL_NUMBERS);
+    trimmer.requestTrim(registration, ALL_NUMBERS);
   }
 
   /** Call once any node has ended the registration. Its cached entries are then in data objects and no longer block eviction. */
-  letGo(): void {
+  releaseCache(): void {
     const { cache, metadata } = this.#deps;
     for (const cached of this.#replayed) cached.isUploaded = true;
     // Entries of a stream that the view does not know are in no data object. A database that is older than the WAL will reuse the
@@ -263,7 +263,7 @@ export class Recovery {
   }
 
   async #end(lastNumber: number, successor: RegistrationName): Promise<void> {
-    const outcome = await this.#deps.metadata.propose({ type: "end", victim: this.#victim, lastNumber, heir: successor }).outcome;
+    const outcome = await this.#deps.metadata.propose({ type: "end", victim: this.#victim, lastNumber, successor }).outcome;
     if (!outcome.applied && outcome.code !== "already_ended") {
       throw new PicoError(
         "fenced_node",

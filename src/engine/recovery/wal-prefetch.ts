@@ -8,10 +8,10 @@
 import { InvariantError } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
-import { type EarlySurvey, startPrefetch, type TakeoverOptions } from "./wal-takeover.ts";
+import { type PrefetchedWal, startPrefetch, type TakeoverOptions } from "./wal-takeover.ts";
 
-export class WalReadAhead {
-  #current: { readonly registration: RegistrationName; readonly scan: EarlySurvey; readonly end: AbortController } | null = null;
+export class WalPrefetcher {
+  #current: { readonly registration: RegistrationName; readonly scan: PrefetchedWal; readonly end: AbortController } | null = null;
 
   constructor(
     private readonly deps: Pick<TakeoverOptions, "store" | "clock" | "random">,
@@ -19,7 +19,7 @@ export class WalReadAhead {
   ) {}
 
   /** Starts prefetching the suspect's WAL, unless it already has, and discards any other prefetch. Null stops prefetching. */
-  turnTo(suspect: Pick<RegistrationEntry, "name" | "committedNumber"> | null): void {
+  setTarget(suspect: Pick<RegistrationEntry, "name" | "committedNumber"> | null): void {
     if (sameRegistration(suspect?.name ?? null, this.#current?.registration ?? null)) return;
     this.#current?.end.abort();
     this.#current = null;
@@ -34,10 +34,10 @@ export class WalReadAhead {
   }
 
   /** Stops prefetching and hands over what was read of the registration's WAL. Returns null if it was not being prefetched. */
-  take(victim: RegistrationName): EarlySurvey | null {
+  take(victim: RegistrationName): PrefetchedWal | null {
     const current = this.#current;
     if (current === null || !sameRegistration(current.registration, victim)) return null;
-    this.turnTo(null);
+    this.setTarget(null);
     return current.scan;
   }
 }

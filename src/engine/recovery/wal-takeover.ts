@@ -18,7 +18,7 @@
  * the fence.
  */
 import { assert } from "../../lib/assert.ts";
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
@@ -56,13 +56,13 @@ export interface TakeoverOptions {
   /** The committed position at the time of the fence. Every recovery replays from here. */
   readonly position: number;
   /** The durable number that the writer reported in its last heartbeat. Null with `--accept-missing`. @default 0 */
-  readonly toldNumber?: number | null;
+  readonly reportedNumber?: number | null;
   /** Segments of the same WAL that were prefetched before the fence. @default none */
-  readonly early?: EarlySurvey | null;
+  readonly prefetched?: PrefetchedWal | null;
   /** Called with the size of each segment scanned. */
   readonly onScanned?: (bytes: number) => void;
   /** Called repeatedly while the writer keeps winning the race, so that it can be notified of its fence another way. */
-  readonly onOutrun?: (() => void) | undefined;
+  readonly onRaceLost?: (() => void) | undefined;
   /** Gets a warning if a takeover discards segments after the end. */
   readonly log?: Logger;
   /** Once it aborts, no further store requests are made and the takeover rejects with `unavailable`. */
@@ -104,7 +104,7 @@ export async function takeOverWal(options: TakeoverOptions & { readonly takenBy:
       scan.logDiscardedTail(end.lastNumber);
       return scan.result(end.lastNumber, true);
     }
-    if (round > 0 && round % TAKEOVER_ROUNDS_PER_NOTICE === 0) options.onOutrun?.();
+    if (round > 0 && round % TAKEOVER_ROUNDS_PER_NOTICE === 0) options.onRaceLost?.();
     await putTombstone(options, end.lastNumber, end.tombstoneGoesTo);
   }
   const { registration, store } = options;
@@ -125,10 +125,10 @@ export async function inspectWal(options: TakeoverOptions): Promise<TakenWal> {
 }
 
 /** Segments of a WAL that were read while its writer may still have been writing. */
-export type EarlySurvey = Pick<WalScan, "takeDurable">;
+export type PrefetchedWal = Pick<WalScan, "takeDurable">;
 
 /** Starts reading the segments of one listing above `position`, the current committed position. Writes nothing and checks for no gaps. */
-export function startPrefetch(options: TakeoverOptions, onFailed: (error: unknown) => void): EarlySurvey {
+export function startPrefetch(options: TakeoverOptions, onFailed: (error: unknown) => void): PrefetchedWal {
   const scan = new WalScan(options);
   scan.scan().catch(onFailed);
   return scan;
@@ -188,7 +188,7 @@ class WalScan {
       await this.scan();
       break;
     }
-    if (this.#options.toldNumber === null) this.#skipMissing();
+    if (this.#options.reportedNumber === null) this.#skipMissing();
     this.#assertComplete();
   }
 
@@ -241,7 +241,7 @@ class WalScan {
   }
 
   #adoptPrefetched(number: number): void {
-    const early = this.#options.early?.takeDurable(number) ?? null;
+    const early = this.#options.prefetched?.takeDurable(number) ?? null;
     if (early === null) return;
     this.#found.set(number, early.found);
     this.#largestBytes = Math.max(this.#largestBytes, early.found.sizeBytes);
@@ -291,8 +291,8 @@ class WalScan {
    * number comes from the last heartbeat or the position of the fence.
    */
   #knownDurable(): { readonly mark: number; readonly attestedBy: number | null } {
-    const { position, toldNumber } = this.#options;
-    let mark = Math.max(position, toldNumber ?? 0);
+    const { position, reportedNumber } = this.#options;
+    let mark = Math.max(position, reportedNumber ?? 0);
     let attestedBy: number | null = null;
     for (const [number, found] of this.#found) {
       if ("corruption" in found || found.mark <= mark || (found.isTombstone && this.#isLocal)) continue;
@@ -377,7 +377,7 @@ class WalScan {
   async *#replay(lastNumber: number): AsyncGenerator<ReplayedSegment> {
     const ahead: Promise<ReplayedSegment>[] = [];
     let next = this.#start + 1;
-    let aheadBytes = 0;
+    let prefetchBytes = 0;
     const sizeOf = (number: number) => {
       const found = this.#found.get(number);
       assert(found !== undefined && !("corruption" in found), "every number to replay was scanned");
@@ -385,8 +385,11 @@ class WalScan {
     };
     for (let number = next; number <= lastNumber; number++) {
       // One read is always in flight; more start only while the prefetched bytes are few.
-      while (next <= lastNumber && (ahead.length === 0 || (ahead.length < TAKEOVER_READS_MAX && aheadBytes < TAKEOVER_CACHE_BYTES / 2))) {
-        aheadBytes += sizeOf(next);
+      while (
+        next <= lastNumber &&
+        (ahead.length === 0 || (ahead.length < TAKEOVER_READS_MAX && prefetchBytes < TAKEOVER_CACHE_BYTES / 2))
+      ) {
+        prefetchBytes += sizeOf(next);
         const reading = this.#readAgain(next++);
         // A failure surfaces when this read is awaited, or never if the caller stops first.
         reading.catch(() => {});
@@ -394,7 +397,7 @@ class WalScan {
       }
       const replayed = await ahead.shift();
       assert(replayed !== undefined, "the next segment is being read");
-      aheadBytes -= sizeOf(number);
+      prefetchBytes -= sizeOf(number);
       yield replayed;
     }
   }
@@ -440,7 +443,7 @@ async function withRetries<T>(options: TakeoverOptions, call: () => Promise<T>):
     } catch (error) {
       const isRetryable = isPicoError(error, "storage_failed") || isPicoError(error, "unknown_outcome");
       if (!isRetryable || attempt >= TAKEOVER_ATTEMPTS_MAX) throw error;
-      await sleep(clock, backOffMs(random, attempt, WAL_RETRY_MS_MIN, WAL_RETRY_MS_MAX), signal);
+      await sleep(clock, backoffMs(random, attempt, WAL_RETRY_MS_MIN, WAL_RETRY_MS_MAX), signal);
     }
   }
 }

@@ -27,28 +27,28 @@ export type UnexplainedReason =
   /** A key in a format that this version does not write. */
   | "unknown_kind";
 
-export type KeyVerdict =
+export type KeyClassification =
   /** An expected key other than a live data object. */
   | { readonly kind: "known" }
   | { readonly kind: "live"; readonly entry: ObjectEntry }
   | { readonly kind: "orphan"; readonly reason: OrphanReason }
   | { readonly kind: "unexplained"; readonly reason: UnexplainedReason };
 
-const KNOWN: KeyVerdict = { kind: "known" };
+const KNOWN: KeyClassification = { kind: "known" };
 /** Prefixes that other components manage: fence notices, markers, the log mirror, node markers and startup probes. */
 const OTHER_PREFIXES = ["fence/", "marker/", "mirror/", "node/", "probe/"];
 /** Matches `<node id>/<epoch>/<number>`. The largest integer that a double holds exactly has 16 digits. */
 const SEGMENT_KEY_PATTERN = /^(-?\d{1,10})\/(\d{1,16})\/\d{16}$/;
 
 /** `key` must start with `<clusterId>/`. The view must have caught up after the key was listed. */
-export function judgeKey(clusterId: string, key: string, sizeBytes: number, view: ScrubView): KeyVerdict {
+export function classifyKey(clusterId: string, key: string, sizeBytes: number, view: ScrubView): KeyClassification {
   const rest = key.slice(clusterId.length + 1);
   if (rest.startsWith("data/")) return classifyDataKey(clusterId, key, view);
   if (rest.startsWith("wal/")) return classifyWalKey(rest.slice("wal/".length), sizeBytes, view);
   return OTHER_PREFIXES.some((prefix) => rest.startsWith(prefix)) ? KNOWN : { kind: "unexplained", reason: "unknown_kind" };
 }
 
-function classifyDataKey(clusterId: string, key: string, view: ScrubView): KeyVerdict {
+function classifyDataKey(clusterId: string, key: string, view: ScrubView): KeyClassification {
   const named = parseObjectKey(clusterId, key);
   if (named === null) return { kind: "unexplained", reason: "unknown_kind" };
   const { random, objectId } = named;
@@ -61,7 +61,7 @@ function classifyDataKey(clusterId: string, key: string, view: ScrubView): KeyVe
 }
 
 /** Tombstones are kept permanently. They are recognized by their size, which no segment has. */
-function classifyWalKey(rest: string, sizeBytes: number, view: ScrubView): KeyVerdict {
+function classifyWalKey(rest: string, sizeBytes: number, view: ScrubView): KeyClassification {
   const [, nodeId, nodeEpoch] = SEGMENT_KEY_PATTERN.exec(rest) ?? [];
   if (nodeId === undefined || nodeEpoch === undefined) return { kind: "unexplained", reason: "unknown_kind" };
   const name: RegistrationName = { nodeId: Number(nodeId), nodeEpoch: Number(nodeEpoch) };

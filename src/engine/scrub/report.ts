@@ -1,6 +1,6 @@
 /** The request, progress and findings of a scrub. Lists are truncated, but counts are complete. */
 import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
-import type { KeyVerdict, OrphanReason, UnexplainedReason } from "./classify-key.ts";
+import type { KeyClassification, OrphanReason, UnexplainedReason } from "./classify-key.ts";
 
 export interface ScrubRequest {
   /** Whether to read every live object in full and verify its checksums. */
@@ -45,7 +45,7 @@ export interface FoundKey {
 }
 
 /** Why a scrub that was asked to delete orphans did not. */
-export type DeletionRefusal =
+export type DeletionBlocker =
   /** Objects are missing or corrupt, and the orphans may be needed to repair them. */
   | "damage"
   /** The store has keys that the database should know. The database may be outdated or the wrong one. */
@@ -78,10 +78,10 @@ export class ScrubReport {
   youngCount = 0;
   /** Orphans that the store failed to delete, with its errors. */
   readonly refused = new Findings<{ readonly key: string; readonly code: string; readonly message: string }>();
-  deletionRefusal: DeletionRefusal | null = null;
+  deletionBlocker: DeletionBlocker | null = null;
 
   /** Records a listed key. */
-  noteKey(found: FoundKey, classification: KeyVerdict): void {
+  noteKey(found: FoundKey, classification: KeyClassification): void {
     this.keyCount += 1;
     this.keyBytes += found.sizeBytes;
     if (classification.kind === "orphan") {
@@ -94,7 +94,7 @@ export class ScrubReport {
   }
 
   /** True if some acknowledged data may be unreadable. */
-  get hasDamage(): boolean {
+  get hasCorruption(): boolean {
     return this.missing.count + this.wrongSize.count + this.damaged.count > 0;
   }
 }

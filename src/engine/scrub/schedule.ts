@@ -41,7 +41,7 @@ export class ScrubSchedule {
   }
 
   /** Starts a scrub in the background if one is due. The first call counts as the node's start time. */
-  look(): void {
+  poll(): void {
     const { scrubber, intervalMs, isLeaseHeld, clock } = this.#options;
     const nowMs = clock.monotonicMs();
     this.#startedMs ??= nowMs;

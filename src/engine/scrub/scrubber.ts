@@ -13,7 +13,7 @@
  * - An error from the store or the database ends the run and is reported. The findings are then incomplete.
  * - Memory is bounded by the ids of the live objects, `SCRUB_ORPHANS_MAX` orphans and one read of one object.
  */
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
@@ -24,8 +24,8 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import type { ListedObject, ListPage, ObjectStore } from "../../storage/object-store.ts";
-import { judgeKey, type KeyVerdict } from "./classify-key.ts";
-import { type DeletionRefusal, ScrubReport, type ScrubRequest, type ScrubRun } from "./report.ts";
+import { classifyKey, type KeyClassification } from "./classify-key.ts";
+import { type DeletionBlocker, ScrubReport, type ScrubRequest, type ScrubRun } from "./report.ts";
 import { verifyObject } from "./verify-object.ts";
 
 /** How many orphans one run remembers for deletion, at about 150 bytes each. The rest are left for the next run. */
@@ -35,16 +35,16 @@ const SCRUB_LOOKUPS_MAX = 16;
 /** Rate limit of the reads that verify objects. */
 const SCRUB_BYTES_PER_SECOND = 64 * MIB;
 /** How many times a read-only call is attempted. */
-export const SCRUB_TRIES_MAX = 5;
+export const SCRUB_ATTEMPTS_MAX = 5;
 const SCRUB_RETRY_MS_MIN = 200;
 const SCRUB_RETRY_MS_MAX = 10_000;
 
 /** Must allow each delete. See `DeleteGuard.allow`. */
-export interface ScrubGate {
+export interface ScrubGuard {
   allow(index: number): Promise<boolean>;
 }
 
-export interface ScrubberComponents {
+export interface ScrubberDeps {
   readonly clusterId: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -53,7 +53,7 @@ export interface ScrubberComponents {
   readonly store: ObjectStore;
   /** The separate WAL store. Null if the WAL is in `store` or not in an object store at all. */
   readonly walStore: ObjectStore | null;
-  readonly gate: ScrubGate;
+  readonly guard: ScrubGuard;
 }
 
 /** A key and the store that listed it. */
@@ -74,14 +74,14 @@ class Stopped extends Error {}
 class MissingObject extends Error {}
 
 export class Scrubber {
-  readonly #deps: ScrubberComponents;
+  readonly #deps: ScrubberDeps;
   #run: ScrubRun | null = null;
   #working: Promise<void> | null = null;
   readonly #stopping = new AbortController();
   #lastRun: ScrubRun | null = null;
   #lastSuccessAtMs: number | null = null;
 
-  constructor(deps: ScrubberComponents) {
+  constructor(deps: ScrubberDeps) {
     this.#deps = deps;
   }
 
@@ -156,7 +156,7 @@ export class Scrubber {
       deleted: report.deletedCount,
     };
     const first = report.missing.items[0] ?? report.wrongSize.items[0] ?? report.damaged.items[0];
-    if (report.hasDamage) log.error("scrub found missing or corrupt data objects", { ...fields, first: first?.key });
+    if (report.hasCorruption) log.error("scrub found missing or corrupt data objects", { ...fields, first: first?.key });
     else if (error !== null) log.warn("scrub failed to complete", { ...fields, reason: error });
     else if (report.isDatabaseBehind) log.warn("scrub found keys that are unknown to the database", fields);
     else log.info("scrub completed; every live data object is in the store", fields);
@@ -172,7 +172,7 @@ export class Scrubber {
     report.liveCount = expected.size;
     const orphans: Orphan[] = [];
     const badIds = new Set<number>();
-    const take = (object: Orphan, classification: KeyVerdict) => {
+    const take = (object: Orphan, classification: KeyClassification) => {
       if (classification.kind === "live") {
         expected.delete(classification.entry.objectId);
         if (!checkSize(report, object.key, classification.entry, object.sizeBytes)) badIds.add(classification.entry.objectId);
@@ -189,7 +189,7 @@ export class Scrubber {
     run: ScrubRun,
     store: ObjectStore,
     prefix: string,
-    take: (object: Orphan, classification: KeyVerdict) => void,
+    take: (object: Orphan, classification: KeyClassification) => void,
   ): Promise<void> {
     const { report, progress } = run;
     let after: string | null = null;
@@ -206,8 +206,8 @@ export class Scrubber {
   }
 
   /** Classifies a page of keys. If any looks wrong, catches up with the command log and classifies them again. */
-  async #classifyPage(objects: readonly ListedObject[]): Promise<(readonly [ListedObject, KeyVerdict])[]> {
-    const classify = (object: ListedObject) => judgeKey(this.#deps.clusterId, object.key, object.sizeBytes, this.#deps.metadata.view);
+  async #classifyPage(objects: readonly ListedObject[]): Promise<(readonly [ListedObject, KeyClassification])[]> {
+    const classify = (object: ListedObject) => classifyKey(this.#deps.clusterId, object.key, object.sizeBytes, this.#deps.metadata.view);
     if (!objects.some((object) => ["orphan", "unexplained"].includes(classify(object).kind)))
       return objects.map((object) => [object, classify(object)]);
     await this.#deps.metadata.catchUp();
@@ -295,11 +295,11 @@ export class Scrubber {
     const { report, request } = run;
     const old = orphans.filter(({ modifiedMs }) => clock.nowMs() - modifiedMs >= request.minAgeMs);
     report.youngCount = orphans.length - old.length;
-    report.deletionRefusal = deletionBlockerOf(report);
+    report.deletionBlocker = deletionBlockerOf(report);
     enterPhase(run, "delete", old.length);
     for (const from of [store, walStore]) {
       const listed = old.filter((orphan) => orphan.store === from);
-      for (let at = 0; at < listed.length && report.deletionRefusal === null; at += OBJECT_DELETE_KEYS_MAX) {
+      for (let at = 0; at < listed.length && report.deletionBlocker === null; at += OBJECT_DELETE_KEYS_MAX) {
         const batch = listed.slice(at, at + OBJECT_DELETE_KEYS_MAX);
         if (from !== null) await this.#deleteBatch(report, from, batch);
         run.progress.done += batch.length;
@@ -308,15 +308,15 @@ export class Scrubber {
   }
 
   async #deleteBatch(report: ScrubReport, store: ObjectStore, batch: readonly Orphan[]): Promise<void> {
-    const { clusterId, metadata, gate } = this.#deps;
+    const { clusterId, metadata, guard } = this.#deps;
     this.#assertNotStopping();
     await metadata.catchUp();
     const { view } = metadata;
-    const orphans = batch.filter(({ key, sizeBytes }) => judgeKey(clusterId, key, sizeBytes, view).kind === "orphan");
+    const orphans = batch.filter(({ key, sizeBytes }) => classifyKey(clusterId, key, sizeBytes, view).kind === "orphan");
     if (orphans.length === 0) return;
     // The commands that made them orphans are at or below the applied index.
-    if (!(await gate.allow(view.appliedIndex))) {
-      report.deletionRefusal = "removal_held";
+    if (!(await guard.allow(view.appliedIndex))) {
+      report.deletionBlocker = "removal_held";
       return;
     }
     this.#assertNotStopping();
@@ -344,9 +344,9 @@ export class Scrubber {
       } catch (error) {
         const isTransient =
           isPicoError(error, "storage_failed") || isPicoError(error, "unknown_outcome") || isPicoError(error, "unavailable");
-        if (!isTransient || attempt >= SCRUB_TRIES_MAX) throw error;
+        if (!isTransient || attempt >= SCRUB_ATTEMPTS_MAX) throw error;
       }
-      await sleep(clock, backOffMs(random, attempt, SCRUB_RETRY_MS_MIN, SCRUB_RETRY_MS_MAX), this.#stopping.signal);
+      await sleep(clock, backoffMs(random, attempt, SCRUB_RETRY_MS_MIN, SCRUB_RETRY_MS_MAX), this.#stopping.signal);
     }
   }
 
@@ -369,7 +369,7 @@ function checkSize(report: ScrubReport, key: string, { summary }: ObjectEntry, f
   return false;
 }
 
-function deletionBlockerOf(report: ScrubReport): DeletionRefusal | null {
-  if (report.hasDamage) return "damage";
+function deletionBlockerOf(report: ScrubReport): DeletionBlocker | null {
+  if (report.hasCorruption) return "damage";
   return report.isDatabaseBehind ? "unexplained_keys" : null;
 }

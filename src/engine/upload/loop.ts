@@ -19,7 +19,7 @@ import type { WalTrimmer } from "../gc/wal-trimmer.ts";
 import type { CachedSegment, LogCache } from "../log-cache/log-cache.ts";
 import type { WalWriter } from "../wal/writer.ts";
 import { CLOSES_PER_COMMIT_MAX } from "./limits.ts";
-import { UPLOAD_LOOK_MS, type Uploader, type UploadSource } from "./uploader.ts";
+import { UPLOAD_POLL_MS, type Uploader, type UploadSource } from "./uploader.ts";
 
 export interface UploadLoopOptions {
   readonly clock: Clock;
@@ -83,7 +83,7 @@ export class UploadLoop {
   start(): void {
     this.#running ??= this.#run();
     const { signal } = this.#options;
-    signal.addEventListener("abort", () => this.want(), { once: true });
+    signal.addEventListener("abort", () => this.request(), { once: true });
   }
 
   /** Records that an entry was added to the WAL. `closes` is true if it closes its stream. */
@@ -92,17 +92,17 @@ export class UploadLoop {
     if (closes) this.#closeCount += 1;
     if (this.#closeCount < CLOSES_PER_COMMIT_MAX) return;
     this.#cut();
-    this.want();
+    this.request();
   }
 
   /** Records a durable segment. Empty segments from ownership checks count too, because only a commit lets them be trimmed. */
   noteDurable(number: number): void {
     const { uploadSegments } = this.#options;
-    if (uploadSegments > 0 && number - this.#committedNumber >= uploadSegments) this.want();
+    if (uploadSegments > 0 && number - this.#committedNumber >= uploadSegments) this.request();
   }
 
   /** Requests a round, which starts as soon as none is in progress. */
-  want(): void {
+  request(): void {
     this.#isWanted = true;
     this.#endWait?.();
   }
@@ -117,7 +117,7 @@ export class UploadLoop {
   /** Uploads the WAL's current contents. Returns true once they are committed, or false if the engine stops first. */
   async uploadNow(): Promise<boolean> {
     const target = this.#options.writer.seal();
-    this.want();
+    this.request();
     while (this.#committedNumber < target && !this.#options.signal.aborted) await this.#round;
     return this.#committedNumber >= target;
   }
@@ -125,7 +125,7 @@ export class UploadLoop {
   /** Uploads everything and stops. The WAL must no longer accept appends. */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    this.want();
+    this.request();
     await this.#running;
   }
 
@@ -140,7 +140,7 @@ export class UploadLoop {
       this.#round = this.#uploadOnce();
       try {
         await this.#pollDuring(this.#round);
-        uploader.record.succeeded();
+        uploader.loopStats.succeeded();
       } catch (error) {
         onFailed(error instanceof PicoError ? error : new PicoError("internal", messageOf(error), {}, error));
         break;
@@ -154,9 +154,9 @@ export class UploadLoop {
     const { clock, onPoll } = this.#options;
     const poll = () => {
       onPoll();
-      timer = clock.schedule(UPLOAD_LOOK_MS, poll);
+      timer = clock.schedule(UPLOAD_POLL_MS, poll);
     };
-    let timer = clock.schedule(UPLOAD_LOOK_MS, poll);
+    let timer = clock.schedule(UPLOAD_POLL_MS, poll);
     try {
       await upload;
     } finally {
@@ -168,10 +168,10 @@ export class UploadLoop {
     if (this.#isWanted) return Promise.resolve();
     const { clock, uploadIntervalMs, uploader, onPoll } = this.#options;
     return new Promise((resolve) => {
-      const waitMs = uploadIntervalMs > 0 ? Math.min(uploadIntervalMs, UPLOAD_LOOK_MS) : UPLOAD_LOOK_MS;
+      const waitMs = uploadIntervalMs > 0 ? Math.min(uploadIntervalMs, UPLOAD_POLL_MS) : UPLOAD_POLL_MS;
       const poll = () => {
         onPoll();
-        uploader.record.succeeded();
+        uploader.loopStats.succeeded();
         const ageMs = this.#oldestPendingMs === null ? 0 : clock.monotonicMs() - this.#oldestPendingMs;
         if (uploadIntervalMs > 0 && ageMs >= uploadIntervalMs) finish();
         else timer = clock.schedule(waitMs, poll);
@@ -220,13 +220,13 @@ export class UploadLoop {
     onUploaded(source.segments);
     cache.evict();
     writer.setTrimPoint(to);
-    trimmer.want(registration, to);
+    trimmer.requestTrim(registration, to);
   }
 
   /** Frees WAL space for the remaining segments of a cut that is already uploaded. */
   #trimDurable(): void {
     const { writer, trimmer, registration } = this.#options;
-    trimmer.want(registration, Math.min(writer.durableNumber, this.#uploadedNumber));
+    trimmer.requestTrim(registration, Math.min(writer.durableNumber, this.#uploadedNumber));
   }
 
   #segmentsUpTo(to: number): readonly CachedSegment[] {

@@ -13,8 +13,8 @@
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
 import { assert } from "../../lib/assert.ts";
-import { backOffMs } from "../../lib/async/backoff.ts";
-import { WorkSlices } from "../../lib/async/time-slicer.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
@@ -22,13 +22,13 @@ import { KIB } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { LoopRecord } from "../../lib/telemetry/loop-stats.ts";
+import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
 import { type CachedSegment, foldEntriesInSlices, type LogEntry } from "../log-cache/log-cache.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
-import { keptRangeOf } from "../objects/retained-range.ts";
+import { retainedRangeOf } from "../objects/retained-range.ts";
 import { DataObjectWriter, type OffsetRange, workBytesOf } from "../objects/writer.ts";
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
@@ -50,7 +50,7 @@ export interface UploadSource {
   readonly onFailed?: () => Promise<void>;
 }
 
-export interface UploaderComponents {
+export interface UploaderDeps {
   readonly clusterId: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -60,7 +60,7 @@ export interface UploaderComponents {
 }
 
 /** Upload stats for operators. */
-export interface UploadFigures {
+export interface UploadStats {
   /** Committed intervals and failed attempts. */
   readonly uploadCount: number;
   readonly failureCount: number;
@@ -72,36 +72,36 @@ export interface UploadFigures {
 }
 
 /** Poll interval of the upload loop. */
-export const UPLOAD_LOOK_MS = 1000;
+export const UPLOAD_POLL_MS = 1000;
 
 /** One attempt of an upload. */
 interface Attempt {
   readonly source: UploadSource;
   readonly writer: DataObjectWriter;
-  readonly slices: WorkSlices;
+  readonly slices: TimeSlicer;
   readonly objects: ObjectBatch;
 }
 
 export class Uploader {
   /** Stats of the upload loop. Each failed attempt counts as a failure. */
-  readonly record: LoopRecord;
-  readonly #deps: UploaderComponents;
+  readonly loopStats: LoopStatsRecorder;
+  readonly #deps: UploaderDeps;
   /** Streams that were written before their create was decided, each with a promise for the outcome. */
   readonly #undecided = new Map<number, Promise<unknown>>();
   readonly #durations = new DurationHistogram();
   readonly #storer: ObjectStorer;
   #uploadCount = 0;
 
-  constructor(deps: UploaderComponents) {
+  constructor(deps: UploaderDeps) {
     this.#deps = deps;
     this.#storer = new ObjectStorer(deps);
-    this.record = new LoopRecord("upload", UPLOAD_LOOK_MS, deps.clock);
+    this.loopStats = new LoopStatsRecorder("upload", UPLOAD_POLL_MS, deps.clock);
   }
 
-  get figures(): UploadFigures {
+  get stats(): UploadStats {
     return {
       uploadCount: this.#uploadCount,
-      failureCount: this.record.failures,
+      failureCount: this.loopStats.failures,
       objectCount: this.#storer.objectCount,
       objectBytes: this.#storer.objectBytes,
       durations: this.#durations,
@@ -110,7 +110,7 @@ export class Uploader {
 
   /** True if attempts have been failing for `UPLOADS_FAILING_MS` without a success. */
   get isFailing(): boolean {
-    const { failingSinceMs, lastFailureMs } = this.record;
+    const { failingSinceMs, lastFailureMs } = this.loopStats;
     // Measure up to the last failure, not to now: an attempt in flight may be slow and still succeed.
     return failingSinceMs !== null && lastFailureMs !== null && lastFailureMs - failingSinceMs >= UPLOADS_FAILING_MS;
   }
@@ -143,7 +143,7 @@ export class Uploader {
         this.#durations.record(clock.monotonicMs() - startedMs);
         return;
       } catch (error) {
-        this.record.failed(error);
+        this.loopStats.failed(error);
         if (!isRetryable(error)) throw error;
         if (signal.aborted) throw stopping(error);
         log.warn("upload failed; retrying", {
@@ -155,7 +155,7 @@ export class Uploader {
         });
       }
       await source.onFailed?.();
-      await sleep(clock, backOffMs(random, attempt, UPLOAD_RETRY_MS_MIN, UPLOAD_RETRY_MS_MAX), signal);
+      await sleep(clock, backoffMs(random, attempt, UPLOAD_RETRY_MS_MIN, UPLOAD_RETRY_MS_MAX), signal);
       if (signal.aborted) throw stopping();
     }
   }
@@ -187,7 +187,7 @@ export class Uploader {
       await this.#commit(source, objects, closedStreams);
     } catch (error) {
       // A commit with an unknown outcome may have made the objects live.
-      if (!isPicoError(error, "unknown_outcome") || !objects.isInCommit) await objects.giveUp();
+      if (!isPicoError(error, "unknown_outcome") || !objects.isInCommit) await objects.abandon();
       throw error;
     }
   }
@@ -198,11 +198,11 @@ export class Uploader {
     const byStream = Map.groupBy(entriesOf(source), (entry) => entry.log.streamId);
     const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected: bytesOf(source) });
     // Appends and reads run between slices.
-    const attempt: Attempt = { source, writer, slices: new WorkSlices(clock), objects };
+    const attempt: Attempt = { source, writer, slices: new TimeSlicer(clock), objects };
     const closedStreams: number[] = [];
     for (const streamId of [...byStream.keys()].sort((left, right) => left - right)) {
       const entries = byStream.get(streamId) ?? [];
-      const retained = keptRangeOf(metadata.view, streamId);
+      const retained = retainedRangeOf(metadata.view, streamId);
       if (retained === null) continue;
       if ((await this.#write(attempt, streamId, retained, entries)).isClosed) closedStreams.push(streamId);
     }

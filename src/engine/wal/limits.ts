@@ -6,4 +6,4 @@ export const WAL_RETRY_MS_MAX = 1000;
 /** A segment counts as corrupt after this many reads fail validation. */
 export const WAL_BAD_READS_MAX = 3;
 /** The WAL counts as stalled after this long without a response. Appends that wait this long fail with an unknown outcome. */
-export const STALL_ANSWER_MS = 10_000;
+export const WAL_STALL_MS = 10_000;

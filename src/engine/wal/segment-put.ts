@@ -5,7 +5,7 @@
  * lost response needs no special handling, because the next create returns `exists` and a read shows whose bytes are
  * stored. A read that finds nothing decides nothing, and corrupt bytes are never attributed to another writer.
  */
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
@@ -38,7 +38,7 @@ interface Conflict {
  * `stopped` if the signal aborts first. Throws `corrupt` if the stored bytes are corrupt, and rethrows store errors that
  * are not retryable, such as `durability`.
  */
-export async function settleSegment(options: SegmentPutOptions, number: number, bytes: Uint8Array): Promise<"ours" | Conflict | "stopped"> {
+export async function putSegment(options: SegmentPutOptions, number: number, bytes: Uint8Array): Promise<"ours" | Conflict | "stopped"> {
   const { store, registration, clock, random, signal, whenNext } = options;
   let badReads = 0;
   for (let attempt = 1; !signal.aborted; attempt++) {
@@ -57,7 +57,7 @@ export async function settleSegment(options: SegmentPutOptions, number: number, 
       failure = error;
     }
     options.onRetry(failure);
-    await sleep(clock, backOffMs(random, attempt, WAL_RETRY_MS_MIN, WAL_RETRY_MS_MAX), signal);
+    await sleep(clock, backoffMs(random, attempt, WAL_RETRY_MS_MIN, WAL_RETRY_MS_MAX), signal);
     await whenNext;
   }
   return "stopped";

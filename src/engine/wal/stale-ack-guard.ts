@@ -6,15 +6,15 @@
  * tombstone precedes it. A slow store alone must not stop appends, so a recently accepted heartbeat is also sufficient.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { ageMs, type SentAt } from "../../lib/clock-reading.ts";
-import { FENCE_DOUBT_MARGIN_MS } from "../../lib/limits.ts";
+import { ageMs, type ClockReading } from "../../lib/clock-reading.ts";
+import { FENCE_SAFETY_MARGIN_MS } from "../../lib/limits.ts";
 
 export interface StaleAckGuardOptions {
   readonly clock: Clock;
   /** Minimum time from the last heartbeat until another node can fence this registration. @default Infinity (no other node can) */
   readonly fenceableMs?: number;
   /** Returns the send time of the last accepted heartbeat, or null before the first. @default no heartbeats */
-  readonly lastHeartbeat?: () => SentAt | null;
+  readonly lastHeartbeat?: () => ClockReading | null;
 }
 
 export class StaleAckGuard {
@@ -27,7 +27,7 @@ export class StaleAckGuard {
   }
 
   /** Whether confirmation of a segment sent at `sentAt` shows that this registration was recently unfenced. If so, ends the hold. */
-  tryRelease(sentAt: SentAt): boolean {
+  tryRelease(sentAt: ClockReading): boolean {
     if (!this.#isFresh(sentAt)) return false;
     this.#heldSinceMs = null;
     return true;
@@ -40,11 +40,11 @@ export class StaleAckGuard {
     return true;
   }
 
-  #isFresh(sentAt: SentAt): boolean {
+  #isFresh(sentAt: ClockReading): boolean {
     const { clock, fenceableMs = Number.POSITIVE_INFINITY, lastHeartbeat } = this.#options;
     // A segment sent after the hold began counts however long it took.
     if (this.#heldSinceMs !== null && sentAt.monotonicMs >= this.#heldSinceMs) return true;
-    const staleAfterMs = fenceableMs - FENCE_DOUBT_MARGIN_MS;
+    const staleAfterMs = fenceableMs - FENCE_SAFETY_MARGIN_MS;
     if (ageMs(sentAt, clock) < staleAfterMs) return true;
     const heartbeat = lastHeartbeat?.() ?? null;
     return heartbeat !== null && ageMs(heartbeat, clock) < staleAfterMs;

@@ -23,7 +23,7 @@ import type { ObjectStore } from "../../storage/object-store.ts";
 export const ALL_NUMBERS = Number.MAX_SAFE_INTEGER;
 
 /** The reason that `trim` reports for segments that `mayDelete` did not let it delete. */
-export const HELD_BACK = "deletion is on hold";
+export const DELETE_ON_HOLD = "deletion is on hold";
 
 export interface WalStore {
   /** The WAL's location, for messages. */

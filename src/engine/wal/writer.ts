@@ -31,18 +31,18 @@
 import { assert } from "../../lib/assert.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
-import { NEVER_SENT, type SentAt, sentNow } from "../../lib/clock-reading.ts";
+import { type ClockReading, NEVER_SENT, readClocks } from "../../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import { fencedNode } from "../../lib/identity/fenced-error.ts";
+import { fencedError } from "../../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
-import { STALL_ANSWER_MS } from "./limits.ts";
+import { WAL_STALL_MS } from "./limits.ts";
 import { OpenSegment } from "./open-segment.ts";
 import type { WalPosition, WalSegment } from "./segment.ts";
 import { describeSegment, encodeSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
-import { settleSegment } from "./segment-put.ts";
+import { putSegment } from "./segment-put.ts";
 import { StaleAckGuard, type StaleAckGuardOptions } from "./stale-ack-guard.ts";
 import type { WalStore } from "./wal-store.ts";
 
@@ -72,7 +72,7 @@ interface Flight {
   readonly segment: WalSegment;
   readonly entryCount: number;
   /** Taken just before the first attempt. */
-  sentAt: SentAt;
+  sentAt: ClockReading;
   isSettled: boolean;
   /** Resolves once all earlier segments are settled or the writer has stopped. */
   readonly next: PromiseWithResolvers<void>;
@@ -85,7 +85,7 @@ interface CommitDelay {
 }
 
 /** WAL stats for operators. */
-export interface WalFigures {
+export interface WalStats {
   /** Segments that the store has confirmed, and their bytes. */
   readonly segmentCount: number;
   readonly segmentBytes: number;
@@ -149,7 +149,7 @@ export class WalWriter {
     return this.#durableNumber;
   }
 
-  get figures(): WalFigures {
+  get stats(): WalStats {
     return {
       segmentCount: this.#settledCount,
       segmentBytes: this.#settledBytes,
@@ -168,11 +168,11 @@ export class WalWriter {
   get isStalled(): boolean {
     if (this.#retrying > 0) return true;
     const oldest = this.#flights[0];
-    return oldest !== undefined && this.#unsent > 0 && this.#options.clock.monotonicMs() - oldest.sentAt.monotonicMs >= STALL_ANSWER_MS;
+    return oldest !== undefined && this.#unsent > 0 && this.#options.clock.monotonicMs() - oldest.sentAt.monotonicMs >= WAL_STALL_MS;
   }
 
   /** The latest time at which this registration was certainly not fenced: just before the newest durable segment was first sent. */
-  get provenAt(): SentAt {
+  get notFencedAt(): ClockReading {
     return this.#notFencedAt;
   }
 
@@ -210,7 +210,7 @@ export class WalWriter {
    * earlier segments are durable, which advances `notFencedAt`. Concurrent callers share one write. Rejects with the
    * writer's failure.
    */
-  prove(): Promise<void> {
+  verifyNotFenced(): Promise<void> {
     this.#probe ??= this.#sendProbe().finally(() => {
       this.#probe = null;
     });
@@ -321,7 +321,7 @@ export class WalWriter {
   async #write(flight: Flight): Promise<void> {
     try {
       const { segment, next } = flight;
-      flight.sentAt = sentNow(this.#options.clock);
+      flight.sentAt = readClocks(this.#options.clock);
       // The await ensures that no outcome, not even a failure, is reported before the append that sealed the segment returns.
       const outcome = await this.#put(segment, next.promise);
       if (this.#failure !== null) return;
@@ -332,7 +332,7 @@ export class WalWriter {
     }
   }
 
-  async #put(segment: WalSegment, whenNext: Promise<void>): ReturnType<typeof settleSegment> {
+  async #put(segment: WalSegment, whenNext: Promise<void>): ReturnType<typeof putSegment> {
     const { store, registration, clock, random } = this.#options;
     let isRetried = false;
     const onRetry = (error: PicoError) => {
@@ -348,7 +348,7 @@ export class WalWriter {
         durableNumber: this.#durableNumber,
       });
       const options = { store, registration, clock, random, signal: this.#stopRetries.signal, onRetry, whenNext };
-      return await settleSegment(options, segment.number, segment.bytes);
+      return await putSegment(options, segment.number, segment.bytes);
     } finally {
       if (isRetried) this.#retrying--;
     }
@@ -434,7 +434,7 @@ export class WalWriter {
   #fencedAt(number: number, by: RegistrationName | null): PicoError {
     const { registration } = this.#options;
     const where = describeSegment(registration, number);
-    return fencedNode(registration, by, `${where} was written by another process`, { where, number });
+    return fencedError(registration, by, `${where} was written by another process`, { where, number });
   }
 
   #die(failure: PicoError): void {

@@ -6,7 +6,7 @@ import { InvariantError } from "../assert.ts";
 import type { Clock } from "../clock.ts";
 import { isPicoError } from "../errors.ts";
 import type { Logger } from "../telemetry/log.ts";
-import { type LoopFigures, LoopRecord } from "../telemetry/loop-stats.ts";
+import { type LoopStats, LoopStatsRecorder } from "../telemetry/loop-stats.ts";
 
 export interface BackgroundLoopOptions {
   /** The name shown to operators, in lower case with underscores. */
@@ -28,14 +28,14 @@ export class BackgroundLoop {
   #endPause: () => void = () => {};
   /** Consecutive failed rounds. */
   #failures = 0;
-  readonly #stats: LoopRecord;
+  readonly #stats: LoopStatsRecorder;
 
   constructor(options: BackgroundLoopOptions) {
     this.#options = options;
-    this.#stats = new LoopRecord(options.name, options.intervalMs, options.clock);
+    this.#stats = new LoopStatsRecorder(options.name, options.intervalMs, options.clock);
   }
 
-  get record(): LoopFigures {
+  get loopStats(): LoopStats {
     return this.#stats;
   }
 

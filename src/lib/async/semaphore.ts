@@ -1,5 +1,5 @@
 /** A weighted FIFO semaphore. A request for more permits than the capacity is granted when no others are held. */
-export class CallGate {
+export class Semaphore {
   readonly #capacity: number;
   #held = 0;
   /** Maps each waiter's callback to the permits that it needs, in arrival order. Each callback runs at most once. */
@@ -10,7 +10,7 @@ export class CallGate {
   }
 
   /** Resolves to true once the permits are acquired, or to false if `signal` aborts first. Return the permits with `release`. */
-  enter(signal: AbortSignal, permits = 1): Promise<boolean> {
+  acquire(signal: AbortSignal, permits = 1): Promise<boolean> {
     if (signal.aborted) return Promise.resolve(false);
     if (this.#waiting.size === 0 && this.#canGrant(permits)) {
       this.#held += permits;
@@ -34,7 +34,7 @@ export class CallGate {
   }
 
   /** `permits` must equal the number acquired. */
-  leave(permits = 1): void {
+  release(permits = 1): void {
     this.#held -= permits;
     this.#grantWaiters();
   }

@@ -5,7 +5,7 @@
 import { type Clock, sleep } from "../clock.ts";
 import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../limits.ts";
 
-export class PacedWork {
+export class ThrottledSlicer {
   #bytes = 0;
   #steps = 0;
   #workedMs = 0;

@@ -5,7 +5,7 @@
 import type { Clock } from "../clock.ts";
 import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../limits.ts";
 
-export class WorkSlices {
+export class TimeSlicer {
   #bytes = 0;
   #steps = 0;
   #sliceStartMs: number;

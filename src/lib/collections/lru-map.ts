@@ -4,7 +4,7 @@
  * The order is kept in a doubly linked list. The insertion order of a `Map` would work, but the runtime leaves a tombstone for
  * each deleted key and scans them all to find the first entry, which takes 10 to 50 µs with tens of thousands of entries.
  */
-export class RecentMap<K, V> {
+export class LruMap<K, V> {
   readonly #links = new Map<K, Link<K, V>>();
   #oldest: Link<K, V> | null = null;
   #newest: Link<K, V> | null = null;

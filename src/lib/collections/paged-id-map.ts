@@ -8,7 +8,7 @@ const PAGE_IDS = 256;
  * table without yielding, which blocks the event loop for about 20 ms per million entries (JavaScriptCore, Bun 1.4). With
  * pages, the collector scans only the modified pages and can yield between them.
  */
-export class IdMap<Value> {
+export class PagedIdMap<Value> {
   /** Keyed by page number. Empty pages are removed. */
   readonly #pages = new Map<number, Map<number, Value>>();
   #size = 0;

@@ -1,12 +1,12 @@
 /** The error that stops a fenced process. It says what happened, which process took over, and what to do. */
-import { type Facts, PicoError } from "../errors.ts";
+import { type ErrorDetails, PicoError } from "../errors.ts";
 import { formatRegistration, type RegistrationName } from "./registration.ts";
 
 const SAME_ID_REMEDY = "leave this process stopped; if it is meant to be a different node, start it with its own --node-id";
 const DEFAULT_REMEDY = "restart this node, but leave it stopped if a second process uses its --node-id or pico restore has replaced it";
 
 /** `evidence` says how the fence was detected. `by` is the registration that fenced this one, or null if unknown. */
-export function fencedNode(self: RegistrationName, by: RegistrationName | null, evidence: string, details: Facts = {}): PicoError {
+export function fencedError(self: RegistrationName, by: RegistrationName | null, evidence: string, details: ErrorDetails = {}): PicoError {
   const isSameId = by?.nodeId === self.nodeId;
   const successor = by === null ? "another process" : isSameId ? `a newer process of node ${by.nodeId}` : `node ${by.nodeId}`;
   const name = by === null ? "" : ` (${formatRegistration(by)})`;

@@ -105,7 +105,7 @@ function wrapPino(logger: pino.Logger): Logger {
 function describeError(error: unknown): unknown {
   if (!(error instanceof Error)) return { message: String(error) };
   const cause = error.cause === undefined ? {} : { cause: describeError(error.cause) };
-  if (error instanceof PicoError) return { code: error.code, message: error.message, facts: error.facts, ...cause };
+  if (error instanceof PicoError) return { code: error.code, message: error.message, facts: error.details, ...cause };
   return { name: error.name, message: error.message, stack: error.stack, ...cause };
 }
 

@@ -7,7 +7,7 @@ import { messageOf } from "../errors.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../limits.ts";
 import { boundedText } from "../plain-text.ts";
 
-export interface LoopFigures {
+export interface LoopStats {
   /** Lower case with underscores; never changes. */
   readonly name: string;
   /** The expected maximum time between successful rounds when there is little work. */
@@ -21,7 +21,7 @@ export interface LoopFigures {
   readonly failures: number;
 }
 
-export class LoopRecord implements LoopFigures {
+export class LoopStatsRecorder implements LoopStats {
   #lastSuccessMs: number | null = null;
   #lastFailureMs: number | null = null;
   #lastError: string | null = null;

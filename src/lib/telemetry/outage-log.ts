@@ -10,12 +10,12 @@ export interface OutageLogOptions {
   readonly clock: Clock;
   readonly log: Logger;
   /** Logged at the first failure. Says what is failing and what the consequence is. */
-  readonly begun: string;
-  readonly over: string;
+  readonly startMessage: string;
+  readonly endMessage: string;
   /** Added to both lines, for example to identify the store. */
   readonly fields: LogFields;
   /** Time from the first success until the end is logged. 0 logs it immediately. */
-  readonly calmMs: number;
+  readonly quietPeriodMs: number;
 }
 
 export class OutageLog {
@@ -37,17 +37,17 @@ export class OutageLog {
     if (this.#isStopped) return;
     this.#quietTimer?.cancel();
     this.#quietTimer = null;
-    const { log, begun, fields } = this.#options;
+    const { log, startMessage, fields } = this.#options;
     this.#failures += 1;
-    if (this.#failures === 1) log.warn(begun, { ...fields, error });
+    if (this.#failures === 1) log.warn(startMessage, { ...fields, error });
   }
 
   /** Call this for a successful operation that started after the last failure. */
   succeeded(): void {
     if (this.#failures === 0 || this.#quietTimer !== null || this.#isStopped) return;
-    const { clock, calmMs } = this.#options;
-    if (calmMs === 0) this.#end();
-    else this.#quietTimer = clock.schedule(calmMs, () => this.#end());
+    const { clock, quietPeriodMs } = this.#options;
+    if (quietPeriodMs === 0) this.#end();
+    else this.#quietTimer = clock.schedule(quietPeriodMs, () => this.#end());
   }
 
   /** Stops all further logging. */
@@ -57,8 +57,8 @@ export class OutageLog {
   }
 
   #end(): void {
-    const { log, over, fields } = this.#options;
-    log.info(over, { ...fields, failures: this.#failures });
+    const { log, endMessage, fields } = this.#options;
+    log.info(endMessage, { ...fields, failures: this.#failures });
     this.#failures = 0;
     this.#quietTimer = null;
   }

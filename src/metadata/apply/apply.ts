@@ -13,7 +13,7 @@
 import { unreachable } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
-import { refused } from "../commands/outcome.ts";
+import { rejected } from "../commands/outcome.ts";
 import type { MetadataState } from "../state/state.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import type { ApplyContext } from "./context.ts";
@@ -53,8 +53,8 @@ function applyBatch(state: MetadataState, row: CommandRow): readonly Outcome[] {
   if (before !== null) {
     // A delayed retry can be inserted again if the original row has already been truncated.
     if (row.batch === before.lastBatch) return before.lastOutcomes;
-    if (before.state !== "live") return row.commands.map(() => refused("proposer_dead"));
-    if (row.batch !== before.lastBatch + 1) return row.commands.map(() => refused("batch_order"));
+    if (before.state !== "live") return row.commands.map(() => rejected("proposer_dead"));
+    if (row.batch !== before.lastBatch + 1) return row.commands.map(() => rejected("batch_order"));
   }
   const outcomes = row.commands.map((command) => applyCommand(state, row, command));
   const after = state.registration(row.proposer);
@@ -66,10 +66,10 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
   const { index, atMs } = row;
   if (command.type === "register") {
     const isOwn = sameRegistration(command.node, row.proposer) && row.batch === 0;
-    return isOwn ? applyRegister(state, atMs, command) : refused("proposer_dead");
+    return isOwn ? applyRegister(state, atMs, command) : rejected("proposer_dead");
   }
   const proposer = state.registration(row.proposer);
-  if (proposer === null || proposer.state !== "live") return refused("proposer_dead");
+  if (proposer === null || proposer.state !== "live") return rejected("proposer_dead");
   const context: ApplyContext = { state, index, atMs, proposer };
   switch (command.type) {
     case "fence":

@@ -5,7 +5,7 @@ import { type CommandOf, done } from "../commands/outcome.ts";
 import type { ApplyContext } from "./context.ts";
 
 export function applyGcHold({ state }: ApplyContext, command: CommandOf<"hold_removal">): Outcome {
-  state.putCounters({ removalHeldUntilMs: command.untilMs });
+  state.putCounters({ gcHeldUntilMs: command.untilMs });
   return done();
 }
 

@@ -11,7 +11,7 @@
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
 import type { Outcome } from "../commands/command.ts";
-import { type CommandOf, done, refused } from "../commands/outcome.ts";
+import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
 import type { ApplyContext } from "./context.ts";
@@ -22,10 +22,10 @@ export function applyRegister(state: MetadataState, atMs: number, command: Comma
   const node = state.node(nodeId);
   const lastEpoch = node?.lastEpoch ?? null;
   if (command.replaces !== lastEpoch || (lastEpoch !== null && nodeEpoch <= lastEpoch)) {
-    return refused("epoch_conflict", { lastEpoch: lastEpoch ?? 0 });
+    return rejected("epoch_conflict", { lastEpoch: lastEpoch ?? 0 });
   }
   if (command.commandVersion < state.counters.commandVersion) {
-    return refused("stale_version", { commandVersion: state.counters.commandVersion });
+    return rejected("stale_version", { commandVersion: state.counters.commandVersion });
   }
   const predecessor = state.currentRegistration(nodeId);
   if (predecessor?.state === "live") putFenced(state, predecessor);
@@ -44,7 +44,7 @@ export function applyRegister(state: MetadataState, atMs: number, command: Comma
     fencedNumber: null,
     endedAtMs: null,
     streamIdBlocks: [firstStreamId],
-    heir: null,
+    successor: null,
     lastBatch: 0,
     lastOutcomes: [],
   });
@@ -53,42 +53,42 @@ export function applyRegister(state: MetadataState, atMs: number, command: Comma
 
 export function applyFence({ state }: ApplyContext, command: CommandOf<"fence">): Outcome {
   const victim = state.registration(command.victim);
-  if (victim === null) return refused("unknown_registration");
-  if (victim.state === "fenced") return refused("already_fenced");
-  if (victim.state === "ended") return refused("already_ended");
+  if (victim === null) return rejected("unknown_registration");
+  if (victim.state === "fenced") return rejected("already_fenced");
+  if (victim.state === "ended") return rejected("already_ended");
   putFenced(state, victim);
   return done({ fencedNumber: victim.committedNumber });
 }
 
 export function applyEnd({ state, atMs, proposer }: ApplyContext, command: CommandOf<"end">): Outcome {
   const victim = state.registration(command.victim);
-  if (victim === null) return refused("unknown_registration");
-  if (victim.state === "ended") return refused("already_ended");
-  if (victim.state === "live" && !sameRegistration(victim.name, proposer.name)) return refused("not_fenced");
-  if (command.lastNumber !== victim.committedNumber) return refused("wal_position", { committedNumber: victim.committedNumber });
-  if (command.heir !== null) {
+  if (victim === null) return rejected("unknown_registration");
+  if (victim.state === "ended") return rejected("already_ended");
+  if (victim.state === "live" && !sameRegistration(victim.name, proposer.name)) return rejected("not_fenced");
+  if (command.lastNumber !== victim.committedNumber) return rejected("wal_position", { committedNumber: victim.committedNumber });
+  if (command.successor !== null) {
     // A successor that is not live would leave the streams in recovery again, and a registration cannot succeed itself.
-    const successor = state.registration(command.heir);
+    const successor = state.registration(command.successor);
     if (successor === null || successor.state !== "live" || sameRegistration(successor.name, victim.name))
-      return refused("unknown_registration");
+      return rejected("unknown_registration");
   }
-  state.putRegistration({ ...victim, state: "ended", endedAtMs: atMs, heir: command.heir });
+  state.putRegistration({ ...victim, state: "ended", endedAtMs: atMs, successor: command.successor });
   return done();
 }
 
 export function applyResize({ state }: ApplyContext, command: CommandOf<"resize">): Outcome {
   const node = state.node(command.nodeId);
-  if (node === null || node.isRemoved) return refused("unknown_node");
+  if (node === null || node.isRemoved) return rejected("unknown_node");
   state.putNode({ ...node, slots: command.slots });
   return done();
 }
 
 export function applyRemoveNode({ state }: ApplyContext, command: CommandOf<"remove_node">): Outcome {
   const node = state.node(command.nodeId);
-  if (node === null || node.isRemoved) return refused("unknown_node");
+  if (node === null || node.isRemoved) return rejected("unknown_node");
   // A fenced registration also blocks this, because its WAL may hold acknowledged records.
   for (const registration of state.registrationsOfNode(command.nodeId)) {
-    if (registration.state !== "ended") return refused("node_alive");
+    if (registration.state !== "ended") return rejected("node_alive");
   }
   state.putNode({ ...node, isRemoved: true });
   return done();

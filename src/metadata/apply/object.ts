@@ -10,9 +10,9 @@
  */
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import type { ObjectSummary, Outcome } from "../commands/command.ts";
-import { type CommandOf, done, refused } from "../commands/outcome.ts";
+import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { ObjectEntry } from "../state/entries.ts";
-import { comparePlaces } from "../state/object-index.ts";
+import { comparePositions } from "../state/object-index.ts";
 import type { ApplyContext } from "./context.ts";
 
 /** Allocates consecutive object ids, and returns the first as `firstObjectId`. */
@@ -42,13 +42,13 @@ export function applyPrepare({ state, proposer }: ApplyContext, command: Command
 export function applyCommit(context: ApplyContext, command: CommandOf<"commit">): Outcome {
   const { state, proposer } = context;
   const wal = state.registration(command.wal);
-  if (wal === null) return refused("unknown_registration");
+  if (wal === null) return rejected("unknown_registration");
   if (!sameRegistration(wal.name, proposer.name)) {
-    if (wal.state === "live") return refused("not_fenced");
-    if (wal.state === "ended") return refused("already_ended");
+    if (wal.state === "live") return rejected("not_fenced");
+    if (wal.state === "ended") return rejected("already_ended");
   }
   const { committedNumber } = wal;
-  if (command.from !== committedNumber || command.to <= command.from) return refused("wal_position", { committedNumber });
+  if (command.from !== committedNumber || command.to <= command.from) return rejected("wal_position", { committedNumber });
   const rejection = checkOutputs(context, command.objects);
   if (rejection !== null) return rejection;
   makeLive(context, command.objects);
@@ -110,8 +110,8 @@ function findObjects(
   const entries = new Map<number, ObjectEntry>();
   for (const objectId of objectIds) {
     const entry = context.state.object(objectId);
-    if (entry === null) return refused("unknown_object", { objectId });
-    if (!isEligible(entry) || entries.has(objectId)) return refused("object_state", { objectId });
+    if (entry === null) return rejected("unknown_object", { objectId });
+    if (!isEligible(entry) || entries.has(objectId)) return rejected("object_state", { objectId });
     entries.set(objectId, entry);
   }
   return [...entries.values()];
@@ -119,8 +119,8 @@ function findObjects(
 
 /** Returns a rejection if the proposer cannot make these objects live, otherwise null. */
 function checkOutputs(context: ApplyContext, summaries: readonly ObjectSummary[]): Outcome | null {
-  const disordered = summaries.find((summary) => comparePlaces(summary.first, summary.last) > 0);
-  if (disordered !== undefined) return refused("object_state", { objectId: disordered.objectId });
+  const disordered = summaries.find((summary) => comparePositions(summary.first, summary.last) > 0);
+  if (disordered !== undefined) return rejected("object_state", { objectId: disordered.objectId });
   const { proposer } = context;
   const found = findObjects(
     context,
@@ -140,9 +140,9 @@ function checkRun(inputs: readonly ObjectEntry[], outputs: readonly ObjectSummar
   let before: ObjectSummary | null = null;
   for (const output of outputs) {
     records += output.recordCount;
-    const isInOrder = before === null || (output.level === before.level && comparePlaces(before.last, output.first) < 0);
+    const isInOrder = before === null || (output.level === before.level && comparePositions(before.last, output.first) < 0);
     const isInside = output.first.streamId >= lowestId && output.last.streamId <= highestId;
-    if (!isInOrder || !isInside || records > recordsMax) return refused("object_state", { objectId: output.objectId });
+    if (!isInOrder || !isInside || records > recordsMax) return rejected("object_state", { objectId: output.objectId });
     before = output;
   }
   return null;

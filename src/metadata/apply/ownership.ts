@@ -9,12 +9,12 @@
  */
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import type { Outcome } from "../commands/command.ts";
-import { type CommandOf, done, refused } from "../commands/outcome.ts";
+import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
 import { type MetadataState, ttlMsOf } from "../state/state.ts";
 import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
-import { dropStream, isRefusal, ownedStream } from "./stream.ts";
+import { dropStream, isRejection, ownedStream } from "./stream.ts";
 
 /**
  * Returns the `streamEpoch`. If the stream is past its deadline, deletes it and rejects with `expired`. Acquiring a stream that
@@ -22,18 +22,18 @@ import { dropStream, isRefusal, ownedStream } from "./stream.ts";
  */
 export function applyAcquire({ state, atMs, proposer }: ApplyContext, command: CommandOf<"acquire_stream">): Outcome {
   const entry = state.streamById(command.streamId);
-  if (entry === null || entry.isDeleted) return refused("unknown_stream");
+  if (entry === null || entry.isDeleted) return rejected("unknown_stream");
   const owner = state.ownerOf(entry);
-  if (owner?.recovering) return refused("owner_in_recovery");
+  if (owner?.recovering) return rejected("owner_in_recovery");
   if (owner !== null) {
-    return sameRegistration(owner.owner.name, proposer.name) ? done({ streamEpoch: entry.streamEpoch }) : refused("owned");
+    return sameRegistration(owner.owner.name, proposer.name) ? done({ streamEpoch: entry.streamEpoch }) : rejected("owned");
   }
   const deadlineMs = state.unownedDeadlineMs(entry);
   if (deadlineMs !== null && atMs >= deadlineMs) {
     dropStream(state, entry);
-    return refused("expired");
+    return rejected("expired");
   }
-  if (isTransferPending(state, entry, atMs) && entry.transfer?.toNodeId !== proposer.name.nodeId) return refused("transfer_pending");
+  if (isTransferPending(state, entry, atMs) && entry.transfer?.toNodeId !== proposer.name.nodeId) return rejected("transfer_pending");
   const streamEpoch = entry.streamEpoch + 1;
   state.putStream({
     ...entry,
@@ -49,9 +49,9 @@ export function applyAcquire({ state, atMs, proposer }: ApplyContext, command: C
 export function applyRelease(context: ApplyContext, command: CommandOf<"release_stream">): Outcome {
   const { state, atMs, proposer } = context;
   const entry = ownedStream(context, command.streamId);
-  if (isRefusal(entry)) return entry;
+  if (isRejection(entry)) return entry;
   const { committedNumber } = proposer;
-  if (command.walNumber > committedNumber) return refused("wal_position", { committedNumber });
+  if (command.walNumber > committedNumber) return rejected("wal_position", { committedNumber });
   state.putStream({ ...entry, owner: null, deadlineMs: releasedDeadlineMs(state, entry, command.deadlineMs, atMs) });
   return done();
 }
@@ -60,11 +60,11 @@ export function applyRelease(context: ApplyContext, command: CommandOf<"release_
 export function applyHandOver(context: ApplyContext, command: CommandOf<"hand_over_stream">): Outcome {
   const { state, atMs, proposer } = context;
   const entry = ownedStream(context, command.streamId);
-  if (isRefusal(entry)) return entry;
+  if (isRejection(entry)) return entry;
   const { committedNumber } = proposer;
-  if (command.walNumber > committedNumber) return refused("wal_position", { committedNumber });
-  if (entry.transfer?.toNodeId !== command.to.nodeId) return refused("no_transfer");
-  if (state.registration(command.to)?.state !== "live") return refused("unknown_registration");
+  if (command.walNumber > committedNumber) return rejected("wal_position", { committedNumber });
+  if (entry.transfer?.toNodeId !== command.to.nodeId) return rejected("no_transfer");
+  if (state.registration(command.to)?.state !== "live") return rejected("unknown_registration");
   const deadlineMs = releasedDeadlineMs(state, entry, Math.min(Number.MAX_SAFE_INTEGER, atMs + command.remainingMs), atMs);
   state.putStream({ ...entry, owner: command.to, streamEpoch: entry.streamEpoch + 1, deadlineMs, transfer: null });
   return done();
@@ -72,13 +72,13 @@ export function applyHandOver(context: ApplyContext, command: CommandOf<"hand_ov
 
 export function applyStartTransfer({ state, atMs }: ApplyContext, command: CommandOf<"start_transfer">): Outcome {
   const entry = state.streamById(command.streamId);
-  if (entry === null || entry.isDeleted) return refused("unknown_stream");
+  if (entry === null || entry.isDeleted) return rejected("unknown_stream");
   const owner = state.ownerOf(entry);
-  if (owner?.recovering) return refused("owner_in_recovery");
-  if (isTransferPending(state, entry, atMs)) return refused("transfer_pending");
+  if (owner?.recovering) return rejected("owner_in_recovery");
+  if (isTransferPending(state, entry, atMs)) return rejected("transfer_pending");
   const target = liveRegistrationOf(state, command.toNodeId);
-  if (target === null) return refused("unknown_node");
-  if (owner !== null && sameRegistration(owner.owner.name, target.name)) return refused("owned");
+  if (target === null) return rejected("unknown_node");
+  if (owner !== null && sameRegistration(owner.owner.name, target.name)) return rejected("owned");
   state.putStream({ ...entry, transfer: { toNodeId: command.toNodeId, deadlineMs: command.deadlineMs } });
   return done();
 }
@@ -86,12 +86,12 @@ export function applyStartTransfer({ state, atMs }: ApplyContext, command: Comma
 /** Cancels a transfer. The owner and the target may do so at any time, other nodes only once it is no longer pending. */
 export function applyFinishTransfer({ state, atMs, proposer }: ApplyContext, command: CommandOf<"finish_transfer">): Outcome {
   const entry = state.streamById(command.streamId);
-  if (entry === null || entry.isDeleted) return refused("unknown_stream");
-  if (entry.transfer === null) return refused("no_transfer");
+  if (entry === null || entry.isDeleted) return rejected("unknown_stream");
+  if (entry.transfer === null) return rejected("no_transfer");
   const owner = state.ownerOf(entry);
   const isParticipant =
     entry.transfer.toNodeId === proposer.name.nodeId || (owner !== null && sameRegistration(owner.owner.name, proposer.name));
-  if (!isParticipant && isTransferPending(state, entry, atMs)) return refused("transfer_pending");
+  if (!isParticipant && isTransferPending(state, entry, atMs)) return rejected("transfer_pending");
   state.putStream({ ...entry, transfer: null });
   return done();
 }

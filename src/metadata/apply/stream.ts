@@ -13,7 +13,7 @@ import { assert } from "../../lib/assert.ts";
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
 import type { ForkOrigin, Outcome } from "../commands/command.ts";
-import { type CommandOf, done, refused } from "../commands/outcome.ts";
+import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
 import type { MetadataState } from "../state/state.ts";
 import type { ApplyContext } from "./context.ts";
@@ -21,14 +21,14 @@ import type { ApplyContext } from "./context.ts";
 /** Returns the stream if the proposer currently owns it, otherwise a rejection. */
 export function ownedStream({ state, proposer }: ApplyContext, streamId: number): StreamEntry | Outcome {
   const entry = state.streamById(streamId);
-  if (entry === null || entry.isDeleted) return refused("unknown_stream");
+  if (entry === null || entry.isDeleted) return rejected("unknown_stream");
   const owner = state.ownerOf(entry);
-  if (owner?.recovering) return refused("owner_in_recovery");
-  if (owner === null || !sameRegistration(owner.owner.name, proposer.name)) return refused("not_owner");
+  if (owner?.recovering) return rejected("owner_in_recovery");
+  if (owner === null || !sameRegistration(owner.owner.name, proposer.name)) return rejected("not_owner");
   return entry;
 }
 
-export function isRefusal(found: StreamEntry | Outcome): found is Outcome {
+export function isRejection(found: StreamEntry | Outcome): found is Outcome {
   return "applied" in found;
 }
 
@@ -36,12 +36,12 @@ export function isRefusal(found: StreamEntry | Outcome): found is Outcome {
 export function applyCreate(context: ApplyContext, command: CommandOf<"create_stream">): Outcome {
   const { state, atMs, proposer } = context;
   const taken = state.streamByName(command.name);
-  if (taken !== null) return refused("name_taken", { streamId: taken.streamId, isDeleted: taken.isDeleted ? 1 : 0 });
-  if (state.streamById(command.streamId) !== null || !hasReserved(proposer, command.streamId)) return refused("id_taken");
+  if (taken !== null) return rejected("name_taken", { streamId: taken.streamId, isDeleted: taken.isDeleted ? 1 : 0 });
+  if (state.streamById(command.streamId) !== null || !hasReserved(proposer, command.streamId)) return rejected("id_taken");
   let startOffset = 0;
   if (command.fork !== null) {
     const source = forkSource(context, command.fork);
-    if (source === null) return refused("fork_source");
+    if (source === null) return rejected("fork_source");
     startOffset = source.startOffset;
     state.putStream({ ...source, forkCount: source.forkCount + 1 });
   }
@@ -65,7 +65,7 @@ export function applyCreate(context: ApplyContext, command: CommandOf<"create_st
 
 export function applyDelete(context: ApplyContext, command: CommandOf<"delete_stream">): Outcome {
   const entry = ownedStream(context, command.streamId);
-  if (isRefusal(entry)) return entry;
+  if (isRejection(entry)) return entry;
   dropStream(context.state, entry);
   return done();
 }
@@ -75,9 +75,9 @@ export function applyExpire(context: ApplyContext, command: CommandOf<"expire_st
   const found = state.streamById(command.streamId);
   const isUnowned = found !== null && !found.isDeleted && state.ownerOf(found) === null;
   const entry = isUnowned ? found : ownedStream(context, command.streamId);
-  if (isRefusal(entry)) return entry;
+  if (isRejection(entry)) return entry;
   const floorMs = state.unownedDeadlineMs(entry);
-  if (floorMs === null || atMs < floorMs || atMs < command.deadlineMs) return refused("not_due");
+  if (floorMs === null || atMs < floorMs || atMs < command.deadlineMs) return rejected("not_due");
   dropStream(state, entry);
   return done();
 }
@@ -85,7 +85,7 @@ export function applyExpire(context: ApplyContext, command: CommandOf<"expire_st
 /** Returns the effective `startOffset`. A trim below the current trim point succeeds and changes nothing. */
 export function applyTrim(context: ApplyContext, command: CommandOf<"trim_stream">): Outcome {
   const entry = ownedStream(context, command.streamId);
-  if (isRefusal(entry)) return entry;
+  if (isRejection(entry)) return entry;
   if (command.startOffset > entry.startOffset) context.state.putStream({ ...entry, startOffset: command.startOffset });
   return done({ startOffset: Math.max(command.startOffset, entry.startOffset) });
 }
@@ -115,7 +115,7 @@ export function dropStream(state: MetadataState, entry: StreamEntry): void {
 /** Returns the source if it exists, the proposer owns it and the fork offset is not trimmed; otherwise null. */
 function forkSource(context: ApplyContext, fork: ForkOrigin): StreamEntry | null {
   const source = ownedStream(context, fork.sourceId);
-  return isRefusal(source) || fork.offset < source.startOffset ? null : source;
+  return isRejection(source) || fork.offset < source.startOffset ? null : source;
 }
 
 function hasReserved(proposer: RegistrationEntry, streamId: number): boolean {

@@ -149,7 +149,7 @@ function writeFields(writer: ByteWriter, command: Command): void {
     case "end":
       writeRegistration(writer, command.victim);
       writer.varint(command.lastNumber);
-      writeOptional(writer, command.heir, writeRegistration);
+      writeOptional(writer, command.successor, writeRegistration);
       return;
     case "resize":
       writer.i32(command.nodeId);
@@ -243,7 +243,7 @@ function readFields(reader: ByteReader, type: Command["type"]): Command {
     case "fence":
       return { type, victim: readRegistration(reader) };
     case "end":
-      return { type, victim: readRegistration(reader), lastNumber: reader.varint(), heir: readOptional(reader, readRegistration) };
+      return { type, victim: readRegistration(reader), lastNumber: reader.varint(), successor: readOptional(reader, readRegistration) };
     case "resize":
       return { type, nodeId: reader.i32(), slots: reader.varint() };
     case "remove_node":

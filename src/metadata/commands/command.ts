@@ -40,7 +40,7 @@ export interface ForkOrigin {
 }
 
 /** Position of a record in the sort order of data objects. */
-export interface RecordPlace {
+export interface RecordPosition {
   readonly streamId: number;
   readonly offset: number;
 }
@@ -53,8 +53,8 @@ export interface ObjectSummary {
   readonly streamCount: number;
   readonly recordCount: number;
   /** Lowest and highest position in the object. A stream with only a tail state in the object is positioned at its next offset. */
-  readonly first: RecordPlace;
-  readonly last: RecordPlace;
+  readonly first: RecordPosition;
+  readonly last: RecordPosition;
 }
 
 export type Command =
@@ -78,7 +78,7 @@ export type Command =
       /** Number of the victim's last WAL segment. Must equal its committed position. */
       readonly lastNumber: number;
       /** The registration that takes over the victim's streams. If null, they become unowned. */
-      readonly heir: RegistrationName | null;
+      readonly successor: RegistrationName | null;
     }
   | { readonly type: "resize"; readonly nodeId: number; readonly slots: number }
   | { readonly type: "remove_node"; readonly nodeId: number }
@@ -165,5 +165,5 @@ export type RejectionCode =
 
 /** The result of applying one command, with any numeric values that the proposer needs. */
 export type Outcome =
-  | { readonly applied: true; readonly facts: Readonly<Record<string, number>> }
-  | { readonly applied: false; readonly code: RejectionCode; readonly facts: Readonly<Record<string, number>> };
+  | { readonly applied: true; readonly details: Readonly<Record<string, number>> }
+  | { readonly applied: false; readonly code: RejectionCode; readonly details: Readonly<Record<string, number>> };

@@ -187,8 +187,8 @@ export function readSummary(reader: ByteReader): ObjectSummary {
 /** Layout: u8 0 (applied) or the rejection code, then the details as a list of (text, number) sorted by name. */
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
   writer.u8(outcome.applied ? 0 : REJECTION_NUMBERS[outcome.code]);
-  const facts = Object.entries(outcome.facts).sort(([left], [right]) => (left < right ? -1 : 1));
-  writeList(writer, facts, (target, [name, value]) => {
+  const details = Object.entries(outcome.details).sort(([left], [right]) => (left < right ? -1 : 1));
+  writeList(writer, details, (target, [name, value]) => {
     target.text(name);
     target.varint(value);
   });
@@ -196,6 +196,6 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
 
 export function readOutcome(reader: ByteReader): Outcome {
   const number = reader.u8();
-  const facts = Object.fromEntries(readList(reader, (source): [string, number] => [source.text(), source.varint()]));
-  return number === 0 ? { applied: true, facts } : { applied: false, code: memberOf(REJECTIONS, number, "rejection code"), facts };
+  const details = Object.fromEntries(readList(reader, (source): [string, number] => [source.text(), source.varint()]));
+  return number === 0 ? { applied: true, details } : { applied: false, code: memberOf(REJECTIONS, number, "rejection code"), details };
 }

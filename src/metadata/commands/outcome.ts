@@ -3,15 +3,15 @@ import type { Command, Outcome, RejectionCode } from "./command.ts";
 
 export type CommandOf<Type extends Command["type"]> = Extract<Command, { type: Type }>;
 
-type Details = Outcome["facts"];
+type Details = Outcome["details"];
 
 const NO_DETAILS: Details = Object.freeze({});
 
-export function done(facts: Details = NO_DETAILS): Outcome {
-  return { applied: true, facts };
+export function done(details: Details = NO_DETAILS): Outcome {
+  return { applied: true, details };
 }
 
 /** Detail values must be non-negative integers. */
-export function refused(code: RejectionCode, facts: Details = NO_DETAILS): Outcome {
-  return { applied: false, code, facts };
+export function rejected(code: RejectionCode, details: Details = NO_DETAILS): Outcome {
+  return { applied: false, code, details };
 }

@@ -4,12 +4,12 @@ import type { View } from "../state/view.ts";
 import type { Metadata } from "./metadata.ts";
 
 export interface GcHoldSource extends Pick<Metadata, "databaseNowMs" | "isDatabaseClockSteady"> {
-  readonly view: Pick<View, "removalHeldUntilMs">;
+  readonly view: Pick<View, "gcHeldUntilMs">;
 }
 
 /** A hold expires by the database clock, but never while that clock is unsteady: a jump must not end a hold during a backup. */
-export function isRemovalHeld(metadata: GcHoldSource): boolean {
-  const { removalHeldUntilMs } = metadata.view;
-  if (removalHeldUntilMs === null) return false;
-  return !metadata.isDatabaseClockSteady || metadata.databaseNowMs() < removalHeldUntilMs;
+export function isGcHeld(metadata: GcHoldSource): boolean {
+  const { gcHeldUntilMs } = metadata.view;
+  if (gcHeldUntilMs === null) return false;
+  return !metadata.isDatabaseClockSteady || metadata.databaseNowMs() < gcHeldUntilMs;
 }

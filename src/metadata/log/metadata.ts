@@ -1,6 +1,6 @@
 /** The interface of the metadata log that other modules depend on. `../metadata-log.ts` implements it. */
 
-import type { SentAt } from "../../lib/clock-reading.ts";
+import type { ClockReading } from "../../lib/clock-reading.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import type { View } from "../state/view.ts";
@@ -35,9 +35,9 @@ export interface Metadata {
   /** Database time just after the last jump, or 0 if there was none. Ages cannot be computed from earlier database timestamps. */
   readonly databaseSteppedAtMs: number;
   /** True if a batch has been in flight for unusually long, so further proposals may be slow too. */
-  readonly isAnswerOverdue: boolean;
+  readonly isProposalOverdue: boolean;
   /** When the last accepted heartbeat was sent, or null before the first. */
-  readonly lastHeartbeat: SentAt | null;
+  readonly lastHeartbeat: ClockReading | null;
   propose(command: Command): Proposal;
   /**
    * Proposes a command that requires the maintenance lease. It is sent during the current lease term or not at all. After a

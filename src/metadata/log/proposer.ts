@@ -10,10 +10,10 @@
  * - Each proposal is settled exactly once, with an outcome or an error.
  */
 import { InvariantError } from "../../lib/assert.ts";
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
-import { fencedNode } from "../../lib/identity/fenced-error.ts";
+import { fencedError } from "../../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
@@ -21,7 +21,7 @@ import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { BatchInsert, BatchOutcome, LogRow, SqlStore } from "../../sql/sql-store.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { BATCH_OVERHEAD_BYTES, encodeBatch, encodeCommand } from "../commands/command-format.ts";
-import { refused } from "../commands/outcome.ts";
+import { rejected } from "../commands/outcome.ts";
 import { COMMAND_BATCH_BYTES_MAX, PROPOSALS_WAITING_MAX } from "./limits.ts";
 import type { Proposal } from "./metadata.ts";
 
@@ -278,7 +278,7 @@ export class Proposer {
           this.#finishBatch(flight, this.#nextBatch);
           return;
         }
-        await this.#wait(flight, backOffMs(random, tries, PROPOSAL_RETRY_MIN_MS, PROPOSAL_RETRY_MAX_MS));
+        await this.#wait(flight, backoffMs(random, tries, PROPOSAL_RETRY_MIN_MS, PROPOSAL_RETRY_MAX_MS));
       }
     }
   }
@@ -303,17 +303,17 @@ export class Proposer {
       this.#options.onInserted(row, result.previousRowId, sentMs);
     } else if (result.reason === "victim_alive") {
       // Nothing was inserted, so the batch number is still free. A retry of a successful insert would have returned `exists`.
-      for (const member of flight.members) member.resolve(refused("node_alive"));
+      for (const member of flight.members) member.resolve(rejected("node_alive"));
       this.#finishBatch(flight, this.#nextBatch);
     } else if (result.rowId === insert.rowId) {
       this.#options.onFound();
     } else if (insert.batch === REGISTER_BATCH) {
       // Another process registered this node id and epoch first.
       this.#options.onFound();
-      for (const member of flight.members) member.resolve(refused("epoch_conflict", { lastEpoch: insert.proposer.nodeEpoch }));
+      for (const member of flight.members) member.resolve(rejected("epoch_conflict", { lastEpoch: insert.proposer.nodeEpoch }));
       this.#finishBatch(flight, this.#nextBatch);
     } else {
-      this.#options.onFatal(fencedNode(insert.proposer, null, `another process wrote its command batch ${insert.batch}`));
+      this.#options.onFatal(fencedError(insert.proposer, null, `another process wrote its command batch ${insert.batch}`));
     }
   }
 

@@ -69,7 +69,7 @@ export class Snapshotter {
     return this.#storedIndex;
   }
 
-  get figures(): SnapshotStats {
+  get stats(): SnapshotStats {
     return { lastAppliedIndex: this.storedIndex, ...this.#last };
   }
 

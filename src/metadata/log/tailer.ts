@@ -171,7 +171,7 @@ export class LogTailer {
 
 /** Whether the error means that the database lost rows that this or another node had applied. */
 export function isLostHistory(error: unknown): boolean {
-  return isPicoError(error, "corrupt") && error.facts.where === LOST_HISTORY;
+  return isPicoError(error, "corrupt") && error.details.where === LOST_HISTORY;
 }
 
 /** The `where` detail of such an error. */

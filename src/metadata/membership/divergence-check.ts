@@ -7,7 +7,7 @@
  * stored snapshot. With only two nodes there is no majority, so both continue and log an error.
  */
 
-import { RecentMap } from "../../lib/collections/lru-map.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
 import type { HashedRows } from "../state/state-hash.ts";
 
 /** States are compared at multiples of this index. The last `STATE_MARKS_MAX` marks are retained. */
@@ -34,7 +34,7 @@ export interface DivergenceResult {
 
 export class DivergenceCheck {
   /** Log index → node name → state hash. */
-  readonly #marks = new RecentMap<number, Map<string, string>>(STATE_MARKS_MAX);
+  readonly #marks = new LruMap<number, Map<string, string>>(STATE_MARKS_MAX);
   #newest: StateMark | null = null;
   #idleIndex = 0;
   /** Skips vote counting until two hashes have differed at some index. */

@@ -13,16 +13,16 @@ export interface HeartbeatObservation {
   /** 0 before the first heartbeat. */
   readonly counter: number;
   /** Monotonic time of the poll that first saw this counter value. */
-  readonly movedMs: number;
+  readonly changedMs: number;
   /** Monotonic time from which the stall is measured. */
   readonly sinceMs: number;
   /** How long the counter had been unchanged at the last poll, counting only time in which a change could have been seen. */
-  readonly stillMs: number;
+  readonly stalledMs: number;
   /** The stall duration at which the node is considered silent. */
-  readonly neededMs: number;
+  readonly thresholdMs: number;
 }
 
-export interface Look {
+export interface HeartbeatPoll {
   readonly counter: number;
   /** The registration's failover timeout. */
   readonly limitMs: number;
@@ -38,22 +38,22 @@ export interface Look {
 /** A stall must last at least this many poll intervals. */
 const STALL_POLLS_MIN = 2;
 
-export function observe(before: HeartbeatObservation | null, poll: Look): HeartbeatObservation {
+export function observe(before: HeartbeatObservation | null, poll: HeartbeatPoll): HeartbeatObservation {
   const { counter, limitMs, sentMs, receivedMs, gapMs, own } = poll;
   if (before === null || before.counter !== counter) {
-    return { counter, movedMs: receivedMs, sinceMs: receivedMs, stillMs: 0, neededMs: limitMs };
+    return { counter, changedMs: receivedMs, sinceMs: receivedMs, stalledMs: 0, thresholdMs: limitMs };
   }
-  if (gapMs * STALL_POLLS_MIN > before.neededMs) {
-    const neededMs = Math.min(Math.max(limitMs, PREDECESSOR_WATCH_MS_MAX), gapMs * STALL_POLLS_MIN);
-    return { ...before, sinceMs: receivedMs, stillMs: 0, neededMs: Math.max(before.neededMs, neededMs) };
+  if (gapMs * STALL_POLLS_MIN > before.thresholdMs) {
+    const thresholdMs = Math.min(Math.max(limitMs, PREDECESSOR_WATCH_MS_MAX), gapMs * STALL_POLLS_MIN);
+    return { ...before, sinceMs: receivedMs, stalledMs: 0, thresholdMs: Math.max(before.thresholdMs, thresholdMs) };
   }
   // A heartbeat that has been pending for a long time does not count as a success either.
   const isBeating = own !== null && sentMs - own.lastSentMs <= HEARTBEAT_INTERVAL_MS + limitMs / 2;
-  if (!isBeating) return { ...before, sinceMs: receivedMs, stillMs: 0 };
+  if (!isBeating) return { ...before, sinceMs: receivedMs, stalledMs: 0 };
   const sinceMs = Math.max(before.sinceMs, own.succeededSinceMs);
-  return { ...before, sinceMs, stillMs: Math.max(0, sentMs - sinceMs) };
+  return { ...before, sinceMs, stalledMs: Math.max(0, sentMs - sinceMs) };
 }
 
-export function isSilent({ stillMs, neededMs }: HeartbeatObservation): boolean {
-  return stillMs >= neededMs;
+export function isSilent({ stalledMs, thresholdMs }: HeartbeatObservation): boolean {
+  return stalledMs >= thresholdMs;
 }

@@ -7,11 +7,11 @@
  */
 import type { Clock } from "../../lib/clock.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_LOOK_MS } from "../../lib/limits.ts";
+import { HEARTBEAT_POLL_MS } from "../../lib/limits.ts";
 import type { Heartbeat, SqlStore } from "../../sql/sql-store.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 import type { View } from "../state/view.ts";
-import { type HeartbeatObservation, type Look, observe } from "./failure-detector.ts";
+import { type HeartbeatObservation, type HeartbeatPoll, observe } from "./failure-detector.ts";
 import { decodeLoad } from "./heartbeat-payload.ts";
 import type { HeartbeatSender } from "./heartbeat-sender.ts";
 
@@ -39,15 +39,15 @@ export interface HeartbeatMonitorOptions {
   /** This node's own heartbeat sender. */
   readonly sender: Pick<HeartbeatSender, "succeededSinceMs" | "lastSuccess">;
   /** Called after each poll. */
-  readonly onLooked: () => void;
+  readonly onPolled: () => void;
 }
 
 /** A poll's result is considered current for this many poll intervals. */
 const FRESH_POLL_INTERVALS = 4;
 
-type PollTiming = Omit<Look, "counter" | "limitMs">;
+type PollTiming = Omit<HeartbeatPoll, "counter" | "limitMs">;
 
-export class HeartbeatWatch {
+export class HeartbeatMonitor {
   readonly #options: HeartbeatMonitorOptions;
   #seen = new Map<string, ObservedNode>();
   /** The latest report for each fenced registration. */
@@ -79,8 +79,8 @@ export class HeartbeatWatch {
    */
   silentForMs(name: RegistrationName): number {
     const isFresh =
-      this.#polledMs !== null && this.#options.clock.monotonicMs() - this.#polledMs < FRESH_POLL_INTERVALS * HEARTBEAT_LOOK_MS;
-    return isFresh ? (this.node(name)?.stillMs ?? 0) : 0;
+      this.#polledMs !== null && this.#options.clock.monotonicMs() - this.#polledMs < FRESH_POLL_INTERVALS * HEARTBEAT_POLL_MS;
+    return isFresh ? (this.node(name)?.stalledMs ?? 0) : 0;
   }
 
   /** From the node's last heartbeat; false before the first. A build that does not report this is assumed to be serving. */
@@ -100,11 +100,11 @@ export class HeartbeatWatch {
   }
 
   /** Polls once. A database error is propagated and restarts every stall measurement. */
-  async look(): Promise<void> {
-    const { store, clock, sender, onLooked } = this.#options;
+  async poll(): Promise<void> {
+    const { store, clock, sender, onPolled } = this.#options;
     if (this.#others().length === 0) {
-      this.forget();
-      onLooked();
+      this.reset();
+      onPolled();
       if (!this.#isCleanedUp) this.#isCleanedUp = !(await this.#removeStaleRow(await store.readHeartbeats()));
       return;
     }
@@ -124,7 +124,7 @@ export class HeartbeatWatch {
     const { succeededSinceMs, lastSuccess } = sender;
     const own = succeededSinceMs === null || lastSuccess === null ? null : { succeededSinceMs, lastSentMs: lastSuccess.monotonicMs };
     this.#record(beats, { sentMs, receivedMs, gapMs, own });
-    onLooked();
+    onPolled();
     await this.#removeStaleRow(beats);
   }
 
@@ -135,7 +135,7 @@ export class HeartbeatWatch {
   }
 
   /** Resets the monitor, so that the time until the next poll is not mistaken for database latency. */
-  forget(): void {
+  reset(): void {
     this.#seen.clear();
     this.#recoveries.clear();
     this.#polledMs = null;
@@ -146,7 +146,7 @@ export class HeartbeatWatch {
     const nowMs = this.#options.clock.monotonicMs();
     this.#failedGapMs = Math.max(this.#failedGapMs, nowMs - (this.#polledMs ?? sentMs));
     this.#polledMs = nowMs;
-    for (const [key, seen] of this.#seen) this.#seen.set(key, { ...seen, sinceMs: nowMs, stillMs: 0 });
+    for (const [key, seen] of this.#seen) this.#seen.set(key, { ...seen, sinceMs: nowMs, stalledMs: 0 });
   }
 
   #record(beats: readonly Heartbeat[], timing: PollTiming): void {
@@ -167,13 +167,14 @@ export class HeartbeatWatch {
       seen.set(key, { ...observation, registration: name, appliedIndex, recovering, load });
     }
     this.#seen = seen;
-    for (const { movedMs, recovering, registration } of seen.values()) {
+    for (const { changedMs, recovering, registration } of seen.values()) {
       // Only a heartbeat that is new in this poll shows that the recovery is still running.
-      if (recovering === null || movedMs !== timing.receivedMs) continue;
+      if (recovering === null || changedMs !== timing.receivedMs) continue;
       const key = formatRegistration(recovering);
       const known = recoveries.get(key);
       // If several arrive in the same poll, the lowest node id wins, because the others yield to it.
-      if (known?.seenMs !== movedMs || registration.nodeId < known.by.nodeId) recoveries.set(key, { seenMs: movedMs, by: registration });
+      if (known?.seenMs !== changedMs || registration.nodeId < known.by.nodeId)
+        recoveries.set(key, { seenMs: changedMs, by: registration });
     }
     this.#recoveries = recoveries;
   }

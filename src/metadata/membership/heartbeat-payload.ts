@@ -61,7 +61,7 @@ export function decodeLoad(text: string): ReportedLoad {
  * Returns the last durable WAL segment that the registration reported in a heartbeat, or 0 if unknown. A WAL that ends before
  * this segment was rolled back. Propagates database errors.
  */
-export async function lastToldNumber(sql: Pick<SqlStore, "readHeartbeats">, name: RegistrationName): Promise<number> {
+export async function lastReportedDurableNumber(sql: Pick<SqlStore, "readHeartbeats">, name: RegistrationName): Promise<number> {
   const beats = await sql.readHeartbeats();
   const last = beats.find(({ registration }) => sameRegistration(registration, name));
   return last === undefined ? 0 : (decodeLoad(last.load).durableNumber ?? 0);

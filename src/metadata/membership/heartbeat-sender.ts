@@ -4,8 +4,8 @@
  * and the node must stop.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { type SentAt, sentNow } from "../../lib/clock-reading.ts";
-import { fencedNode } from "../../lib/identity/fenced-error.ts";
+import { type ClockReading, readClocks } from "../../lib/clock-reading.ts";
+import { fencedError } from "../../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { DatabaseClock } from "./database-clock.ts";
@@ -23,14 +23,14 @@ export interface HeartbeatSenderOptions {
   readonly store: SqlStore;
   readonly clock: Clock;
   readonly databaseClock: DatabaseClock;
-  readonly facts: () => HeartbeatInfo;
+  readonly info: () => HeartbeatInfo;
   readonly onFatal: (error: unknown) => void;
 }
 
 export class HeartbeatSender {
   readonly #options: HeartbeatSenderOptions;
   #counter = 0;
-  #lastSuccess: SentAt | null = null;
+  #lastSuccess: ClockReading | null = null;
   #succeededSinceMs: number | null = null;
 
   constructor(options: HeartbeatSenderOptions) {
@@ -38,7 +38,7 @@ export class HeartbeatSender {
   }
 
   /** When the last accepted heartbeat was sent, or null before the first. */
-  get lastSuccess(): SentAt | null {
+  get lastSuccess(): ClockReading | null {
     return this.#lastSuccess;
   }
 
@@ -50,23 +50,23 @@ export class HeartbeatSender {
   /** Sends one heartbeat. Propagates database errors; an unknown outcome counts as a failure. */
   async send(): Promise<void> {
     const { clock, databaseClock, registration, onFatal } = this.#options;
-    const sentAt = sentNow(clock);
+    const sentAt = readClocks(clock);
     const result = await this.#beat();
     databaseClock.observe(result.nowMs, sentAt.monotonicMs);
     this.#succeededSinceMs ??= clock.monotonicMs();
     if (result.refused) {
       // Stop immediately. Reading the log to find out who fenced this node would leave time for another acknowledgement.
-      onFatal(fencedNode(registration, null, "the database rejected its heartbeat"));
+      onFatal(fencedError(registration, null, "the database rejected its heartbeat"));
     } else {
       this.#lastSuccess = sentAt;
     }
   }
 
   async #beat(): ReturnType<SqlStore["heartbeat"]> {
-    const { registration, store, facts } = this.#options;
+    const { registration, store, info } = this.#options;
     this.#counter += 1;
     try {
-      return await store.heartbeat({ registration, counter: this.#counter, ...facts() });
+      return await store.heartbeat({ registration, counter: this.#counter, ...info() });
     } catch (error) {
       this.#succeededSinceMs = null;
       throw error;

@@ -6,7 +6,7 @@
  * The lease provides only liveness, not safety: every command that the holder proposes has a precondition.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { ageMs, NEVER_SENT, sentNow } from "../../lib/clock-reading.ts";
+import { ageMs, NEVER_SENT, readClocks } from "../../lib/clock-reading.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Lease, SqlStore } from "../../sql/sql-store.ts";
 import { LEASE_TTL_MS } from "./limits.ts";
@@ -48,7 +48,7 @@ export class LeaseKeeper {
   async renew(): Promise<void> {
     if (this.#isReleased) return;
     const { registration, store, clock } = this.#options;
-    const sentAt = sentNow(clock);
+    const sentAt = readClocks(clock);
     const lease = await store.acquireLease(registration, LEASE_TTL_MS);
     this.#lease = lease;
     this.#renewedAt = lease.held ? sentAt : NEVER_SENT;

@@ -9,6 +9,6 @@ export const LEASE_TTL_MS = 10_000;
 /** Time between two heartbeats of a node. */
 export const HEARTBEAT_INTERVAL_MS = 1000;
 /** Interval between polls of the heartbeat of a predecessor that may still be alive. */
-export const PREDECESSOR_LOOK_MS = 250;
+export const PREDECESSOR_POLL_MS = 250;
 /** Cap on how far a slow database can extend the wait for a stalled heartbeat. A longer failover timeout takes precedence. */
 export const PREDECESSOR_WATCH_MS_MAX = 120_000;

@@ -7,7 +7,7 @@ import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_LOOK_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
+import { HEARTBEAT_POLL_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LogRow, SqlStore } from "../../sql/sql-store.ts";
@@ -18,7 +18,7 @@ import { LiveNodes } from "../state/live-nodes.ts";
 import type { MetadataState } from "../state/state.ts";
 import type { DatabaseClock } from "./database-clock.ts";
 import { DivergenceCheck, type StateMark } from "./divergence-check.ts";
-import { HeartbeatWatch } from "./heartbeat-monitor.ts";
+import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { decodeLoad, encodeLoad, type NodeLoad } from "./heartbeat-payload.ts";
 import { HeartbeatSender } from "./heartbeat-sender.ts";
 import { LeaseKeeper } from "./lease-keeper.ts";
@@ -59,7 +59,7 @@ export interface MembershipSources {
   /** Prevents this node from opening the stream until `applied` settles. */
   readonly withhold?: (streamId: number, applied: Promise<unknown>) => void;
   /** Called after each poll of the peers' heartbeats. */
-  readonly onLooked?: () => void;
+  readonly onPolled?: () => void;
 }
 
 /** The load of a node that is not serving yet. */
@@ -69,7 +69,7 @@ export class Membership {
   readonly proposer: Proposer;
   readonly heartbeats: HeartbeatSender;
   /** Monitors the heartbeats of other nodes. */
-  readonly watch: HeartbeatWatch;
+  readonly monitor: HeartbeatMonitor;
   readonly lease: LeaseKeeper;
   readonly #options: MembershipOptions;
   readonly #divergence: DivergenceCheck;
@@ -108,22 +108,22 @@ export class Membership {
       store,
       clock,
       databaseClock,
-      facts: () => ({
+      info: () => ({
         appliedIndex: state.appliedIndex,
         recovering: this.#nextReported(),
         load: this.#encodeLoad(),
       }),
       onFatal,
     });
-    this.watch = new HeartbeatWatch({
+    this.monitor = new HeartbeatMonitor({
       self: name,
       store,
       clock,
       view: state,
       sender: this.heartbeats,
-      onLooked: () => {
+      onPolled: () => {
         this.#compareStates();
-        this.#sources?.onLooked?.();
+        this.#sources?.onPolled?.();
       },
     });
     this.#divergence = new DivergenceCheck(formatRegistration(name), state);
@@ -145,7 +145,7 @@ export class Membership {
     this.#beating = this.#newLoop("heartbeat", "the heartbeat", beatMs, () => this.heartbeats.send());
     this.#loops = [
       this.#beating,
-      this.#newLoop("heartbeat_watch", "polling peer heartbeats", HEARTBEAT_LOOK_MS, () => this.watch.look()),
+      this.#newLoop("heartbeat_watch", "polling peer heartbeats", HEARTBEAT_POLL_MS, () => this.monitor.poll()),
       this.#newLoop("lease", "the lease", LEASE_TTL_MS / 4, () => this.#renewLease()),
       this.#saving,
       this.#newLoop("log_truncation", "truncating the metadata log", LOG_TRUNCATE_INTERVAL_MS, () => this.#truncateRound()),
@@ -165,7 +165,7 @@ export class Membership {
     assert(this.#sources === null, "the loops of a registration are started only once");
     this.#sources = sources;
     // Startup may have polled a long time ago.
-    this.watch.forget();
+    this.monitor.reset();
     for (const loop of this.#loops) loop.start();
     // Report right away that this node is serving, so that peers can send it streams.
     this.#beating.wake();
@@ -187,7 +187,7 @@ export class Membership {
   }
 
   /** Sets the registrations that heartbeats report as being recovered, and sends a heartbeat immediately if there are any. */
-  tellRecovering(victims: readonly RegistrationName[]): void {
+  reportRecovering(victims: readonly RegistrationName[]): void {
     this.#recovering = victims;
     if (victims.length > 0) this.#beating.wake();
   }
@@ -205,7 +205,7 @@ export class Membership {
   #compareStates(): void {
     const { name, logger, onFatal } = this.#options;
     const reported = new Map<string, StateMark | null>();
-    for (const { registration, load } of this.watch.nodes()) reported.set(formatRegistration(registration), decodeLoad(load).state);
+    for (const { registration, load } of this.monitor.nodes()) reported.set(formatRegistration(registration), decodeLoad(load).state);
     const { differing, outvotedAt } = this.#divergence.compare(reported);
     for (const [registration, index] of differing) {
       if (!this.#differing.has(registration)) logger.error("metadata state differs from a peer's", { registration, index });
@@ -239,9 +239,9 @@ export class Membership {
 
   /** Most of the holder's work needs the store, so a node that cannot write leaves the lease to a peer that can. */
   async #renewLease(): Promise<void> {
-    const isHealthy = (name: RegistrationName) => this.watch.takesStreams(name) && this.watch.silentForMs(name) < OWNER_SILENCE_MS;
+    const isHealthy = (name: RegistrationName) => this.monitor.takesStreams(name) && this.monitor.silentForMs(name) < OWNER_SILENCE_MS;
     const shouldYield =
-      this.#sources?.load().takesStreams === false && [...this.watch.nodes()].some(({ registration }) => isHealthy(registration));
+      this.#sources?.load().takesStreams === false && [...this.monitor.nodes()].some(({ registration }) => isHealthy(registration));
     if (!shouldYield) await this.lease.renew();
   }
 

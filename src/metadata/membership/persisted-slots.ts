@@ -6,7 +6,7 @@ import type { Command } from "../commands/command.ts";
 import type { View } from "../state/view.ts";
 
 /** Returns the commands to propose with the registration to restore the operator's value. Empty if `slots` applies. */
-export function keptSlots(view: View, nodeId: number, slots: number): readonly Command[] {
+export function persistedSlots(view: View, nodeId: number, slots: number): readonly Command[] {
   const node = view.node(nodeId);
   if (node === null || node.isRemoved || node.slots === slots) return [];
   return lastStartedSlots(view, nodeId) === slots ? [{ type: "resize", nodeId, slots: node.slots }] : [];

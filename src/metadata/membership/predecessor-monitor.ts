@@ -16,7 +16,7 @@ import { formatRegistration, sameRegistration } from "../../lib/identity/registr
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
-import { PREDECESSOR_LOOK_MS, PREDECESSOR_WATCH_MS_MAX } from "./limits.ts";
+import { PREDECESSOR_POLL_MS, PREDECESSOR_WATCH_MS_MAX } from "./limits.ts";
 
 export interface PredecessorMonitorDeps {
   readonly sql: Pick<SqlStore, "checkWrites" | "readHeartbeats">;
@@ -34,30 +34,30 @@ const SLOW_POLL_MULTIPLIER = 4;
  * Throws `locked`, with the predecessor's address, if the counter advances. Throws `unavailable` if the database fails (which
  * stalls every counter), if another node ends the registration meanwhile, or if `signal` aborts.
  */
-export async function awaitStandstill(victim: RegistrationEntry, { sql, clock, log, signal }: PredecessorMonitorDeps): Promise<number> {
+export async function awaitHeartbeatStall(victim: RegistrationEntry, { sql, clock, log, signal }: PredecessorMonitorDeps): Promise<number> {
   const counter = await pollCounter(victim, sql);
-  let neededMs = victim.failoverTimeoutMs;
+  let thresholdMs = victim.failoverTimeoutMs;
   let sinceMs = clock.monotonicMs();
   let polledMs = sinceMs;
-  for (let stalledMs = 0; stalledMs < neededMs; ) {
-    await sleep(clock, PREDECESSOR_LOOK_MS, signal);
+  for (let stalledMs = 0; stalledMs < thresholdMs; ) {
+    await sleep(clock, PREDECESSOR_POLL_MS, signal);
     if (signal.aborted) throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
     const sentMs = clock.monotonicMs();
     const current = await pollCounter(victim, sql);
-    if (current > counter) throw alive(victim);
+    if (current > counter) throw predecessorAliveError(victim);
     // The row is deleted once the registration has ended. The view will show that.
     if (current < counter) throw unavailable(`another node has recovered ${formatRegistration(victim.name)} in the meantime`);
     const pollMs = clock.monotonicMs() - polledMs;
     polledMs += pollMs;
     stalledMs = sentMs - sinceMs;
-    if (pollMs <= neededMs / 2) continue;
+    if (pollMs <= thresholdMs / 2) continue;
     sinceMs = polledMs;
     stalledMs = 0;
-    neededMs = Math.max(neededMs, Math.min(PREDECESSOR_WATCH_MS_MAX, pollMs * SLOW_POLL_MULTIPLIER));
+    thresholdMs = Math.max(thresholdMs, Math.min(PREDECESSOR_WATCH_MS_MAX, pollMs * SLOW_POLL_MULTIPLIER));
     log.warn("slow database or paused process; restarting the check for another process with this node id", {
       registration: formatRegistration(victim.name),
       lookMs: Math.round(pollMs),
-      waitMs: Math.round(neededMs),
+      waitMs: Math.round(thresholdMs),
     });
   }
   return counter;
@@ -80,7 +80,7 @@ async function counterOf({ name }: RegistrationEntry, sql: PredecessorMonitorDep
   return beats.find(({ registration }) => sameRegistration(registration, name))?.counter ?? 0;
 }
 
-export function alive({ name, addresses }: RegistrationEntry): PicoError {
+export function predecessorAliveError({ name, addresses }: RegistrationEntry): PicoError {
   const address = addresses.admin ?? addresses.pico ?? addresses.durableStreams;
   const where = address === null ? "" : ` at ${address}`;
   return new PicoError(

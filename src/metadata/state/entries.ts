@@ -46,7 +46,7 @@ export interface RegistrationEntry {
   /** The first id of each reserved block of `STREAM_IDS_PER_RESERVATION` stream ids, ascending. */
   readonly streamIdBlocks: readonly number[];
   /** The registration that took over its streams when it ended, or null if none did. */
-  readonly heir: RegistrationName | null;
+  readonly successor: RegistrationName | null;
   /** The number and outcomes of its last applied batch, so that a duplicate gets the same outcomes. */
   readonly lastBatch: number;
   readonly lastOutcomes: readonly Outcome[];

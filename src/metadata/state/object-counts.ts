@@ -7,7 +7,7 @@ export interface LevelCounts {
   readonly bytes: number;
 }
 
-export interface ObjectFigures {
+export interface ObjectStats {
   /** Live objects per level, lowest level first. */
   readonly levels: readonly LevelCounts[];
   readonly prepared: number;
@@ -39,7 +39,7 @@ export class ObjectCounts {
     return this.#destroyed.keys();
   }
 
-  figures(): ObjectFigures {
+  stats(): ObjectStats {
     const [oldest] = this.#destroyed.values();
     return {
       levels: [...this.#levels.values()].sort((left, right) => left.level - right.level),

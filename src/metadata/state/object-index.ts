@@ -8,13 +8,13 @@
  * about one object per run.
  */
 import { assert } from "../../lib/assert.ts";
-import type { RecordPlace } from "../commands/command.ts";
+import type { RecordPosition } from "../commands/command.ts";
 import type { ObjectEntry } from "./entries.ts";
 
 interface Level {
   readonly entries: ObjectEntry[];
   /** `reach[i]` is the highest last position in `entries[0..i]`. Valid only for `i < stale`. */
-  readonly reach: RecordPlace[];
+  readonly reach: RecordPosition[];
   stale: number;
 }
 
@@ -53,9 +53,9 @@ export class ObjectIndex {
       refresh(level);
       for (let i = countUpTo(level.entries, to) - 1; i >= 0; i--) {
         const reach = level.reach[i];
-        if (reach === undefined || comparePlaces(reach, from) < 0) break;
+        if (reach === undefined || comparePositions(reach, from) < 0) break;
         const entry = level.entries[i];
-        if (entry !== undefined && comparePlaces(summaryOf(entry).last, from) >= 0) found.push(entry);
+        if (entry !== undefined && comparePositions(summaryOf(entry).last, from) >= 0) found.push(entry);
       }
     }
     return found.sort(byAge);
@@ -87,7 +87,7 @@ export class ObjectIndex {
   }
 }
 
-export function comparePlaces(left: RecordPlace, right: RecordPlace): number {
+export function comparePositions(left: RecordPosition, right: RecordPosition): number {
   return left.streamId - right.streamId || left.offset - right.offset;
 }
 
@@ -102,13 +102,13 @@ function summaryOf(entry: ObjectEntry) {
 }
 
 /** Counts the entries that start at or before `position`. */
-function countUpTo(entries: readonly ObjectEntry[], position: RecordPlace): number {
+function countUpTo(entries: readonly ObjectEntry[], position: RecordPosition): number {
   let low = 0;
   let high = entries.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
     const entry = entries[middle];
-    if (entry !== undefined && comparePlaces(summaryOf(entry).first, position) <= 0) low = middle + 1;
+    if (entry !== undefined && comparePositions(summaryOf(entry).first, position) <= 0) low = middle + 1;
     else high = middle;
   }
   return low;
@@ -121,7 +121,7 @@ function refresh(level: Level): void {
     const entry = level.entries[i];
     if (entry === undefined) continue;
     const { last } = summaryOf(entry);
-    if (highest === undefined || comparePlaces(last, highest) > 0) highest = last;
+    if (highest === undefined || comparePositions(last, highest) > 0) highest = last;
     level.reach[i] = highest;
   }
   level.stale = level.entries.length;

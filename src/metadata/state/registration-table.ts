@@ -59,8 +59,8 @@ export class RegistrationTable {
     slot.entry = entry;
     if (entry.state === "ended") this.#unended.delete(slot.name);
     else this.#unended.set(slot.name, entry);
-    if (entry.state === "ended" && entry.heir !== null && slot.next === null) {
-      slot.next = this.#slotOf(entry.heir);
+    if (entry.state === "ended" && entry.successor !== null && slot.next === null) {
+      slot.next = this.#slotOf(entry.successor);
       slot.endedAtMs = entry.endedAtMs ?? 0;
     }
   }

@@ -57,7 +57,7 @@ export interface Counters {
   /** Time of the last applied row. */
   readonly appliedAtMs: number;
   /** Database time at which the GC hold expires, or null if there is no hold. Stored only in version 2 rows. */
-  readonly removalHeldUntilMs: number | null;
+  readonly gcHeldUntilMs: number | null;
 }
 
 export type StateRow =
@@ -87,12 +87,12 @@ const OBJECT_STATES = invert(OBJECT_STATE_NUMBERS);
 export function encodeRowValue(row: StateRow): Uint8Array {
   const writer = new ByteWriter(128);
   // Use the lowest possible version: all nodes then encode the same bytes, and older builds can still read them.
-  const version = row.kind === "counters" && row.entry.removalHeldUntilMs !== null ? 2 : 1;
+  const version = row.kind === "counters" && row.entry.gcHeldUntilMs !== null ? 2 : 1;
   writer.u8(version);
   switch (row.kind) {
     case "counters":
       writeCounters(writer, row.entry);
-      if (version >= 2) writeOptional(writer, row.entry.removalHeldUntilMs, writeNumber);
+      if (version >= 2) writeOptional(writer, row.entry.gcHeldUntilMs, writeNumber);
       break;
     case "node":
       writer.varint(row.entry.lastEpoch);
@@ -180,7 +180,7 @@ function readCounters(reader: ByteReader, version: number): Counters {
     nextObjectId: reader.varint(),
     commandVersion: reader.varint(),
     appliedAtMs: reader.varint(),
-    removalHeldUntilMs: version >= 2 ? readOptional(reader, readNumber) : null,
+    gcHeldUntilMs: version >= 2 ? readOptional(reader, readNumber) : null,
   };
 }
 
@@ -196,7 +196,7 @@ function writeRegistrationEntry(writer: ByteWriter, entry: RegistrationEntry): v
   writeOptional(writer, entry.fencedNumber, writeNumber);
   writeOptional(writer, entry.endedAtMs, writeNumber);
   writeList(writer, entry.streamIdBlocks, writeNumber);
-  writeOptional(writer, entry.heir, writeRegistration);
+  writeOptional(writer, entry.successor, writeRegistration);
   writer.varint(entry.lastBatch);
   writeList(writer, entry.lastOutcomes, writeOutcome);
 }
@@ -215,7 +215,7 @@ function readRegistrationEntry(reader: ByteReader, name: RegistrationName): Regi
     fencedNumber: readOptional(reader, readNumber),
     endedAtMs: readOptional(reader, readNumber),
     streamIdBlocks: readList(reader, readNumber),
-    heir: readOptional(reader, readRegistration),
+    successor: readOptional(reader, readRegistration),
     lastBatch: reader.varint(),
     lastOutcomes: readList(reader, readOutcome),
   };

@@ -12,14 +12,14 @@
  * - Every change to a row is reported to the hash and the dirty set before it is made.
  */
 import { assert } from "../../lib/assert.ts";
-import { IdMap } from "../../lib/collections/paged-id-map.ts";
+import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { DirtyRows } from "./dirty-rows.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
 import { NameIndex } from "./name-index.ts";
-import { ObjectCounts, type ObjectFigures } from "./object-counts.ts";
+import { ObjectCounts, type ObjectStats } from "./object-counts.ts";
 import { ObjectIndex } from "./object-index.ts";
 import { type ChainEnd, RegistrationTable } from "./registration-table.ts";
 import { ShrunkStreams } from "./shrunk-streams.ts";
@@ -38,7 +38,7 @@ import { StreamCounts } from "./stream-counts.ts";
 import type { View } from "./view.ts";
 
 /** Must be the same in every build, so that all nodes start from the same state. */
-const FIRST_COUNTERS: Counters = { nextStreamId: 1, nextObjectId: 1, commandVersion: 1, appliedAtMs: 0, removalHeldUntilMs: null };
+const FIRST_COUNTERS: Counters = { nextStreamId: 1, nextObjectId: 1, commandVersion: 1, appliedAtMs: 0, gcHeldUntilMs: null };
 
 /** Maximum number of distinct settings objects that are interned. Further ones are not shared. */
 const SHARED_SETTINGS_MAX = 4096;
@@ -49,7 +49,7 @@ export class MetadataState implements View {
   #appliedRowId = "";
   /** Null until the first row is applied: an empty state has no rows. */
   #counters: Counters | null = null;
-  readonly #streams = new IdMap<StreamEntry>();
+  readonly #streams = new PagedIdMap<StreamEntry>();
   readonly #names = new NameIndex();
   readonly #nodes = new Map<number, NodeEntry>();
   readonly #registrations = new RegistrationTable();
@@ -75,8 +75,8 @@ export class MetadataState implements View {
     return this.counters.appliedAtMs;
   }
 
-  get removalHeldUntilMs(): number | null {
-    return this.counters.removalHeldUntilMs;
+  get gcHeldUntilMs(): number | null {
+    return this.counters.gcHeldUntilMs;
   }
 
   get counters(): Counters {
@@ -225,8 +225,8 @@ export class MetadataState implements View {
     }
   }
 
-  objectFigures(): ObjectFigures {
-    return this.#objectCounts.figures();
+  objectStats(): ObjectStats {
+    return this.#objectCounts.stats();
   }
 
   liveObjectsOf(streamId: number, fromOffset = 0, toOffset = Number.MAX_SAFE_INTEGER): readonly ObjectEntry[] {

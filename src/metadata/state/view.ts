@@ -4,7 +4,7 @@
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
-import type { ObjectFigures } from "./object-counts.ts";
+import type { ObjectStats } from "./object-counts.ts";
 
 export interface View {
   /** Index of the last applied log row. */
@@ -15,7 +15,7 @@ export interface View {
   readonly appliedAtMs: number;
   readonly streamCount: number;
   /** Database time at which the GC hold (`hold_removal`) expires, or null if there is no hold. */
-  readonly removalHeldUntilMs: number | null;
+  readonly gcHeldUntilMs: number | null;
 
   /** Includes deleted streams that are retained for their forks (`isDeleted`). */
   streamByName(name: string): StreamEntry | null;
@@ -70,7 +70,7 @@ export interface View {
   objects(): Iterable<ObjectEntry>;
   /** Destroyed objects that may still be in the store, in order of destruction. */
   destroyedObjects(): Iterable<ObjectEntry>;
-  objectFigures(): ObjectFigures;
+  objectStats(): ObjectStats;
   /**
    * Returns the live objects whose range overlaps the stream's offsets `fromOffset` to `toOffset`, inclusive. Sorted by level,
    * lowest first, then by commit, newest first. A wide range of a long stream can match many objects.

@@ -2,7 +2,7 @@
  * A large value as a lazy sequence of chunks. A chunk may be overwritten when the next one is produced, so the consumer holds
  * one at a time and yields to other work in between.
  */
-import { WorkSlices } from "../../lib/async/time-slicer.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { KIB } from "../../lib/limits.ts";
@@ -13,7 +13,7 @@ export type Chunks = Iterable<Uint8Array>;
 const CHUNK_BYTES = 48 * KIB;
 
 export async function forEachChunk(chunks: Chunks, clock: Clock, consume: (chunk: Uint8Array) => void): Promise<void> {
-  const slices = new WorkSlices(clock);
+  const slices = new TimeSlicer(clock);
   for (const chunk of chunks) {
     consume(chunk);
     const pause = slices.step(chunk.length);

@@ -12,7 +12,7 @@ import type { MaybePromise, ReadPage } from "../../streams/stream-service.ts";
 import type { Chunks } from "./chunks.ts";
 import { encodePicoBinaryHeader, encodePicoBinaryRecord } from "./pico-binary-batch.ts";
 import { encodePicoJsonRecord, picoJsonRecordChunks } from "./pico-json-batch.ts";
-import { runAtOnce, type Steps, type WorkQueue } from "./work-queue.ts";
+import { runInline, type Steps, type WorkQueue } from "./work-queue.ts";
 
 const ARRAY_START = utf8Encoder.encode("[");
 const COMMA = utf8Encoder.encode(",");
@@ -28,7 +28,7 @@ const STEP_BYTES = 16 * KIB;
 /** Runs the encoder of a page: immediately for a small page, in the work queue for a large one. */
 export function runEncoder<T>(work: WorkQueue, page: ReadPage, steps: Steps<T>): MaybePromise<T> {
   const isSmall = page.next - page.from <= INLINE_RECORDS_MAX && page.sizeBytes <= INLINE_BYTES_MAX;
-  return isSmall ? runAtOnce(steps) : work.run("page", steps);
+  return isSmall ? runInline(steps) : work.run("page", steps);
 }
 
 /** Calls `visit` for each record, and runs the steps that it returns, if any. */
@@ -58,7 +58,7 @@ export function* encodePicoJsonPage(page: ReadPage): Steps<string> {
 /** Like `encodePicoJsonPage`, but in chunks, for a page with a large record. */
 export function* picoJsonChunks(page: ReadPage): Chunks {
   const records: StoredRecord[] = [];
-  runAtOnce(visitRecords(page, (cursor) => void records.push(cursor.record())));
+  runInline(visitRecords(page, (cursor) => void records.push(cursor.record())));
   for (const [index, record] of records.entries()) {
     yield index === 0 ? ARRAY_START : COMMA;
     yield* picoJsonRecordChunks(record);

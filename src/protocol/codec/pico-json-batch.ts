@@ -10,7 +10,7 @@ import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../
 import { base64Chunks, type Chunks, splitBytes } from "./chunks.ts";
 import { BYTE_ORDER_MARK, findMemberArrays } from "./json-split.ts";
 import { checkBatchMembers, checkHeaderMembers, checkRecordMembers } from "./pico-json-members.ts";
-import { runAtOnce, type Steps } from "./work-queue.ts";
+import { runInline, type Steps } from "./work-queue.ts";
 
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 /**
@@ -22,7 +22,7 @@ const HEADERS_FORM = '[{"name":"t","value":"ab"}]';
 
 /** Decodes a batch body, which must have at least one record. Throws `bad_request` naming the invalid field. */
 export function decodePicoJsonBatch(body: Uint8Array): NewRecord[] {
-  return runAtOnce(picoJsonBatchSteps(body));
+  return runInline(picoJsonBatchSteps(body));
 }
 
 /** The same in steps, for the work queue. */

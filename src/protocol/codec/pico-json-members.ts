@@ -3,7 +3,7 @@
  * is any member whose value is null.
  */
 import { PicoError } from "../../lib/errors.ts";
-import { shorten } from "../wire/quote-input.ts";
+import { quoteInput } from "../wire/quote-input.ts";
 
 type JsonObject = Readonly<Record<string, unknown>>;
 
@@ -69,5 +69,7 @@ function missing(member: string): string {
 }
 
 function unknown(at: string, name: string, remedy: string): PicoError {
-  return new PicoError("bad_request", `${at} has the unknown member ${shorten(name)}, which would be dropped; ${remedy}`, { what: "body" });
+  return new PicoError("bad_request", `${at} has the unknown member ${quoteInput(name)}, which would be dropped; ${remedy}`, {
+    what: "body",
+  });
 }

@@ -138,7 +138,7 @@ export function takeTurn(queue: WorkQueue, lane: Lane = "page"): Promise<void> {
 function* noSteps(): Steps<void> {}
 
 /** Runs all steps now, for input that is too small to be worth queueing. */
-export function runAtOnce<T>(steps: Steps<T>): T {
+export function runInline<T>(steps: Steps<T>): T {
   for (;;) {
     const next = steps.next();
     if (next.done) return next.value;
@@ -152,6 +152,6 @@ const ORDINARY_PARSE_BYTES_MAX = 1.5 * 1024 * 1024;
 
 /** Parses a request body: a small one immediately, a large one in the queue. */
 export function parseBody<T>(queue: WorkQueue, body: Uint8Array, parse: (body: Uint8Array) => Steps<T>): MaybePromise<T> {
-  if (body.length <= INLINE_PARSE_BYTES_MAX) return runAtOnce(parse(body));
+  if (body.length <= INLINE_PARSE_BYTES_MAX) return runInline(parse(body));
   return queue.run(body.length <= ORDINARY_PARSE_BYTES_MAX ? "parse" : "largeParse", parse(body));
 }

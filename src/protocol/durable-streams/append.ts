@@ -7,7 +7,7 @@ import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
 import { splitJsonBody } from "../codec/json-split.ts";
 import { parseBody } from "../codec/work-queue.ts";
-import type { Exchange, Head, HeaderRecord } from "../http/exchange.ts";
+import type { Exchange, HeaderRecord, ResponseHeaders } from "../http/exchange.ts";
 import { readProducer } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
 import { NO_STORE } from "../http/response.ts";
@@ -61,9 +61,9 @@ function submit({ service, clock }: DurableStreamsContext, request: UndecodedApp
 
 /** A new producer's second batch can overtake its first. The official clients retry a gap, but drop a batch that gets 400. */
 async function rethrowUnknownProducerAsGap(clock: Clock, error: unknown): Promise<never> {
-  if (!isPicoError(error, "bad_request") || error.facts.isUnknownProducer !== true) throw error;
+  if (!isPicoError(error, "bad_request") || error.details.isUnknownProducer !== true) throw error;
   await sleep(clock, UNKNOWN_PRODUCER_DELAY_MS);
-  throw new PicoError("sequence_gap", error.message, error.facts);
+  throw new PicoError("sequence_gap", error.message, error.details);
 }
 
 function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): UndecodedAppend {
@@ -89,7 +89,7 @@ function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array
 }
 
 function appendResponse(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
-  const head: Head = { "cache-control": NO_STORE, "Stream-Next-Offset": padOffset(result.nextOffset) };
+  const head: ResponseHeaders = { "cache-control": NO_STORE, "Stream-Next-Offset": padOffset(result.nextOffset) };
   if (result.isClosed) head["Stream-Closed"] = "true";
   if (producer === null) return durableStreamsResponse(exchange, 204, null, head);
   head["Producer-Epoch"] = String(producer.producerEpoch);

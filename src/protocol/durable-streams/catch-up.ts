@@ -10,10 +10,10 @@ import type { MaybePromise, ReadPage } from "../../streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { joinParts, partsOf } from "../codec/page-encoding.ts";
 import { takeTurn } from "../codec/work-queue.ts";
-import { type Exchange, type Head, needsContentLength } from "../http/exchange.ts";
+import { type Exchange, needsContentLength, type ResponseHeaders } from "../http/exchange.ts";
 import { isNotModified } from "../http/preconditions.ts";
 import { bodyOf, CACHEABLE } from "../http/response.ts";
-import { type AnswerRoom, roomOf } from "../http/response-budget.ts";
+import { budgetOf, type ResponseBudget } from "../http/response-budget.ts";
 import { type EncodePart, type PageSources, readNextPage, streamedPageBytes, streamPages } from "../http/streamed-pages.ts";
 import { durableStreamsEtag } from "../wire/etag.ts";
 import {
@@ -54,7 +54,7 @@ async function respondWithPages(
   first: ReadPage,
   bytesMax: number,
 ): Promise<Response> {
-  const budget = roomOf(exchange);
+  const budget = budgetOf(exchange);
   const { last, sizeBytes } = await findEnd(deps, budget, first, bytesMax);
   const isUpToDate = last === first.info.nextOffset;
   const end: PageEnd = { next: last, isUpToDate, isEnd: isUpToDate && first.info.isClosed };
@@ -64,14 +64,14 @@ async function respondWithPages(
   const { contentType } = first.info.settings;
   const body = streamPages(deps, { page: first, last }, partEncoder(first, carryOf(read, first)), budget);
   if (!needsContentLength(exchange)) return dataResponse(exchange, contentType, body, head);
-  const release = budget.take(sizeBytes);
+  const release = budget.reserve(sizeBytes);
   return dataResponse(exchange, contentType, await bufferBody(body).finally(() => release?.()), head);
 }
 
 /** Walks the pages up to `bytesMax` or the tail that `first` saw. Throws `unavailable` for a record that could not be sent now. */
 async function findEnd(
   deps: CatchUpDeps,
-  budget: AnswerRoom,
+  budget: ResponseBudget,
   first: ReadPage,
   bytesMax: number,
 ): Promise<{ readonly last: number; readonly sizeBytes: number }> {
@@ -124,7 +124,7 @@ async function bufferBody(body: ReadableStream<Uint8Array>): Promise<Blob> {
 }
 
 /** Adds the cache headers to `head`. Returns a 304 if the client has this response, otherwise null. */
-function notModified(exchange: Exchange, read: DurableStreamsRead, first: ReadPage, end: PageEnd, head: Head): Response | null {
+function notModified(exchange: Exchange, read: DurableStreamsRead, first: ReadPage, end: PageEnd, head: ResponseHeaders): Response | null {
   if (read.request.from === "tail") return null;
   const etag = durableStreamsEtag(first.info.streamId, first.from, end.next, end.isEnd);
   head.etag = etag;

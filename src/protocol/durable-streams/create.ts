@@ -8,7 +8,7 @@ import { createConditionally } from "../http/preconditions.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS as NAMES } from "../wire/header-names.ts";
 import { toCount } from "../wire/integers.ts";
-import { parseInstant } from "../wire/rfc3339.ts";
+import { parseTimestamp } from "../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../wire/schema-check.ts";
 import { encodeStreamPath, parseStreamReference } from "../wire/stream-name.ts";
 import { recordsOf } from "./append.ts";
@@ -56,7 +56,7 @@ function readLifetime(headers: HeaderRecord): Pick<CreateRequest, "ttlSeconds" |
   const ttlSeconds = readU64("header", NAMES.ttl, headers[NAMES.ttl]);
   const expiresAt = headers[NAMES.expiresAt];
   if (expiresAt === undefined || expiresAt === "") return { ttlSeconds, expiresAtMs: null };
-  const expiresAtMs = parseInstant(expiresAt);
+  const expiresAtMs = parseTimestamp(expiresAt);
   if (expiresAtMs === null) throw invalidField("header", NAMES.expiresAt, "a timestamp such as 2100-01-01T00:00:00Z (RFC 3339)", expiresAt);
   if (ttlSeconds !== null) {
     throw new PicoError("bad_request", "headers Stream-TTL and Stream-Expires-At are mutually exclusive; send only one", {

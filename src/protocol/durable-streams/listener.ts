@@ -38,15 +38,15 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
     const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
     exchange.gate = base.gate ?? null;
     const serve = () => (isFork ? dispatchFork(context, routed, exchange, name) : dispatch(context, exchange, name));
-    return routed.follow(exchange, name, serve, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
+    return routed.route(exchange, name, serve, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
   }
 
   const protocol: PipelineProtocol = {
     handle,
     preflight: durableStreamsOptions,
     errorResponse: (exchange, error) => durableStreamsError(exchange, error, base.log),
-    reroute: (exchange, error) => routed.again(exchange, error),
-    forwardMarks: () => base.forwardMarks,
+    reroute: (exchange, error) => routed.reroute(exchange, error),
+    forwardHeaders: () => base.forwardHeaders,
   };
   const { settings, clock, observers, onInvariantBroken } = base;
   const pipeline = new Pipeline(protocol, {
@@ -97,7 +97,7 @@ async function dispatchFork(context: DurableStreamsContext, routed: OwnerRouting
   const sourceName = parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? "");
   const route = await context.router.route(sourceName, "durableStreams");
   if (route.kind === "here" || (await isTaken(context, name))) return serve();
-  return routed.follow(exchange, sourceName, serve);
+  return routed.route(exchange, sourceName, serve);
 }
 
 async function isTaken(context: DurableStreamsContext, name: string): Promise<boolean> {

@@ -1,10 +1,10 @@
 /** Live reads of the Durable Streams protocol: long polls and server-sent events. */
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { ReadPage, ReadRequest } from "../../streams/stream-service.ts";
-import type { Exchange, Head } from "../http/exchange.ts";
+import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
 import { EVENT_STREAM_CACHING } from "../http/response.ts";
-import { roomOf } from "../http/response-budget.ts";
+import { budgetOf } from "../http/response-budget.ts";
 import { makePageSource, measureEvents } from "../live/live-pages.ts";
 import { cursorFor, DURABLE_STREAMS_CURSOR } from "../wire/cursor.ts";
 import { durableStreamsEtag } from "../wire/etag.ts";
@@ -70,13 +70,13 @@ export async function followDurableStream(context: DurableStreamsContext, exchan
   const events = new DurableStreamsEvents({ first, carry, cursor: currentCursor, work: context.work, mayHoldPartialCharacter });
   // Check the budget now: a request cannot be rejected after its headers are sent, and clients may take an event stream that ends
   // immediately for the end of the data.
-  const budget = roomOf(exchange);
-  const release = budget.take(first.sizeBytes);
+  const budget = budgetOf(exchange);
+  const release = budget.reserve(first.sizeBytes);
   const firstBytes = await measureEvents(events, first, clock).finally(() => release?.());
   budget.check(firstBytes);
   liveReads.checkOpen();
   const source = makePageSource(context, first, request, events, firstBytes);
-  const head: Head = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
+  const head: ResponseHeaders = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
   if (events.isBase64) head["Stream-SSE-Data-Encoding"] = "base64";
   liveReads.checkCapacity();
   const resume = suspendIdleTimer(context, exchange);

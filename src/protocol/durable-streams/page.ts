@@ -4,8 +4,8 @@ import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
-import { runAtOnce, type Steps, type WorkQueue } from "../codec/work-queue.ts";
-import type { Exchange, Head } from "../http/exchange.ts";
+import { runInline, type Steps, type WorkQueue } from "../codec/work-queue.ts";
+import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { type Body, NO_STORE, sharedBody } from "../http/response.ts";
 import { respondWhenEncoded } from "../http/response-budget.ts";
 import { formatOffset } from "./offset.ts";
@@ -46,7 +46,7 @@ export function carryOf(read: DurableStreamsRead, page: ReadPage): Uint8Array {
 
 /** The records' bytes, or a JSON array of them. The parts share memory with the page. */
 export function dataParts(page: ReadPage): readonly Uint8Array[] {
-  return isJson(page) ? (jsonParts.get(page) ?? runAtOnce(encodeJsonParts(page))) : partsOf(page);
+  return isJson(page) ? (jsonParts.get(page) ?? runInline(encodeJsonParts(page))) : partsOf(page);
 }
 
 /** Does the work of `dataParts` for a large page in the queue. */
@@ -60,20 +60,26 @@ function* encodeJsonParts(page: ReadPage): Steps<readonly Uint8Array[]> {
   return parts;
 }
 
-export function pageHeaders(end: PageEnd, nextCarry: Uint8Array = EMPTY_BYTES): Head {
-  const head: Head = { "Stream-Next-Offset": formatOffset(end.next, nextCarry), "cache-control": NO_STORE };
+export function pageHeaders(end: PageEnd, nextCarry: Uint8Array = EMPTY_BYTES): ResponseHeaders {
+  const head: ResponseHeaders = { "Stream-Next-Offset": formatOffset(end.next, nextCarry), "cache-control": NO_STORE };
   if (end.isUpToDate) head["Stream-Up-To-Date"] = "true";
   if (end.isEnd) head["Stream-Closed"] = "true";
   return head;
 }
 
 /** The headers of a single page that continues after `carry`. */
-export function resumedPageHeaders(page: ReadPage, carry: Uint8Array): Head {
+export function resumedPageHeaders(page: ReadPage, carry: Uint8Array): ResponseHeaders {
   return pageHeaders(page, carry.length === 0 || page.isEnd ? EMPTY_BYTES : resumeBytes(carry, partsOf(page)).carry);
 }
 
 /** A 200 response with a single page that continues after `carry`. */
-export function pageResponse(work: WorkQueue, exchange: Exchange, page: ReadPage, carry: Uint8Array, head: Head): MaybePromise<Response> {
+export function pageResponse(
+  work: WorkQueue,
+  exchange: Exchange,
+  page: ReadPage,
+  carry: Uint8Array,
+  head: ResponseHeaders,
+): MaybePromise<Response> {
   const encode = (): MaybePromise<Body> => {
     if (isJson(page)) return jsonBodies.get(work, page);
     return carry.length === 0 ? rawBodies.get(page) : sharedBody(resumeBytes(carry, partsOf(page)).parts);
@@ -82,7 +88,7 @@ export function pageResponse(work: WorkQueue, exchange: Exchange, page: ReadPage
 }
 
 /** Records are untrusted, so a browser that opens them gets a sandbox. */
-export function dataResponse(exchange: Exchange, contentType: string, body: Body, head: Head): Response {
+export function dataResponse(exchange: Exchange, contentType: string, body: Body, head: ResponseHeaders): Response {
   head["content-type"] = contentType;
   head["content-security-policy"] = "sandbox";
   return durableStreamsResponse(exchange, 200, body, head);

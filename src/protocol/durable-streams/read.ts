@@ -5,7 +5,7 @@ import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { rejectLiveRead } from "../http/committed-read.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
-import { roomOf } from "../http/response-budget.ts";
+import { budgetOf } from "../http/response-budget.ts";
 import { streamedPageBytes } from "../http/streamed-pages.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { checkFields } from "../wire/schema-check.ts";
@@ -54,6 +54,6 @@ function parseRead(
   }
   const { from, carry } = lastEventId !== null ? parseLastEventId(lastEventId) : offset === undefined ? START : parseReadOffset(offset);
   const isSinglePage = live !== undefined || settings.catchUpBytes === null;
-  const bytesMax = isSinglePage ? Math.min(settings.pageBytes, PAGE_BYTES_MAX) : streamedPageBytes(roomOf(exchange));
+  const bytesMax = isSinglePage ? Math.min(settings.pageBytes, PAGE_BYTES_MAX) : streamedPageBytes(budgetOf(exchange));
   return { request: { name, from, recordsMax: 0, bytesMax }, carry, live, cursor: query.get("cursor"), isReconnect: lastEventId !== null };
 }

@@ -1,25 +1,25 @@
 /** Responses of the Durable Streams protocol: status codes, plain-text errors and stream state headers. */
 import { closedAt } from "../../lib/errors.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
-import type { Exchange, Head } from "../http/exchange.ts";
-import { addCorsHeaders, answer, type Body, NO_STORE } from "../http/response.ts";
+import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
+import { addCorsHeaders, type Body, buildResponse, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { preflightHeaders, STREAM_METHODS } from "../pipeline/preflight.ts";
-import { type Refusal, toRefusal } from "../wire/error-table.ts";
+import { type Rejection, toRejection } from "../wire/error-table.ts";
 import { padOffset } from "../wire/etag.ts";
-import { formatInstant } from "../wire/rfc3339.ts";
+import { formatTimestamp } from "../wire/rfc3339.ts";
 
 const ALLOWED_HEADERS =
   "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read";
 const EXPOSED_HEADERS =
   "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
 
-export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: Head): Response {
-  return answer(exchange, status, body, head, EXPOSED_HEADERS);
+export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
+  return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
 }
 
 export function durableStreamsRedirect(exchange: Exchange, location: string): Response {
-  const head: Head = { location, "cache-control": NO_STORE };
+  const head: ResponseHeaders = { location, "cache-control": NO_STORE };
   addCorsHeaders(exchange, head, EXPOSED_HEADERS);
   return new Response(null, { status: 307, headers: head });
 }
@@ -30,11 +30,11 @@ export function durableStreamsOptions(exchange: Exchange): Response {
 
 /** Converts any error to a response. Errors that become a 500 are logged with their cause. */
 export function durableStreamsError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
-  const rejection = closeFirst(toRefusal(error));
+  const rejection = closeFirst(toRejection(error));
   // A deleted stream that still has forks conflicts with recreating or forking it (Durable Streams protocol, section 4.2).
   const status = rejection.errorCode === "gone" && exchange.method === "PUT" ? 409 : rejection.status;
   if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: Head = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection) };
+  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection) };
   if (exchange.method === "HEAD") return durableStreamsResponse(exchange, status, null, head);
   if (status === 503) {
     head["content-type"] = "application/json";
@@ -45,30 +45,30 @@ export function durableStreamsError(exchange: Exchange, error: unknown, log: Pro
 }
 
 /** On a closed stream a producer gets the `closed` error, whatever its sequence (section 5.2.1). */
-function closeFirst(rejection: Refusal): Refusal {
-  const { closedAt: tail } = rejection.facts;
-  return typeof tail === "number" ? toRefusal(closedAt(tail)) : rejection;
+function closeFirst(rejection: Rejection): Rejection {
+  const { closedAt: tail } = rejection.details;
+  return typeof tail === "number" ? toRejection(closedAt(tail)) : rejection;
 }
 
 /** The headers that describe a stream's state, sent in response to PUT and HEAD. */
-export function streamHeaders(info: StreamInfo): Head {
-  const head: Head = {
+export function streamHeaders(info: StreamInfo): ResponseHeaders {
+  const head: ResponseHeaders = {
     "content-type": info.settings.contentType,
     "cache-control": NO_STORE,
     "Stream-Next-Offset": padOffset(info.nextOffset),
   };
   if (info.settings.ttlSeconds !== null) head["Stream-TTL"] = String(info.settings.ttlSeconds);
-  if (info.settings.expiresAtMs !== null) head["Stream-Expires-At"] = formatInstant(info.settings.expiresAtMs);
+  if (info.settings.expiresAtMs !== null) head["Stream-Expires-At"] = formatTimestamp(info.settings.expiresAtMs);
   if (info.isClosed) head["Stream-Closed"] = "true";
   return head;
 }
 
-function errorHeaders({ headers }: Exchange, { errorCode, facts, status }: Refusal): Head {
-  const head: Head = {};
+function errorHeaders({ headers }: Exchange, { errorCode, details, status }: Rejection): ResponseHeaders {
+  const head: ResponseHeaders = {};
   switch (errorCode) {
     case "closed":
       head["Stream-Closed"] = "true";
-      if (typeof facts.tail === "number") head["Stream-Next-Offset"] = padOffset(facts.tail);
+      if (typeof details.tail === "number") head["Stream-Next-Offset"] = padOffset(details.tail);
       // The official producer treats every 409 as a gap. Without these headers it assumes that the gap starts at 0 and retries forever.
       if (headers["producer-seq"] !== undefined) {
         head["Producer-Expected-Seq"] = headers["producer-seq"];
@@ -77,12 +77,12 @@ function errorHeaders({ headers }: Exchange, { errorCode, facts, status }: Refus
       break;
     case "bad_request":
     case "sequence_gap":
-      if (facts.expected === undefined) break;
-      head["Producer-Expected-Seq"] = String(facts.expected);
-      head["Producer-Received-Seq"] = String(facts.received);
+      if (details.expected === undefined) break;
+      head["Producer-Expected-Seq"] = String(details.expected);
+      head["Producer-Received-Seq"] = String(details.received);
       break;
     case "fenced":
-      head["Producer-Epoch"] = String(facts.producerEpoch);
+      head["Producer-Epoch"] = String(details.producerEpoch);
       break;
     case "method_not_allowed":
       head.allow = STREAM_METHODS;
@@ -90,6 +90,6 @@ function errorHeaders({ headers }: Exchange, { errorCode, facts, status }: Refus
     default:
       break;
   }
-  if (status === 503) head["retry-after"] = String(facts.retryAfterSeconds ?? 1);
+  if (status === 503) head["retry-after"] = String(details.retryAfterSeconds ?? 1);
   return head;
 }

@@ -6,7 +6,7 @@
  */
 import { PicoError } from "../../lib/errors.ts";
 import { COMMITTED_READ_HEADER } from "../wire/header-names.ts";
-import { shorten } from "../wire/quote-input.ts";
+import { quoteInput } from "../wire/quote-input.ts";
 import type { Exchange } from "./exchange.ts";
 
 const VALUE = "committed";
@@ -16,7 +16,7 @@ export function isCommittedRead({ headers, method }: Pick<Exchange, "headers" | 
   const value = headers[COMMITTED_READ_HEADER];
   if (value === undefined) return false;
   if (value.toLowerCase() !== VALUE) {
-    throw new PicoError("bad_request", `header pico-read must be ${VALUE}; it is ${shorten(value)}`, { what: COMMITTED_READ_HEADER });
+    throw new PicoError("bad_request", `header pico-read must be ${VALUE}; it is ${quoteInput(value)}`, { what: COMMITTED_READ_HEADER });
   }
   if (method === "GET" || method === "HEAD") return true;
   throw new PicoError("bad_request", `header pico-read is allowed only on GET and HEAD, not on ${method}`, { what: COMMITTED_READ_HEADER });

@@ -4,7 +4,7 @@
  */
 import type { Server } from "bun";
 import { PicoError } from "../../lib/errors.ts";
-import type { AnswerGate } from "../../streams/ownership-gate.ts";
+import type { OwnershipGate } from "../../streams/ownership-gate.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { NO_QUERY, QueryParameters } from "../wire/query.ts";
 import { type Operation, operationOf } from "./request-stats.ts";
@@ -22,7 +22,7 @@ export interface ForwardInfo {
 export type HeaderRecord = Readonly<Record<string, string | undefined>>;
 
 /** Response headers by name. */
-export type Head = Record<string, string>;
+export type ResponseHeaders = Record<string, string>;
 
 export interface Exchange {
   readonly request: Request;
@@ -50,7 +50,7 @@ export interface Exchange {
   /** The error that the request failed with, if any. Used only for stats. */
   error: unknown;
   /** The ownership check that the response must pass before it is sent. Null unless this node responds as the stream's owner. */
-  gate: AnswerGate | null;
+  gate: OwnershipGate | null;
 }
 
 export type ExchangeHandler = (exchange: Exchange) => MaybePromise<Response>;

@@ -18,7 +18,7 @@ export const FORWARD_HEADERS = {
 
 const BASE_FORM = /^([a-z]+:\/\/[^/]+)?(\/.*)?$/;
 
-export class ForwardMarks {
+export class ForwardHeaders {
   /** `secret` returns null until the cluster secret is loaded. */
   constructor(private readonly secret: () => string | null) {}
 

@@ -8,7 +8,7 @@
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { CreateRequest, CreateResult, StreamInfo, StreamService } from "../../streams/stream-service.ts";
 import { isCurrentEtag } from "../wire/etag.ts";
-import { shorten } from "../wire/quote-input.ts";
+import { quoteInput } from "../wire/quote-input.ts";
 import type { HeaderRecord } from "./exchange.ts";
 
 type TagTest = (tag: string) => boolean;
@@ -78,9 +78,9 @@ function matchesWeakly(list: string, test: TagTest): boolean {
 }
 
 function ifMatchFailed(value: string): PicoError {
-  return new PicoError("match_failed", `If-Match failed: ${shorten(value)} is not the current ETag; get it with HEAD and decide again`);
+  return new PicoError("match_failed", `If-Match failed: ${quoteInput(value)} is not the current ETag; get it with HEAD and decide again`);
 }
 
 function ifNoneMatchFailed(value: string): PicoError {
-  return new PicoError("match_failed", `If-None-Match failed: the stream exists and matches ${shorten(value)}`);
+  return new PicoError("match_failed", `If-None-Match failed: the stream exists and matches ${quoteInput(value)}`);
 }

@@ -28,10 +28,10 @@ const UPLOAD_BYTES_PER_SECOND_MIN = KIB;
 const DECLARED_SHARE = 1 / 4;
 
 /** A request body to forward. */
-export interface BodyPieces {
+export interface BodyChunks {
   /** Null if the length is not known in advance. */
   readonly length: number | null;
-  readonly pieces: AsyncGenerator<Uint8Array>;
+  readonly chunks: AsyncGenerator<Uint8Array>;
 }
 
 /** Reads and accounts for the bodies of all requests in flight on one node. */
@@ -73,15 +73,15 @@ export class RequestBodies {
    * Returns the body for forwarding: a small one whole, a large one chunk by chunk. Each chunk counts against the budget until
    * the next is requested. Throws the same errors as `read`, either immediately or during iteration.
    */
-  pieces(exchange: Exchange): BodyPieces | null {
+  chunks(exchange: Exchange): BodyChunks | null {
     const { body, request, method } = exchange;
     // The runtime ignores the body of GET and HEAD, and the owner handles DELETE from its headers alone.
     if (method === "GET" || method === "HEAD" || method === "DELETE") return null;
-    if (body !== null) return body.length === 0 ? null : { length: body.length, pieces: once(body) };
+    if (body !== null) return body.length === 0 ? null : { length: body.length, chunks: once(body) };
     const length = this.#checkedLength(exchange);
     if (length === 0) return null;
-    if (length !== null && this.#canReserveUpFront(length)) return { length, pieces: this.#singleChunk(exchange, length) };
-    return request.body === null ? null : { length, pieces: this.#countedChunks(exchange, request.body) };
+    if (length !== null && this.#canReserveUpFront(length)) return { length, chunks: this.#singleChunk(exchange, length) };
+    return request.body === null ? null : { length, chunks: this.#countedChunks(exchange, request.body) };
   }
 
   /** Returns the declared length, or null if there is none. Throws if the headers rule out reading the body. */

@@ -26,9 +26,9 @@ export type StatusClass = (typeof STATUS_CLASSES)[number];
 /** Notified after each response. Errors that it throws are ignored. */
 export interface RequestObserver {
   /** `durationMs` ends when the response headers are ready; the body of a live read continues after that. */
-  answered(operation: Operation, status: number, durationMs: number): void;
+  onResponse(operation: Operation, status: number, durationMs: number): void;
   /** Called if the response was an error. */
-  refused(code: ErrorCode): void;
+  onError(code: ErrorCode): void;
 }
 
 export type ListenerObserver = RequestObserver & LiveReadObserver;
@@ -55,10 +55,10 @@ export function operationOf(method: string): Operation {
 
 export class OperationStats {
   readonly durations = new DurationHistogram();
-  readonly answers: Record<StatusClass, number> = { "2xx": 0, "3xx": 0, "4xx": 0, "5xx": 0 };
+  readonly responses: Record<StatusClass, number> = { "2xx": 0, "3xx": 0, "4xx": 0, "5xx": 0 };
 }
 
-export class Traffic implements ListenerObserver {
+export class RequestStats implements ListenerObserver {
   readonly operations: ReadonlyMap<Operation, OperationStats> = new Map(OPERATIONS.map((name) => [name, new OperationStats()]));
   readonly #errors = new Map<ErrorCode, number>();
   #longPollCount = 0;
@@ -90,17 +90,17 @@ export class Traffic implements ListenerObserver {
     return this.#errors.get(code) ?? 0;
   }
 
-  answered(operation: Operation, status: number, durationMs: number): void {
+  onResponse(operation: Operation, status: number, durationMs: number): void {
     const stats = this.operations.get(operation);
     if (stats !== undefined) {
       stats.durations.record(durationMs);
-      stats.answers[classOf(status)] += 1;
+      stats.responses[classOf(status)] += 1;
     }
     if (status === 429 || status === 503) this.#overloadCount += 1;
     else if (status >= 500) this.#failureCount += 1;
   }
 
-  refused(code: ErrorCode): void {
+  onError(code: ErrorCode): void {
     this.#errors.set(code, this.errorCount(code) + 1);
   }
 

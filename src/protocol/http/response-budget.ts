@@ -18,9 +18,9 @@ export const PAGES_BYTES_MAX = 256 * MIB;
 export const LARGE_RESPONSES_BYTES_MAX = 256 * MIB;
 
 /** Releases a reservation; idempotent. Null if nothing was reserved because the response fits its share. */
-export type GiveBack = (() => void) | null;
+export type Release = (() => void) | null;
 
-export class AnswerRoom {
+export class ResponseBudget {
   readonly #server: Pick<Server<unknown>, "pendingRequests">;
   readonly #bytesMax: number;
   #reservedBytes = 0;
@@ -51,13 +51,13 @@ export class AnswerRoom {
   }
 
   /** Reserves `bytes`, or throws `unavailable`. Any size fits if nothing else is reserved. */
-  take(bytes: number): GiveBack {
+  reserve(bytes: number): Release {
     this.check(bytes);
     return this.reserveRegardless(bytes);
   }
 
   /** Like `reserve`, but never rejects. For a page that fit its share when it was read, in a response that has already begun. */
-  reserveRegardless(bytes: number): GiveBack {
+  reserveRegardless(bytes: number): Release {
     if (this.#fitsShare(bytes)) return null;
     this.#reservedBytes += bytes;
     let isReserved = true;
@@ -69,7 +69,7 @@ export class AnswerRoom {
 
   /** Like `reserve`, for a response without a completion event. `isSent` is polled when budget is needed. */
   reserveUntil(bytes: number, isSent: () => boolean): void {
-    const release = this.take(bytes);
+    const release = this.reserve(bytes);
     if (release !== null) this.#polled.add({ release, isSent });
   }
 
@@ -94,14 +94,14 @@ export function pacedBody(source: UnderlyingSource<Uint8Array>): ReadableStream<
   return new ReadableStream(source, { highWaterMark: 0 });
 }
 
-const budgets = new WeakMap<Server<unknown>, AnswerRoom>();
+const budgets = new WeakMap<Server<unknown>, ResponseBudget>();
 
 /** Returns the budget of the listener that received the request. */
-export function roomOf({ server }: Pick<Exchange, "server">): AnswerRoom {
-  if (server === null) return new AnswerRoom({ pendingRequests: 1 });
+export function budgetOf({ server }: Pick<Exchange, "server">): ResponseBudget {
+  if (server === null) return new ResponseBudget({ pendingRequests: 1 });
   const known = budgets.get(server);
   if (known !== undefined) return known;
-  const budget = new AnswerRoom(server);
+  const budget = new ResponseBudget(server);
   budgets.set(server, budget);
   return budget;
 }
@@ -113,7 +113,7 @@ export function respondWhenEncoded<T>(
   encode: () => MaybePromise<T>,
   respond: (body: T) => Response,
 ): MaybePromise<Response> {
-  const release = roomOf(exchange).take(bytes);
+  const release = budgetOf(exchange).reserve(bytes);
   let body: MaybePromise<T> | undefined;
   try {
     body = encode();
@@ -124,9 +124,9 @@ export function respondWhenEncoded<T>(
 }
 
 /** Reserves budget for a non-streamed body until it has been sent. Throws `unavailable`. */
-export function takeRoom(exchange: Exchange, bytes: number): void {
+export function reserveUntilSent(exchange: Exchange, bytes: number): void {
   if (bytes <= PAGE_BYTES_DEFAULT) return;
   const { request, server } = exchange;
   // The runtime returns the client's address only while part of the response is still unsent.
-  roomOf(exchange).reserveUntil(bytes, () => !server?.requestIP(request));
+  budgetOf(exchange).reserveUntil(bytes, () => !server?.requestIP(request));
 }

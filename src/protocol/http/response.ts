@@ -1,8 +1,8 @@
 /** Builds HTTP responses: their bodies, and the security and CORS headers that all of them share. */
 import { concatBytes } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/limits.ts";
-import type { Exchange, Head } from "./exchange.ts";
-import { takeRoom } from "./response-budget.ts";
+import type { Exchange, ResponseHeaders } from "./exchange.ts";
+import { reserveUntilSent } from "./response-budget.ts";
 
 /**
  * Only a full page below the tail is cacheable, because it cannot change while its stream exists. Caches must revalidate it on
@@ -22,12 +22,12 @@ const SHARED_BODY_BYTES_MIN = 8 * KIB;
  * Builds a response with the security headers, and with CORS headers for an allowed origin. Modifies `head`. Throws
  * `unavailable` for a large body if the response budget is exhausted.
  */
-export function answer(exchange: Exchange, status: number, body: Body, head: Head, exposed: string): Response {
+export function buildResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders, exposed: string): Response {
   head["x-content-type-options"] = "nosniff";
   head["cross-origin-resource-policy"] = "same-origin";
   if (exchange.allowOrigin !== null) addCorsHeaders(exchange, head, exposed);
   // The runtime sets `Content-Length` only for a non-streamed body, and an HTTP/1.0 proxy needs it to detect truncation.
-  takeRoom(exchange, sizeOf(body));
+  reserveUntilSent(exchange, sizeOf(body));
   return new Response(body, { status, headers: head });
 }
 
@@ -43,7 +43,7 @@ function sizeOf(body: Body): number {
 }
 
 /** Allows the requesting page to read the response and the headers listed in `exposed`. */
-export function addCorsHeaders(exchange: Exchange, head: Head, exposed: string): void {
+export function addCorsHeaders(exchange: Exchange, head: ResponseHeaders, exposed: string): void {
   if (exchange.allowOrigin === null) return;
   head["access-control-allow-origin"] = exchange.allowOrigin;
   head["access-control-expose-headers"] = exposed;

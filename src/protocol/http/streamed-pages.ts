@@ -11,8 +11,8 @@ import { KIB } from "../../lib/limits.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../streams/stream-service.ts";
 import { runEncoder } from "../codec/page-encoding.ts";
 import type { Steps, WorkQueue } from "../codec/work-queue.ts";
-import { toRefusal } from "../wire/error-table.ts";
-import { type AnswerRoom, type GiveBack, pacedBody } from "./response-budget.ts";
+import { toRejection } from "../wire/error-table.ts";
+import { pacedBody, type Release, type ResponseBudget } from "./response-budget.ts";
 
 export type PageService = Pick<StreamService, "read">;
 
@@ -36,7 +36,7 @@ export type EncodePart = (page: ReadPage, isLast: boolean) => Steps<Uint8Array>;
 /** Larger pages are not faster, and many readers at once would exhaust the budget. */
 const STREAMED_PAGE_BYTES_MAX = 512 * KIB;
 
-export function streamedPageBytes(budget: AnswerRoom): number {
+export function streamedPageBytes(budget: ResponseBudget): number {
   return Math.min(budget.shareBytes, STREAMED_PAGE_BYTES_MAX);
 }
 
@@ -45,7 +45,7 @@ export function streamPages(
   sources: PageSources,
   { page, last }: PagedRead,
   encode: EncodePart,
-  budget: AnswerRoom,
+  budget: ResponseBudget,
 ): ReadableStream<Uint8Array> {
   assert(page.next > page.from && page.next <= last, "the first page has records and does not pass the end");
   // The callbacks must not capture `page`: it would stay in memory until the last byte is sent.
@@ -53,7 +53,7 @@ export function streamPages(
   let current: ReadPage | null = page;
   let next = page.from;
   /** Releases the memory of the previous part, which has been sent when the next one is pulled. */
-  let release: GiveBack = null;
+  let release: Release = null;
   return pacedBody({
     async pull(controller) {
       release?.();
@@ -66,7 +66,7 @@ export function streamPages(
           bytesMax: streamedPageBytes(budget),
         });
         // A page of several records was cut to the share, which may have shrunk since. Only a single record can be of any size.
-        const reserve = current.next - current.from > 1 ? budget.reserveRegardless.bind(budget) : budget.take.bind(budget);
+        const reserve = current.next - current.from > 1 ? budget.reserveRegardless.bind(budget) : budget.reserve.bind(budget);
         release = reserve(current.sizeBytes);
         next = current.next;
         const part = await runEncoder(sources.work, current, encode(current, next >= last));
@@ -77,7 +77,7 @@ export function streamPages(
       } catch (error) {
         release?.();
         // The runtime prints the error it is given, and an expected rejection concerns only the client.
-        controller.error(toRefusal(error).status === 500 ? error : undefined);
+        controller.error(toRejection(error).status === 500 ? error : undefined);
       }
     },
     cancel() {

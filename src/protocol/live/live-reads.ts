@@ -15,7 +15,7 @@ import { SSE_HEARTBEAT_MS } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { SSE_COMMENT } from "../codec/sse-encoder.ts";
 import type { LiveReadObserver } from "../http/request-stats.ts";
-import { type AnswerRoom, type GiveBack, pacedBody } from "../http/response-budget.ts";
+import { pacedBody, type Release, type ResponseBudget } from "../http/response-budget.ts";
 
 /** How long an event stream waits before it retries a page that did not fit the budget. */
 export const BUDGET_RETRY_MS = 1000;
@@ -49,7 +49,7 @@ export interface EventStreamOptions {
   readonly clock: Clock;
   readonly durationMs: number;
   /** @default unlimited */
-  readonly budget?: AnswerRoom;
+  readonly budget?: ResponseBudget;
   /** Called once, however the stream ends. */
   readonly onEnd: () => void;
 }
@@ -173,7 +173,7 @@ class EventStream implements LiveRead {
   readonly #onEnd: () => void;
   readonly #wake: () => void;
   /** Releases the reservation of the current chunk. Called on the next pull, when that chunk has been sent. */
-  #release: GiveBack = null;
+  #release: Release = null;
   #reservedBytes = 0;
   readonly #reserve: ReserveBytes;
   #retryTimer: Timer | null = null;
@@ -196,7 +196,7 @@ class EventStream implements LiveRead {
       if (this.#state === "ended") throw unavailable("the client disconnected");
       if (bytes <= this.#reservedBytes) return;
       this.#releaseChunk();
-      this.#release = budget?.take(bytes) ?? null;
+      this.#release = budget?.reserve(bytes) ?? null;
       this.#reservedBytes = bytes;
     };
     this.#sentMs = clock.monotonicMs();

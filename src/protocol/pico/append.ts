@@ -6,7 +6,7 @@ import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/st
 import { picoBinaryBatchSteps } from "../codec/pico-binary-batch.ts";
 import { picoJsonBatchSteps } from "../codec/pico-json-batch.ts";
 import { parseBody, type WorkQueue } from "../codec/work-queue.ts";
-import type { Exchange, Head, HeaderRecord } from "../http/exchange.ts";
+import type { Exchange, HeaderRecord, ResponseHeaders } from "../http/exchange.ts";
 import { headerBytes, readProducer, readU64 } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
 import { NO_STORE } from "../http/response.ts";
@@ -77,7 +77,7 @@ function readAppendRequest(headers: HeaderRecord, name: string): UndecodedAppend
 }
 
 function appendResponse(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
-  const head: Head = { "cache-control": NO_STORE, "Pico-Next-Seq": String(result.nextOffset) };
+  const head: ResponseHeaders = { "cache-control": NO_STORE, "Pico-Next-Seq": String(result.nextOffset) };
   if (result.startOffset !== null) head["Pico-Start-Seq"] = String(result.startOffset);
   if (result.timestampMs !== null && result.startOffset !== null) head["Pico-Timestamp"] = String(result.timestampMs);
   if (producer !== null) {

@@ -7,7 +7,7 @@ import { picoRedirect } from "./responses.ts";
 
 export interface PicoContext extends ProtocolContext {
   readonly liveReads: LiveReads;
-  readonly routed: OwnerRouting;
+  readonly routing: OwnerRouting;
 }
 
 /** Creates a context with its own live reads, which end when the node begins to stop. */
@@ -16,6 +16,6 @@ export function openPicoContext(base: ProtocolContext): PicoContext {
   return {
     ...base,
     liveReads: new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.pico),
-    routed: new OwnerRouting({ router, forwarder, listener: "pico", redirect: picoRedirect }),
+    routing: new OwnerRouting({ router, forwarder, listener: "pico", redirect: picoRedirect }),
   };
 }

@@ -27,8 +27,8 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
     handle: (exchange) => handle(context(), exchange),
     preflight: picoOptions,
     errorResponse: (exchange, error) => picoError(exchange, error, log),
-    reroute: (exchange, error) => context()?.routed.again(exchange, error) ?? Promise.reject(error),
-    forwardMarks: () => context()?.forwardMarks,
+    reroute: (exchange, error) => context()?.routing.reroute(exchange, error) ?? Promise.reject(error),
+    forwardHeaders: () => context()?.forwardHeaders,
   };
 }
 
@@ -38,7 +38,7 @@ function handle(context: PicoContext | null, exchange: Exchange): MaybePromise<R
   const name = parseStreamName(exchange.rawPath);
   exchange.gate = context.gate ?? null;
   const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
-  return context.routed.follow(exchange, name, () => dispatch(context, exchange, name), committed);
+  return context.routing.route(exchange, name, () => dispatch(context, exchange, name), committed);
 }
 
 function dispatch(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {

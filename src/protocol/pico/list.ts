@@ -8,7 +8,7 @@ import { type Exchange, queryOf } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
 import { bodyOf, NO_STORE } from "../http/response.ts";
 import { toCount } from "../wire/integers.ts";
-import { formatInstant } from "../wire/rfc3339.ts";
+import { formatTimestamp } from "../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../wire/schema-check.ts";
 import { reservedSegmentOf } from "../wire/stream-name.ts";
 import type { PicoContext } from "./context.ts";
@@ -89,7 +89,7 @@ function encodeItem(item: ListItem): string {
   const { contentType, ttlSeconds, expiresAtMs } = item.settings;
   let text = `{"name":${JSON.stringify(item.name)},"content_type":${JSON.stringify(contentType)},"partitions":1,"closed":${item.isClosed}`;
   if (ttlSeconds !== null) text += `,"ttl":${ttlSeconds}`;
-  if (expiresAtMs !== null) text += `,"expires_at":"${formatInstant(expiresAtMs)}"`;
+  if (expiresAtMs !== null) text += `,"expires_at":"${formatTimestamp(expiresAtMs)}"`;
   if (item.startOffset !== null) text += `,"start_seq":${item.startOffset}`;
   if (item.nextOffset !== null) text += `,"next_seq":${item.nextOffset}`;
   return `${text}}`;

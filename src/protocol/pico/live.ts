@@ -6,11 +6,11 @@ import type { MaybePromise, ReadPage, StreamService } from "../../streams/stream
 import type { Chunks } from "../codec/chunks.ts";
 import { encodePicoJsonPage, PageCache, picoJsonChunks } from "../codec/page-encoding.ts";
 import { encodeSseEvent, SSE_COMMENT, sseEventChunks, writeSseEvent } from "../codec/sse-encoder.ts";
-import { runAtOnce } from "../codec/work-queue.ts";
-import type { Exchange, Head } from "../http/exchange.ts";
+import { runInline } from "../codec/work-queue.ts";
+import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
 import { EVENT_STREAM_CACHING, NO_STORE } from "../http/response.ts";
-import { roomOf } from "../http/response-budget.ts";
+import { budgetOf } from "../http/response-budget.ts";
 import { makePageSource, type PageEvents } from "../live/live-pages.ts";
 import type { EventSource } from "../live/live-reads.ts";
 import { cursorFor, PICO_CURSOR } from "../wire/cursor.ts";
@@ -69,7 +69,7 @@ const EVENTS: PageEvents = { encode: (page) => sharedEvents.get(page), chunks: e
 export async function followPico(context: PicoContext, exchange: Exchange, name: string, read: PicoRead): Promise<Response> {
   exchange.operation = "sse";
   const request = { ...pageRequest(name, read), recordsMax: 0, bytesMax: Math.min(context.settings.pageBytes, PAGE_BYTES_MAX) };
-  const head: Head = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
+  const head: ResponseHeaders = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
   const first = await readFirstPage(context, request);
   // 204 stops `EventSource`, which reconnects after every 200.
   if (read.isHeaderPosition && first?.isEnd && first.next === first.from) {
@@ -81,7 +81,7 @@ export async function followPico(context: PicoContext, exchange: Exchange, name:
   const body = context.liveReads.stream(source, {
     clock: context.clock,
     durationMs: context.settings.sseSeconds * 1000,
-    budget: roomOf(exchange),
+    budget: budgetOf(exchange),
     onEnd: resume,
   });
   return picoResponse(exchange, 200, body, head);
@@ -112,7 +112,7 @@ function endAfterComment(): EventSource {
 
 function encodeEvents(page: ReadPage): Uint8Array {
   const out = new ByteWriter(1024);
-  if (page.next > page.from) writeSseEvent(out, "data", String(page.next), utf8Encoder.encode(runAtOnce(encodePicoJsonPage(page))));
+  if (page.next > page.from) writeSseEvent(out, "data", String(page.next), utf8Encoder.encode(runInline(encodePicoJsonPage(page))));
   out.bytes(encodeControl(page));
   return out.copy();
 }

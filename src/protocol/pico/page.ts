@@ -3,10 +3,10 @@ import { PicoError } from "../../lib/errors.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { encodePicoBinaryItems, encodePicoJsonPage, PageCache, partsOf, SteppedPageCache } from "../codec/page-encoding.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
-import type { Exchange, Head } from "../http/exchange.ts";
+import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { type Body, sharedBody } from "../http/response.ts";
 import { respondWhenEncoded } from "../http/response-budget.ts";
-import { shorten } from "../wire/quote-input.ts";
+import { quoteInput } from "../wire/quote-input.ts";
 import { picoResponse } from "./responses.ts";
 import type { PicoFormat } from "./unbounded-read.ts";
 
@@ -42,8 +42,8 @@ export function pageRequest(name: string, read: PicoRead): ReadRequest {
 }
 
 /** Headers of every page, live or not. */
-export function pageHeaders(next: number, isUpToDate: boolean, isEnd: boolean): Head {
-  const head: Head = { "Pico-Next-Seq": String(next) };
+export function pageHeaders(next: number, isUpToDate: boolean, isEnd: boolean): ResponseHeaders {
+  const head: ResponseHeaders = { "Pico-Next-Seq": String(next) };
   if (isUpToDate) head["Pico-Up-To-Date"] = "true";
   if (isEnd) head["Pico-Closed"] = "true";
   return head;
@@ -53,7 +53,7 @@ export const FORMAT_TYPES = { json: "application/json", binary: "application/vnd
 
 export function checkFormat(format: string): PicoFormat {
   if (isFormat(format)) return format;
-  throw new PicoError("bad_request", `parameter format must be json, binary or raw; it is ${shorten(format)}`, { what: "format" });
+  throw new PicoError("bad_request", `parameter format must be json, binary or raw; it is ${quoteInput(format)}`, { what: "format" });
 }
 
 function isFormat(format: string): format is PicoFormat {
@@ -61,7 +61,13 @@ function isFormat(format: string): format is PicoFormat {
 }
 
 /** A 200 response with one page. Throws `bad_request` for an unknown format, and `unavailable` if a large page does not fit in memory. */
-export function pageResponse(work: WorkQueue, exchange: Exchange, page: ReadPage, formatName: string, head: Head): MaybePromise<Response> {
+export function pageResponse(
+  work: WorkQueue,
+  exchange: Exchange,
+  page: ReadPage,
+  formatName: string,
+  head: ResponseHeaders,
+): MaybePromise<Response> {
   const format = checkFormat(formatName);
   addContentHeaders(head, page, format);
   const encode = (): MaybePromise<Body> =>
@@ -69,7 +75,7 @@ export function pageResponse(work: WorkQueue, exchange: Exchange, page: ReadPage
   return respondWhenEncoded(exchange, page.sizeBytes, encode, (body) => picoResponse(exchange, 200, body, head));
 }
 
-export function addContentHeaders(head: Head, page: ReadPage, format: PicoFormat): void {
+export function addContentHeaders(head: ResponseHeaders, page: ReadPage, format: PicoFormat): void {
   head["content-type"] = format === "raw" ? page.info.settings.contentType : FORMAT_TYPES[format];
   if (format === "raw") head["content-security-policy"] = "sandbox";
 }

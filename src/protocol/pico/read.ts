@@ -2,11 +2,11 @@
 import { OFFSET_MAX, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { rejectLiveRead } from "../http/committed-read.ts";
-import { type Exchange, type Head, queryOf } from "../http/exchange.ts";
+import { type Exchange, queryOf, type ResponseHeaders } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
 import { isNotModified } from "../http/preconditions.ts";
 import { CACHEABLE, NO_STORE } from "../http/response.ts";
-import { roomOf } from "../http/response-budget.ts";
+import { budgetOf } from "../http/response-budget.ts";
 import { type PagedRead, type PageSources, streamPages } from "../http/streamed-pages.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { picoEtag } from "../wire/etag.ts";
@@ -51,7 +51,7 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
   // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
   const isHeaderPosition = lastEventId !== "" && (seq === undefined || live === "sse");
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
-  const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : roomOf(exchange).shareBytes;
+  const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes;
   return {
     from: isHeaderPosition ? readLastEventId(lastEventId) : seq === undefined ? 0 : readSeq(seq),
     recordsMax: toCount(readU64("parameter", "count", query.get("count")) ?? 0n),
@@ -96,11 +96,11 @@ function unboundedResponse(sources: PageSources, exchange: Exchange, read: PicoR
   if (isUnchanged(exchange, read, page, last, head)) return picoResponse(exchange, 304, null, head);
   const format = checkFormat(read.format);
   addContentHeaders(head, page, format);
-  return picoResponse(exchange, 200, streamPages(sources, paged, picoPartEncoder(format, page.from, last), roomOf(exchange)), head);
+  return picoResponse(exchange, 200, streamPages(sources, paged, picoPartEncoder(format, page.from, last), budgetOf(exchange)), head);
 }
 
 /** Adds the cache headers to `head`. Returns true if the client already has this page. */
-function isUnchanged(exchange: Exchange, read: PicoRead, page: ReadPage, next: number, head: Head): boolean {
+function isUnchanged(exchange: Exchange, read: PicoRead, page: ReadPage, next: number, head: ResponseHeaders): boolean {
   const isCacheable = next < page.info.nextOffset && next > page.from && !read.isHeaderPosition && read.from !== "tail";
   head["cache-control"] = isCacheable ? CACHEABLE : NO_STORE;
   if (isCacheable) head.vary = "Origin";

@@ -1,24 +1,24 @@
 /** Responses of the Pico protocol: JSON errors, CORS header lists and stream state headers. */
 import { PicoError } from "../../lib/errors.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
-import type { Exchange, Head } from "../http/exchange.ts";
-import { addCorsHeaders, answer, type Body, NO_STORE } from "../http/response.ts";
+import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
+import { addCorsHeaders, type Body, buildResponse, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { preflightHeaders, STREAM_METHODS } from "../pipeline/preflight.ts";
-import { type Refusal, toRefusal } from "../wire/error-table.ts";
-import { formatInstant } from "../wire/rfc3339.ts";
+import { type Rejection, toRejection } from "../wire/error-table.ts";
+import { formatTimestamp } from "../wire/rfc3339.ts";
 
 const ALLOWED_HEADERS =
   "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Key, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read";
 const EXPOSED_HEADERS =
   "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
 
-export function picoResponse(exchange: Exchange, status: number, body: Body, head: Head): Response {
-  return answer(exchange, status, body, head, EXPOSED_HEADERS);
+export function picoResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
+  return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
 }
 
 export function picoRedirect(exchange: Exchange, location: string): Response {
-  const head: Head = { location, "cache-control": NO_STORE };
+  const head: ResponseHeaders = { location, "cache-control": NO_STORE };
   addCorsHeaders(exchange, head, EXPOSED_HEADERS);
   return new Response(null, { status: 307, headers: head });
 }
@@ -31,40 +31,40 @@ export function picoOptions(exchange: Exchange): Response {
 export function picoError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
   const rejection = picoRejection(exchange, error);
   if (rejection.status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: Head = { "cache-control": NO_STORE, ...errorHeaders(rejection) };
+  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(rejection) };
   if (isBodyless(exchange, rejection)) return picoResponse(exchange, rejection.status, null, head);
   head["content-type"] = "application/json";
-  const nextSeq = rejection.facts.tail;
+  const nextSeq = rejection.details.tail;
   const hasNextSeq = typeof nextSeq === "number" && rejection.errorCode !== "offset_gone";
   const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}) };
   return picoResponse(exchange, rejection.status, JSON.stringify(body), head);
 }
 
 /** A deleted stream that still has forks is 410, except that recreating it is a conflict. */
-function picoRejection(exchange: Exchange, error: unknown): Refusal {
-  const rejection = toRefusal(error);
+function picoRejection(exchange: Exchange, error: unknown): Rejection {
+  const rejection = toRejection(error);
   return rejection.errorCode === "gone" && exchange.method === "PUT" ? { ...rejection, status: 409 } : rejection;
 }
 
 /** The headers that describe a stream's state, sent in response to PUT and HEAD. */
-export function stateHeaders(info: StreamInfo): Head {
-  const head: Head = {
+export function stateHeaders(info: StreamInfo): ResponseHeaders {
+  const head: ResponseHeaders = {
     "content-type": info.settings.contentType,
     "cache-control": NO_STORE,
     "Pico-Start-Seq": String(info.startOffset),
     "Pico-Next-Seq": String(info.nextOffset),
   };
   if (info.settings.ttlSeconds !== null) head["Pico-TTL"] = String(info.settings.ttlSeconds);
-  if (info.settings.expiresAtMs !== null) head["Pico-Expires-At"] = formatInstant(info.settings.expiresAtMs);
+  if (info.settings.expiresAtMs !== null) head["Pico-Expires-At"] = formatTimestamp(info.settings.expiresAtMs);
   if (info.isClosed) head["Pico-Closed"] = "true";
   return head;
 }
 
 /** A response to HEAD has no body. Nor does a 404 to DELETE, or one from `bodylessNotFound`. */
-function isBodyless(exchange: Exchange, rejection: Refusal): boolean {
+function isBodyless(exchange: Exchange, rejection: Rejection): boolean {
   if (exchange.method === "HEAD") return true;
   if (rejection.status !== 404) return false;
-  return exchange.method === "DELETE" || rejection.facts.bodyless === true;
+  return exchange.method === "DELETE" || rejection.details.bodyless === true;
 }
 
 /** `not_found` without a body. */
@@ -72,24 +72,24 @@ export function bodylessNotFound(): PicoError {
   return new PicoError("not_found", "no such stream", { bodyless: true });
 }
 
-function errorHeaders({ errorCode, facts, status }: Refusal): Head {
-  const head: Head = {};
-  if (facts.tail !== undefined && errorCode !== "offset_gone") head["Pico-Next-Seq"] = String(facts.tail);
+function errorHeaders({ errorCode, details, status }: Rejection): ResponseHeaders {
+  const head: ResponseHeaders = {};
+  if (details.tail !== undefined && errorCode !== "offset_gone") head["Pico-Next-Seq"] = String(details.tail);
   switch (errorCode) {
     case "closed":
       head["Pico-Closed"] = "true";
       break;
     case "bad_request":
     case "sequence_gap":
-      if (facts.expected === undefined) break;
-      head["Pico-Expected-Seq"] = String(facts.expected);
-      head["Pico-Received-Seq"] = String(facts.received);
+      if (details.expected === undefined) break;
+      head["Pico-Expected-Seq"] = String(details.expected);
+      head["Pico-Received-Seq"] = String(details.received);
       break;
     case "fenced":
-      head["Pico-Producer-Epoch"] = String(facts.producerEpoch);
+      head["Pico-Producer-Epoch"] = String(details.producerEpoch);
       break;
     case "offset_gone":
-      head["Pico-Start-Seq"] = String(facts.start);
+      head["Pico-Start-Seq"] = String(details.start);
       break;
     case "method_not_allowed":
       head.allow = STREAM_METHODS;
@@ -97,6 +97,6 @@ function errorHeaders({ errorCode, facts, status }: Refusal): Head {
     default:
       break;
   }
-  if (status === 503) head["retry-after"] = String(facts.retryAfterSeconds ?? 1);
+  if (status === 503) head["retry-after"] = String(details.retryAfterSeconds ?? 1);
   return head;
 }

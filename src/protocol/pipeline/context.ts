@@ -4,10 +4,10 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Router } from "../../ownership/router.ts";
-import type { AnswerGate } from "../../streams/ownership-gate.ts";
+import type { OwnershipGate } from "../../streams/ownership-gate.ts";
 import type { CommittedService, StreamService } from "../../streams/stream-service.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
-import type { ForwardMarks } from "../http/forward-headers.ts";
+import type { ForwardHeaders } from "../http/forward-headers.ts";
 import type { RequestBodies } from "../http/request-body.ts";
 import type { ListenerObserver } from "../http/request-stats.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
@@ -39,7 +39,7 @@ export interface ProtocolContext {
   readonly committed: CommittedService;
   readonly router: Router;
   /** The ownership check for responses that report a stream's state. @default OPEN_GATE */
-  readonly gate?: AnswerGate;
+  readonly gate?: OwnershipGate;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Pick<Logger, "error">;
@@ -49,7 +49,7 @@ export interface ProtocolContext {
   /** Runs costly work in slices. Shared by all listeners of the node. */
   readonly work: WorkQueue;
   /** Recognizes requests that another node forwarded. @default every request is treated as a client's */
-  readonly forwardMarks?: ForwardMarks;
+  readonly forwardHeaders?: ForwardHeaders;
   /** Forwards requests to the owners of their streams. If null, clients are redirected instead. @default null */
   readonly forwarder?: RequestForwarder | null;
   /** The idle timeout of a connection. Live reads are exempt. @default IDLE_SECONDS */

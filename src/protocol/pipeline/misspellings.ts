@@ -7,7 +7,7 @@ import { PicoError } from "../../lib/errors.ts";
 import type { HeaderRecord } from "../http/exchange.ts";
 import { DURABLE_STREAMS_HEADERS as DS, PICO_HEADERS as PICO } from "../wire/header-names.ts";
 import type { QueryParameters } from "../wire/query.ts";
-import { shorten } from "../wire/quote-input.ts";
+import { quoteInput } from "../wire/quote-input.ts";
 import { titleCase } from "../wire/schema-check.ts";
 
 /** A header that this listener would ignore, and its equivalent here; null if only the other listener has the feature. */
@@ -39,7 +39,7 @@ export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | 
     const given = `${name}=${query.get(name)}`;
     throw new PicoError(
       "bad_request",
-      `unknown parameter ${shorten(given)}: on the ${right === "seq" ? "Pico" : "Durable Streams"} listener the position is called ${right}`,
+      `unknown parameter ${quoteInput(given)}: on the ${right === "seq" ? "Pico" : "Durable Streams"} listener the position is called ${right}`,
       {
         what: name,
       },

@@ -60,5 +60,5 @@ async function retryWhileEarly(
 }
 
 function isEarlyInEpoch(error: unknown): boolean {
-  return isPicoError(error, "bad_request") && error.facts.expected === "0" && error.facts.closedAt === undefined;
+  return isPicoError(error, "bad_request") && error.details.expected === "0" && error.details.closedAt === undefined;
 }

@@ -1,6 +1,6 @@
 /** Applies a listener's origin policy to a request. */
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";
-import type { ForwardMarks } from "../http/forward-headers.ts";
+import type { ForwardHeaders } from "../http/forward-headers.ts";
 import { checkOrigin, makeOriginPolicy, type OriginCheckResult, type OriginPolicy } from "../http/origin-policy.ts";
 import type { ProtocolSettings } from "./context.ts";
 
@@ -19,7 +19,7 @@ export function originPolicyOf(settings: ProtocolSettings): OriginPolicy {
  * Checks the web page that sent the request, and records in the exchange which origin may read the response. A forwarded request
  * was already checked by the node that received it.
  */
-export function checkRequestOrigin(policy: OriginPolicy, exchange: Exchange, marks: ForwardMarks | undefined): OriginCheckResult {
+export function checkRequestOrigin(policy: OriginPolicy, exchange: Exchange, marks: ForwardHeaders | undefined): OriginCheckResult {
   exchange.forwarded = marks?.read(exchange.headers) ?? null;
   if (exchange.forwarded !== null) {
     exchange.allowOrigin = exchange.forwarded.allowOrigin;

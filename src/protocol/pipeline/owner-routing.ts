@@ -27,7 +27,7 @@ export class OwnerRouting {
    * Calls `serve` if this node owns the stream, and otherwise redirects or forwards. If `serveCommitted` is given, it is used
    * instead when the stream is on another node or cannot be opened now.
    */
-  follow(
+  route(
     exchange: Exchange,
     name: string,
     serve: () => MaybePromise<Response>,
@@ -43,10 +43,10 @@ export class OwnerRouting {
   }
 
   /** Routes a request again after `error` reported another owner. Rethrows `error` if there is no other node to try. */
-  async again(exchange: Exchange, error: unknown): Promise<Response> {
+  async reroute(exchange: Exchange, error: unknown): Promise<Response> {
     const name = ownedElsewhere(error);
     if (name === null || exchange.forwarded !== null) throw error;
-    return this.follow(exchange, name, () => {
+    return this.route(exchange, name, () => {
       throw error;
     });
   }
@@ -96,6 +96,6 @@ export class OwnerRouting {
 /** Returns the stream's name if `error` says that another node owns it, and otherwise null. */
 export function ownedElsewhere(error: unknown): string | null {
   if (!isPicoError(error, "unavailable")) return null;
-  const { ownedElsewhere: name } = error.facts;
+  const { ownedElsewhere: name } = error.details;
   return typeof name === "string" ? name : null;
 }

@@ -15,10 +15,10 @@ import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { dropBody, type Exchange, type ExchangeHandler } from "../http/exchange.ts";
-import type { ForwardMarks } from "../http/forward-headers.ts";
+import type { ForwardHeaders } from "../http/forward-headers.ts";
 import type { OriginPolicy } from "../http/origin-policy.ts";
 import type { RequestObserver } from "../http/request-stats.ts";
-import { toRefusal } from "../wire/error-table.ts";
+import { toRejection } from "../wire/error-table.ts";
 import { checkRequestOrigin } from "./origin-check.ts";
 import { ownedElsewhere } from "./owner-routing.ts";
 
@@ -33,7 +33,7 @@ export interface PipelineProtocol {
   /** Routes a request again after `handle` failed with an `ownedElsewhere` error. Rejects if there is no other node to try. */
   reroute?(exchange: Exchange, error: unknown): Promise<Response>;
   /** Recognizes requests that another node forwarded. */
-  forwardMarks?(): ForwardMarks | undefined;
+  forwardHeaders?(): ForwardHeaders | undefined;
 }
 
 export interface PipelineDeps {
@@ -69,7 +69,7 @@ export class Pipeline {
   /** Returns null if the request may go on to the protocol. Runs before the body is read. */
   #admit(exchange: Exchange): MaybePromise<Response> | null {
     const { protocol } = this;
-    const origin = checkRequestOrigin(this.deps.policy, exchange, protocol.forwardMarks?.());
+    const origin = checkRequestOrigin(this.deps.policy, exchange, protocol.forwardHeaders?.());
     if (exchange.method === "OPTIONS") return protocol.preflight(exchange);
     if (!origin.isAllowed) {
       if (protocol.forbiddenOrigin === undefined) throw new PicoError("forbidden_origin", origin.reason);
@@ -114,8 +114,8 @@ export class Pipeline {
     const { observer, clock } = this.deps;
     if (observer === undefined) return response;
     try {
-      observer.answered(exchange.operation, response.status, clock.monotonicMs() - startedMs);
-      if (exchange.error !== undefined) observer.refused(toRefusal(exchange.error).errorCode);
+      observer.onResponse(exchange.operation, response.status, clock.monotonicMs() - startedMs);
+      if (exchange.error !== undefined) observer.onError(toRejection(exchange.error).errorCode);
     } catch {
       // A failing observer may lose a count, but never a response.
     }

@@ -1,5 +1,5 @@
 /** The headers of a response to OPTIONS, which browsers send before a request from another origin. */
-import type { Exchange, Head } from "../http/exchange.ts";
+import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 
 export const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
 
@@ -9,7 +9,7 @@ const MAX_AGE_SECONDS = 600;
 const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9a-z-]+$/;
 
 /** Allows the protocol's own headers, and any others that an allowed page asks for, such as those that tracing libraries add. */
-export function preflightHeaders(exchange: Exchange, protocolHeaders: string, exposedHeaders: string): Head {
+export function preflightHeaders(exchange: Exchange, protocolHeaders: string, exposedHeaders: string): ResponseHeaders {
   const known = protocolHeaders.toLowerCase().split(", ");
   const requested = exchange.allowOrigin === null ? "" : (exchange.headers["access-control-request-headers"] ?? "");
   const others = requested

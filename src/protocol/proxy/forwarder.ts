@@ -16,11 +16,11 @@ import { PAGE_BYTES_DEFAULT } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
 import { type Exchange, needsContentLength, targetOf } from "../http/exchange.ts";
-import type { ForwardMarks } from "../http/forward-headers.ts";
+import type { ForwardHeaders } from "../http/forward-headers.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
-import type { BodyPieces, RequestBodies } from "../http/request-body.ts";
+import type { BodyChunks, RequestBodies } from "../http/request-body.ts";
 import { bodyOf, bodyOfUnknownLength } from "../http/response.ts";
-import { roomOf, takeRoom } from "../http/response-budget.ts";
+import { budgetOf, reserveUntilSent } from "../http/response-budget.ts";
 import { ConnectionPool } from "./connection-pool.ts";
 import { requestHeaders, responseHeaders } from "./headers.ts";
 import { FORWARD_SILENCE_MS } from "./limits.ts";
@@ -34,7 +34,7 @@ const FORWARDED_REQUESTS_MAX = 10_000;
 export const FORWARD_CHECK_MS = 500;
 
 export interface RequestForwarderDeps {
-  readonly marks: ForwardMarks;
+  readonly marks: ForwardHeaders;
   readonly router: Pick<Router, "isLost">;
   readonly bodies: RequestBodies;
   readonly clock: Clock;
@@ -81,7 +81,7 @@ export class RequestForwarder {
   async forward(exchange: Exchange, { address, node }: RouteElsewhere): Promise<Response> {
     const { bodies, countMax = FORWARDED_REQUESTS_MAX } = this.#deps;
     if (this.#forwards.size >= countMax) throw unavailable(`this node is already forwarding ${countMax} requests, which is its limit`);
-    const body = bodies.pieces(exchange);
+    const body = bodies.chunks(exchange);
     const forward = this.#begin(exchange, node);
     try {
       return await this.#toResponse(forward, await this.#send(forward, new URL(address), body));
@@ -108,7 +108,7 @@ export class RequestForwarder {
     return forward;
   }
 
-  async #send(forward: Forward, address: URL, body: BodyPieces | null): Promise<IncomingMessage> {
+  async #send(forward: Forward, address: URL, body: BodyChunks | null): Promise<IncomingMessage> {
     try {
       return await this.#attempt(forward, address, body);
     } catch (error) {
@@ -119,7 +119,7 @@ export class RequestForwarder {
     }
   }
 
-  #attempt(forward: Forward, address: URL, body: BodyPieces | null): Promise<IncomingMessage> {
+  #attempt(forward: Forward, address: URL, body: BodyChunks | null): Promise<IncomingMessage> {
     const { exchange } = forward;
     // The client may have left while the owner was being looked up.
     if (exchange.request.signal.aborted) throw unavailable("the client disconnected");
@@ -148,13 +148,13 @@ export class RequestForwarder {
       const isLengthUnknown = isHead && init.status === 200 && !init.headers.has("content-length");
       return new Response(isLengthUnknown ? bodyOfUnknownLength() : bytes.length === 0 ? null : bodyOf(bytes), init);
     }
-    forward.body = new RelayedBody(response, roomOf(exchange), { onProgress: () => this.#noteProgress(forward), onEnd: forward.end });
+    forward.body = new RelayedBody(response, budgetOf(exchange), { onProgress: () => this.#noteProgress(forward), onEnd: forward.end });
     return new Response(forward.body.stream, init);
   }
 
   #readWhole(forward: Forward, response: IncomingMessage, length: number): Promise<Uint8Array> {
     try {
-      takeRoom(forward.exchange, length);
+      reserveUntilSent(forward.exchange, length);
     } catch (error) {
       response.destroy();
       throw error;

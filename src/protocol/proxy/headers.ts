@@ -2,7 +2,7 @@
 import type { IncomingMessage } from "node:http";
 import { type Exchange, NEEDS_LENGTH_HEADER, needsContentLength } from "../http/exchange.ts";
 import { FORWARD_HEADERS } from "../http/forward-headers.ts";
-import type { BodyPieces } from "../http/request-body.ts";
+import type { BodyChunks } from "../http/request-body.ts";
 
 /** Headers about one connection (RFC 9110, section 7.6.1), and the length, which each hop writes itself. */
 const HOP_BY_HOP: ReadonlySet<string> = new Set([
@@ -25,7 +25,7 @@ const HANDLED_HERE: ReadonlySet<string> = new Set(["host", "expect", "origin", N
 export function requestHeaders(
   exchange: Exchange,
   marks: Readonly<Record<string, string>>,
-  body: BodyPieces | null,
+  body: BodyChunks | null,
 ): Record<string, string> {
   const isEndToEnd = endToEndFilter(exchange.headers.connection);
   const headers: Record<string, string> = { ...marks };

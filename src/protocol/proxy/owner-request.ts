@@ -3,7 +3,7 @@ import type { ClientRequest, IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf } from "../../lib/errors.ts";
-import type { BodyPieces } from "../http/request-body.ts";
+import type { BodyChunks } from "../http/request-body.ts";
 
 /** Allows for two lost packets. */
 export const FORWARD_CONNECT_MS = 5000;
@@ -37,7 +37,7 @@ export class OwnerRequest {
 
   constructor(
     private readonly request: ClientRequest,
-    body: BodyPieces | null,
+    body: BodyChunks | null,
     private readonly clock: Clock,
     private readonly onSent: () => void,
   ) {
@@ -90,7 +90,7 @@ export class OwnerRequest {
     });
   }
 
-  async #send(body: BodyPieces | null): Promise<void> {
+  async #send(body: BodyChunks | null): Promise<void> {
     if (this.#isSettled) return;
     this.stage = "sending";
     if (body !== null) await this.#sendBody(body);
@@ -100,18 +100,18 @@ export class OwnerRequest {
     this.onSent();
   }
 
-  async #sendBody({ length, pieces }: BodyPieces): Promise<void> {
+  async #sendBody({ length, chunks }: BodyChunks): Promise<void> {
     let size = 0;
     this.isWaitingForClient = true;
     try {
-      for await (const piece of pieces) {
+      for await (const chunk of chunks) {
         if (this.#isSettled) return;
         this.isWaitingForClient = false;
         this.lastProgressMs = this.clock.monotonicMs();
-        size += piece.length;
+        size += chunk.length;
         // From its last byte on, the owner may act on the request.
         if (size === length) this.stage = "sent";
-        const hasSpace = this.request.write(piece);
+        const hasSpace = this.request.write(chunk);
         if (size === length) this.request.end();
         else if (!hasSpace) await this.#whenDrained();
         this.isWaitingForClient = this.stage === "sending" && !this.#isSettled;

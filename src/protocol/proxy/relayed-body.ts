@@ -3,7 +3,7 @@
  * The buffered bytes count against the listener's response budget, and the body is aborted if they do not fit.
  */
 import type { IncomingMessage } from "node:http";
-import { type AnswerRoom, type GiveBack, pacedBody } from "../http/response-budget.ts";
+import { pacedBody, type Release, type ResponseBudget } from "../http/response-budget.ts";
 import { EventBoundary } from "./event-boundary.ts";
 
 const NO_BYTES = Buffer.alloc(0);
@@ -24,11 +24,11 @@ export class RelayedBody {
   #isEndingAtBoundary = false;
   /** The size of the chunk on its way to the client. The runtime holds it until the next pull. */
   #sendingBytes = 0;
-  #release: GiveBack = null;
+  #release: Release = null;
 
   constructor(
     private readonly source: IncomingMessage,
-    private readonly budget: AnswerRoom,
+    private readonly budget: ResponseBudget,
     private readonly events: RelayEvents,
   ) {
     this.#boundary = source.headers["content-type"]?.startsWith("text/event-stream") ? new EventBoundary() : null;
@@ -77,7 +77,7 @@ export class RelayedBody {
     this.#sendingBytes += sent.length;
     try {
       this.#release?.();
-      this.#release = this.budget.take(this.#sendingBytes + this.source.readableLength);
+      this.#release = this.budget.reserve(this.#sendingBytes + this.source.readableLength);
     } catch (error) {
       this.abort(error);
       return;

@@ -2,18 +2,18 @@
  * Maps every error code to its HTTP status and wire code. The wire codes belong to the Pico protocol and are never renamed.
  * `docs/errors.md` explains them.
  */
-import { type ErrorCode, type Facts, isPicoError, PicoError } from "../../lib/errors.ts";
+import { type ErrorCode, type ErrorDetails, isPicoError, PicoError } from "../../lib/errors.ts";
 
 export interface WireError {
   readonly status: number;
   /** The `error` field of a Pico response. Durable Streams clients derive their code from the status. */
   readonly code: string;
   /** True if the message is sent to the client. Otherwise the client gets a generic message. */
-  readonly isTold: boolean;
+  readonly isMessageExposed: boolean;
 }
 
-const exposed = (status: number, code: string): WireError => ({ status, code, isTold: true });
-const masked = (status: number, code: string): WireError => ({ status, code, isTold: false });
+const exposed = (status: number, code: string): WireError => ({ status, code, isMessageExposed: true });
+const masked = (status: number, code: string): WireError => ({ status, code, isMessageExposed: false });
 
 /** Both protocols use these statuses, except that `gone` becomes 409 for a PUT, because the name is still in use. */
 export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
@@ -54,20 +54,20 @@ const GENERIC_MESSAGES: Readonly<Record<number, string>> = {
   503: "the server is temporarily unavailable; try again",
 };
 
-export interface Refusal extends WireError {
+export interface Rejection extends WireError {
   readonly errorCode: ErrorCode;
   readonly message: string;
-  readonly facts: Facts;
+  readonly details: ErrorDetails;
 }
 
 /** Converts any thrown value to its wire form. Anything other than a `PicoError` becomes `internal`. */
-export function toRefusal(error: unknown): Refusal {
+export function toRejection(error: unknown): Rejection {
   if (isAbortedUpload(error))
-    return toRefusal(new PicoError("bad_request", "the upload ended early; nothing was stored", { what: "body" }));
-  if (!isPicoError(error)) return { ...WIRE_ERRORS.internal, errorCode: "internal", message: GENERIC_MESSAGES[500] ?? "", facts: {} };
+    return toRejection(new PicoError("bad_request", "the upload ended early; nothing was stored", { what: "body" }));
+  if (!isPicoError(error)) return { ...WIRE_ERRORS.internal, errorCode: "internal", message: GENERIC_MESSAGES[500] ?? "", details: {} };
   const wire = WIRE_ERRORS[error.code];
-  const message = wire.isTold ? error.message : (GENERIC_MESSAGES[wire.status] ?? "");
-  return { ...wire, errorCode: error.code, message, facts: error.facts };
+  const message = wire.isMessageExposed ? error.message : (GENERIC_MESSAGES[wire.status] ?? "");
+  return { ...wire, errorCode: error.code, message, details: error.details };
 }
 
 /** Bun rejects the body with an `AbortError` if the client aborts the upload. */

@@ -9,11 +9,11 @@ const TIMESTAMP_MS_MAX = 253_402_300_799_999;
 export function parsePicoTimestamp(text: string): number | null {
   const unixMs = parseStrictU64(text);
   if (unixMs !== null) return unixMs > BigInt(TIMESTAMP_MS_MAX) ? null : Number(unixMs);
-  return text.endsWith("Z") ? parseInstant(text) : null;
+  return text.endsWith("Z") ? parseTimestamp(text) : null;
 }
 
 /** Parses a timestamp with `Z` or a numeric offset, truncated to milliseconds. Returns Unix milliseconds, or null if invalid. */
-export function parseInstant(text: string): number | null {
+export function parseTimestamp(text: string): number | null {
   const match = TIMESTAMP.exec(text);
   if (match === null) return null;
   const [year, month, day, hour, minute, second] = match.slice(1, 7).map(Number);
@@ -32,7 +32,7 @@ export function parseInstant(text: string): number | null {
 }
 
 /** Formats as `2100-01-01T00:00:00Z`, with exactly three fractional digits unless the time is a whole second. */
-export function formatInstant(ms: number): string {
+export function formatTimestamp(ms: number): string {
   const text = new Date(ms).toISOString();
   return ms % 1000 === 0 ? `${text.slice(0, -5)}Z` : text;
 }

@@ -5,20 +5,20 @@
 import type { TObject, TProperties } from "@sinclair/typebox";
 import { type TypeCheck, TypeCompiler } from "@sinclair/typebox/compiler";
 import { PicoError } from "../../lib/errors.ts";
-import { shorten } from "./quote-input.ts";
+import { quoteInput } from "./quote-input.ts";
 
-export interface CheckedPart<T extends TProperties> {
+export interface CompiledFields<T extends TProperties> {
   readonly schema: TObject<T>;
   readonly compiled: TypeCheck<TObject<T>>;
   readonly part: "header" | "parameter";
 }
 
-export function compileFields<T extends TProperties>(part: "header" | "parameter", schema: TObject<T>): CheckedPart<T> {
+export function compileFields<T extends TProperties>(part: "header" | "parameter", schema: TObject<T>): CompiledFields<T> {
   return { schema, compiled: TypeCompiler.Compile(schema), part };
 }
 
 /** Throws `bad_request` naming the first field that does not match its schema. Fields without a schema are ignored. */
-export function checkFields<T extends TProperties>(checked: CheckedPart<T>, values: Readonly<Record<string, unknown>>): void {
+export function checkFields<T extends TProperties>(checked: CompiledFields<T>, values: Readonly<Record<string, unknown>>): void {
   if (checked.compiled.Check(values)) return;
   const failure = checked.compiled.Errors(values).First();
   const name = failure?.path.slice(1) ?? "";
@@ -28,7 +28,7 @@ export function checkFields<T extends TProperties>(checked: CheckedPart<T>, valu
 /** Builds an error such as `header Pico-TTL must be a whole number ...; it is "x"`. */
 export function invalidField(part: "header" | "parameter", name: string, expected: string, value: string): PicoError {
   const shown = part === "header" ? titleCase(name) : name;
-  return new PicoError("bad_request", `${part} ${shown} must be ${expected}; it is ${shorten(value)}`, { what: name });
+  return new PicoError("bad_request", `${part} ${shown} must be ${expected}; it is ${quoteInput(value)}`, { what: name });
 }
 
 /** Converts a header name to its usual spelling: `pico-ttl` becomes `Pico-TTL`. */

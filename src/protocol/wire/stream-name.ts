@@ -5,7 +5,7 @@
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
-import { shorten } from "./quote-input.ts";
+import { quoteInput } from "./quote-input.ts";
 
 /** First path segments that are reserved for the server, including everything under them. */
 const RESERVED_SEGMENTS = ["_sys", "_schemas", "_streams", "_groups"] as const;
@@ -97,5 +97,5 @@ function isPlainName(rawPath: string): boolean {
 }
 
 function invalidName(name: string, problem: string): PicoError {
-  return new PicoError("bad_request", `stream name ${shorten(name)} ${problem}`, { what: "path" });
+  return new PicoError("bad_request", `stream name ${quoteInput(name)} ${problem}`, { what: "path" });
 }

@@ -6,7 +6,7 @@
 import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
 import { POSTGRES_FAILOVER_CALL_MS } from "./limits.ts";
 
-export class PostgresPatience {
+export class AdaptiveTimeout {
   #ms = POSTGRES_FAILOVER_CALL_MS;
 
   /** The current timeout, measured from when the query is sent. */
@@ -14,11 +14,11 @@ export class PostgresPatience {
     return this.#ms;
   }
 
-  noteAnswer(): void {
+  recordSuccess(): void {
     this.#ms = POSTGRES_FAILOVER_CALL_MS;
   }
 
-  noteSilence(): void {
+  recordTimeout(): void {
     this.#ms = Math.min(this.#ms * 2, SQL_CALL_TIMEOUT_MS);
   }
 }

@@ -17,7 +17,7 @@ export interface PostgresTls {
   readonly keyPath: string | null;
 }
 
-export interface PostgresPlace {
+export interface PostgresConfig {
   /** At least one host name or address (IPv6 without brackets). They are tried in order until the primary is found. */
   readonly hosts: readonly { readonly host: string; readonly port: number }[];
   readonly database: string;
@@ -36,7 +36,7 @@ export interface PostgresPlace {
 }
 
 /** For messages: `postgres://host:port/database`, without user and password. */
-export function formatPostgresPlace({ hosts, database }: Pick<PostgresPlace, "hosts" | "database">): string {
+export function formatPostgresLocation({ hosts, database }: Pick<PostgresConfig, "hosts" | "database">): string {
   const authorities = hosts.map(({ host, port }) => `${host.includes(":") ? `[${host}]` : host}:${port}`);
   return `postgres://${authorities.join(",")}/${database}`;
 }

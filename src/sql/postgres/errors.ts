@@ -85,12 +85,12 @@ export function noResponseError(operation: PostgresOperation, reason: string, lo
 }
 
 /** Whether retrying cannot help: the user, password or database is wrong, a privilege is missing, or a pooler is in the way. */
-export function isRefusedForGood(error: unknown): boolean {
+export function isPermanentPostgresError(error: unknown): boolean {
   if (!(error instanceof PicoError)) return false;
-  const { sqlState } = error.facts;
+  const { sqlState } = error.details;
   return typeof sqlState === "string" && PERMANENT_STATES.test(sqlState);
 }
 
-function unknownOutcome(operation: PostgresOperation, reason: string, details: PicoError["facts"], cause?: unknown): PicoError {
+function unknownOutcome(operation: PostgresOperation, reason: string, details: PicoError["details"], cause?: unknown): PicoError {
   return new PicoError("unknown_outcome", `${operation.name} may have taken effect: ${reason}`, details, cause);
 }

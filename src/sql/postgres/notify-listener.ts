@@ -4,10 +4,10 @@
  *
  * A connection can be half-open, so it is pinged periodically and replaced if it does not respond.
  */
-import { backOffMs } from "../../lib/async/backoff.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import type { PostgresPlace } from "./config.ts";
+import type { PostgresConfig } from "./config.ts";
 import { POSTGRES_LOG_CHANNEL } from "./schema.ts";
 import { PostgresSession } from "./session.ts";
 
@@ -17,7 +17,7 @@ export const POSTGRES_LISTEN_RETRY_MIN_MS = 100;
 const POSTGRES_LISTEN_RETRY_MAX_MS = 5000;
 
 export interface PostgresListenerOptions {
-  readonly config: PostgresPlace;
+  readonly config: PostgresConfig;
   readonly clock: Clock;
   readonly random: Random;
   /** Receives the index of an inserted row, or null if any rows may have been inserted. */
@@ -58,7 +58,7 @@ export class PostgresListener {
         // Other database calls report the outage. Until the reconnect, new rows are found by polling.
       }
       failures += 1;
-      await sleep(clock, backOffMs(random, failures, POSTGRES_LISTEN_RETRY_MIN_MS, POSTGRES_LISTEN_RETRY_MAX_MS), signal);
+      await sleep(clock, backoffMs(random, failures, POSTGRES_LISTEN_RETRY_MIN_MS, POSTGRES_LISTEN_RETRY_MAX_MS), signal);
     }
   }
 

@@ -12,12 +12,12 @@
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { SQL_CALL_TIMEOUT_MS, SQL_CALLS_WAITING_MAX } from "../sqlite/limits.ts";
-import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
+import { formatPostgresLocation, type PostgresConfig } from "./config.ts";
 import { noResponseError, type PostgresOperation } from "./errors.ts";
 import { PostgresSession } from "./session.ts";
 
 export interface PostgresPoolOptions {
-  readonly config: PostgresPlace;
+  readonly config: PostgresConfig;
   readonly clock: Clock;
   readonly onSession?: (session: PostgresSession) => void;
 }
@@ -94,7 +94,7 @@ export class PostgresPool {
       const timer = clock.schedule(untilMs - clock.monotonicMs(), () => {
         this.#waiting.delete(grant);
         const reason = `all ${config.connectionsMax} connections are busy`;
-        reject(noResponseError({ ...operation, mayCommit: false }, reason, formatPostgresPlace(config)));
+        reject(noResponseError({ ...operation, mayCommit: false }, reason, formatPostgresLocation(config)));
       });
       this.#waiting.add(grant);
     });

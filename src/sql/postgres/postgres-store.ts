@@ -26,8 +26,8 @@ import type {
   SqlStore,
 } from "../sql-store.ts";
 import { HEARTBEAT_LOAD_BYTES_MAX, LOG_PAGE_BYTES } from "../sqlite/limits.ts";
-import { PostgresPatience } from "./adaptive-timeout.ts";
-import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
+import { AdaptiveTimeout } from "./adaptive-timeout.ts";
+import { formatPostgresLocation, type PostgresConfig } from "./config.ts";
 import type { PostgresOperation } from "./errors.ts";
 import { PostgresListener } from "./notify-listener.ts";
 import { PostgresPool } from "./pool.ts";
@@ -46,7 +46,7 @@ import { arrayLiteral, integer } from "./values.ts";
 export const POSTGRES_TRUNCATE_ROWS = 10_000;
 
 export interface PostgresStoreOptions {
-  readonly place: PostgresPlace;
+  readonly config: PostgresConfig;
   readonly clock: Clock;
   readonly random: Random;
   /** Called once if a server is found that may lose committed data. */
@@ -102,8 +102,8 @@ export class PostgresStore implements SqlStore {
   readonly #pool: PostgresPool;
   /** A dedicated pool for heartbeats. Queued after slow calls, a heartbeat could be so late that the node gets fenced. */
   readonly #heartbeatPool: PostgresPool;
-  readonly #heartbeatTimeout = new PostgresPatience();
-  readonly #fenceTimeout = new PostgresPatience();
+  readonly #heartbeatTimeout = new AdaptiveTimeout();
+  readonly #fenceTimeout = new AdaptiveTimeout();
   readonly #clock: Clock;
   readonly #listener: PostgresListener;
   readonly #subscribers = new Set<() => void>();
@@ -118,8 +118,8 @@ export class PostgresStore implements SqlStore {
   #insertedIndex = 0;
 
   constructor(options: PostgresStoreOptions) {
-    const { place: config, clock, random } = options;
-    this.description = formatPostgresPlace(config);
+    const { config, clock, random } = options;
+    this.description = formatPostgresLocation(config);
     this.#clock = clock;
     this.#onWarning = options.onWarning ?? (() => undefined);
     const onSession = (session: PostgresSession) => this.#warnIfNotDurable(session);
@@ -325,7 +325,7 @@ export class PostgresStore implements SqlStore {
   /** Runs a write that failover depends on, with a short adaptive timeout. */
   #writeUrgent<Row>(
     pool: PostgresPool,
-    timeout: PostgresPatience,
+    timeout: AdaptiveTimeout,
     name: string,
     text: string,
     parameters: readonly PostgresParameter[],
@@ -334,10 +334,10 @@ export class PostgresStore implements SqlStore {
     return pool.run(operation, async (session) => {
       try {
         const rows = await session.query<Row>(operation, text, parameters, this.#clock.monotonicMs() + timeout.ms);
-        timeout.noteAnswer();
+        timeout.recordSuccess();
         return rows;
       } finally {
-        if (session.hasTimedOut) timeout.noteSilence();
+        if (session.hasTimedOut) timeout.recordTimeout();
       }
     });
   }

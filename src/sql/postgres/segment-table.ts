@@ -10,7 +10,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { KIB, MIB } from "../../lib/limits.ts";
-import { formatPostgresPlace, type PostgresPlace } from "./config.ts";
+import { formatPostgresLocation, type PostgresConfig } from "./config.ts";
 import { PostgresPool } from "./pool.ts";
 import { createPostgresNamespace, hasPostgresTable, POSTGRES_SCHEMA_LOCK, POSTGRES_WAITS_FOR_STANDBY } from "./schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction } from "./session.ts";
@@ -69,7 +69,7 @@ const LIST_REGISTRATIONS = `
   FROM found`;
 
 export interface PostgresSegmentTableOptions {
-  readonly place: PostgresPlace;
+  readonly config: PostgresConfig;
   readonly clusterId: string;
   readonly clock: Clock;
   /** Allows creating segments on a server that may lose committed data. */
@@ -78,7 +78,7 @@ export interface PostgresSegmentTableOptions {
 
 export interface SegmentServer {
   /** Whether segments may be created on this server. */
-  readonly isAdmitted: boolean;
+  readonly allowsWrites: boolean;
   /** Whether commits are replicated synchronously. */
   readonly waitsForStandby: boolean;
 }
@@ -90,11 +90,11 @@ export class PostgresSegmentTable {
   readonly #isUnsafeAllowed: boolean;
   readonly #pool: PostgresPool;
 
-  constructor({ place, clusterId, clock, isUnsafeAllowed }: PostgresSegmentTableOptions) {
-    this.description = formatPostgresPlace(place);
+  constructor({ config, clusterId, clock, isUnsafeAllowed }: PostgresSegmentTableOptions) {
+    this.description = formatPostgresLocation(config);
     this.#clusterId = clusterId;
     this.#isUnsafeAllowed = isUnsafeAllowed;
-    this.#pool = new PostgresPool({ config: place, clock });
+    this.#pool = new PostgresPool({ config, clock });
   }
 
   /** Describes the server that currently accepts our connections. */
@@ -103,7 +103,7 @@ export class PostgresSegmentTable {
     const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AS waits_for_standby`;
     return this.#pool.run(operation, async (session): Promise<SegmentServer> => {
       const [row] = await session.query<{ waits_for_standby: boolean }>(operation, text, []);
-      return { isAdmitted: this.#allowsWrites(session), waitsForStandby: row?.waits_for_standby === true };
+      return { allowsWrites: this.#allowsWrites(session), waitsForStandby: row?.waits_for_standby === true };
     });
   }
 
@@ -202,7 +202,7 @@ export class PostgresSegmentTable {
    * null if none was left. `above` avoids scanning previously deleted rows, which any open transaction keeps from being
    * vacuumed.
    */
-  async trimSome(registration: RegistrationName, above: number, upTo: number): Promise<number | null> {
+  async trimChunk(registration: RegistrationName, above: number, upTo: number): Promise<number | null> {
     const [row] = await this.#run<{ last: number | null }>(
       "trimSegments",
       true,

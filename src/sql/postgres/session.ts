@@ -15,8 +15,8 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { transferMs } from "../../lib/transfer-time.ts";
 import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
-import { formatPostgresPlace, type PostgresPlace, type PostgresTls } from "./config.ts";
-import { endsSession, isRefusedForGood, noResponseError, type PostgresOperation, postgresError } from "./errors.ts";
+import { formatPostgresLocation, type PostgresConfig, type PostgresTls } from "./config.ts";
+import { endsSession, isPermanentPostgresError, noResponseError, type PostgresOperation, postgresError } from "./errors.ts";
 import {
   POSTGRES_IDLE_TRANSACTION_MS,
   POSTGRES_LOCK_TIMEOUT_MS,
@@ -44,7 +44,7 @@ export interface PostgresTransaction {
 }
 
 export interface PostgresSessionOptions {
-  readonly config: PostgresPlace;
+  readonly config: PostgresConfig;
   readonly clock: Clock;
   /** Receives the payload of each notification on a channel that the session listens to. */
   readonly onNotify?: (payload: string) => void;
@@ -96,13 +96,14 @@ export class PostgresSession {
       }
     }
     // Prefer a transient error, such as one from a standby, because the primary may come back.
-    const failure = failures.findLast((error) => isPicoError(error, "database_failed") && !isRefusedForGood(error)) ?? failures.at(-1);
+    const failure =
+      failures.findLast((error) => isPicoError(error, "database_failed") && !isPermanentPostgresError(error)) ?? failures.at(-1);
     if (!isPicoError(failure)) throw failure;
-    throw new PicoError(failure.code, failures.map(messageOf).join("; at the next host: "), failure.facts, failure.cause);
+    throw new PicoError(failure.code, failures.map(messageOf).join("; at the next host: "), failure.details, failure.cause);
   }
 
-  constructor(config: PostgresPlace, clock: Clock, sql: postgres.Sql, socket: net.Socket, isDurable: boolean) {
-    this.#location = formatPostgresPlace(config);
+  constructor(config: PostgresConfig, clock: Clock, sql: postgres.Sql, socket: net.Socket, isDurable: boolean) {
+    this.#location = formatPostgresLocation(config);
     this.#clock = clock;
     this.#sql = sql;
     this.#socket = socket;
@@ -226,7 +227,7 @@ function longerTimeouts(extraMs: number): string {
 
 async function openAt(options: PostgresSessionOptions, host: string, port: number, untilMs: number): Promise<PostgresSession> {
   const { config, clock } = options;
-  const where = formatPostgresPlace(config);
+  const where = formatPostgresLocation(config);
   const ssl = tlsOptions(config.tls);
   const socket = net.connect({ host, port });
   // Attach the handlers now, because the socket may fail before the driver requests it.

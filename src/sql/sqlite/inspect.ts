@@ -29,7 +29,7 @@ export interface SqliteInspection {
   /** The timestamp of the newest log row, by its writer's clock, or null if there is none. */
   readonly lastWriteMs: number | null;
   /** The problem that SQLite's integrity check found. Empty if there is none, and null if the file was not checked. */
-  readonly damage: string | null;
+  readonly corruption: string | null;
 }
 
 /** Returns null if the file cannot be read without creating another file. SQLite and file system errors are not wrapped. */
@@ -40,14 +40,15 @@ export function inspectSqliteFile(path: string): SqliteInspection | null {
   try {
     database.run(`PRAGMA busy_timeout = ${SQLITE_BUSY_MS}`);
     const isPicoDatabase = database.query("SELECT 1 FROM sqlite_schema WHERE name = 'pico_schema'").get() !== null;
-    if (!isPicoDatabase) return { sizeBytes, schemaVersion: null, clusterIdentity: null, isEmpty: false, lastWriteMs: null, damage: null };
+    if (!isPicoDatabase)
+      return { sizeBytes, schemaVersion: null, clusterIdentity: null, isEmpty: false, lastWriteMs: null, corruption: null };
     return {
       sizeBytes,
       schemaVersion: readVersion(database),
       clusterIdentity: database.query<{ id: string }, []>("SELECT cluster_identity AS id FROM pico_schema").get()?.id ?? null,
       isEmpty: readIsEmpty(database),
       lastWriteMs: readLastWrite(database),
-      damage: checkIntegrity(database, sizeBytes),
+      corruption: checkIntegrity(database, sizeBytes),
     };
   } finally {
     database.close();

@@ -8,7 +8,7 @@ import { openSqliteReader } from "./open.ts";
 import { SqliteStatements } from "./statements.ts";
 import { databaseError } from "./transaction.ts";
 
-export class SqliteSource {
+export class ReadOnlySqliteSource {
   readonly #path: string;
   readonly #database: Database;
   readonly #statements: SqliteStatements;

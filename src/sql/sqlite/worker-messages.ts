@@ -1,5 +1,5 @@
 /** The messages between the SQLite store and its worker thread. Values are passed by structured clone. */
-import type { ErrorCode, Facts } from "../../lib/errors.ts";
+import type { ErrorCode, ErrorDetails } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { BatchInsert, Heartbeat, ImportPart, SnapshotWrite } from "../sql-store.ts";
 
@@ -39,7 +39,13 @@ export interface SqliteRequest {
 export type SqliteResponse =
   | { readonly id: number; readonly isError: false; readonly value: unknown }
   /** `code` is null for a broken invariant. */
-  | { readonly id: number; readonly isError: true; readonly code: ErrorCode | null; readonly message: string; readonly details: Facts };
+  | {
+      readonly id: number;
+      readonly isError: true;
+      readonly code: ErrorCode | null;
+      readonly message: string;
+      readonly details: ErrorDetails;
+    };
 
 /** Whether the call changes nothing, so that a missing response is a plain failure rather than an unknown outcome. */
 export function isReadOnly(call: SqliteCall): boolean {

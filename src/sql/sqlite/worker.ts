@@ -43,7 +43,7 @@ function handleRequest(request: SqliteRequest): SqliteResponse {
   } catch (error) {
     const isInvariant = error instanceof InvariantError;
     const code = error instanceof PicoError ? error.code : isInvariant ? null : "internal";
-    return { id: request.id, isError: true, code, message: messageOf(error), details: error instanceof PicoError ? error.facts : {} };
+    return { id: request.id, isError: true, code, message: messageOf(error), details: error instanceof PicoError ? error.details : {} };
   }
 }
 

@@ -6,13 +6,13 @@ import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { canSyncDirectories } from "../../lib/directory-sync.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { errnoOf, isAbsence } from "./errors.ts";
+import { errnoOf, isPathMissing } from "./errors.ts";
 
 /**
  * Resolves when all current entries of the directory are on disk. Calls `onFailure` if the sync itself fails, but not if the
  * directory cannot be opened.
  */
-export async function syncFolder(path: string, onFailure?: (error: unknown) => void): Promise<void> {
+export async function syncDirectory(path: string, onFailure?: (error: unknown) => void): Promise<void> {
   // Callers also rely on the error for a missing directory.
   if (!canSyncDirectories(process.platform)) return fs.access(path);
   const handle = await fs.open(path, "r");
@@ -31,11 +31,11 @@ export async function syncFolder(path: string, onFailure?: (error: unknown) => v
  * process may have died between creating and syncing it. An unreadable parent is skipped, which happens only if another user
  * created the directory.
  */
-export async function makeFolder(path: string): Promise<void> {
+export async function durableMkdir(path: string): Promise<void> {
   const firstCreated = await fs.mkdir(path, { recursive: true });
   const parent = dirname(path);
   try {
-    await syncFolder(parent);
+    await syncDirectory(parent);
   } catch (error) {
     const isOwnedByOtherUser = firstCreated === undefined && (errnoOf(error) === "EACCES" || errnoOf(error) === "EPERM");
     if (!isOwnedByOtherUser) throw error;
@@ -44,7 +44,7 @@ export async function makeFolder(path: string): Promise<void> {
   let created = parent;
   while (created.length >= firstCreated.length) {
     created = dirname(created);
-    await syncFolder(created);
+    await syncDirectory(created);
   }
 }
 
@@ -102,7 +102,7 @@ export class DurableDirectories {
     this.checkNoSyncFailed();
     const path = join(this.#root, relative);
     try {
-      await syncFolder(path, (error) => {
+      await syncDirectory(path, (error) => {
         this.#failure ??= new PicoError(
           "durability",
           `failed to sync directory ${path}: ${messageOf(error)}; check the disk, then restart to recover from its contents`,
@@ -111,7 +111,7 @@ export class DurableDirectories {
         );
       });
     } catch (error) {
-      if (relative === "" || !isAbsence(error)) throw error;
+      if (relative === "" || !isPathMissing(error)) throw error;
     }
   }
 }
@@ -124,12 +124,12 @@ export async function removeIfEmpty(root: string, relative: string): Promise<voi
 /** Returns the directories and all their ancestors without duplicates, children before parents. */
 function withAncestors(directories: readonly string[]): string[] {
   const all = new Set<string>([""]);
-  for (const directory of directories) for (let at = directory; !all.has(at); at = folderOf(at)) all.add(at);
+  for (const directory of directories) for (let at = directory; !all.has(at); at = directoryOf(at)) all.add(at);
   return [...all].sort((left, right) => right.length - left.length);
 }
 
 /** Returns the directory of a path relative to the root, or `""` for the root itself. */
-export function folderOf(path: string): string {
+export function directoryOf(path: string): string {
   const slash = path.lastIndexOf("/");
   return slash === -1 ? "" : path.slice(0, slash);
 }

@@ -6,7 +6,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 
-export interface ShippedFile {
+export interface EmbeddedAsset {
   /** The URL path without its leading slash, such as `docs/index.html`. */
   readonly path: string;
   bytes(): Promise<Uint8Array<ArrayBuffer>>;
@@ -15,7 +15,7 @@ export interface ShippedFile {
 const PUBLIC_DIRECTORY = "public";
 
 /** The directory under `.cache` where `scripts/stage-packages.ts` copies third-party files for the build. */
-export const STAGED_FOLDER = "packages";
+export const STAGED_DIRECTORY = "packages";
 
 export interface PackageFile {
   /** The package name, followed by the file's path inside the package. */
@@ -34,7 +34,7 @@ export const PACKAGE_FILES: readonly PackageFile[] = [
 ];
 
 /** Returns an empty list in an executable that was built without the files. */
-export function findShippedFiles(): readonly ShippedFile[] {
+export function findEmbeddedAssets(): readonly EmbeddedAsset[] {
   const embedded = Bun.embeddedFiles.flatMap((blob) => {
     const path = servedPath(nameOf(blob));
     return path === null ? [] : [{ path, bytes: () => blob.bytes() }];
@@ -60,7 +60,7 @@ function resolvePackageFile(specifier: string): string | null {
 
 /** Returns null for a file that is embedded for another purpose. */
 function servedPath(name: string): string | null {
-  const directory = [PUBLIC_DIRECTORY, STAGED_FOLDER].find((candidate) => name.startsWith(`${candidate}/`));
+  const directory = [PUBLIC_DIRECTORY, STAGED_DIRECTORY].find((candidate) => name.startsWith(`${candidate}/`));
   return directory === undefined ? null : name.slice(directory.length + 1);
 }
 
@@ -69,7 +69,7 @@ function nameOf(blob: Blob): string {
   return "name" in blob && typeof blob.name === "string" ? blob.name.replaceAll("\\", "/") : "";
 }
 
-function filesUnder(directory: string): ShippedFile[] {
+function filesUnder(directory: string): EmbeddedAsset[] {
   if (!existsSync(directory)) return [];
   return readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
@@ -79,6 +79,6 @@ function filesUnder(directory: string): ShippedFile[] {
     });
 }
 
-function fileAt(path: string, location: string): ShippedFile {
+function fileAt(path: string, location: string): EmbeddedAsset {
   return { path, bytes: () => Bun.file(location).bytes() };
 }

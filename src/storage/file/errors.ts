@@ -11,14 +11,14 @@ export function errnoOf(error: unknown): string | null {
 }
 
 /** Whether the error means that the path does not exist: it is missing, or one of its parents is not a directory. */
-export function isAbsence(error: unknown): boolean {
+export function isPathMissing(error: unknown): boolean {
   const errno = errnoOf(error);
   return errno === "ENOENT" || errno === "ENOTDIR";
 }
 
 /** Whether the process or host ran out of file descriptors, which is transient. */
 export function isOutOfDescriptors(error: unknown): boolean {
-  const errno = error instanceof PicoError ? error.facts.errno : errnoOf(error);
+  const errno = error instanceof PicoError ? error.details.errno : errnoOf(error);
   return errno === "EMFILE" || errno === "ENFILE";
 }
 
@@ -36,7 +36,7 @@ export function fileError(operation: string, path: string, key: string | null, e
 }
 
 /** Runs `node:fs` calls and maps their errors with `fileError`. */
-export async function inFiles<T>(operation: string, path: string, work: () => Promise<T>): Promise<T> {
+export async function withFileErrors<T>(operation: string, path: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {

@@ -28,8 +28,8 @@ import { messageOf, PicoError } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "../object-key.ts";
 import type { DeleteOutcome, ListPage, ObjectStore } from "../object-store.ts";
-import { DurableDirectories, folderOf, makeFolder, removeIfEmpty } from "./durable-mkdir.ts";
-import { errnoOf, fileError, isAbsence, unknownFileOutcome } from "./errors.ts";
+import { DurableDirectories, directoryOf, durableMkdir, removeIfEmpty } from "./durable-mkdir.ts";
+import { errnoOf, fileError, isPathMissing, unknownFileOutcome } from "./errors.ts";
 import { FILE_CALL_TIMEOUT_MS, TEMPORARY_FILE_KEEP_MS } from "./limits.ts";
 import { listFiles } from "./list.ts";
 
@@ -144,7 +144,7 @@ export class FileObjectStore implements ObjectStore {
   }
 
   async #prepare(): Promise<void> {
-    await makeFolder(this.#root);
+    await durableMkdir(this.#root);
     await this.#directories.make(TEMPORARY_DIRECTORY);
     const directory = join(this.#root, TEMPORARY_DIRECTORY);
     for (const name of await fs.readdir(directory)) {
@@ -162,7 +162,7 @@ export class FileObjectStore implements ObjectStore {
     try {
       const outcome = await this.#writeAndLink(temporary, bytes, key, progress);
       // Start the sync immediately, so that reads of this key wait until its directory is durable.
-      await this.#directories.sync([folderOf(key)]).catch((error) => {
+      await this.#directories.sync([directoryOf(key)]).catch((error) => {
         throw unknownFileOutcome("create", this.#pathOf(key), key, error);
       });
       return outcome;
@@ -198,13 +198,13 @@ export class FileObjectStore implements ObjectStore {
         }
         // ENOENT: the directory does not exist yet, or was just removed because it was empty.
         if (errnoOf(error) !== "ENOENT" || attempt === LINK_ATTEMPTS_MAX) throw error;
-        await this.#directories.make(folderOf(key));
+        await this.#directories.make(directoryOf(key));
       }
     }
   }
 
   async #read(key: string, range: { readonly start: number; readonly end: number } | undefined): Promise<Uint8Array | null> {
-    await this.#directories.settle(folderOf(key));
+    await this.#directories.settle(directoryOf(key));
     const handle = await fs.open(this.#pathOf(key), "r").catch(nullIfAbsent);
     if (handle === null) return null;
     try {
@@ -225,7 +225,7 @@ export class FileObjectStore implements ObjectStore {
   }
 
   async #size(key: string): Promise<number | null> {
-    await this.#directories.settle(folderOf(key));
+    await this.#directories.settle(directoryOf(key));
     const stats = await fs.stat(this.#pathOf(key)).catch(nullIfAbsent);
     return stats?.isFile() ? stats.size : null;
   }
@@ -240,7 +240,7 @@ export class FileObjectStore implements ObjectStore {
       }
     }
     // Skip the directories of failed keys, so that one bad directory does not fail the other keys.
-    const directories = [...new Set(keys.filter((key) => !failures.has(key)).map(folderOf))];
+    const directories = [...new Set(keys.filter((key) => !failures.has(key)).map(directoryOf))];
     try {
       await this.#directories.sync(directories);
     } catch (error) {
@@ -268,7 +268,7 @@ export class FileObjectStore implements ObjectStore {
     try {
       await fs.unlink(path);
     } catch (error) {
-      if (isAbsence(error)) return;
+      if (isPathMissing(error)) return;
       // If the path is a directory, no object has this key.
       if ((await fs.stat(path)).isFile()) throw error;
     }
@@ -302,7 +302,7 @@ export class FileObjectStore implements ObjectStore {
 }
 
 function nullIfAbsent(error: unknown): null {
-  if (isAbsence(error)) return null;
+  if (isPathMissing(error)) return null;
   throw error;
 }
 

@@ -13,10 +13,10 @@ import { assert } from "../../lib/assert.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { isKeySegment } from "../object-key.ts";
-import { makeFolder, syncFolder } from "./durable-mkdir.ts";
+import { durableMkdir, syncDirectory } from "./durable-mkdir.ts";
 import { errnoOf, fileError } from "./errors.ts";
 import { ProcessLock } from "./process-lock.ts";
-import type { LocalDirectory, LocalFile } from "./wal-directory.ts";
+import type { WalDirectory, WalFile } from "./wal-directory.ts";
 
 const RESERVED_PREFIX = "~";
 const LOCK_NAME = "~lock";
@@ -25,7 +25,7 @@ const INCOMPLETE_PREFIX = "~new-";
 /** Chunk size for zero-filling a new file. */
 const FILL_BYTES = MIB;
 
-export class NodeLocalDirectory implements LocalDirectory {
+export class FsWalDirectory implements WalDirectory {
   readonly path: string;
   #lock: ProcessLock | null = null;
 
@@ -36,7 +36,7 @@ export class NodeLocalDirectory implements LocalDirectory {
   async lock(): Promise<void> {
     assert(this.#lock === null, "the directory is not already locked by this instance");
     await mapErrors("lock", this.path, async () => {
-      await makeFolder(this.path);
+      await durableMkdir(this.path);
       this.#lock = ProcessLock.acquire(join(this.path, LOCK_NAME));
       try {
         await this.#removeIncomplete();
@@ -60,7 +60,7 @@ export class NodeLocalDirectory implements LocalDirectory {
       .sort();
   }
 
-  async create(name: string, sizeBytes: number): Promise<LocalFile> {
+  async create(name: string, sizeBytes: number): Promise<WalFile> {
     assert(Number.isSafeInteger(sizeBytes) && sizeBytes >= 0, "the file size is a non-negative integer");
     const path = this.#pathOf("create", name);
     const incomplete = join(this.path, INCOMPLETE_PREFIX + name);
@@ -72,7 +72,7 @@ export class NodeLocalDirectory implements LocalDirectory {
         await handle.sync();
         await fsPromises.link(incomplete, path);
         await fsPromises.unlink(incomplete);
-        await syncFolder(this.path);
+        await syncDirectory(this.path);
         return new FsWalFile(name, path, sizeBytes, handle);
       } catch (error) {
         await handle.close();
@@ -83,7 +83,7 @@ export class NodeLocalDirectory implements LocalDirectory {
     });
   }
 
-  async open(name: string): Promise<LocalFile> {
+  async open(name: string): Promise<WalFile> {
     const path = this.#pathOf("open", name);
     return mapErrors("open", path, async () => {
       const handle = await fsPromises.open(path, "r+");
@@ -105,7 +105,7 @@ export class NodeLocalDirectory implements LocalDirectory {
         if (errnoOf(error) !== "ENOENT") throw error;
       }
       // Sync even if the file was missing, because an earlier unlink may not be on disk yet.
-      await syncFolder(this.path);
+      await syncDirectory(this.path);
     });
   }
 
@@ -135,7 +135,7 @@ export class NodeLocalDirectory implements LocalDirectory {
   }
 }
 
-class FsWalFile implements LocalFile {
+class FsWalFile implements WalFile {
   readonly name: string;
   readonly sizeBytes: number;
   readonly #path: string;

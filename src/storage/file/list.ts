@@ -8,8 +8,8 @@ import fs from "node:fs/promises";
 import { join } from "node:path";
 import { isKeySegment } from "../object-key.ts";
 import type { ListedObject, ListPage } from "../object-store.ts";
-import { folderOf } from "./durable-mkdir.ts";
-import { errnoOf, isAbsence } from "./errors.ts";
+import { directoryOf } from "./durable-mkdir.ts";
+import { errnoOf, isPathMissing } from "./errors.ts";
 
 /** Concurrent `stat` calls per page. */
 const STAT_CONCURRENCY = 32;
@@ -63,10 +63,10 @@ async function readEntries(root: string, base: string, onEmpty: OnEmpty): Promis
     return [];
   const entries = await fs.readdir(join(root, base), { withFileTypes: true }).catch((error: unknown) => {
     // A missing subdirectory is just empty, but a missing root means that the store is gone.
-    if (isAbsence(error) && base !== "") return [];
+    if (isPathMissing(error) && base !== "") return [];
     throw error;
   });
-  if (entries.length === 0) onEmpty(folderOf(base));
+  if (entries.length === 0) onEmpty(directoryOf(base));
   const names: string[] = [];
   for (const entry of entries) {
     // Skip temporary and unrelated files, whose names are not valid key segments.
@@ -83,7 +83,7 @@ async function isLinkToDirectory(path: string): Promise<boolean> {
   try {
     return (await fs.stat(path)).isDirectory();
   } catch (error) {
-    if (isAbsence(error) || errnoOf(error) === "ELOOP") return false;
+    if (isPathMissing(error) || errnoOf(error) === "ELOOP") return false;
     throw error;
   }
 }
@@ -94,7 +94,7 @@ async function statObject(root: string, key: string): Promise<ListedObject | nul
     const stats = await fs.stat(join(root, key));
     return { key, sizeBytes: stats.size, modifiedMs: Math.floor(stats.mtimeMs) };
   } catch (error) {
-    if (isAbsence(error)) return null;
+    if (isPathMissing(error)) return null;
     throw error;
   }
 }

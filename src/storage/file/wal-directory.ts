@@ -6,7 +6,7 @@
  * caller must not write to it again.
  */
 
-export interface LocalFile {
+export interface WalFile {
   readonly name: string;
   readonly sizeBytes: number;
   /**
@@ -21,7 +21,7 @@ export interface LocalFile {
   close(): Promise<void>;
 }
 
-export interface LocalDirectory {
+export interface WalDirectory {
   /** Absolute path, for messages. */
   readonly path: string;
   /**
@@ -33,8 +33,8 @@ export interface LocalDirectory {
   /** Returns the sorted file names, excluding the lock files. */
   list(): Promise<readonly string[]>;
   /** Creates a zero-filled file of `sizeBytes` and syncs it and its directory entry. Fails if the file exists. */
-  create(name: string, sizeBytes: number): Promise<LocalFile>;
-  open(name: string): Promise<LocalFile>;
+  create(name: string, sizeBytes: number): Promise<WalFile>;
+  open(name: string): Promise<WalFile>;
   /** Resolves when the file is deleted and the directory is synced. A missing file is not an error. */
   remove(name: string): Promise<void>;
 }

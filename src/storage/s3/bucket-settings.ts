@@ -8,7 +8,7 @@ import type { S3Connection } from "./transport/connection.ts";
 import { hasS3Code } from "./transport/errors.ts";
 import type { S3Retrier } from "./transport/retry.ts";
 
-export interface BucketFacts {
+export interface BucketSettings {
   /** Whether deleted objects are retained as old versions. Null if the store does not report it. */
   readonly isVersioned: boolean | null;
   /** Whether a lifecycle rule eventually removes old versions. */
@@ -18,7 +18,7 @@ export interface BucketFacts {
   /** Rules that move our objects to a storage class that cannot be read immediately. */
   readonly archiving: readonly string[];
   /** Error messages for the settings that could not be read. */
-  readonly untold: readonly string[];
+  readonly readErrors: readonly string[];
 }
 
 /** Storage classes that take hours to restore before a read. */
@@ -28,16 +28,16 @@ const ARCHIVES: ReadonlySet<string> = new Set(["GLACIER", "DEEP_ARCHIVE"]);
 export async function readBucketSettings(
   { calls, connection }: { readonly calls: S3Retrier; readonly connection: S3Connection },
   storePrefix: string,
-): Promise<BucketFacts> {
+): Promise<BucketSettings> {
   const Bucket = connection.config.bucket;
-  const untold: string[] = [];
+  const readErrors: string[] = [];
   const tryRead = async <T>(operation: string, work: (signal: AbortSignal) => Promise<T>): Promise<T | null> => {
     try {
       return await calls.run({ operation, key: null, isWrite: false, bytes: 0 }, work);
     } catch (error) {
       // A missing permission or an unreachable store does not mean that the bucket is misconfigured.
       if (!isPicoError(error)) throw error;
-      untold.push(messageOf(error));
+      readErrors.push(messageOf(error));
       return null;
     }
   };
@@ -55,16 +55,16 @@ export async function readBucketSettings(
   });
   return {
     isVersioned: versioning === null ? null : versioning.Status === "Enabled",
-    ...judgeRules(rules, storePrefix),
-    untold,
+    ...classifyRules(rules, storePrefix),
+    readErrors,
   };
 }
 
 /** Classifies the rules that apply to keys under `storePrefix`. Rules that filter by tag never apply, because our objects have no tags. */
-export function judgeRules(
+export function classifyRules(
   rules: readonly LifecycleRule[] | null,
   storePrefix: string,
-): Pick<BucketFacts, "expiring" | "archiving" | "removesOldVersions"> {
+): Pick<BucketSettings, "expiring" | "archiving" | "removesOldVersions"> {
   if (rules === null) return { expiring: null, archiving: [], removesOldVersions: false };
   const ours = rules.filter((rule) => rule.Status === "Enabled" && appliesTo(rule, storePrefix));
   return {

@@ -106,7 +106,7 @@ export class S3Deleter {
       return { key, deleted: true };
     } catch (error) {
       // Access denied is an outcome of this key. Any other error fails the whole call.
-      if (isPicoError(error, "storage_failed") && error.facts.status === 403 && error.facts.code === "AccessDenied")
+      if (isPicoError(error, "storage_failed") && error.details.status === 403 && error.details.code === "AccessDenied")
         return failedOutcome(key, error);
       throw error;
     }
@@ -114,7 +114,7 @@ export class S3Deleter {
 }
 
 function failedOutcome(key: string, error: PicoError): DeleteOutcome {
-  return { key, deleted: false, code: String(error.facts.code ?? error.code), message: error.message };
+  return { key, deleted: false, code: String(error.details.code ?? error.code), message: error.message };
 }
 
 function isUnsupported(error: unknown): error is S3Error {

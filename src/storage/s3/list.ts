@@ -14,7 +14,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { isObjectKey } from "../object-key.ts";
 import type { ListedObject, ListPage } from "../object-store.ts";
 import type { S3Connection } from "./transport/connection.ts";
-import { badResponse, refusalOf, storeError } from "./transport/errors.ts";
+import { badResponse, errorResponse, storeError } from "./transport/errors.ts";
 import type { S3Retrier } from "./transport/retry.ts";
 
 /** Limit on requests per `list` call, which may skip empty pages or scan every page of an unordered store. */
@@ -126,7 +126,7 @@ export class S3Lister {
   }
 
   #endlessListError(prefix: string, reason: string): PicoError {
-    const error = refusalOf(200, "EndlessList", reason);
+    const error = errorResponse(200, "EndlessList", reason);
     return storeError({ operation: "list", config: this.#connection.config, key: prefix, isInDoubt: false, error });
   }
 

@@ -15,18 +15,18 @@ import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey } from "../object-key.ts";
 import type { DeleteOutcome, ListPage, ObjectStore } from "../object-store.ts";
-import { type BucketFacts, readBucketSettings } from "./bucket-settings.ts";
+import { type BucketSettings, readBucketSettings } from "./bucket-settings.ts";
 import { createObject } from "./conditional-put.ts";
 import { S3Deleter } from "./delete.ts";
 import { readRange, readSize, readWhole } from "./get.ts";
 import { S3Lister } from "./list.ts";
-import type { S3Place } from "./transport/config.ts";
+import type { S3Config } from "./transport/config.ts";
 import { S3Connection } from "./transport/connection.ts";
 import { S3Error, storeError } from "./transport/errors.ts";
 import { S3Retrier } from "./transport/retry.ts";
 
 export interface S3ObjectStoreOptions {
-  readonly place: S3Place;
+  readonly config: S3Config;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
@@ -40,10 +40,10 @@ export class S3ObjectStore implements ObjectStore {
   readonly #lister: S3Lister;
   readonly #deleter: S3Deleter;
 
-  private constructor({ place, clock, random, log }: S3ObjectStoreOptions, connection: S3Connection) {
+  private constructor({ config, clock, random, log }: S3ObjectStoreOptions, connection: S3Connection) {
     this.#random = random;
     this.#connection = connection;
-    this.#calls = new S3Retrier({ ...place, endpoint: connection.origin }, clock, random);
+    this.#calls = new S3Retrier({ ...config, endpoint: connection.origin }, clock, random);
     this.#lister = new S3Lister(this.#calls, connection, log);
     this.#deleter = new S3Deleter(this.#calls, connection, log);
     this.description = connection.description;
@@ -51,12 +51,12 @@ export class S3ObjectStore implements ObjectStore {
 
   /** Sends no request. Throws `storage_failed` if the AWS environment variables or profile are unusable. */
   static async open(options: S3ObjectStoreOptions): Promise<S3ObjectStore> {
-    const { place, clock } = options;
+    const { config, clock } = options;
     try {
-      return new S3ObjectStore(options, await S3Connection.open(place, clock));
+      return new S3ObjectStore(options, await S3Connection.open(config, clock));
     } catch (error) {
       if (!(error instanceof S3Error)) throw error;
-      throw storeError({ operation: "open", config: place, key: null, isInDoubt: false, error });
+      throw storeError({ operation: "open", config, key: null, isInDoubt: false, error });
     }
   }
 
@@ -92,7 +92,7 @@ export class S3ObjectStore implements ObjectStore {
   }
 
   /** Returns the bucket settings that affect objects under `prefix`. Throws `storage_failed` like a read. */
-  bucketFacts(prefix: string): Promise<BucketFacts> {
+  bucketSettings(prefix: string): Promise<BucketSettings> {
     return readBucketSettings({ calls: this.#calls, connection: this.#connection }, this.#storeKey(prefix));
   }
 

@@ -22,7 +22,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import { StreamSession } from "../sessions/session.ts";
 import { forkTailState, type SessionTable, settle } from "../sessions/session-table.ts";
 import type { CreateRequest, CreateResult, MaybePromise, StreamInfo } from "../stream-service.ts";
-import type { StreamIds } from "./id-allocator.ts";
+import type { StreamIdAllocator } from "./id-allocator.ts";
 import { forkLifetime, matchesSettings } from "./settings-match.ts";
 
 export interface StreamCreatorDeps {
@@ -30,7 +30,7 @@ export interface StreamCreatorDeps {
   readonly metadata: Metadata;
   readonly engine: Engine;
   readonly table: SessionTable;
-  readonly ids: StreamIds;
+  readonly ids: StreamIdAllocator;
   /** Runs `operation` and holds its result or error until the ownership gate is open. */
   readonly gated: <T>(operation: () => MaybePromise<T>) => MaybePromise<T>;
 }
@@ -58,7 +58,7 @@ export class StreamCreator {
   readonly #metadata: Metadata;
   readonly #engine: Engine;
   readonly #table: SessionTable;
-  readonly #ids: StreamIds;
+  readonly #ids: StreamIdAllocator;
   readonly #gated: StreamCreatorDeps["gated"];
 
   constructor(deps: StreamCreatorDeps) {
@@ -92,7 +92,7 @@ export class StreamCreator {
   async #finish(request: CreateRequest, pending: StreamSession | PendingCreate): Promise<CreateResult> {
     if (pending instanceof StreamSession) return this.#gated(() => this.#compare(request, pending));
     const outcome = await pending.outcome;
-    if (outcome.applied) return { isNew: true, info: { ...pending.info, startOffset: outcome.facts.startOffset ?? 0 } };
+    if (outcome.applied) return { isNew: true, info: { ...pending.info, startOffset: outcome.details.startOffset ?? 0 } };
     return this.#handleRejection(request, outcome);
   }
 
@@ -212,7 +212,7 @@ export class StreamCreator {
     const { streamId, name, settings, isClosed, fork } = plan;
     const propose = () => this.#metadata.propose({ type: "create_stream", streamId, name, settings, isClosed, fork });
     if (plan.records.length === 0 && !isClosed) return settle(this.#clock, propose(), name);
-    if (this.#metadata.isAnswerOverdue) throw unavailable("the database is not responding");
+    if (this.#metadata.isProposalOverdue) throw unavailable("the database is not responding");
     // The upload of this entry waits until the create is decided, even if the request is gone.
     const sent = this.#write(plan).then(propose);
     this.#engine.holdUpload(

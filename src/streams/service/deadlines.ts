@@ -6,11 +6,11 @@
  * A sliding deadline is at least one TTL after `touchesKnownSinceMs`, and it is paused while the stream is being transferred.
  * Both rules are applied when the deadline is checked, so they cost other streams nothing.
  */
-import { WorkSlices } from "../../lib/async/time-slicer.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { LoopFigures } from "../../lib/telemetry/loop-stats.ts";
+import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
@@ -46,8 +46,8 @@ export class StreamDeadlines {
     });
   }
 
-  get record(): LoopFigures {
-    return this.#expiry.record;
+  get loopStats(): LoopStats {
+    return this.#expiry.loopStats;
   }
 
   /** The number of watched streams. */
@@ -80,7 +80,8 @@ export class StreamDeadlines {
     const { registration } = this.#deps.metadata;
     for (const [at, command] of commands.entries()) {
       if (outcomes[at]?.applied !== true) continue;
-      if (command.type === "end" && command.heir !== null && sameRegistration(command.heir, registration)) void this.#watchInherited();
+      if (command.type === "end" && command.successor !== null && sameRegistration(command.successor, registration))
+        void this.#watchInherited();
       else if (command.type === "start_transfer") this.#pause(command.streamId);
       else if (command.type === "finish_transfer") this.#renewAfterTransfer(command.streamId);
       else if (command.type === "acquire_stream") this.#watch(command.streamId);
@@ -120,14 +121,14 @@ export class StreamDeadlines {
     const nowMs = metadata.databaseNowMs();
     const delayedMs = Math.min(deadlineMs + (nowMs - sinceMs), deadlineAfter(nowMs, ttlSeconds));
     if (delayedMs <= deadlineMs) return;
-    if (session === undefined) this.#expiry.keep(entry.streamId, delayedMs);
+    if (session === undefined) this.#expiry.saveDeadline(entry.streamId, delayedMs);
     else session.deadlineMs = delayedMs;
   }
 
   /** Watches the streams inherited from an ended registration. Open streams are watched already. Never rejects. */
   async #watchInherited(): Promise<void> {
     const { clock, metadata } = this.#deps;
-    const slices = new WorkSlices(clock);
+    const slices = new TimeSlicer(clock);
     for (const { streamId, isDeleted } of metadata.view.streams()) {
       const pause = slices.step(0);
       if (pause !== null) await pause;
@@ -138,12 +139,12 @@ export class StreamDeadlines {
 
   /** Gives a new session the deadline saved from the previous one, if there is one. */
   opened(session: StreamSession): void {
-    session.deadlineMs = this.#expiry.takeKept(session.streamId) ?? this.#deps.metadata.view.unownedDeadlineMs(session.entry);
+    session.deadlineMs = this.#expiry.takeSavedDeadline(session.streamId) ?? this.#deps.metadata.view.unownedDeadlineMs(session.entry);
     if (session.deadlineMs !== null) this.#expiry.watch(session.streamId, session.deadlineMs);
   }
 
   dropped({ streamId, entry, deadlineMs }: StreamSession): void {
-    if (entry.settings.ttlSeconds !== null && deadlineMs !== null) this.#expiry.keep(streamId, deadlineMs);
+    if (entry.settings.ttlSeconds !== null && deadlineMs !== null) this.#expiry.saveDeadline(streamId, deadlineMs);
   }
 
   /** Stops tracking a stream that is deleted or no longer owned by this node. */
@@ -158,7 +159,7 @@ export class StreamDeadlines {
   }
 
   /** Keeps a TTL stream alive until the append is acknowledged or rejected, and renews it then. */
-  touchUntilAnswered<T>(session: StreamSession, ack: Promise<T>): Promise<T> {
+  touchUntilAcked<T>(session: StreamSession, ack: Promise<T>): Promise<T> {
     if (session.entry.settings.ttlSeconds === null) return ack;
     session.pendingAppends += 1;
     return ack.finally(() => {
@@ -181,7 +182,7 @@ export class StreamDeadlines {
     const { ttlSeconds } = entry.settings;
     if (ttlSeconds === null) return;
     const renewedMs = deadlineAfter(this.#deps.metadata.databaseNowMs(), ttlSeconds);
-    this.#expiry.keep(entry.streamId, Math.max(this.#idleDeadlineMs(entry) ?? 0, renewedMs));
+    this.#expiry.saveDeadline(entry.streamId, Math.max(this.#idleDeadlineMs(entry) ?? 0, renewedMs));
   }
 
   /** Returns the current deadline of a stream that this node owns, or null if it has none. */
@@ -218,13 +219,13 @@ export class StreamDeadlines {
   #idleDeadlineMs(entry: StreamEntry): number | null {
     const { metadata, table, isOurs } = this.#deps;
     const { ttlSeconds } = entry.settings;
-    const deadlineMs = this.#expiry.kept(entry.streamId) ?? metadata.view.unownedDeadlineMs(entry);
+    const deadlineMs = this.#expiry.savedDeadline(entry.streamId) ?? metadata.view.unownedDeadlineMs(entry);
     if (deadlineMs === null || ttlSeconds === null || !isOurs(entry)) return deadlineMs;
     return Math.max(deadlineMs, deadlineAfter(table.touchesKnownSinceMs(entry), ttlSeconds));
   }
 
   /** True if this node knows that the stream is past its deadline. Only the owner can know that for a sliding deadline. */
-  isOver(entry: StreamEntry): boolean {
+  isExpired(entry: StreamEntry): boolean {
     const { metadata, table, isOurs } = this.#deps;
     const session = table.byId(entry.streamId);
     if (session !== undefined) return table.isDue(session);

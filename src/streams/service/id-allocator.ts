@@ -11,7 +11,7 @@ interface Block {
   readonly end: number;
 }
 
-export class StreamIds {
+export class StreamIdAllocator {
   readonly #blocks: Block[] = [];
   #isReserving = false;
 
@@ -41,7 +41,7 @@ export class StreamIds {
     this.metadata.propose({ type: "reserve_ids" }).outcome.then(
       (outcome) => {
         this.#isReserving = false;
-        const first = outcome.applied ? outcome.facts.firstStreamId : undefined;
+        const first = outcome.applied ? outcome.details.firstStreamId : undefined;
         if (first !== undefined) this.add(first);
       },
       () => {

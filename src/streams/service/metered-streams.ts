@@ -26,7 +26,7 @@ import type {
 } from "../stream-service.ts";
 
 /** Since the start. A create's first records count as appended records, not as an append. */
-export class StreamFigures {
+export class StreamStats {
   /** Appends that wrote something. */
   appendCount = 0;
   appendRecords = 0;
@@ -45,7 +45,7 @@ export class CountedStreams implements StreamService {
   constructor(
     private readonly streams: StreamService,
     private readonly clock: Pick<Clock, "monotonicMs">,
-    private readonly figures: StreamFigures,
+    private readonly figures: StreamStats,
   ) {}
 
   create(request: CreateRequest): Promise<CreateResult> {

@@ -19,7 +19,7 @@
  *   off for a bounded time and is served again if the cut did not complete.
  */
 import type { Engine } from "../../engine/engine.ts";
-import { WorkSlices } from "../../lib/async/time-slicer.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { TRANSFERS_PROPOSED_MAX } from "../../lib/limits.ts";
@@ -79,7 +79,7 @@ export class StreamReleaser {
   async storeDeadlines(): Promise<void> {
     const { clock, metadata, engine, log } = this.#deps;
     const giveUpAtMs = clock.monotonicMs() + STORE_DEADLINES_MS_MAX;
-    const slices = new WorkSlices(clock);
+    const slices = new TimeSlicer(clock);
     let batch: Promise<Outcome>[] = [];
     for (const { streamId, settings } of metadata.view.streams()) {
       const pause = slices.step(0);

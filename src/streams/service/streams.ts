@@ -7,17 +7,17 @@
  */
 import type { Engine } from "../../engine/engine.ts";
 import type { ProducerState } from "../../engine/records/tail-state.ts";
-import { WorkSlices } from "../../lib/async/time-slicer.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { WAITERS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { type LoopFigures, LoopRecord } from "../../lib/telemetry/loop-stats.ts";
+import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { type AnswerGate, OPEN_GATE } from "../ownership-gate.ts";
+import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
 import { checkPrecondition } from "../sessions/append-decision.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import { notFound, SessionTable, settle } from "../sessions/session-table.ts";
@@ -40,7 +40,7 @@ import type {
 } from "../stream-service.ts";
 import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
-import type { StreamIds } from "./id-allocator.ts";
+import type { StreamIdAllocator } from "./id-allocator.ts";
 import { StreamReleaser } from "./release.ts";
 
 /** The interval between sweeps for idle sessions. */
@@ -51,17 +51,17 @@ export interface StreamsDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly engine: Engine;
-  readonly ids: StreamIds;
+  readonly ids: StreamIdAllocator;
   /** Whether this node serves the registration's streams: it is this node's own, or one that it recovers under a lock. */
   readonly isOwn: (registration: RegistrationName, streamId: number) => boolean;
   /** Holds back responses until ownership is verified. @default OPEN_GATE */
-  readonly gate?: AnswerGate;
+  readonly gate?: OwnershipGate;
   /** Whether a live node, this one or a peer, can take on an unowned stream. @default always true */
   readonly takesStreams?: (registration: RegistrationName) => boolean;
 }
 
 /** The state of a stream that is open on this node. */
-export interface SessionFigures {
+export interface SessionStats {
   /** Durable tail. */
   readonly nextOffset: number;
   readonly isClosed: boolean;
@@ -82,9 +82,9 @@ export class Streams implements StreamService {
   readonly #deadlines: StreamDeadlines;
   readonly #creator: StreamCreator;
   readonly #releaser: StreamReleaser;
-  readonly #sweeps: LoopRecord;
+  readonly #sweeps: LoopStatsRecorder;
   readonly #isOwn: (registration: RegistrationName, streamId: number) => boolean;
-  readonly #gate: AnswerGate;
+  readonly #gate: OwnershipGate;
   #waiterCount = 0;
   #sweepTimer: Timer | null = null;
   #unsubscribe: () => void;
@@ -113,7 +113,7 @@ export class Streams implements StreamService {
       isOurs: (entry) => this.#isOurs(entry),
       expire: (streamId) => this.#expireById(streamId),
     });
-    this.#sweeps = new LoopRecord("session_sweep", SWEEP_MS, clock);
+    this.#sweeps = new LoopStatsRecorder("session_sweep", SWEEP_MS, clock);
     this.#creator = new StreamCreator({ clock, metadata, engine, table: this.#table, ids, gated: (operation) => this.#gated(operation) });
     this.#releaser = new StreamReleaser({
       clock,
@@ -158,7 +158,7 @@ export class Streams implements StreamService {
   }
 
   /** Returns a stream's state for operators, or null if it is not open here. Never opens the stream, counts as a use or waits. */
-  inspect(streamId: number): SessionFigures | null {
+  inspect(streamId: number): SessionStats | null {
     const session = this.#table.byId(streamId);
     if (session === undefined) return null;
     const { deadlineMs, isDurablyClosed, waiterCount, tail, log } = session;
@@ -170,8 +170,8 @@ export class Streams implements StreamService {
     return this.#deadlines.known(entry);
   }
 
-  get loops(): readonly LoopFigures[] {
-    return [this.#deadlines.record, this.#sweeps];
+  get loops(): readonly LoopStats[] {
+    return [this.#deadlines.loopStats, this.#sweeps];
   }
 
   /** Starts expiring streams and dropping idle sessions. Call it once this node is registered. */
@@ -226,7 +226,7 @@ export class Streams implements StreamService {
       this.#deadlines.touch(session);
       // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
       if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
-      return this.#deadlines.touchUntilAnswered(session, session.append(request));
+      return this.#deadlines.touchUntilAcked(session, session.append(request));
     });
   }
 
@@ -243,7 +243,7 @@ export class Streams implements StreamService {
     if (change === null) return this.#gated(() => ({ startOffset: session.entry.startOffset }));
     const outcome = await change;
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be trimmed now`);
-    return { startOffset: outcome.facts.startOffset ?? session.entry.startOffset };
+    return { startOffset: outcome.details.startOffset ?? session.entry.startOffset };
   }
 
   async delete(name: string, precondition?: Precondition): Promise<void> {
@@ -373,11 +373,11 @@ export class Streams implements StreamService {
 
   /** Adds the next streams to `items`. Yields to the event loop while it skips expired streams, as there can be any number of them. */
   #list(request: ListRequest, items: ListItem[] = []): MaybePromise<ListResult> {
-    const slices = new WorkSlices(this.#clock);
+    const slices = new TimeSlicer(this.#clock);
     for (let after = request.after; ; ) {
       const entries = this.#metadata.view.listStreams(request.prefix, after, request.limit + 1);
       for (const entry of entries) {
-        if (this.#deadlines.isOver(entry)) {
+        if (this.#deadlines.isExpired(entry)) {
           const pause = slices.step(0);
           if (pause !== null) return pause.then(() => this.#list({ ...request, after: entry.name }, items));
           continue;
@@ -455,7 +455,7 @@ export class Streams implements StreamService {
   #noteLateCommands(commands: readonly Command[]): void {
     for (const command of commands) {
       if (command.type === "end") {
-        const isInherited = command.heir !== null && sameRegistration(command.heir, this.#metadata.registration);
+        const isInherited = command.successor !== null && sameRegistration(command.successor, this.#metadata.registration);
         if (!isInherited) for (const session of this.#table.sessions()) this.#refresh(session);
       } else if ("streamId" in command) {
         const session = this.#table.byId(command.streamId);

@@ -6,7 +6,7 @@
  * a duplicate is acknowledged even if the stream is closed or the match fails.
  */
 import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
-import { closedAt, type Facts, PicoError } from "../../lib/errors.ts";
+import { closedAt, type ErrorDetails, PicoError } from "../../lib/errors.ts";
 import type { AppendRequest, Precondition, StreamInfo } from "../stream-service.ts";
 
 /** The part of a stream's assigned state that the decision depends on. */
@@ -113,7 +113,7 @@ function decideProducer(state: AppendState, { producerId, producerEpoch, seq }: 
 }
 
 /** The Durable Streams protocol reports a closed stream before a sequence error (5.2.1), so the error carries that detail. */
-function closeDetails({ isClosed, nextOffset }: AppendState): Facts {
+function closeDetails({ isClosed, nextOffset }: AppendState): ErrorDetails {
   return isClosed ? { closedAt: nextOffset } : {};
 }
 

@@ -4,7 +4,7 @@
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { COMMANDS_PER_BATCH_MAX, OFFSET_MAX, WORK_SLICE_STEPS } from "../../lib/limits.ts";
-import { LoopRecord } from "../../lib/telemetry/loop-stats.ts";
+import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { DeadlineHeap } from "./deadline-heap.ts";
 
@@ -37,14 +37,14 @@ export class StreamExpiry {
   #timer: Timer | null = null;
   #isStopped = false;
   /** Records the checks of the heap. No check succeeds while the database's clock is unsteady. */
-  readonly record: LoopRecord;
+  readonly loopStats: LoopStatsRecorder;
 
   constructor(
     private readonly clock: Clock,
     private readonly metadata: Metadata,
     private readonly target: ExpiryTarget,
   ) {
-    this.record = new LoopRecord("expiry", TICK_MS, clock);
+    this.loopStats = new LoopStatsRecorder("expiry", TICK_MS, clock);
   }
 
   start(): void {
@@ -64,16 +64,16 @@ export class StreamExpiry {
   }
 
   /** Saves the deadline of a stream that has no session. */
-  keep(streamId: number, deadlineMs: number): void {
+  saveDeadline(streamId: number, deadlineMs: number): void {
     this.#saved.set(streamId, deadlineMs);
   }
 
-  kept(streamId: number): number | null {
+  savedDeadline(streamId: number): number | null {
     return this.#saved.get(streamId) ?? null;
   }
 
-  takeKept(streamId: number): number | null {
-    const deadlineMs = this.kept(streamId);
+  takeSavedDeadline(streamId: number): number | null {
+    const deadlineMs = this.savedDeadline(streamId);
     this.#saved.delete(streamId);
     return deadlineMs;
   }
@@ -96,7 +96,7 @@ export class StreamExpiry {
     this.#timer = this.clock.schedule(TICK_MS, () => {
       void this.#expireDue()
         .catch((error) => {
-          this.record.failed(error);
+          this.loopStats.failed(error);
           this.target.failed(error);
         })
         .finally(() => this.#schedule());
@@ -129,7 +129,7 @@ export class StreamExpiry {
       const deadlineMs = this.target.deadlineMs(streamId);
       if (deadlineMs !== null) this.watch(streamId, Math.max(deadlineMs, nowMs + TICK_MS));
     }
-    this.record.succeeded();
+    this.loopStats.succeeded();
     const next = this.#heap.peek();
     return next !== null && next.atMs <= nowMs;
   }

@@ -21,7 +21,7 @@ import type { Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata, Proposal } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
-import type { AnswerGate } from "../ownership-gate.ts";
+import type { OwnershipGate } from "../ownership-gate.ts";
 import type { MaybePromise } from "../stream-service.ts";
 import { StreamSession } from "./session.ts";
 
@@ -66,7 +66,7 @@ export class SessionTable {
     private readonly engine: Engine,
     private readonly isOwn: (registration: RegistrationName, streamId: number) => boolean,
     private readonly takesStreams: (registration: RegistrationName) => boolean,
-    private readonly gate: AnswerGate,
+    private readonly gate: OwnershipGate,
     private readonly events: SessionTableEvents,
   ) {}
 
@@ -253,7 +253,7 @@ export class SessionTable {
     this.#byName.set(entry.name, session);
     this.#byId.set(entry.streamId, session);
     this.events.opened(session);
-    if (session.tail.producerPlaces < SESSION_PRODUCERS_MANY) return;
+    if (session.tail.producerSlots < SESSION_PRODUCERS_MANY) return;
     this.#large.add(session);
     this.#evictLargeSessions();
   }
@@ -284,7 +284,7 @@ export class SessionTable {
   sweep(): void {
     for (const session of this.#byId.values()) {
       session.releasePage();
-      if (!this.#dropIfIdle(session, SESSION_IDLE_MS) && session.tail.producerPlaces >= SESSION_PRODUCERS_MANY) this.#large.add(session);
+      if (!this.#dropIfIdle(session, SESSION_IDLE_MS) && session.tail.producerSlots >= SESSION_PRODUCERS_MANY) this.#large.add(session);
     }
     this.#evictLargeSessions();
   }
@@ -292,10 +292,10 @@ export class SessionTable {
   /** Drops idle sessions that have many producers until the total is within `SESSION_PRODUCERS_MAX`. */
   #evictLargeSessions(): void {
     let slots = 0;
-    for (const { tail } of this.#large) slots += tail.producerPlaces;
+    for (const { tail } of this.#large) slots += tail.producerSlots;
     for (const session of this.#large) {
       if (slots <= SESSION_PRODUCERS_MAX) return;
-      if (this.#dropIfIdle(session, SESSION_IDLE_MS_MIN)) slots -= session.tail.producerPlaces;
+      if (this.#dropIfIdle(session, SESSION_IDLE_MS_MIN)) slots -= session.tail.producerSlots;
     }
   }
 
@@ -380,5 +380,5 @@ export function gone(name: string): PicoError {
 
 /** The error for a request that had no effect and belongs on another node. The `ownedElsewhere` detail names the stream. */
 function ownedElsewhere(name: string, reason: string): PicoError {
-  return unavailable(reason, { facts: { ownedElsewhere: name } });
+  return unavailable(reason, { details: { ownedElsewhere: name } });
 }

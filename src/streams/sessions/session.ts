@@ -13,10 +13,10 @@ import type { PageBuilder } from "../../engine/read/page-builder.ts";
 import type { TailFold } from "../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import { PRODUCER_PLACE_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
+import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import type { AnswerGate } from "../ownership-gate.ts";
+import type { OwnershipGate } from "../ownership-gate.ts";
 import type { AppendRequest, AppendResult, MaybePromise, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
 import { type AppendState, decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
@@ -62,7 +62,7 @@ export class StreamSession implements AppendState {
     readonly tail: TailFold,
     private readonly engine: Engine,
     /** Holds back responses until ownership is verified. */
-    private readonly gate: AnswerGate,
+    private readonly gate: OwnershipGate,
     /** Called each time a live read stops waiting. */
     private readonly onWaitEnded: (session: StreamSession) => void,
   ) {
@@ -227,7 +227,7 @@ export class StreamSession implements AppendState {
 
   /** At the producer limit, a new producer is accepted only if it can evict producers that have long been idle. */
   #hasProducerCapacity(producer: ProducerStamp | null, nowMs: number): boolean {
-    return producer === null || this.tail.hasProducerRoom(producer.producerId, nowMs);
+    return producer === null || this.tail.hasProducerCapacity(producer.producerId, nowMs);
   }
 
   #wake(): void {
@@ -266,7 +266,7 @@ export class StreamSession implements AppendState {
   releasePage(): void {
     if (this.#lastPage === null) return;
     this.#lastPage = null;
-    this.engine.keptPages.remove(this);
+    this.engine.pageCache.remove(this);
   }
 
   read(request: ReadRequest): MaybePromise<ReadPage> {
@@ -294,7 +294,7 @@ export class StreamSession implements AppendState {
       // The session has ended, so nothing would release a cached page.
       if (!this.log.isHeld) return page;
       this.#lastPage = { page, recordsMax, bytesMax, tail: durableTail };
-      this.engine.keptPages.add(this, page.slices, page.sizeBytes + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
+      this.engine.pageCache.add(this, page.slices, page.sizeBytes + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
       return page;
     };
     return built instanceof Promise ? built.then(finish) : finish(built);
@@ -311,7 +311,7 @@ export class StreamSession implements AppendState {
 function tooManyProducers(): PicoError {
   return new PicoError(
     "capacity_exceeded",
-    `the stream has reached its limit of ${PRODUCERS_MAX} producers (a long id counts once per ${PRODUCER_PLACE_BYTES} bytes), and too few have been idle for 7 days: use fewer or shorter producer ids`,
+    `the stream has reached its limit of ${PRODUCERS_MAX} producers (a long id counts once per ${PRODUCER_SLOT_BYTES} bytes), and too few have been idle for 7 days: use fewer or shorter producer ids`,
     { limit: PRODUCERS_MAX },
   );
 }

@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import { isBelowPico } from "../../../src/admin/http/pico-mount.ts";
 import { InvariantError } from "../../../src/lib/assert.ts";
 import type { Route } from "../../../src/ownership/router.ts";
-import { Traffic } from "../../../src/protocol/http/request-stats.ts";
+import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
 import { openAdmin, type TestAdmin } from "../../support/admin-listener.ts";
 import { quiet } from "../../support/manual-clock.ts";
@@ -16,9 +16,9 @@ describe("the Pico protocol under /pico", () => {
   let admin: TestAdmin;
   let node: TestNode;
   let stopping: AbortController;
-  let traffic: Traffic;
+  let traffic: RequestStats;
   beforeEach(async () => {
-    traffic = new Traffic();
+    traffic = new RequestStats();
     admin = openAdmin({ corsOrigins: ["https://ops.example"], observer: traffic });
     node = await new TestNode().start(1);
     stopping = new AbortController();
@@ -120,7 +120,7 @@ describe("the Pico protocol under /pico", () => {
     await check();
     // The protocol's statistics count all of these requests, and no other request to the listener.
     expect([traffic.overloadCount, traffic.errorCount("unavailable")]).toEqual([6, 6]);
-    expect(traffic.operations.get("create")?.answers).toEqual({ "2xx": 1, "3xx": 0, "4xx": 0, "5xx": 2 });
+    expect(traffic.operations.get("create")?.responses).toEqual({ "2xx": 1, "3xx": 0, "4xx": 0, "5xx": 2 });
     expect(traffic.operations.get("read")?.durations.count).toBe(2);
   });
 

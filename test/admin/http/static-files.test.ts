@@ -2,13 +2,13 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { HttpListener } from "../../../src/protocol/http/listener.ts";
-import { findShippedFiles, type ShippedFile } from "../../../src/storage/file/embedded-assets.ts";
+import { type EmbeddedAsset, findEmbeddedAssets } from "../../../src/storage/file/embedded-assets.ts";
 import { openAdmin } from "../../support/admin-listener.ts";
 
 const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 const directory = join(import.meta.dir, "../../../public");
-function shipped(path: string, text: string): ShippedFile {
+function shipped(path: string, text: string): EmbeddedAsset {
   return { path, bytes: async () => new TextEncoder().encode(text) };
 }
 
@@ -16,7 +16,7 @@ describe("the shipped files", () => {
   let listener: HttpListener;
   let address: string;
   beforeAll(() => {
-    ({ listener, address } = openAdmin({ files: findShippedFiles() }));
+    ({ listener, address } = openAdmin({ files: findEmbeddedAssets() }));
   });
   afterAll(() => listener.stop(0));
 

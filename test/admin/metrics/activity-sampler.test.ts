@@ -1,14 +1,14 @@
 import { describe, expect, test } from "bun:test";
 import { ACTIVITY_SAMPLES_MAX, ActivitySampler } from "../../../src/admin/metrics/activity-sampler.ts";
 import { ACTIVITY_SAMPLE_MS } from "../../../src/admin/metrics/limits.ts";
-import { Traffic } from "../../../src/protocol/http/request-stats.ts";
-import { StreamFigures } from "../../../src/streams/service/metered-streams.ts";
+import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
+import { StreamStats } from "../../../src/streams/service/metered-streams.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 function startSampler() {
   const clock = new ManualClock();
-  const streams = new StreamFigures();
-  const traffic = [new Traffic(), new Traffic()] as const;
+  const streams = new StreamStats();
+  const traffic = [new RequestStats(), new RequestStats()] as const;
   const sampler = new ActivitySampler(clock, streams, traffic);
   sampler.start();
   return { clock, streams, traffic, sampler };
@@ -21,10 +21,10 @@ describe("ActivitySampler", () => {
     streams.appendRecords = 30;
     streams.appendBytes = 300;
     streams.appends.record(4);
-    traffic[0].answered("append", 503, 1);
-    traffic[1].answered("append", 429, 1);
-    traffic[1].answered("read", 500, 1);
-    traffic[1].answered("read", 404, 1);
+    traffic[0].onResponse("append", 503, 1);
+    traffic[1].onResponse("append", 429, 1);
+    traffic[1].onResponse("read", 500, 1);
+    traffic[1].onResponse("read", 404, 1);
     await clock.advance(ACTIVITY_SAMPLE_MS);
     streams.readCount = 1;
     streams.reads.record(1);

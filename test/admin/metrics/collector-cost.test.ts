@@ -1,9 +1,9 @@
 /** Collecting metrics must not scan the node's streams, or call its object store or database. */
 import { expect, spyOn, test } from "bun:test";
-import { NodeWatch } from "../../../src/admin/metrics/collector.ts";
+import { MetricsCollector } from "../../../src/admin/metrics/collector.ts";
 import { METRICS } from "../../../src/admin/metrics/definitions.ts";
-import { ProblemLog } from "../../../src/admin/metrics/recent-errors.ts";
-import { EXCLUSIVE_LIFE } from "../../../src/backends/incarnation-lock.ts";
+import { RecentErrorLogger } from "../../../src/admin/metrics/recent-errors.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/core/node-core.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
@@ -22,13 +22,22 @@ async function startWatched() {
   const clock = new ManualClock();
   const store = new CountingStore(clock);
   const sql = new MemorySqlStore(new MemoryDatabase(clock));
-  const log = new ProblemLog(silentLog, clock);
+  const log = new RecentErrorLogger(silentLog, clock);
   const wal = new ObjectWal(store, "c");
   const core = await settled(
-    NodeCore.open({ clock, random: new SeededRandom(1), log, sql, store, wal, settings: SETTINGS, lifeLock: EXCLUSIVE_LIFE }),
+    NodeCore.open({
+      clock,
+      random: new SeededRandom(1),
+      log,
+      sql,
+      store,
+      wal,
+      settings: SETTINGS,
+      incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
+    }),
   );
   await settled(core.start(NO_ADDRESSES));
-  const watch = new NodeWatch({ clock, log, core: () => core, storeFigures: () => null, isReady: () => core.isReady });
+  const watch = new MetricsCollector({ clock, log, core: () => core, storeStats: () => null, isReady: () => core.isReady });
   watch.start();
   return { clock, store, sql, core, watch };
 }

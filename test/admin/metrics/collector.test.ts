@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { Value } from "@sinclair/typebox/value";
-import { type Activity, ActivityAnswer } from "../../../src/admin/schemas/activity.ts";
+import { type Activity, ActivityResponse } from "../../../src/admin/schemas/activity.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
 const TEXT = { "content-type": "text/plain" };
@@ -9,7 +9,7 @@ async function activity(node: MemoryNode, query = ""): Promise<Activity> {
   const response = await fetch(`${node.admin}/admin/activity${query}`);
   expect(response.status).toBe(200);
   const body: unknown = await response.json();
-  if (!Value.Check(ActivityAnswer, body)) throw new Error(JSON.stringify([...Value.Errors(ActivityAnswer, body)].slice(0, 3)));
+  if (!Value.Check(ActivityResponse, body)) throw new Error(JSON.stringify([...Value.Errors(ActivityResponse, body)].slice(0, 3)));
   return body;
 }
 

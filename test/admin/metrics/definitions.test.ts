@@ -1,13 +1,13 @@
 /** Checks that each metric reports the right statistic in the right unit. Every statistic here has a distinct value. */
 import { expect, test } from "bun:test";
 import { METRICS } from "../../../src/admin/metrics/definitions.ts";
-import type { NodeFigures } from "../../../src/admin/metrics/node-stats.ts";
-import { MetricsText } from "../../../src/admin/metrics/prometheus.ts";
+import type { NodeStats } from "../../../src/admin/metrics/node-stats.ts";
+import { PrometheusRenderer } from "../../../src/admin/metrics/prometheus.ts";
 import { ScrubReport, type ScrubRun } from "../../../src/engine/scrub/report.ts";
 import { DurationHistogram } from "../../../src/lib/telemetry/duration-histogram.ts";
-import { Traffic } from "../../../src/protocol/http/request-stats.ts";
-import type { StoreCallFigures } from "../../../src/storage/metered-object-store.ts";
-import { StreamFigures } from "../../../src/streams/service/metered-streams.ts";
+import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
+import type { StoreCallStats } from "../../../src/storage/metered-object-store.ts";
+import { StreamStats } from "../../../src/streams/service/metered-streams.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { type ParsedMetric, parsePrometheusText } from "../../support/prometheus-text.ts";
 
@@ -17,7 +17,7 @@ function durations(count: number, eachMs: number): DurationHistogram {
   return histogram;
 }
 
-function calls(count: number, failureCount: number, bytes: number): StoreCallFigures {
+function calls(count: number, failureCount: number, bytes: number): StoreCallStats {
   return { durations: durations(count, 125), failureCount, bytes };
 }
 
@@ -35,18 +35,18 @@ function scrubRun(): ScrubRun {
   return { request, startedAtMs: 0, endedAtMs: 1, progress: { phase: "done", done: 0, total: null }, report, error: null };
 }
 
-const STATS: NodeFigures = {
+const STATS: NodeStats = {
   startedAtMs: 1_760_000_000_500,
   version: "9.8.7",
   bunVersion: "6.5.4",
-  traffic: { pico: new Traffic(), durable_streams: new Traffic() },
-  streams: Object.assign(new StreamFigures(), { appendRecords: 101, appendBytes: 102, readRecords: 103, readBytes: 104 }),
+  traffic: { pico: new RequestStats(), durable_streams: new RequestStats() },
+  streams: Object.assign(new StreamStats(), { appendRecords: 101, appendBytes: 102, readRecords: 103, readBytes: 104 }),
   eventLoopDelays: durations(7, 2000),
   residentBytes: 105,
   cpuSeconds: 106.5,
   openFileDescriptors: 107,
   isReady: true,
-  problems: { warn: 108, error: 109 },
+  logCounts: { warn: 108, error: 109 },
   store: {
     create: calls(2, 250, 251),
     read: calls(8, 252, 253),
@@ -96,7 +96,7 @@ const STATS: NodeFigures = {
       deadObjectCount: 166,
       unusableCount: 167,
     },
-    removal: { removedCount: 156, refusalCount: 157, refused: 158, refusedSinceMs: null, lastRefusal: null },
+    gc: { removedCount: 156, failureCount: 157, refused: 158, refusedSinceMs: null, lastRefusal: null },
     caches: {
       log: { bytes: 139, bytesMax: 140, entries: 141, hits: 142, misses: 143, evictions: 144 },
       block: { bytes: 145, bytesMax: 146, entries: 147, hits: 148, misses: 149, evictions: 150 },
@@ -223,7 +223,7 @@ const EXPECTED = {
 const TRAFFIC = /^pico_(http|live)_/;
 
 async function scrape(): Promise<ParsedMetric["series"]> {
-  const text = await new MetricsText(METRICS, new ManualClock(), async () => STATS).text();
+  const text = await new PrometheusRenderer(METRICS, new ManualClock(), async () => STATS).text();
   return [...parsePrometheusText(text).values()].flatMap(({ series }) => series);
 }
 

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { NodeWatch } from "../../../src/admin/metrics/collector.ts";
+import { MetricsCollector } from "../../../src/admin/metrics/collector.ts";
 import { METRICS } from "../../../src/admin/metrics/definitions.ts";
-import { ProblemLog } from "../../../src/admin/metrics/recent-errors.ts";
+import { RecentErrorLogger } from "../../../src/admin/metrics/recent-errors.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { type ParsedMetric, parsePrometheusText } from "../../support/prometheus-text.ts";
@@ -48,8 +48,8 @@ describe("the metrics of a node", () => {
   });
 
   test("gauges and counters that depend on the metadata have no value until it is loaded", async () => {
-    const log = new ProblemLog(silentLog, systemClock);
-    const watch = new NodeWatch({ clock: systemClock, log, core: () => null, storeFigures: () => null, isReady: () => false });
+    const log = new RecentErrorLogger(silentLog, systemClock);
+    const watch = new MetricsCollector({ clock: systemClock, log, core: () => null, storeStats: () => null, isReady: () => false });
     const metrics = parsePrometheusText(await watch.metrics());
     const empty = [...metrics.values()].filter(({ series }) => series.length === 0).map(({ name }) => name);
     const full = await scrape();

@@ -11,7 +11,7 @@ import {
   durableStreamsReadQuery,
 } from "../../../src/protocol/durable-streams/schemas.ts";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../../src/protocol/pico/schemas.ts";
-import type { CheckedPart } from "../../../src/protocol/wire/schema-check.ts";
+import type { CompiledFields } from "../../../src/protocol/wire/schema-check.ts";
 import { openAdmin, type TestAdmin, testAdminContext } from "../../support/admin-listener.ts";
 import { listenTo, type TestListeners, testContext } from "../../support/test-listener.ts";
 import { TestNode } from "../../support/test-node.ts";
@@ -41,7 +41,7 @@ interface Document {
 
 const toOpenApiPath = (path: string) => path.replace(/:(\w+)/g, "{$1}");
 
-const { routes } = adminRoutes(testAdminContext().source);
+const { routes } = adminRoutes(testAdminContext().service);
 const streamOperations = [...picoOperations(), ...durableStreamsOperations()];
 const served = [...routes, ...streamOperations].map(
   ({ method, path }) => [`${method} ${toOpenApiPath(path)}`, method, toOpenApiPath(path)] as const,
@@ -122,10 +122,10 @@ test.each(routes.map((route) => [route.method, route.path, route] as const))(
   },
 );
 
-test.each(streamOperations.map(({ method, path, about }) => [method, path, about] as const))(
+test.each(streamOperations.map(({ method, path, spec: about }) => [method, path, about] as const))(
   "the examples of %s %s match their schemas",
   (_method, _path, about) => {
-    for (const { schema, example } of Object.values(about.answers)) if (schema !== undefined) expectValidExample(schema, example);
+    for (const { schema, example } of Object.values(about.responses)) if (schema !== undefined) expectValidExample(schema, example);
   },
 );
 
@@ -185,7 +185,7 @@ test("the document contains no Elysia options, and allows new fields in response
 });
 
 describe("the parameters of the stream protocols", () => {
-  const parts: readonly (readonly [string, string, CheckedPart<Record<string, TSchema>>])[] = [
+  const parts: readonly (readonly [string, string, CompiledFields<Record<string, TSchema>>])[] = [
     ["put", "/pico/{name}", picoCreateHeaders],
     ["post", "/pico/{name}", picoAppendHeaders],
     ["get", "/pico/{name}", picoReadQuery],

@@ -2,18 +2,18 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Static } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
 import { ADMIN_BODY_BYTES_MAX } from "../../../src/admin/http/limits.ts";
-import { ScrubAnswer, type ScrubOrder } from "../../../src/admin/schemas/scrub.ts";
+import { ScrubResponse, type StartScrubRequest } from "../../../src/admin/schemas/scrub.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { openAdmin, type TestAdmin } from "../../support/admin-listener.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
-const NOTHING: Static<typeof ScrubAnswer> = { running: false, intervalSeconds: 0, run: null };
-const received: Static<typeof ScrubOrder>[] = [];
-let next: () => Static<typeof ScrubAnswer> | null;
+const NOTHING: Static<typeof ScrubResponse> = { running: false, intervalSeconds: 0, run: null };
+const received: Static<typeof StartScrubRequest>[] = [];
+let next: () => Static<typeof ScrubResponse> | null;
 
 let admin: TestAdmin;
 beforeAll(() => {
-  const startScrub = (request: Static<typeof ScrubOrder>) => {
+  const startScrub = (request: Static<typeof StartScrubRequest>) => {
     received.push(request);
     return next();
   };
@@ -83,9 +83,9 @@ test("a node runs a requested scrub and reports it in /admin/scrub and /admin/cl
     headers: { "content-type": "application/json" },
   });
   expect(started.status).toBe(202);
-  let response = (await started.json()) as Static<typeof ScrubAnswer>;
-  while (response.running) response = (await get("/admin/scrub")) as Static<typeof ScrubAnswer>;
-  expect([...Value.Errors(ScrubAnswer, response)]).toEqual([]);
+  let response = (await started.json()) as Static<typeof ScrubResponse>;
+  while (response.running) response = (await get("/admin/scrub")) as Static<typeof ScrubResponse>;
+  expect([...Value.Errors(ScrubResponse, response)]).toEqual([]);
   expect(response.run).toMatchObject({
     by: "operator",
     verify: true,

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import type { StreamAnswer } from "../../../src/admin/schemas/cluster.ts";
+import type { StreamResponse } from "../../../src/admin/schemas/cluster.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { openAdmin, type TestAdmin } from "../../support/admin-listener.ts";
 
 /** The names that the route looked up. */
 const requested: string[] = [];
-const STREAM: typeof StreamAnswer.static = {
+const STREAM: typeof StreamResponse.static = {
   name: "/here",
   streamId: 1,
   ownerNodeId: 1,

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { type AdminSourceParts, createAdminSource } from "../../../src/admin/service/node-admin-service.ts";
+import { type AdminServiceDeps, createAdminService } from "../../../src/admin/service/node-admin-service.ts";
 import { describeNodes } from "../../../src/admin/service/nodes.ts";
-import { orderRemoval, orderSlots, orderTransfer } from "../../../src/admin/service/operations.ts";
+import { removeNode, requestTransfer, setNodeSlots } from "../../../src/admin/service/operations.ts";
 import { messageOf } from "../../../src/lib/errors.ts";
 import { PROPOSAL_WAIT_MS } from "../../../src/lib/limits.ts";
 import { MemoryWal } from "../../engine/wal/wal-fixtures.ts";
@@ -21,7 +21,7 @@ test(
     await create(first, "/a", ["a0"]);
     // Let each node receive the other's heartbeat.
     await group.clock.advance(2000);
-    const transfer = (stream: string, toNode: number) => settled(orderTransfer(second, group.clock, { stream, toNode }));
+    const transfer = (stream: string, toNode: number) => settled(requestTransfer(second, group.clock, { stream, toNode }));
     expect(await codeOf(() => transfer("/none", 2))).toBe("not_found");
     expect(await codeOf(() => transfer("/a", 1))).toBe("bad_request");
     expect(await codeOf(() => transfer("/a", 9))).toBe("bad_request");
@@ -33,8 +33,8 @@ test(
     const response = { stream: "/a", streamId, toNode: 2, pending: true as const };
     const both = settled(
       Promise.all([
-        orderTransfer(second, group.clock, { stream: "/a", toNode: 2 }),
-        orderTransfer(first, group.clock, { stream: "/a", toNode: 2 }),
+        requestTransfer(second, group.clock, { stream: "/a", toNode: 2 }),
+        requestTransfer(first, group.clock, { stream: "/a", toNode: 2 }),
       ]),
     );
     expect(await both).toEqual([response, response]);
@@ -53,7 +53,7 @@ test(
     await create(first, "/a");
     second.abandon();
     await group.clock.advance(4000);
-    const code = codeOf(() => orderTransfer(first, group.clock, { stream: "/a", toNode: 2 }));
+    const code = codeOf(() => requestTransfer(first, group.clock, { stream: "/a", toNode: 2 }));
     await group.clock.advance(3000);
     expect(await settled(code)).toBe("unavailable");
     expect(first.metadata.view.streamByName("/a")?.transfer).toBeNull();
@@ -73,7 +73,7 @@ test(
     second.abandon();
     await group.clock.advance(10_000);
     expect(first.metadata.view.currentRegistration(2)?.state).toBe("live");
-    const code = codeOf(() => orderTransfer(first, group.clock, { stream: "/a", toNode: 1 }));
+    const code = codeOf(() => requestTransfer(first, group.clock, { stream: "/a", toNode: 1 }));
     await group.clock.advance(3000);
     expect(await settled(code)).toBe("unavailable");
     expect(first.metadata.view.streamByName("/a")?.transfer).toBeNull();
@@ -89,7 +89,7 @@ test(
     await group.start(2);
     await group.start(3);
     await create(first, "/a");
-    const requests = Promise.allSettled([2, 3].map((toNode) => orderTransfer(first, group.clock, { stream: "/a", toNode })));
+    const requests = Promise.allSettled([2, 3].map((toNode) => requestTransfer(first, group.clock, { stream: "/a", toNode })));
     // Let node 1 receive the other nodes' heartbeats.
     await group.clock.advance(2000);
     const both = await settled(requests);
@@ -106,16 +106,16 @@ test(
     const first = await group.start(1);
     const second = await group.start(2);
     await group.clock.advance(1000);
-    expect(await settled(orderSlots(first.metadata, 2, 7, 1))).toMatchObject({ nodeId: 2, slots: 7, local: false, state: "live" });
-    expect(await codeOf(() => settled(orderSlots(first.metadata, 9, 7, 1)))).toBe("not_found");
-    expect(await codeOf(() => settled(orderRemoval(first, 9)))).toBe("not_found");
-    expect(await codeOf(() => settled(orderRemoval(first, 2)))).toBe("conflict");
+    expect(await settled(setNodeSlots(first.metadata, 2, 7, 1))).toMatchObject({ nodeId: 2, slots: 7, local: false, state: "live" });
+    expect(await codeOf(() => settled(setNodeSlots(first.metadata, 9, 7, 1)))).toBe("not_found");
+    expect(await codeOf(() => settled(removeNode(first, 9)))).toBe("not_found");
+    expect(await codeOf(() => settled(removeNode(first, 2)))).toBe("conflict");
     await settled(second.stop());
     await group.until("node 2 has ended", () => first.metadata.view.currentRegistration(2)?.state === "ended");
-    expect(await settled(orderRemoval(first, 2))).toEqual({ nodeId: 2, removed: true });
+    expect(await settled(removeNode(first, 2))).toEqual({ nodeId: 2, removed: true });
     expect(describeNodes(first.metadata, 1).nodes.map(({ nodeId }) => nodeId)).toEqual([1]);
-    expect(await codeOf(() => settled(orderRemoval(first, 2)))).toBe("not_found");
-    expect(await codeOf(() => settled(orderSlots(first.metadata, 2, 1, 1)))).toBe("not_found");
+    expect(await codeOf(() => settled(removeNode(first, 2)))).toBe("not_found");
+    expect(await codeOf(() => settled(setNodeSlots(first.metadata, 2, 1, 1)))).toBe("not_found");
     await group.start(2);
     await group.until("node 2 has rejoined", () => describeNodes(first.metadata, 1).nodes.length === 2);
   },
@@ -130,7 +130,7 @@ test(
     const second = await group.open(2, {}, Object.assign(new MemoryWal(), { kind: "local" as const }));
     await settled(second.start(NO_ADDRESSES));
     await group.clock.advance(2000);
-    const rejection = () => settled(orderRemoval(first, 2).catch(messageOf));
+    const rejection = () => settled(removeNode(first, 2).catch(messageOf));
     expect(await rejection()).toContain("is live; stop it first");
     second.abandon();
     await group.clock.advance(90_000);
@@ -146,13 +146,13 @@ test(
     const core = await group.start(1);
     await create(core, "/a");
     Object.assign(core.metadata, { propose: () => ({ outcome: new Promise(() => {}) }) });
-    const deps: Partial<AdminSourceParts> = { clock: group.clock, core: () => core };
-    const source = createAdminSource({ ...deps, settings: { nodeId: 1 } } as AdminSourceParts);
+    const deps: Partial<AdminServiceDeps> = { clock: group.clock, core: () => core };
+    const source = createAdminService({ ...deps, settings: { nodeId: 1 } } as AdminServiceDeps);
     const requests = [
       () => source.setSlots(1, 2),
       () => source.removeNode(1),
       () => source.transfer({ stream: "/a", toNode: 1 }),
-      () => source.holdRemoval({ holdSeconds: 60 }),
+      () => source.setGcHold({ holdSeconds: 60 }),
     ];
     const codes: (string | null)[] = [];
     for (const request of requests) void codeOf(request).then((code) => codes.push(code));

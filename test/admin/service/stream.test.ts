@@ -1,11 +1,11 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { Value } from "@sinclair/typebox/value";
-import { NodesAnswer, StreamAnswer } from "../../../src/admin/schemas/cluster.ts";
+import { NodesResponse, StreamResponse } from "../../../src/admin/schemas/cluster.ts";
 import { describeNodes } from "../../../src/admin/service/nodes.ts";
 import { describeStream } from "../../../src/admin/service/stream.ts";
 import { ADMIN_ITEMS_MAX } from "../../../src/lib/limits.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
-import { nodeName, StateFixture, verdict } from "../../metadata/state-fixture.ts";
+import { nodeName, resultOf, StateFixture } from "../../metadata/state-fixture.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { TestNode, type TestNodeOptions } from "../../support/test-node.ts";
 
@@ -30,7 +30,7 @@ async function inspect(node: TestNode, name: string) {
   if (result === null) throw new Error(`stream ${name} is gone`);
   // JSON has no bigint: the listener writes its digits.
   const sent = { ...result, ttlSeconds: result.ttlSeconds === null ? null : Number(result.ttlSeconds) };
-  expect([...Value.Errors(StreamAnswer, sent)]).toEqual([]);
+  expect([...Value.Errors(StreamResponse, sent)]).toEqual([]);
   return result;
 }
 
@@ -169,7 +169,7 @@ test("describeNodes counts the streams that a node inherited from its previous i
   nodes.push(node);
   await node.create("/d");
   const result = describeNodes(node.metadata, 1);
-  expect([...Value.Errors(NodesAnswer, result)]).toEqual([]);
+  expect([...Value.Errors(NodesResponse, result)]).toEqual([]);
   expect(result).toMatchObject({
     nodeCount: 1,
     nodes: [{ nodeId: 1, nodeEpoch: 2, local: true, openingCount: 3, placedCount: 0, state: "live" }],
@@ -182,8 +182,8 @@ test("describeNodes omits ended nodes first when it truncates the list", () => {
   fixture.register(live);
   for (let nodeId = 1; nodeId <= ADMIN_ITEMS_MAX; nodeId++) {
     const { node: victim } = fixture.register(nodeName(nodeId));
-    expect(verdict(fixture.run(live, { type: "fence", victim }))).toBe("applied");
-    expect(verdict(fixture.run(live, { type: "end", victim, lastNumber: 0, heir: null }))).toBe("applied");
+    expect(resultOf(fixture.run(live, { type: "fence", victim }))).toBe("applied");
+    expect(resultOf(fixture.run(live, { type: "end", victim, lastNumber: 0, successor: null }))).toBe("applied");
   }
   const { nodes: described, nodeCount } = describeNodes({ view: fixture.state }, live.nodeId);
   expect(nodeCount).toBe(ADMIN_ITEMS_MAX + 1);

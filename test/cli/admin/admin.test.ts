@@ -1,8 +1,8 @@
 /** `pico admin`: its requests, output and error messages. */
 import { describe, expect, test } from "bun:test";
-import type { ClusterAnswer } from "../../../src/admin/schemas/cluster.ts";
-import type { ScrubRunTold } from "../../../src/admin/schemas/scrub.ts";
-import type { AdminSource } from "../../../src/admin/service/admin-service.ts";
+import type { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
+import type { ScrubRunResponse } from "../../../src/admin/schemas/scrub.ts";
+import type { AdminService } from "../../../src/admin/service/admin-service.ts";
 import { describeProgress } from "../../../src/cli/admin/scrub.ts";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
@@ -18,7 +18,7 @@ async function run(words: readonly string[], options: FakeProcessOptions = {}) {
 }
 
 /** Runs one command against an admin listener backed by `source`. */
-async function runAgainst(source: Partial<AdminSource>, words: readonly string[]) {
+async function runAgainst(source: Partial<AdminService>, words: readonly string[]) {
   const { listener, address } = openAdmin({ source });
   try {
     return await run(["admin", ...words, "--admin-endpoint", address]);
@@ -118,7 +118,7 @@ test("nodes prints - for a missing address, and notes ended and omitted nodes on
 
 test("unresponsive nodes, fenced nodes and a drain without a target are reported on stderr", async () => {
   const live = { ...UNHEARD_NODE, nodeId: 1, state: "live" as const, slots: 1, openingCount: 1, heartbeatAgeMs: 1999 };
-  const notesOn = async (...nodes: ReturnType<AdminSource["nodes"]>["nodes"]) =>
+  const notesOn = async (...nodes: ReturnType<AdminService["nodes"]>["nodes"]) =>
     (await runAgainst({ nodes: () => ({ nodes, nodeCount: nodes.length }) }, ["nodes"])).errors;
   expect(await notesOn(live, { ...live, slots: 0 })).toBe("");
   expect(await notesOn(live, { ...live, nodeId: 2, heartbeatAgeMs: 15_287 })).toBe("pico: node 2 has sent no heartbeat for 15 s\n");
@@ -142,7 +142,7 @@ test("--long adds node status, failovers and stream moves", async () => {
   );
 
   await using node = await MemoryNode.start();
-  const cluster = (await (await fetch(`${node.admin}/admin/cluster`)).json()) as typeof ClusterAnswer.static;
+  const cluster = (await (await fetch(`${node.admin}/admin/cluster`)).json()) as typeof ClusterResponse.static;
   const failover = { nodeId: 2, nodeEpoch: 5, streamCount: 3, fencedByNode: 1, fencedAtMs: 1000, recoveredAtMs: 3100, heirNode: 1 };
   const failovers = [{ ...failover, fencedAtMs: 9000, recoveredAtMs: null, heirNode: null }, failover];
   const moves = [{ fromNode: 1, toNode: 2, streamCount: 60, firstAtMs: 5000, lastAtMs: 6000 }];
@@ -213,7 +213,7 @@ test("invalid arguments exit with 2 and point to the right help", async () => {
 
 describe("scrub", () => {
   const NONE = { count: 0, items: [] };
-  const RUN: ScrubRunTold = {
+  const RUN: ScrubRunResponse = {
     by: "operator",
     verify: false,
     deleteOrphans: false,
@@ -241,7 +241,7 @@ describe("scrub", () => {
   const HEAD = "keys=5 bytes=600 objects=3 verified=0\n";
 
   /** A node whose scrub reports the next element of `changes` on each poll. */
-  function scrubbing(...changes: Partial<ScrubRunTold>[]) {
+  function scrubbing(...changes: Partial<ScrubRunResponse>[]) {
     const requests: unknown[] = [];
     let polls = 0;
     const response = () => {
@@ -249,7 +249,7 @@ describe("scrub", () => {
       polls += 1;
       return { running: run.outcome === "running", intervalSeconds: 0, run };
     };
-    const source: Partial<AdminSource> = {
+    const source: Partial<AdminService> = {
       scrub: response,
       startScrub: (request) => {
         requests.push(request);
@@ -426,7 +426,7 @@ test("gc holds and releases garbage collection, and reports its status", async (
 test("transfer reports acceptance, and with --wait --json completion followed by the response", async () => {
   const requests: unknown[] = [];
   let polls = 0;
-  const source: Partial<AdminSource> = {
+  const source: Partial<AdminService> = {
     transfer: async (request) => {
       requests.push(request);
       return { stream: request.stream, streamId: 7, toNode: request.toNode, pending: true };
@@ -450,7 +450,7 @@ test("transfer reports acceptance, and with --wait --json completion followed by
 });
 
 test("transfer --wait fails immediately if the transfer ends with the stream on another node", async () => {
-  const source: Partial<AdminSource> = {
+  const source: Partial<AdminService> = {
     transfer: async ({ toNode }) => ({ stream: "/logs/app", streamId: 7, toNode, pending: true }),
     stream: async () => ({ ...MOVED, nodeId: 3 }),
   };
@@ -462,7 +462,7 @@ test("transfer --wait fails immediately if the transfer ends with the stream on 
 
 test("set-slots and remove-node report the node, support --json and reject invalid arguments", async () => {
   const node = UNHEARD_NODE;
-  const source: Partial<AdminSource> = {
+  const source: Partial<AdminService> = {
     setSlots: async (nodeId, slots) => ({ ...node, nodeId, slots, state: "live" }),
     removeNode: async (nodeId) => {
       if (nodeId === 1) throw new PicoError("conflict", "node 1 at http://127.0.0.1:4437 is live; stop it first");
@@ -491,7 +491,7 @@ test("set-slots and remove-node report the node, support --json and reject inval
   }
 });
 
-const MOVED: Awaited<ReturnType<AdminSource["stream"]>> & object = {
+const MOVED: Awaited<ReturnType<AdminService["stream"]>> & object = {
   name: "/logs/app",
   streamId: 7,
   ownerNodeId: 2,

@@ -14,7 +14,7 @@ function settle<T>(read: () => T): T | string {
     return read();
   } catch (error) {
     if (!isPicoError(error, "settings")) throw error;
-    return rejected(String(error.facts.flag));
+    return rejected(String(error.details.flag));
   }
 }
 

@@ -15,7 +15,7 @@ function rejectedOrigin(flags: Record<string, string | readonly string[]>, envir
   try {
     read(flags, environment);
   } catch (error) {
-    if (isPicoError(error, "settings")) return error.facts.flag;
+    if (isPicoError(error, "settings")) return error.details.flag;
     throw error;
   }
   return null;
@@ -211,7 +211,7 @@ test("--meta-url accepts Postgres, which turns the mirror off by default", () =>
   const { metadata, isMirrored } = read(flags);
   expect(metadata).toMatchObject({
     kind: "postgres",
-    place: { user: "u", password: "p", database: "d", tls: { rootCertificatePath: "/home/me/ca.pem" } },
+    config: { user: "u", password: "p", database: "d", tls: { rootCertificatePath: "/home/me/ca.pem" } },
   });
   expect(isMirrored).toBeFalse();
   expect(() => read({ "--meta-url": "postgres://u:secret@h" })).toThrow(/^unsupported --meta-url (?!.*secret)/);
@@ -225,12 +225,12 @@ test("the WAL defaults to the bucket of --storage, and each can be placed separa
   const metadata = { path: "/home/me/data/meta.db" };
   expect(stored({ "--storage": "s3://b2b" })).toMatchObject([
     { kind: "s3", id: -2 },
-    { kind: "s3", id: -3, place: { bucket: "b2b" } },
+    { kind: "s3", id: -3, config: { bucket: "b2b" } },
     metadata,
   ]);
   expect(stored({ "--storage": "9@s3://b2b", "--wal": "s3://wal/p" })).toMatchObject([
     { kind: "s3", id: 9 },
-    { kind: "s3", id: 8, place: { bucket: "wal", prefix: "p/" } },
+    { kind: "s3", id: 8, config: { bucket: "wal", prefix: "p/" } },
     metadata,
   ]);
   expect(stored({ "--storage": "s3://b2b", "--wal": "1@file:///w" })).toMatchObject([{ kind: "s3" }, { kind: "local" }, metadata]);
@@ -243,14 +243,14 @@ test("--wal accepts Postgres, with smaller batches, but --storage does not", () 
   expect(read({ "--storage": "-2@s3://bucket", "--wal": "postgres://u:p@h/d?maxInflight=8&sslmode=require" }).wal).toMatchObject({
     kind: "postgres",
     id: -3,
-    place: { database: "d", tls: { mode: "require" }, connectionsMax: 10 },
+    config: { database: "d", tls: { mode: "require" }, connectionsMax: 10 },
     isUnsafeAllowed: false,
     parameters: { lingerMs: 0, batchBytesMax: 1 << 20, inFlightMax: 8, backlogBytesMax: 256 << 20 },
   });
   expect(read({ "--wal": "7@postgresql://u@h/d?allowUnsafe=true&batchInterval=2&segments=8&max=20" }).wal).toMatchObject({
     kind: "postgres",
     id: 7,
-    place: { connectionsMax: 20 },
+    config: { connectionsMax: 20 },
     isUnsafeAllowed: true,
     parameters: { lingerMs: 2, inFlightMax: 4 },
   });

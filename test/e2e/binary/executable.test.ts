@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { Value } from "@sinclair/typebox/value";
 import { version } from "../../../package.json";
 import { METRICS } from "../../../src/admin/metrics/definitions.ts";
-import { ActivityAnswer } from "../../../src/admin/schemas/activity.ts";
+import { ActivityResponse } from "../../../src/admin/schemas/activity.ts";
 import { parsePrometheusText } from "../../support/prometheus-text.ts";
 
 const root = join(import.meta.dir, "../../..");
@@ -134,7 +134,7 @@ test("it tells its metrics and what it did lately, as the sources do", async () 
   expect([...metrics.keys()]).toEqual(METRICS.map(({ name }) => name));
   expect(metrics.get("pico_appended_records_total")?.series[0]?.value).toBe(1);
   const activity: unknown = await (await fetch(`${node.admin}/admin/activity`)).json();
-  expect([...Value.Errors(ActivityAnswer, activity)].slice(0, 3)).toEqual([]);
+  expect([...Value.Errors(ActivityResponse, activity)].slice(0, 3)).toEqual([]);
   expect((await node.stop("SIGTERM")).exitCode).toBe(0);
 });
 

@@ -1,8 +1,8 @@
 /** Three real nodes on a real Postgres and a real bucket: one is killed, one stands still, one is cut off, the database goes away. */
 import { afterAll, expect, test } from "bun:test";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
-import type { ClusterAnswer } from "../../../src/admin/schemas/cluster.ts";
-import { startLongWire } from "../../sql/postgres/wire.ts";
+import type { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
+import { startLatencyProxy } from "../../sql/postgres/wire.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { ClusterClient, ClusterProducer } from "./cluster-client.ts";
@@ -63,7 +63,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
         expect(worst.at(-1)).toBeLessThan(FAILOVER_MS_MAX);
         await verify(cluster, producers);
         expect(cluster.node(1).process.lastWords()).toContain("recovered a fenced node");
-        const { failovers } = JSON.parse(String((await cluster.node(3).admin("/admin/cluster")).body)) as typeof ClusterAnswer.static;
+        const { failovers } = JSON.parse(String((await cluster.node(3).admin("/admin/cluster")).body)) as typeof ClusterResponse.static;
         expect(failovers).toMatchObject([{ nodeId: 2, streamCount: STREAMS, recoveredAtMs: expect.any(Number), heirNode: 1 }]);
       },
       TEST_MS,
@@ -118,7 +118,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
       "a busy owner loses its way to the database and keeps the bucket: it is stopped under appends, and others go on",
       async () => {
         const metadata = server().url(await server().makeDatabase());
-        const wire = await startLongWire(server().port, 0);
+        const wire = await startLatencyProxy(server().port, 0);
         const flagsOf = (nodeId: number) => (nodeId === 2 ? ["--meta-url", metadata.replace(`:${server().port}/`, `:${wire.port}/`)] : []);
         await using cluster = await PostgresCluster.start({ metadata, storage: minio().uri("/cut"), flagsOf });
         const producers = await load(cluster, 2);

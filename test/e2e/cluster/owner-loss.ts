@@ -17,7 +17,7 @@ import { parseArgs } from "node:util";
 import { isMinioThere, startMinio } from "../../../scripts/minio.ts";
 import { isPostgresThere, startPostgres } from "../../../scripts/postgres.ts";
 import { SLOTS_MAX } from "../../../src/lib/limits.ts";
-import { startLongWire } from "../../sql/postgres/wire.ts";
+import { startLatencyProxy } from "../../sql/postgres/wire.ts";
 import { closeWithoutMinio } from "../../support/minio-suite.ts";
 import { closeWithoutPostgres } from "../../support/postgres-suite.ts";
 import { SuiteVerdicts } from "../../support/test-report.ts";
@@ -84,7 +84,7 @@ async function main(): Promise<number> {
   // Nothing here cuts the power.
   const database = await startPostgres(null, ["fsync=off"]);
   const databaseMs = Number(values["database-ms"]);
-  const wire = databaseMs > 0 ? await startLongWire(database.port, databaseMs) : null;
+  const wire = databaseMs > 0 ? await startLatencyProxy(database.port, databaseMs) : null;
   const metadata = database.url().replace(`:${database.port}/`, `:${wire?.port ?? database.port}/`);
   try {
     const { environment } = minio;

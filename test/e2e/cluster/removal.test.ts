@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import { cpSync, existsSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
 import { Value } from "@sinclair/typebox/value";
-import { ClusterAnswer } from "../../../src/admin/schemas/cluster.ts";
+import { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
 import { pinFile } from "../../storage/file/pinned-file.ts";
 import { eventually } from "./eventually.ts";
 import { TestNode } from "./test-node.ts";
@@ -16,9 +16,9 @@ const REMOVED_MS_MAX = 110_000;
 const TEST_MS = 280_000;
 const FLAGS = ["--wal-upload-interval-ms", "200"];
 
-async function gcOf(node: TestNode): Promise<(typeof ClusterAnswer.static)["gc"]> {
+async function gcOf(node: TestNode): Promise<(typeof ClusterResponse.static)["gc"]> {
   const body: unknown = JSON.parse(String((await node.admin("/admin/cluster")).body));
-  if (!Value.Check(ClusterAnswer, body)) throw new Error("/admin/cluster does not fit its schema");
+  if (!Value.Check(ClusterResponse, body)) throw new Error("/admin/cluster does not fit its schema");
   return body.gc;
 }
 

@@ -1,6 +1,6 @@
 /** Three real nodes on one host: streams that move under appends, a drain, and a rolling restart. */
 import { expect, test } from "bun:test";
-import type { ClusterAnswer } from "../../../src/admin/schemas/cluster.ts";
+import type { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { TestNode } from "./test-node.ts";
 
@@ -213,7 +213,7 @@ test(
     await cluster.until("all are on the others", 2, (counts) => (counts[2] ?? 0) + (counts[3] ?? 0) === STREAMS + PRODUCERS);
     console.log(`drain of ${STREAMS + PRODUCERS} streams: ${Math.round(performance.now() - startedMs)} ms`);
     expect((await cluster.counts(2))[1]).toBe(0);
-    const { moves } = (await cluster.admin(2, "GET", "/admin/cluster")).body as typeof ClusterAnswer.static;
+    const { moves } = (await cluster.admin(2, "GET", "/admin/cluster")).body as typeof ClusterResponse.static;
     const moved = moves.filter(({ fromNode }) => fromNode === 1).reduce((sum, { streamCount }) => sum + streamCount, 0);
     expect(moved).toBeGreaterThanOrEqual(STREAMS + PRODUCERS);
     for (const at of [0, 999, STREAMS - 1]) {

@@ -1,12 +1,12 @@
 /** Compaction over live data objects in a memory store. The objects are built as uploads build them. */
 
-import { Compactor, type CompactorComponents, type PlanResult } from "../../../src/engine/compaction/compactor.ts";
+import { Compactor, type CompactorDeps, type PlanResult } from "../../../src/engine/compaction/compactor.ts";
 import { CompactionLoop } from "../../../src/engine/compaction/loop.ts";
 import type { CompactionPlan } from "../../../src/engine/compaction/plan.ts";
 import { COMPACTION_SETTINGS, type CompactionSettings } from "../../../src/engine/compaction/settings.ts";
 import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
-import { DataObjectReaders } from "../../../src/engine/read/object-reader.ts";
+import { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
@@ -45,7 +45,7 @@ export class CompactionBench {
   #committed = 0;
 
   constructor(settings: Partial<CompactionSettings> = SMALL) {
-    this.settings = { ...COMPACTION_SETTINGS, lookPauseMs: 0, ...settings };
+    this.settings = { ...COMPACTION_SETTINGS, checkIntervalMsMin: 0, ...settings };
     const { propose } = this.metadata;
     this.metadata.propose = (command) => {
       this.proposed.push(command);
@@ -53,7 +53,7 @@ export class CompactionBench {
     };
   }
 
-  get deps(): CompactorComponents {
+  get deps(): CompactorDeps {
     const { clock, metadata, store, settings } = this;
     return {
       clusterId: CLUSTER_ID,
@@ -84,7 +84,7 @@ export class CompactionBench {
   async run(command: Command): Promise<Readonly<Record<string, number>>> {
     const outcome = await this.metadata.propose(command).outcome;
     if (!outcome.applied) throw new Error(`${command.type} was rejected: ${outcome.code}`);
-    return outcome.facts;
+    return outcome.details;
   }
 
   async create(source?: number, offset = 0): Promise<number> {
@@ -147,11 +147,7 @@ export class CompactionBench {
   }
 
   reader(): StreamReader {
-    return new StreamReader(
-      new LogCache(0),
-      this.metadata,
-      new DataObjectReaders(this.store, new BlockCache(1 << 20), CLUSTER_ID, this.clock),
-    );
+    return new StreamReader(new LogCache(0), this.metadata, new ObjectReader(this.store, new BlockCache(1 << 20), CLUSTER_ID, this.clock));
   }
 
   /** Reads `[from, end)` from the objects with a cold cache. */

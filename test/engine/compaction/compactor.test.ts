@@ -7,7 +7,7 @@ import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { bodyName, namedStream, type StreamInput } from "../objects/data-object-fixtures.ts";
-import { Chance } from "../records/record-fixtures.ts";
+import { RandomRecords } from "../records/record-fixtures.ts";
 import { CompactionBench, named, SMALL } from "./compaction-fixture.ts";
 
 /** Builds a stream input with a tail state and no records. */
@@ -22,7 +22,7 @@ function tailOf({ tail }: StreamInput): TailState {
 describe("a merge", () => {
   test("preserves every stream's records and newest tail state in one run of disjoint objects, for any sizes", async () => {
     for (let seed = 1; seed <= 40; seed++) {
-      const chance = new Chance(seed);
+      const chance = new RandomRecords(seed);
       const bench = new CompactionBench({
         ...SMALL,
         objectBytesTarget: 600 + chance.below(5000),
@@ -64,7 +64,7 @@ describe("a merge", () => {
 
   test("of any objects in any order keeps every record and the newest tail state readable", async () => {
     for (let seed = 1; seed <= 12; seed++) {
-      const chance = new Chance(seed);
+      const chance = new RandomRecords(seed);
       const bench = new CompactionBench({ ...SMALL, objectBytesTarget: 600 + chance.below(2000) });
       const ids = await bench.createMany(1 + chance.below(4));
       const ends = new Map(ids.map((id) => [id, 0]));

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { COMPACTION_DAMAGE_RETRY_MS, type CompactionLoop } from "../../../src/engine/compaction/loop.ts";
+import { COMPACTION_CORRUPTION_RETRY_MS, type CompactionLoop } from "../../../src/engine/compaction/loop.ts";
 import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
@@ -45,17 +45,17 @@ describe("the compaction loop", () => {
     const loop = await started(bench);
     expect(bench.live().length).toBeLessThan(SMALL.depthMax ?? 0 + 3);
     expect(await bench.read(streamId, 0, 100)).toEqual(named(streamId, 0, 100));
-    expect(loop.figures.planCount).toBeGreaterThan(0);
-    expect(loop.record.lastSuccessMs).not.toBeNull();
+    expect(loop.stats.planCount).toBeGreaterThan(0);
+    expect(loop.loopStats.lastSuccessMs).not.toBeNull();
     bench.store.reads.length = 0;
     const commands = bench.proposed.length;
     await rounds(bench, 20);
     expect(bench.store.reads).toEqual([]);
     expect(bench.proposed.length).toBe(commands);
-    const plans = loop.figures.planCount;
+    const plans = loop.stats.planCount;
     for (let upload = 20; upload < 24; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     await rounds(bench);
-    expect(loop.figures.planCount).toBeGreaterThan(plans);
+    expect(loop.stats.planCount).toBeGreaterThan(plans);
     await loop.stop();
     expect(bench.fatal).toEqual([]);
   });
@@ -69,7 +69,7 @@ describe("the compaction loop", () => {
     expect(bench.store.reads).toEqual([]);
     bench.isAllowed = true;
     await rounds(bench);
-    expect(loop.figures.planCount).toBe(1);
+    expect(loop.stats.planCount).toBe(1);
     await loop.stop();
   });
 
@@ -84,7 +84,7 @@ describe("the compaction loop", () => {
       };
       const loop = await started(bench);
       await rounds(bench, 5);
-      expect(loop.figures.planCount).toBeGreaterThan(0);
+      expect(loop.stats.planCount).toBeGreaterThan(0);
       expect(bench.inState("prepared")).toBe(0);
       expect(bench.fatal).toEqual([]);
       await loop.stop();
@@ -103,10 +103,10 @@ describe("the compaction loop", () => {
     for (let upload = 1; upload < 6; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     await bench.store.corrupt(bench.keyOf(corrupted), 20);
     const loop = await started(bench);
-    expect(loop.figures).toMatchObject({ unusableCount: 1 });
-    expect(loop.figures.planCount).toBeGreaterThan(0);
-    expect(loop.record.lastError).toContain(bench.keyOf(corrupted));
-    expect(loop.record.failures).toBe(1);
+    expect(loop.stats).toMatchObject({ unusableCount: 1 });
+    expect(loop.stats.planCount).toBeGreaterThan(0);
+    expect(loop.loopStats.lastError).toContain(bench.keyOf(corrupted));
+    expect(loop.loopStats.failures).toBe(1);
     expect(bench.object(corrupted.objectId).state).toBe("live");
     expect(bench.fatal).toEqual([]);
     // The object is not read while it is quarantined.
@@ -115,11 +115,11 @@ describe("the compaction loop", () => {
     expect(bench.store.reads).toEqual([]);
     // The fault was in the store and is now gone.
     bench.store.overrides.clear();
-    await bench.clock.advance(COMPACTION_DAMAGE_RETRY_MS);
+    await bench.clock.advance(COMPACTION_CORRUPTION_RETRY_MS);
     for (let upload = 6; upload < 10; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     await rounds(bench, 5);
     expect(bench.object(corrupted.objectId).state).toBe("destroyed");
-    expect(loop.figures.unusableCount).toBe(0);
+    expect(loop.stats.unusableCount).toBe(0);
     await loop.stop();
   });
 
@@ -133,8 +133,8 @@ describe("the compaction loop", () => {
     };
     const loop = await started(bench);
     expect(bench.store.reads.length).toBeGreaterThan(0);
-    expect(loop.figures).toMatchObject({ unusableCount: 0 });
-    expect(loop.record.failures).toBe(0);
+    expect(loop.stats).toMatchObject({ unusableCount: 0 });
+    expect(loop.loopStats.failures).toBe(0);
     await loop.stop();
   });
 
@@ -151,7 +151,7 @@ describe("the compaction loop", () => {
     if (isReplaced) bench.metadata.catchUp = async () => void (await bench.run({ type: "compact", inputs: [entry.objectId], outputs: [] }));
     const loop = await started(bench);
     expect(bench.store.reads.length).toBeGreaterThan(0);
-    expect(loop.record.failures).toBe(isReplaced ? 0 : 1);
+    expect(loop.loopStats.failures).toBe(isReplaced ? 0 : 1);
     await loop.stop();
   });
 
@@ -163,7 +163,7 @@ describe("the compaction loop", () => {
     const before = bench.live();
     const loop = await started(bench);
     expect(bench.live()).toEqual(before);
-    expect(loop.figures.planCount).toBe(0);
+    expect(loop.stats.planCount).toBe(0);
     expect(bench.inState("prepared")).toBe(0);
     const commands = bench.proposed.length;
     await rounds(bench, 5);
@@ -190,7 +190,7 @@ describe("the compaction loop", () => {
     const loop = bench.loop();
     loop.start();
     await rounds(bench, 10);
-    expect(loop.record.failures).toBe(1);
+    expect(loop.loopStats.failures).toBe(1);
     expect(sizes[0]).toBeLessThanOrEqual(10_000);
     expect(Math.max(...sizes)).toBeGreaterThan(10_000);
     expect(await bench.read(streamId, 0, 640)).toEqual(named(streamId, 0, 640));
@@ -207,14 +207,14 @@ describe("with a failing store", () => {
     failReads(bench, unreadable);
     const loop = await started(bench);
     await rounds(bench, 60);
-    expect(loop.figures.planCount).toBeGreaterThan(0);
-    expect(loop.figures.unusableCount).toBe(1);
+    expect(loop.stats.planCount).toBeGreaterThan(0);
+    expect(loop.stats.unusableCount).toBe(1);
     expect(bench.object(unreadable?.objectId ?? 0).state).toBe("live");
     // It becomes eligible again later.
     bench.store.before = () => {};
-    await bench.clock.advance(bench.settings.lookAgainMs);
+    await bench.clock.advance(bench.settings.recheckAfterMs);
     await rounds(bench, 5);
-    expect(loop.figures.unusableCount).toBe(0);
+    expect(loop.stats.unusableCount).toBe(0);
     await loop.stop();
   });
 
@@ -240,11 +240,11 @@ describe("with a failing store", () => {
     };
     const loop = await started(bench);
     await rounds(bench, 300);
-    expect(loop.figures.failureCount).toBeGreaterThan(3);
-    expect(loop.figures.failureCount).toBeLessThan(20);
+    expect(loop.stats.failureCount).toBeGreaterThan(3);
+    expect(loop.stats.failureCount).toBeLessThan(20);
     bench.store.before = () => {};
     await rounds(bench, 70);
-    expect(loop.figures.planCount).toBeGreaterThan(0);
+    expect(loop.stats.planCount).toBeGreaterThan(0);
     expect(bench.fatal).toEqual([]);
     await loop.stop();
   });
@@ -259,11 +259,11 @@ describe("with a failing store", () => {
       return "exists";
     };
     const loop = await started(bench);
-    expect(loop.record.lastError).toContain("reads back differently");
+    expect(loop.loopStats.lastError).toContain("reads back differently");
     expect(bench.fatal).toEqual([]);
     bench.store.create = create;
     await rounds(bench, 10);
-    expect(loop.figures.planCount).toBeGreaterThan(0);
+    expect(loop.stats.planCount).toBeGreaterThan(0);
     expect(await bench.read(streamId, 0, 25)).toEqual(named(streamId, 0, 25));
     await loop.stop();
   });
@@ -279,7 +279,7 @@ describe("with a failing store", () => {
     for (const id of ids.slice(1)) await bench.delete(id);
     await rounds(bench, 5);
     expect(bench.object(object?.objectId ?? 0).state).toBe("live");
-    expect(loop.figures.failureCount).toBeGreaterThan(0);
+    expect(loop.stats.failureCount).toBeGreaterThan(0);
     bench.store.before = () => {};
     await rounds(bench, 70);
     expect(bench.object(object?.objectId ?? 0).state).toBe("destroyed");
@@ -297,7 +297,7 @@ function failReads(bench: CompactionBench, object: ObjectEntry | undefined): voi
 
 describe("dead objects", () => {
   test("are found even if a stream that spans many objects is trimmed constantly", async () => {
-    const bench = new CompactionBench({ ...NO_MERGES, lookPauseMs: 30_000 });
+    const bench = new CompactionBench({ ...NO_MERGES, checkIntervalMsMin: 30_000 });
     const [busy = 0, other = 0] = await bench.createMany(2);
     for (let upload = 0; upload < 12; upload++) await bench.upload([namedStream(busy, upload * 50, 50)]);
     const [dead] = await bench.upload([namedStream(other, 0, 50)]);
@@ -352,7 +352,7 @@ describe("dead objects", () => {
     const loop = await started(bench);
     await rounds(bench, 60);
     expect(bench.object(dead?.objectId ?? 0).state).toBe("destroyed");
-    expect(loop.figures.planCount).toBe(0);
+    expect(loop.stats.planCount).toBe(0);
     await loop.stop();
   });
 
@@ -367,7 +367,7 @@ describe("dead objects", () => {
     };
     await bench.delete(gone);
     await rounds(bench, 5);
-    expect(loop.figures.failureCount).toBeGreaterThan(0);
+    expect(loop.stats.failureCount).toBeGreaterThan(0);
     await bench.delete(deleted);
     await rounds(bench, 300);
     expect(bench.object(dead?.objectId ?? 0).state).toBe("destroyed");
@@ -393,7 +393,7 @@ describe("dead objects", () => {
     const recordsRead = readOfFirst.filter(({ start }) => start === 8);
     expect(recordsRead).toEqual([]);
     expect(bench.live().map(({ summary }) => [summary?.level, summary?.streamCount])).toEqual([[2, 6]]);
-    expect(loop.figures).toMatchObject({ deadObjectCount: first.length, failureCount: 0 });
+    expect(loop.stats).toMatchObject({ deadObjectCount: first.length, failureCount: 0 });
     for (const id of ids.slice(14)) expect(await bench.read(id, 0, 50)).toEqual(named(id, 0, 50));
     await loop.stop();
   });
@@ -425,14 +425,14 @@ describe("dead objects", () => {
     };
     await bench.upload(ids.map((id) => namedStream(id, 0, 20)));
     expect(bench.records()).toBe(10 * 20);
-    await bench.clock.advance(bench.settings.lookAgainMs);
+    await bench.clock.advance(bench.settings.recheckAfterMs);
     await untilIdle(bench);
     expect(bench.records()).toBe(2 * 20);
     // If no stream has died recently, a new object is not checked.
     await bench.clock.advance(PREPARED_OBJECT_TTL_MS);
     bench.store.reads.length = 0;
     await bench.upload(ids.slice(8).map((id) => namedStream(id, 20, 20)));
-    await bench.clock.advance(2 * bench.settings.lookAgainMs);
+    await bench.clock.advance(2 * bench.settings.recheckAfterMs);
     expect(bench.store.reads).toEqual([]);
     await loop.stop();
   });
@@ -450,7 +450,7 @@ describe("dead objects", () => {
   });
 
   test("with few dead bytes are checked once after a delay and kept, and an idle node sends no requests", async () => {
-    const bench = new CompactionBench({ ...NO_MERGES, lookAgainMs: 100_000 });
+    const bench = new CompactionBench({ ...NO_MERGES, recheckAfterMs: 100_000 });
     const ids = await bench.createMany(20);
     const objects = await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
     const loop = await started(bench);
@@ -478,7 +478,7 @@ describe("dead objects", () => {
     expect(object?.summary?.recordCount).toBe(104);
     const loop = await started(bench);
     expect(bench.live()).toEqual(object === undefined ? [] : [object]);
-    expect(loop.figures).toMatchObject({ planCount: 0, failureCount: 0, bytesWritten: 0 });
+    expect(loop.stats).toMatchObject({ planCount: 0, failureCount: 0, bytesWritten: 0 });
     bench.store.reads.length = 0;
     await rounds(bench, 5);
     expect(bench.store.reads).toEqual([]);
@@ -489,8 +489,8 @@ describe("dead objects", () => {
   });
 
   test("are found after an earlier rewrite gained nothing, if a large stream is then deleted", async () => {
-    const lookAgainMs = 100_000;
-    const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 4000, lookAgainMs });
+    const recheckAfterMs = 100_000;
+    const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 4000, recheckAfterMs });
     const [large = 0, ...others] = await bench.createMany(121);
     // Five tiny streams share a block with each larger one, so most streams account for few of the bytes.
     const isTiny = (_: number, at: number) => at % 6 > 0;
@@ -506,7 +506,7 @@ describe("dead objects", () => {
     expect(bench.live().map(({ objectId }) => objectId)).toEqual([object?.objectId ?? 0]);
     await bench.delete(large);
     await rounds(bench, 5);
-    await bench.clock.advance(lookAgainMs);
+    await bench.clock.advance(recheckAfterMs);
     await rounds(bench, 5);
     expect(bench.records()).toBe(20);
     await loop.stop();
@@ -560,7 +560,7 @@ describe("dead objects", () => {
         };
       const loop = await started(bench);
       expect(bench.live().length).toBe(1);
-      expect(loop.record.failures).toBeGreaterThan(0);
+      expect(loop.loopStats.failures).toBeGreaterThan(0);
       expect(bench.fatal).toEqual([]);
       bench.store.before = () => {};
       bench.store.overrides.clear();
@@ -596,6 +596,6 @@ test("live objects take at most 1.3 times the live bytes within a bounded number
     const start = at % 2 === 0 ? end / 2 : 0;
     expect((await bench.read(id, start, end)).map((body) => body.replace(/\.+$/, ""))).toEqual(named(id, start, end));
   }
-  expect(loop.figures.failureCount).toBe(0);
+  expect(loop.stats.failureCount).toBe(0);
   await loop.stop();
 }, 60_000);

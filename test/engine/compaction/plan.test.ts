@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { type CompactionLimits, type CompactionPlan, depthOf, planCompaction } from "../../../src/engine/compaction/plan.ts";
 import { OFFSET_MAX } from "../../../src/lib/limits.ts";
-import type { ObjectSummary, RecordPlace } from "../../../src/metadata/commands/command.ts";
+import type { ObjectSummary, RecordPosition } from "../../../src/metadata/commands/command.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
-import { comparePlaces } from "../../../src/metadata/state/object-index.ts";
-import { Chance } from "../records/record-fixtures.ts";
+import { comparePositions } from "../../../src/metadata/state/object-index.ts";
+import { RandomRecords } from "../records/record-fixtures.ts";
 
 const LIMITS: CompactionLimits = { depthMax: 8, inputsMax: 64, inputBytesMax: 1000, smallBytes: 0, levelMax: 20 };
 
@@ -22,7 +22,7 @@ function entryOf(objectId: number, summary: Partial<ObjectSummary>, liveIndex = 
   };
 }
 
-function at(streamId: number, offset = 0): RecordPlace {
+function at(streamId: number, offset = 0): RecordPosition {
   return { streamId, offset };
 }
 
@@ -128,12 +128,12 @@ class PlanModel {
   #nextId = 1;
 
   constructor(
-    private readonly chance: Chance,
+    private readonly chance: RandomRecords,
     private readonly limits: CompactionLimits,
     private readonly objectBytes: number,
   ) {}
 
-  add(level: number, first: RecordPlace, last: RecordPlace, sizeBytes: number): void {
+  add(level: number, first: RecordPosition, last: RecordPosition, sizeBytes: number): void {
     const objectId = this.#nextId++;
     if (level === 0) this.uploaded += sizeBytes;
     this.objects.push(entryOf(objectId, { level, first, last, sizeBytes }));
@@ -152,20 +152,20 @@ class PlanModel {
     const bytes = inputs.reduce((sum, { summary }) => sum + (summary?.sizeBytes ?? 0), 0);
     if (inputs.length > 2) expect(bytes).toBeLessThanOrEqual(this.limits.inputBytesMax);
     this.objects = this.objects.filter((entry) => !inputs.includes(entry));
-    const positions = inputs.flatMap(({ summary }) => (summary === null ? [] : [summary.first, summary.last])).sort(comparePlaces);
+    const positions = inputs.flatMap(({ summary }) => (summary === null ? [] : [summary.first, summary.last])).sort(comparePositions);
     this.#putRun(outputLevel, positions, bytes);
     this.written += bytes;
     return true;
   }
 
   /** Splits the inputs' range at some of their boundary positions. */
-  #putRun(level: number, positions: readonly RecordPlace[], bytes: number): void {
+  #putRun(level: number, positions: readonly RecordPosition[], bytes: number): void {
     const [lowest, highest] = [positions[0] ?? at(0), positions.at(-1) ?? at(0)];
     const count = Math.max(1, Math.ceil(bytes / this.objectBytes));
     let first = lowest;
     for (let i = 0; i < count; i++) {
       const cut = positions[Math.floor((positions.length * (i + 1)) / count)];
-      const isLast = i === count - 1 || cut === undefined || comparePlaces(cut, first) < 0 || comparePlaces(cut, highest) >= 0;
+      const isLast = i === count - 1 || cut === undefined || comparePositions(cut, first) < 0 || comparePositions(cut, highest) >= 0;
       const last = isLast ? highest : cut;
       this.add(level, first, last, Math.floor(bytes / count) * (this.chance.happens(0.2) ? 0.1 : 1));
       if (isLast) return;
@@ -186,7 +186,7 @@ class PlanModel {
 describe("planning over any layout", () => {
   test("terminates with level 0 and every depth below the limit, and rewrites each byte about once per level", () => {
     for (let seed = 1; seed <= 60; seed++) {
-      const chance = new Chance(seed);
+      const chance = new RandomRecords(seed);
       const limits = { ...LIMITS, depthMax: 2 + chance.below(7), inputBytesMax: 200 + chance.below(3000), smallBytes: chance.below(40) };
       const model = new PlanModel(chance, limits, 100);
       const uploads = 20 + chance.below(300);
@@ -210,7 +210,7 @@ describe("planning over any layout", () => {
   });
 
   test("with the server's limits, 5,000 uploads that span all streams are rewritten fewer than five times each", () => {
-    const model = new PlanModel(new Chance(5), { ...LIMITS, inputBytesMax: 1024, smallBytes: 8 }, 64);
+    const model = new PlanModel(new RandomRecords(5), { ...LIMITS, inputBytesMax: 1024, smallBytes: 8 }, 64);
     for (let upload = 0; upload < 5000; upload++) {
       model.add(0, at(1, upload), at(1000, upload), 1 + (upload % 16));
       while (model.step());

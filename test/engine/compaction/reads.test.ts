@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
-import { DataObjectReaders } from "../../../src/engine/read/object-reader.ts";
+import { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { settled } from "../../support/manual-clock.ts";
@@ -72,7 +72,7 @@ test("after compaction, one of 10,000 interleaved streams is read in full, with 
     return new StreamReader(
       new LogCache(0),
       bench.metadata,
-      new DataObjectReaders(bench.store, new BlockCache(100 * MIB), CLUSTER_ID, bench.clock),
+      new ObjectReader(bench.store, new BlockCache(100 * MIB), CLUSTER_ID, bench.clock),
     );
   };
   /** Counts the requests needed for the tail state and all records of the stream at this index. */

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from "bun:test";
-import { ObjectRemoval } from "../../../src/engine/gc/collector.ts";
-import { RemovalGate } from "../../../src/engine/gc/delete-guard.ts";
-import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "../../../src/engine/gc/limits.ts";
-import { OBJECT_DELETE_KEYS_MAX, REMOVAL_RETRY_MS_MAX, REMOVAL_RETRY_MS_MIN } from "../../../src/lib/limits.ts";
+import { GarbageCollector } from "../../../src/engine/gc/collector.ts";
+import { DeleteGuard } from "../../../src/engine/gc/delete-guard.ts";
+import { GC_DELAY_MS, LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
+import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, OBJECT_DELETE_KEYS_MAX } from "../../../src/lib/limits.ts";
 import type { LogFields } from "../../../src/lib/telemetry/log.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import { codeOf } from "../../support/code-of.ts";
@@ -16,7 +16,7 @@ import { checkInvariants } from "../../support/state-invariants.ts";
 let clock: ManualClock;
 let store: FaultyStore;
 let metadata: DirectMetadata;
-let collector: ObjectRemoval;
+let collector: GarbageCollector;
 let isAllowed: boolean;
 let appliedByAll: () => Promise<number>;
 let isCovered: boolean;
@@ -34,18 +34,18 @@ beforeEach(() => {
   collector = newCollector();
 });
 
-function newCollector(): ObjectRemoval {
+function newCollector(): GarbageCollector {
   const cover = async () => isCovered;
   const record = (message: string, fields?: LogFields) => void logged.push({ message, fields });
   const log = { ...silentLog, warn: record, info: record };
-  return new ObjectRemoval({
+  return new GarbageCollector({
     clusterId: "c",
     clock,
     random: new SeededRandom(3),
     log,
     store,
     metadata,
-    gate: new RemovalGate({ store, clusterId: "c", clusterIdentity: "0".repeat(32), metadata, log: silentLog, cover }),
+    guard: new DeleteGuard({ store, clusterId: "c", clusterIdentity: "0".repeat(32), metadata, log: silentLog, cover }),
     isAllowed: () => isAllowed,
     appliedByAll: () => appliedByAll(),
   });
@@ -57,7 +57,7 @@ async function destroyObjects(count: number): Promise<readonly string[]> {
     (metadata.view.appliedIndex * 1_000_000 + at).toString(16).padStart(16, "0"),
   );
   const prepared = await metadata.propose({ type: "prepare_objects", randoms, expiresAtMs: Number.MAX_SAFE_INTEGER }).outcome;
-  const firstId = prepared.facts.firstObjectId ?? 0;
+  const firstId = prepared.details.firstObjectId ?? 0;
   const keys = randoms.map((random, at) => objectKey("c", { random, objectId: firstId + at }));
   for (const key of keys) await store.inner.create(key, Uint8Array.of(1));
   await store.inner.create("c/data/ffffffffffffffff/999999", Uint8Array.of(1));
@@ -67,7 +67,7 @@ async function destroyObjects(count: number): Promise<readonly string[]> {
 }
 
 function listedCount(): number {
-  return metadata.view.objectFigures().destroyed;
+  return metadata.view.objectStats().destroyed;
 }
 
 /** Advances time and runs a round every ten seconds, as the loop does. An error ends only its round. */
@@ -85,7 +85,7 @@ function deletesOf(key: string): number {
 describe("garbage collection", () => {
   test("deletes only destroyed objects: after a marker and a minute, and again when no late write is possible", async () => {
     const keys = await destroyObjects(3);
-    await rounds(REMOVAL_DELAY_MS - 10_000);
+    await rounds(GC_DELAY_MS - 10_000);
     expect(store.takeCalls()).toEqual([]);
     await rounds(10_000);
     expect(store.takeCalls()).toEqual(["list", "create", "delete"]);
@@ -95,11 +95,11 @@ describe("garbage collection", () => {
     // Simulates a create that takes effect after its caller timed out.
     await store.inner.create(keys[0] ?? "", Uint8Array.of(1));
     store.takeCalls();
-    await rounds(LATE_WRITE_MS - REMOVAL_DELAY_MS);
+    await rounds(LATE_WRITE_MS - GC_DELAY_MS);
     expect(store.takeCalls()).toEqual(["delete"]);
     expect((await store.keys("c/data/")).length).toBe(2);
     expect(listedCount()).toBe(0);
-    expect(collector.figures.removedCount).toBe(3);
+    expect(collector.stats.removedCount).toBe(3);
     checkInvariants(metadata.view);
     await rounds(3_600_000);
     expect(store.takeCalls()).toEqual([]);
@@ -122,22 +122,22 @@ describe("garbage collection", () => {
     await rounds(LATE_WRITE_MS);
     expect(listedCount()).toBe(1);
     for (const key of [first, third]) expect(await store.size(key ?? "")).toBeNull();
-    const { refused, refusalCount, lastRefusal, refusedSinceMs } = collector.figures;
+    const { refused, failureCount, lastRefusal, refusedSinceMs } = collector.stats;
     expect({ refused, code: lastRefusal?.code, key: lastRefusal?.key }).toEqual({ refused: 1, code: "AccessDenied", key: second });
-    expect(refusedSinceMs).toBe(1_700_000_000_000 + REMOVAL_DELAY_MS);
-    expect(refusalCount).toBeGreaterThan(2);
+    expect(refusedSinceMs).toBe(1_700_000_000_000 + GC_DELAY_MS);
+    expect(failureCount).toBeGreaterThan(2);
     expect(logged.map(({ message, fields }) => [message, fields?.code, fields?.reason])).toEqual([
       ["failed to delete objects from the store; will retry", "AccessDenied", lastRefusal?.message],
     ]);
     store.calls.length = 0;
     await rounds(24 * 3_600_000);
     const requested = deletesOf(second ?? "");
-    expect(requested).toBeGreaterThanOrEqual((24 * 3_600_000) / REMOVAL_RETRY_MS_MAX - 1);
-    expect(requested).toBeLessThan((24 * 3_600_000) / (REMOVAL_RETRY_MS_MAX / 2) + 1);
+    expect(requested).toBeGreaterThanOrEqual((24 * 3_600_000) / GC_RETRY_MS_MAX - 1);
+    expect(requested).toBeLessThan((24 * 3_600_000) / (GC_RETRY_MS_MAX / 2) + 1);
     store.refusal = () => null;
-    await rounds(REMOVAL_RETRY_MS_MAX + 10_000);
+    await rounds(GC_RETRY_MS_MAX + 10_000);
     expect(listedCount()).toBe(0);
-    expect(collector.figures).toMatchObject({ refused: 0, lastRefusal: null, refusedSinceMs: null });
+    expect(collector.stats).toMatchObject({ refused: 0, lastRefusal: null, refusedSinceMs: null });
     expect(logged.map(({ message }) => message).slice(1)).toEqual(["the store accepts deletes again"]);
   });
 
@@ -146,9 +146,9 @@ describe("garbage collection", () => {
     store.refusal = () => "SlowDown";
     await rounds(LATE_WRITE_MS);
     store.refusal = () => "AccessDenied";
-    await rounds(2 * REMOVAL_RETRY_MS_MAX);
+    await rounds(2 * GC_RETRY_MS_MAX);
     expect(listedCount()).toBe(4);
-    expect(collector.figures.refused).toBe(4);
+    expect(collector.stats.refused).toBe(4);
     const codes = logged.map(({ fields }) => fields?.code);
     expect([codes[0], codes.at(-1)]).toEqual(["SlowDown", "AccessDenied"]);
     expect(codes.length).toBeLessThan(4);
@@ -162,9 +162,9 @@ describe("garbage collection", () => {
     await rounds(2 * LATE_WRITE_MS);
     expect(await store.size(key ?? "")).toBeNull();
     expect(listedCount()).toBe(1);
-    expect(collector.figures.lastRefusal?.code).toBe("unknown_outcome");
+    expect(collector.stats.lastRefusal?.code).toBe("unknown_outcome");
     store.onDone = () => {};
-    await rounds(REMOVAL_RETRY_MS_MAX + 10_000);
+    await rounds(GC_RETRY_MS_MAX + 10_000);
     expect(listedCount()).toBe(0);
   });
 
@@ -175,7 +175,7 @@ describe("garbage collection", () => {
     store.delete = async (requested) => (await deleteKeys.call(store, requested)).filter(({ key }) => key !== keys[1]).toReversed();
     await rounds(10_000);
     expect([...metadata.view.destroyedObjects()].map((entry) => objectKey("c", entry))).toEqual([keys[1] ?? ""]);
-    expect(collector.figures.lastRefusal?.code).toBe("no_answer");
+    expect(collector.stats.lastRefusal?.code).toBe("no_answer");
   });
 
   test("the first error from the heartbeats, the guard or the store ends a round, and no delete follows", async () => {
@@ -201,7 +201,7 @@ describe("garbage collection", () => {
     expect(store.calls.filter((call) => call.startsWith("delete c/data")).length).toBe(1);
     expect(listedCount()).toBe(OBJECT_DELETE_KEYS_MAX + 1);
     store.onDelete = () => {};
-    await rounds(2 * REMOVAL_RETRY_MS_MIN);
+    await rounds(2 * GC_RETRY_MS_MIN);
     expect(listedCount()).toBe(0);
   });
 
@@ -238,12 +238,12 @@ describe("garbage collection", () => {
       throw lostAnswer();
     };
     await rounds(LATE_WRITE_MS);
-    expect(collector.figures.refused).toBe(2);
+    expect(collector.stats.refused).toBe(2);
     isAllowed = false;
     const objectIds = [...metadata.view.destroyedObjects()].map(({ objectId }) => objectId);
     await metadata.propose({ type: "remove_objects", objectIds }).outcome;
     await collector.round();
-    expect(collector.figures).toMatchObject({ refused: 0, lastRefusal: null, refusedSinceMs: null });
+    expect(collector.stats).toMatchObject({ refused: 0, lastRefusal: null, refusedSinceMs: null });
   });
 
   test("objects that another lease holder removed concurrently do not block the others", async () => {

@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from "bun:test";
-import { RemovalGate, type RemovalGateOptions } from "../../../src/engine/gc/delete-guard.ts";
+import { DeleteGuard, type DeleteGuardDeps } from "../../../src/engine/gc/delete-guard.ts";
 import { encodeMarker, listMarkers, markerKey } from "../../../src/engine/gc/markers.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
@@ -20,8 +20,8 @@ beforeEach(() => {
   metadata.register({ nodeId: 1, nodeEpoch: 1 });
 });
 
-function newGuard(options: Partial<RemovalGateOptions> = {}): RemovalGate {
-  return new RemovalGate({ store, clusterId: "c", clusterIdentity: IDENTITY, metadata, log: silentLog, ...options });
+function newGuard(options: Partial<DeleteGuardDeps> = {}): DeleteGuard {
+  return new DeleteGuard({ store, clusterId: "c", clusterIdentity: IDENTITY, metadata, log: silentLog, ...options });
 }
 
 /** Applies `count` more rows to the command log. */
@@ -232,7 +232,7 @@ test("a marker of missing commands is kept and blocks deletes, even after other 
   const marker = { index: 4, rowId: rowIdOf(4), clusterIdentity: IDENTITY, clusterId: "c" };
   await store.create(markerKey("c", 4), encodeMarker(marker));
   const guard = newGuard();
-  for (const call of [() => guard.allow(1), () => guard.assertReached()]) expect(await codeOf(call)).toBe("corrupt");
+  for (const call of [() => guard.allow(1), () => guard.assertNoLostCommands()]) expect(await codeOf(call)).toBe("corrupt");
   // The lost commands have been replaced by others.
   await applyRows(5);
   metadata.rowIdAt = async () => "f".repeat(32);

@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
-import { LATE_WRITE_MS, REMOVAL_DELAY_MS } from "../../../src/engine/gc/limits.ts";
-import { planRemoval, type RemovalFacts, type RemovalTry } from "../../../src/engine/gc/plan.ts";
+import { GC_DELAY_MS, LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
+import { type DeleteAttempt, type GcPlanInput, planGc } from "../../../src/engine/gc/plan.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 
 const NOW_MS = 1_800_000_000_000;
-const FRESH_MS = REMOVAL_DELAY_MS;
+const FRESH_MS = GC_DELAY_MS;
 
 function destroyed(objectId: number, destroyedIndex: number, ageMs = LATE_WRITE_MS): ObjectEntry {
   return {
@@ -20,19 +20,19 @@ function destroyed(objectId: number, destroyedIndex: number, ageMs = LATE_WRITE_
   };
 }
 
-function plan(entries: readonly ObjectEntry[], changes: Partial<RemovalFacts> = {}) {
+function plan(entries: readonly ObjectEntry[], changes: Partial<GcPlanInput> = {}) {
   const input = { destroyed: entries, appliedByAll: 100, databaseNowMs: NOW_MS, monotonicMs: 5000, attempts: new Map(), keysMax: 1000 };
-  const { objects, finalIds, index } = planRemoval({ ...input, ...changes });
+  const { objects, finalIds, index } = planGc({ ...input, ...changes });
   return { ids: objects.map(({ objectId }) => objectId), last: [...finalIds], index };
 }
 
-function tried(changes: Partial<RemovalTry>): RemovalTry {
+function tried(changes: Partial<DeleteAttempt>): DeleteAttempt {
   return { isDeletedOnce: false, failures: 0, notBeforeMs: 0, ...changes };
 }
 
 test("an object is deleted a minute after it is destroyed, and finally once no late write can bring it back", () => {
-  expect(plan([destroyed(1, 5, REMOVAL_DELAY_MS - 1)])).toEqual({ ids: [], last: [], index: 0 });
-  expect(plan([destroyed(1, 5, REMOVAL_DELAY_MS)])).toEqual({ ids: [1], last: [], index: 5 });
+  expect(plan([destroyed(1, 5, GC_DELAY_MS - 1)])).toEqual({ ids: [], last: [], index: 0 });
+  expect(plan([destroyed(1, 5, GC_DELAY_MS)])).toEqual({ ids: [1], last: [], index: 5 });
   expect(plan([destroyed(1, 5, LATE_WRITE_MS - 1)])).toEqual({ ids: [1], last: [], index: 5 });
   expect(plan([destroyed(1, 5, LATE_WRITE_MS)])).toEqual({ ids: [1], last: [1], index: 5 });
 });
@@ -61,7 +61,7 @@ test("a backward step of the database's clock delays deletes", () => {
 });
 
 test("an object destroyed while the database's clock was far ahead is deleted but stays listed for late writes", () => {
-  expect(plan([destroyed(1, 5, 1 - REMOVAL_DELAY_MS)]).ids).toEqual([]);
+  expect(plan([destroyed(1, 5, 1 - GC_DELAY_MS)]).ids).toEqual([]);
   const ahead = [destroyed(1, 5, -365 * 86_400_000)];
   expect(plan(ahead)).toEqual({ ids: [1], last: [], index: 5 });
   expect(plan(ahead, { attempts: new Map([[1, tried({ isDeletedOnce: true })]]) }).ids).toEqual([]);

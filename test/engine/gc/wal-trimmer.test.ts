@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from "bun:test";
-import { RemovalGate } from "../../../src/engine/gc/delete-guard.ts";
+import { DeleteGuard } from "../../../src/engine/gc/delete-guard.ts";
 import { LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
 import { WAL_TRIM_INTERVAL_MS, WalTrimmer } from "../../../src/engine/gc/wal-trimmer.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
@@ -41,9 +41,9 @@ beforeEach(() => {
 
 function newTrimmer(trimmed: WalStore = wal): WalTrimmer {
   const cover = async () => isCovered;
-  const gate = new RemovalGate({ store, clusterId: "c", clusterIdentity: "0".repeat(32), metadata, log: silentLog, cover });
+  const gate = new DeleteGuard({ store, clusterId: "c", clusterIdentity: "0".repeat(32), metadata, log: silentLog, cover });
   const onFatal = (error: unknown) => fatal.push(error);
-  return new WalTrimmer({ clock, log: silentLog, metadata, wal: trimmed, gate, isCleaner: () => isCleaner, onFatal });
+  return new WalTrimmer({ clock, log: silentLog, metadata, wal: trimmed, guard: gate, isCleaner: () => isCleaner, onFatal });
 }
 
 async function write(registration: RegistrationName, ...numbers: number[]): Promise<void> {
@@ -56,7 +56,7 @@ async function end(registration: RegistrationName, lastNumber: number): Promise<
   metadata.registration = registration;
   if (lastNumber > 0)
     await metadata.propose({ type: "commit", wal: registration, from: 0, to: lastNumber, objects: [], closedStreams: [] }).outcome;
-  const outcome = await metadata.propose({ type: "end", victim: registration, lastNumber, heir: null }).outcome;
+  const outcome = await metadata.propose({ type: "end", victim: registration, lastNumber, successor: null }).outcome;
   expect(outcome.applied).toBeTrue();
   metadata.registration = own;
 }
@@ -64,7 +64,7 @@ async function end(registration: RegistrationName, lastNumber: number): Promise<
 test("a trim stores a marker first and deletes only the requested segments", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1, 2, 3);
-  trimmer.want(FIRST, 2);
+  trimmer.requestTrim(FIRST, 2);
   await trimmer.trimNow();
   expect(await store.keys("c/")).toEqual(["c/marker/0000000000000001", "c/wal/1/1/0000000000000003"]);
   expect(store.calls.findIndex((call) => call.startsWith("create c/marker"))).toBeLessThan(
@@ -77,7 +77,7 @@ test("the loop retries a trim that is held back, fails or is rejected, and sends
   await write(FIRST, 1, 2, 3);
   isCovered = false;
   trimmer.start();
-  trimmer.want(FIRST, 3);
+  trimmer.requestTrim(FIRST, 3);
   await clock.advance(WAL_TRIM_INTERVAL_MS);
   expect(await wal.list(FIRST, 0)).toEqual([1, 2, 3]);
   isCovered = true;
@@ -85,17 +85,17 @@ test("the loop retries a trim that is held back, fails or is rejected, and sends
     throw failure();
   };
   await clock.advance(WAL_TRIM_INTERVAL_MS);
-  expect(trimmer.record.lastError).toBe("the store is away");
+  expect(trimmer.loopStats.lastError).toBe("the store is away");
   store.onList = () => {};
   store.refusal = (key) => (key.endsWith("2") ? "AccessDenied" : null);
   await clock.advance(WAL_TRIM_INTERVAL_MS);
   expect(await wal.list(FIRST, 0)).toEqual([2]);
-  expect(trimmer.record.lastError).toContain("AccessDenied");
-  expect(trimmer.refusedCount).toBe(1);
+  expect(trimmer.loopStats.lastError).toContain("AccessDenied");
+  expect(trimmer.failedCount).toBe(1);
   store.refusal = () => null;
   await clock.advance(WAL_TRIM_INTERVAL_MS);
   expect(await wal.list(FIRST, 0)).toEqual([]);
-  expect(trimmer.refusedCount).toBe(0);
+  expect(trimmer.failedCount).toBe(0);
   store.takeCalls();
   await clock.advance(10 * WAL_TRIM_INTERVAL_MS);
   expect(store.takeCalls()).toEqual([]);
@@ -109,10 +109,10 @@ test("no segment is deleted if the marker cannot be stored", async () => {
   store.onCreate = () => {
     throw failure();
   };
-  trimmer.want(FIRST, 1);
+  trimmer.requestTrim(FIRST, 1);
   expect(await codeOf(() => trimmer.trimNow())).toBe("storage_failed");
   expect(store.calls.some((call) => call.startsWith("delete"))).toBeFalse();
-  expect(trimmer.wantedCount).toBe(1);
+  expect(trimmer.pendingCount).toBe(1);
 });
 
 test("no segment is deleted if a GC hold is set during the listing", async () => {
@@ -122,12 +122,12 @@ test("no segment is deleted if a GC hold is set during the listing", async () =>
     if (!prefix.startsWith("c/wal/")) return;
     await metadata.propose({ type: "hold_removal", untilMs: clock.nowMs() + 60_000 }).outcome;
   };
-  trimmer.want(FIRST, 2);
+  trimmer.requestTrim(FIRST, 2);
   expect(await codeOf(() => trimmer.trimNow())).toBe("storage_failed");
   expect(await wal.list(FIRST, 0)).toEqual([1, 2]);
-  expect(trimmer.wantedCount).toBe(1);
+  expect(trimmer.pendingCount).toBe(1);
   // No delete was sent, so none failed.
-  expect(trimmer.refusedCount).toBe(0);
+  expect(trimmer.failedCount).toBe(0);
 });
 
 test("a registration whose trim fails delays the others by only one round", async () => {
@@ -138,8 +138,8 @@ test("a registration whose trim fails delays the others by only one round", asyn
   store.onList = (prefix) => {
     if (prefix === "c/wal/1/1/") throw failure();
   };
-  trimmer.want(FIRST, 1);
-  trimmer.want(SECOND, 1);
+  trimmer.requestTrim(FIRST, 1);
+  trimmer.requestTrim(SECOND, 1);
   expect(await codeOf(() => trimmer.trimNow())).toBe("storage_failed");
   expect(await wal.list(SECOND, 0)).toEqual([1]);
   expect(await codeOf(() => trimmer.trimNow())).toBe("storage_failed");
@@ -149,18 +149,18 @@ test("a registration whose trim fails delays the others by only one round", asyn
 test("a higher trim that is requested during a trim is not lost", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1, 2);
-  trimmer.want(FIRST, 1);
+  trimmer.requestTrim(FIRST, 1);
   const held = Promise.withResolvers<void>();
   store.onDelete = () => held.promise;
   const round = trimmer.trimNow();
   await clock.advance(0);
-  trimmer.want(FIRST, 2);
+  trimmer.requestTrim(FIRST, 2);
   held.resolve();
   await settled(round);
-  expect(trimmer.wantedCount).toBe(1);
+  expect(trimmer.pendingCount).toBe(1);
   await trimmer.trimNow();
   expect(await wal.list(FIRST, 0)).toEqual([]);
-  expect(trimmer.wantedCount).toBe(0);
+  expect(trimmer.pendingCount).toBe(0);
 });
 
 test("leftovers of ended registrations are deleted once no late write is possible, but tombstones and live segments stay", async () => {
@@ -238,7 +238,7 @@ test("all segments of a registration are deleted after it ends", async () => {
   metadata.register(FIRST);
   await write(FIRST, 1, 2, 3);
   await end(FIRST, 3);
-  trimmer.want(FIRST, ALL_NUMBERS);
+  trimmer.requestTrim(FIRST, ALL_NUMBERS);
   await trimmer.trimNow();
   expect(await store.keys("c/wal/")).toEqual([]);
 });

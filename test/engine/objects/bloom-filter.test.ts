@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { BloomFilter } from "../../../src/engine/objects/bloom-filter.ts";
 import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
-import { Chance } from "../records/record-fixtures.ts";
+import { RandomRecords } from "../records/record-fixtures.ts";
 
 function stored(filter: BloomFilter): BloomFilter {
   const out = new ByteWriter();
@@ -13,7 +13,7 @@ function stored(filter: BloomFilter): BloomFilter {
 }
 
 test("a filter has no false negatives, before or after encoding", () => {
-  const random = new Chance(1);
+  const random = new RandomRecords(1);
   for (const count of [0, 1, 2, 1000]) {
     const ids = Array.from({ length: count }, () => random.below(2 ** 21) * 2 ** 32 + random.below(2 ** 32));
     for (const filter of [BloomFilter.of(ids), stored(BloomFilter.of(ids))]) {
@@ -24,7 +24,7 @@ test("a filter has no false negatives, before or after encoding", () => {
 });
 
 test("a filter has at most 0.15% false positives for dense, spaced and random ids", () => {
-  const random = new Chance(2);
+  const random = new RandomRecords(2);
   const kinds = [
     (i: number) => i,
     (i: number) => i * 2 ** 20,

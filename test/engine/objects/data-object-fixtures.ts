@@ -2,7 +2,7 @@
 
 import { DataObjectWriter, type DataObjectWriterOptions, type SealedDataObject } from "../../../src/engine/objects/writer.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
-import { DataObjectReaders, type ReadableObject } from "../../../src/engine/read/object-reader.ts";
+import { ObjectReader, type ReadableObject } from "../../../src/engine/read/object-reader.ts";
 import type { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
@@ -98,7 +98,7 @@ export function readersOf(
   cacheBytes = 1 << 20,
   clock: Clock = systemClock,
   largeReadsBytesMax?: number,
-): { readonly readers: DataObjectReaders; readonly cache: BlockCache } {
+): { readonly readers: ObjectReader; readonly cache: BlockCache } {
   const cache = new BlockCache(cacheBytes);
-  return { readers: new DataObjectReaders(store, cache, CLUSTER_ID, clock, largeReadsBytesMax), cache };
+  return { readers: new ObjectReader(store, cache, CLUSTER_ID, clock, largeReadsBytesMax), cache };
 }

@@ -5,8 +5,8 @@ import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
 import type { ReadableObject } from "../../../src/engine/read/object-reader.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
-import type { RecordPlace } from "../../../src/metadata/commands/command.ts";
-import { batchOf, Chance, plainRecord, readable } from "../records/record-fixtures.ts";
+import type { RecordPosition } from "../../../src/metadata/commands/command.ts";
+import { batchOf, plainRecord, RandomRecords, readable } from "../records/record-fixtures.ts";
 import { bodyName, buildObjects, CLUSTER_ID, namedStream, ReadOnlyStore, readersOf, type StreamInput } from "./data-object-fixtures.ts";
 
 /** Small blocks, leaves and objects, so that a few records cross every boundary. */
@@ -44,7 +44,7 @@ async function readAll(fixture: Fixture, streamId: number, fromOffset: number, b
   return records;
 }
 
-function comesBefore(left: RecordPlace, right: RecordPlace): boolean {
+function comesBefore(left: RecordPosition, right: RecordPosition): boolean {
   return left.streamId < right.streamId || (left.streamId === right.streamId && left.offset < right.offset);
 }
 
@@ -59,7 +59,7 @@ function names(streamId: number, from: number, to: number): string {
 describe("data objects", () => {
   test("return each stream's own records and tail state, whatever the sizes", async () => {
     for (let seed = 1; seed <= 8; seed++) {
-      const random = new Chance(seed);
+      const random = new RandomRecords(seed);
       const streams: StreamInput[] = [];
       for (let streamId = random.below(5); streams.length < 60; streamId += 1 + random.below(4)) {
         const count = random.happens(0.1) ? random.below(150) : random.below(4);
@@ -88,13 +88,13 @@ describe("data objects", () => {
 
   test("have disjoint, ascending ranges and correct summaries, and respect the size limit", () => {
     for (let seed = 1; seed <= 25; seed++) {
-      const random = new Chance(100 + seed);
+      const random = new RandomRecords(100 + seed);
       const streams = Array.from({ length: 80 }, (_, i) =>
         namedStream(i * 3, random.below(50), random.happens(0.1) ? 200 : random.below(5)),
       );
       const objects = buildObjects(streams, { ...SMALL, level: seed % 2 });
       expect(objects.length).toBeGreaterThan(1);
-      let last: RecordPlace = { streamId: -1, offset: 0 };
+      let last: RecordPosition = { streamId: -1, offset: 0 };
       let recordCount = 0;
       let streamCount = 0;
       for (const { bytes, summary } of objects) {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { keptRangeOf } from "../../../src/engine/objects/retained-range.ts";
+import { retainedRangeOf } from "../../../src/engine/objects/retained-range.ts";
 import { OFFSET_MAX } from "../../../src/lib/limits.ts";
 import { CompactionBench } from "../compaction/compaction-fixture.ts";
 
@@ -8,7 +8,7 @@ const ALL_FROM = (start: number) => ({ start, end: OFFSET_MAX });
 test("a stream retains the records from its trim point, and an unknown stream has no range", async () => {
   const bench = new CompactionBench();
   const streamId = await bench.create();
-  const retained = () => keptRangeOf(bench.metadata.view, streamId);
+  const retained = () => retainedRangeOf(bench.metadata.view, streamId);
   expect(retained()).toEqual(ALL_FROM(0));
   await bench.trim(streamId, 7);
   expect(retained()).toEqual(ALL_FROM(7));
@@ -21,7 +21,7 @@ test("a source retains the records that its forks read, even if it is trimmed fu
   const source = await bench.create();
   await bench.trim(source, 3);
   const fork = await bench.create(source, 10);
-  const retained = () => keptRangeOf(bench.metadata.view, source);
+  const retained = () => retainedRangeOf(bench.metadata.view, source);
   await bench.trim(source, 20);
   expect(retained()).toEqual(ALL_FROM(3));
   await bench.trim(fork, 5);
@@ -35,7 +35,7 @@ test("a deleted source retains nothing from the highest fork offset on, and only
   const source = await bench.create();
   const [low, high] = [await bench.create(source, 4), await bench.create(source, 9)];
   await bench.delete(source);
-  const retained = () => keptRangeOf(bench.metadata.view, source);
+  const retained = () => retainedRangeOf(bench.metadata.view, source);
   expect(retained()).toEqual({ start: 0, end: 9 });
   await bench.trim(high, 9);
   expect(retained()).toEqual({ start: 0, end: 4 });
@@ -53,7 +53,7 @@ test("forks of forks retain source records up to the lowest fork offset on their
   const [short, long] = [await bench.create(middle, 6), await bench.create(middle, 30)];
   await bench.trim(source, 50);
   await bench.trim(middle, 8);
-  const retained = (streamId: number) => keptRangeOf(bench.metadata.view, streamId);
+  const retained = (streamId: number) => retainedRangeOf(bench.metadata.view, streamId);
   expect(retained(source)).toEqual(ALL_FROM(0));
   await bench.delete(middle);
   await bench.delete(source);
@@ -72,5 +72,5 @@ test("a chain of thousands of forks does not overflow the stack", async () => {
   let last = source;
   for (let i = 0; i < 4000; i++) last = await bench.create(last, 4001 - i);
   await bench.trim(source, 100_000);
-  expect(keptRangeOf(bench.metadata.view, source)).toEqual(ALL_FROM(0));
+  expect(retainedRangeOf(bench.metadata.view, source)).toEqual(ALL_FROM(0));
 });

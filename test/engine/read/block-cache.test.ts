@@ -116,43 +116,43 @@ describe("prefetches", () => {
     const cache = new BlockCache(CACHE_BYTES);
     const pending = pendingLoad();
     const counts: number[] = [];
-    const started = cache.fetchAhead(wanted("a", "b", "c"), (count) => {
+    const started = cache.prefetch(wanted("a", "b", "c"), (count) => {
       counts.push(count);
       return pending.load();
     });
-    expect([started, cache.aheadBytes, cache.fetchCount]).toEqual([2, 2 * ENTRY_BYTES, 2]);
-    expect(cache.fetchAhead(wanted("c"), loadAll)).toBe(0);
+    expect([started, cache.prefetchBytes, cache.fetchCount]).toEqual([2, 2 * ENTRY_BYTES, 2]);
+    expect(cache.prefetch(wanted("c"), loadAll)).toBe(0);
     const waiting = cache.find("a");
     pending.resolve([block(1), block(2)]);
     expect(await waiting).toEqual(block(1));
     expect(counts).toEqual([2]);
-    expect(cache.aheadBytes).toBe(ENTRY_BYTES);
-    expect(cache.fetchAhead(wanted("c", "d"), loadAll)).toBe(1);
+    expect(cache.prefetchBytes).toBe(ENTRY_BYTES);
+    expect(cache.prefetch(wanted("c", "d"), loadAll)).toBe(1);
     expect(cache.has("d")).toBe(false);
     expect(await cache.find("b")).toEqual(block(2));
     expect(await cache.find("c")).toEqual(block(7));
-    expect([cache.aheadBytes, cache.count, cache.missCount]).toEqual([0, 3, 3]);
+    expect([cache.prefetchBytes, cache.count, cache.missCount]).toEqual([0, 3, 3]);
   });
 
   test("stop at a cached key and free their budget when evicted", async () => {
     const cache = new BlockCache(CACHE_BYTES);
     await cache.fetch(["b"], async () => [block(1)]);
-    expect(cache.fetchAhead(wanted("a", "b", "c"), loadAll)).toBe(1);
-    expect(cache.fetchAhead(wanted("b"), loadAll)).toBe(0);
+    expect(cache.prefetch(wanted("a", "b", "c"), loadAll)).toBe(1);
+    expect(cache.prefetch(wanted("b"), loadAll)).toBe(0);
     await untilFetched(cache);
-    expect(cache.aheadBytes).toBe(ENTRY_BYTES);
+    expect(cache.prefetchBytes).toBe(ENTRY_BYTES);
     for (let at = 0; at < CACHE_BYTES / ENTRY_BYTES; at++) await cache.fetch([`x${at}`], async () => [block(1)]);
-    expect([cache.has("a"), cache.aheadBytes]).toEqual([false, 0]);
+    expect([cache.has("a"), cache.prefetchBytes]).toEqual([false, 0]);
   });
 
   test("that fail cache nothing, and their waiters must fetch the blocks themselves", async () => {
     const cache = new BlockCache(CACHE_BYTES);
     const pending = pendingLoad();
-    expect(cache.fetchAhead(wanted("a", "b"), pending.load)).toBe(2);
+    expect(cache.prefetch(wanted("a", "b"), pending.load)).toBe(2);
     const waiting = [cache.find("a"), cache.find("a")];
     pending.reject(new Error("store down"));
     expect(await Promise.all(waiting)).toEqual([null, null]);
-    expect([cache.fetchCount, cache.count, cache.aheadBytes, cache.has("b")]).toEqual([0, 0, 0, false]);
+    expect([cache.fetchCount, cache.count, cache.prefetchBytes, cache.has("b")]).toEqual([0, 0, 0, false]);
     await cache.fetch(["a"], async () => [block(1)]);
     expect(cache.find("a")).toEqual(block(1));
   });
@@ -160,7 +160,7 @@ describe("prefetches", () => {
   test("are skipped if the cache is too small", () => {
     for (const bytesMax of [0, 1, ENTRY_BYTES]) {
       const cache = new BlockCache(bytesMax);
-      expect(cache.fetchAhead(wanted("a"), loadAll)).toBe(0);
+      expect(cache.prefetch(wanted("a"), loadAll)).toBe(0);
       expect(cache.fetchCount).toBe(0);
     }
   });

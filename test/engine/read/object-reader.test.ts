@@ -2,12 +2,12 @@ import { describe, expect, test } from "bun:test";
 import { OBJECT_HEAD_READ_BYTES } from "../../../src/engine/objects/limits.ts";
 import type { SealedDataObject } from "../../../src/engine/objects/writer.ts";
 import { LARGE_READ_BYTES_MIN } from "../../../src/engine/read/limits.ts";
-import { type DataObjectReaders, LARGE_READ_WAIT_MS, type ReadableObject } from "../../../src/engine/read/object-reader.ts";
+import { LARGE_READ_WAIT_MS, type ObjectReader, type ReadableObject } from "../../../src/engine/read/object-reader.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 import { buildObjects, CLUSTER_ID, namedStream, ReadOnlyStore, readersOf, type StreamInput } from "../objects/data-object-fixtures.ts";
-import { Chance, readable } from "../records/record-fixtures.ts";
+import { RandomRecords, readable } from "../records/record-fixtures.ts";
 
 const NO_END = Number.MAX_SAFE_INTEGER;
 /** How many records of `putLarge` fit in the large-read budget. */
@@ -27,14 +27,14 @@ function storeOf(object: SealedDataObject): { readonly store: ReadOnlyStore; rea
 }
 
 /** Runs every kind of read on the streams and returns the results as plain data, with errors as their codes. */
-async function readResults(readers: DataObjectReaders, object: ReadableObject, streamIds: readonly number[]): Promise<unknown[]> {
+async function readResults(readers: ObjectReader, object: ReadableObject, streamIds: readonly number[]): Promise<unknown[]> {
   const result = async (read: Promise<unknown>) => {
     try {
       return await read;
     } catch (error) {
       if (!isPicoError(error)) throw error;
-      expect(error.facts).toMatchObject({ objectKey: `${CLUSTER_ID}/data/0123456789abcdef/1` });
-      expect(Number(error.facts.end)).toBeGreaterThan(Number(error.facts.start));
+      expect(error.details).toMatchObject({ objectKey: `${CLUSTER_ID}/data/0123456789abcdef/1` });
+      expect(Number(error.details.end)).toBeGreaterThan(Number(error.details.start));
       return error.code;
     }
   };
@@ -173,7 +173,7 @@ describe("requests to the store", () => {
       const bytes = store.reads.slice(1).reduce((sum, { start, end }) => sum + end - start, 0);
       expect(store.reads.length).toBe(2);
       expect(outcome).toMatchObject({ bytes });
-      expect(cache.aheadBytes).toBeLessThanOrEqual(cache.aheadBytesMax);
+      expect(cache.prefetchBytes).toBeLessThanOrEqual(cache.prefetchBytesMax);
       return { bytes, isEnd: outcome !== "object_missing" && outcome.isEnd };
     };
     const all = await blocksOf(1 << 20, 0, NO_END);
@@ -213,7 +213,7 @@ test("random reads get the right records or the store's error, despite evictions
   const streams = [namedStream(2, 0, 40), namedStream(3, 0, 150), namedStream(7, 0, 90)];
   const { store, object } = storeOf(oneObject(streams));
   const { readers, cache } = readersOf(store, 3000);
-  const random = new Chance(9);
+  const random = new RandomRecords(9);
   let failures = 0;
   for (let round = 0; round < 60; round++) {
     store.failure = random.happens(0.3) ? new PicoError("storage_failed", "the store is down") : null;

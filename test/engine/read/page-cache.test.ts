@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
 import type { PageSlice } from "../../../src/engine/read/page-builder.ts";
-import { KeptPages } from "../../../src/engine/read/page-cache.ts";
+import { PageCache } from "../../../src/engine/read/page-cache.ts";
 import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { encodePicoJsonPage } from "../../../src/protocol/codec/page-encoding.ts";
-import { runAtOnce } from "../../../src/protocol/codec/work-queue.ts";
+import { runInline } from "../../../src/protocol/codec/work-queue.ts";
 import { record, TestNode } from "../../support/test-node.ts";
 
 class Holder {
@@ -32,21 +32,21 @@ function sliceOf(buffer: ArrayBuffer, start = 0): PageSlice {
 }
 
 test("the oldest pages are evicted when the cache is over its limit", () => {
-  const cache = new KeptPages(11_000);
+  const cache = new PageCache(11_000);
   const list = holders(5);
   for (const holder of list) cache.add(holder, [], 3000);
   expect(releasedOf(list)).toEqual([1, 1, 0, 0, 0]);
 });
 
 test("a page larger than the limit is released immediately, without evicting others", () => {
-  const cache = new KeptPages(10_000);
+  const cache = new PageCache(10_000);
   const list = holders(3);
   for (const [at, sizeBytes] of [100, 20_000, 100].entries()) cache.add(list[at] as Holder, [], sizeBytes);
   expect(releasedOf(list)).toEqual([0, 1, 0]);
 });
 
 test("many small pages are bounded too", () => {
-  const cache = new KeptPages(100_000);
+  const cache = new PageCache(100_000);
   const list = holders(10_000);
   for (const holder of list) cache.add(holder, [], 0);
   const cachedCount = list.filter(({ releaseCount }) => releaseCount === 0).length;
@@ -56,7 +56,7 @@ test("many small pages are bounded too", () => {
 });
 
 test("a page is charged once for each buffer that it uses", () => {
-  const cache = new KeptPages();
+  const cache = new PageCache();
   const [first, second] = [new ArrayBuffer(MIB), new ArrayBuffer(2 * MIB)];
   cache.add(new Holder(), [sliceOf(first), sliceOf(first, KIB), sliceOf(second, KIB)], 3);
   expect(cache.sizeBytes).toBeGreaterThanOrEqual(3 * MIB);
@@ -64,7 +64,7 @@ test("a page is charged once for each buffer that it uses", () => {
 });
 
 test("a page replaces its holder's previous one, and a removed page no longer counts", () => {
-  const cache = new KeptPages();
+  const cache = new PageCache();
   const holder = new Holder();
   for (let count = 0; count < 100; count++) cache.add(holder, [sliceOf(new ArrayBuffer(MIB))], 0);
   expect(cache.sizeBytes).toBeLessThan(MIB + KIB);
@@ -76,7 +76,7 @@ test("a page replaces its holder's previous one, and a removed page no longer co
 
 test("readers of slow streams retain a bounded number of WAL segments that large appends share", async () => {
   const node = await new TestNode().start(1);
-  const { keptPages } = node.engine;
+  const { pageCache } = node.engine;
   const names = Array.from({ length: 12 }, (_, at) => `/slow/${at}`);
   for (const name of ["/busy", ...names]) await node.create(name);
   for (const [at, name] of [...names, ...names].entries()) {
@@ -86,11 +86,11 @@ test("readers of slow streams retain a bounded number of WAL segments that large
     const page = await node.streams.read(request);
     expect(page.slices.map(({ batch }) => batch.bytes.length > 4 * MIB)).toEqual([true]);
     expect(await node.streams.read(request)).toBe(page);
-    expect(keptPages.sizeBytes).toBeGreaterThan(Math.min(at + 1, 7) * 4 * MIB);
-    expect(keptPages.sizeBytes).toBeLessThanOrEqual(keptPages.sizeBytesMax);
+    expect(pageCache.sizeBytes).toBeGreaterThan(Math.min(at + 1, 7) * 4 * MIB);
+    expect(pageCache.sizeBytes).toBeLessThanOrEqual(pageCache.sizeBytesMax);
   }
   for (const name of names) await node.streams.delete(name);
-  expect(keptPages.sizeBytes).toBe(0);
+  expect(pageCache.sizeBytes).toBe(0);
   node.kill();
 });
 
@@ -105,6 +105,6 @@ test.each([
   await node.append("/a", "", { records });
   const page = await node.streams.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 64 * KIB });
   expect(page.next).toBe(records.length);
-  expect(node.engine.keptPages.sizeBytes).toBeGreaterThanOrEqual(runAtOnce(encodePicoJsonPage(page)).length);
+  expect(node.engine.pageCache.sizeBytes).toBeGreaterThanOrEqual(runInline(encodePicoJsonPage(page)).length);
   node.kill();
 });

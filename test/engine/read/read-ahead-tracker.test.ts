@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
 import { READ_AHEAD_WINDOW_BYTES } from "../../../src/engine/read/limits.ts";
-import { SequentialRead, SequentialReads } from "../../../src/engine/read/read-ahead-tracker.ts";
+import { ReadAheadTracker, SequentialRead } from "../../../src/engine/read/read-ahead-tracker.ts";
 
 function readOf(readBytes: number, prefetchedUntil = 0): SequentialRead {
   return Object.assign(new SequentialRead(), { readBytes, prefetchedUntil });
 }
 
 test("a reader is recognized only at the offset where its last page ended", () => {
-  const reads = new SequentialReads(10);
+  const reads = new ReadAheadTracker(10);
   const read = readOf(100);
   reads.note(1, 7, read);
   for (const [streamId, offset] of [
@@ -23,7 +23,7 @@ test("a reader is recognized only at the offset where its last page ended", () =
 });
 
 test("keeps the reader that has read the most at each offset, and evicts the oldest when full", () => {
-  const reads = new SequentialReads(3);
+  const reads = new ReadAheadTracker(3);
   const [little, much] = [readOf(1), readOf(2)];
   for (const [first, second] of [
     [little, much],
@@ -42,6 +42,6 @@ test("keeps the reader that has read the most at each offset, and evicts the old
 test("the prefetch window grows with the bytes read, up to a limit, and is refilled once half is used", () => {
   expect(readOf(100).windowBytes).toBe(100);
   expect(readOf(2 * READ_AHEAD_WINDOW_BYTES).windowBytes).toBe(READ_AHEAD_WINDOW_BYTES);
-  expect([0, 150, 151].map((prefetchedUntil) => readOf(100, prefetchedUntil).isDue)).toEqual([true, true, false]);
-  expect(Object.assign(readOf(100), { isPlanning: true }).isDue).toBe(false);
+  expect([0, 150, 151].map((prefetchedUntil) => readOf(100, prefetchedUntil).needsPrefetch)).toEqual([true, true, false]);
+  expect(Object.assign(readOf(100), { isPlanning: true }).needsPrefetch).toBe(false);
 });

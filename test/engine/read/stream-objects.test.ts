@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { OBJECT_READS_MAX } from "../../../src/engine/read/limits.ts";
-import type { DataObjectReaders } from "../../../src/engine/read/object-reader.ts";
-import { findStreamHoldings, HOLDING_LOOKS_MAX } from "../../../src/engine/read/stream-objects.ts";
+import type { ObjectReader } from "../../../src/engine/read/object-reader.ts";
+import { findStreamObjects, INSPECTED_OBJECTS_MAX } from "../../../src/engine/read/stream-objects.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
@@ -18,21 +18,21 @@ function fakeObjects(count: number, holderAt: number) {
       return objectId === holderAt ? { ...emptyTailState(7), changeNumber: 7 } : null;
     },
     readBatches: async () => [],
-  } as unknown as DataObjectReaders;
-  return { inspected, find: () => findStreamHoldings({ view, catchUp: async () => {} }, readers, 1, 1) };
+  } as unknown as ObjectReader;
+  return { inspected, find: () => findStreamObjects({ view, catchUp: async () => {} }, readers, 1, 1) };
 }
 
 test("a search stops after the first group of objects that gives enough results", async () => {
   const { inspected, find } = fakeObjects(1000, 3);
-  const { tail, holdings, coveringCount, isComplete } = await find();
+  const { tail, objects: holdings, coveringCount, isComplete } = await find();
   expect([tail?.nextOffset, holdings.length, coveringCount, isComplete]).toEqual([7, 1, 1000, false]);
   expect(inspected.length).toBe(OBJECT_READS_MAX);
 });
 
 test("a search for a stream that is in no object reads a bounded number and is marked incomplete", async () => {
   const { inspected, find } = fakeObjects(1000, -1);
-  expect(await find()).toEqual({ tail: null, holdings: [], coveringCount: 1000, isComplete: false });
-  expect(inspected.length).toBe(HOLDING_LOOKS_MAX);
+  expect(await find()).toEqual({ tail: null, objects: [], coveringCount: 1000, isComplete: false });
+  expect(inspected.length).toBe(INSPECTED_OBJECTS_MAX);
 });
 
 test("a search reads every object if there are only a few", async () => {
@@ -58,11 +58,11 @@ describe("a missing object", () => {
         return objectId === moves ? { ...emptyTailState(7), changeNumber: 7 } : "object_missing";
       },
       readBatches: async () => [],
-    } as unknown as DataObjectReaders;
+    } as unknown as ObjectReader;
     const catchUp = async () => {
       if (isLearned) known = moves;
     };
-    return findStreamHoldings({ view, catchUp }, readers, 1, 1);
+    return findStreamObjects({ view, catchUp }, readers, 1, 1);
   }
 
   test("restarts the search if the newest view shows that it was replaced", async () => {

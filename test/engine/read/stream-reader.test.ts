@@ -44,7 +44,7 @@ class ReaderFixture {
   async run(command: Command): Promise<Readonly<Record<string, number>>> {
     const outcome = await this.metadata.propose(command).outcome;
     if (!outcome.applied) throw new Error(`${command.type} was rejected: ${outcome.code}`);
-    return outcome.facts;
+    return outcome.details;
   }
 
   async create(name: string, source?: StreamEntry, offset = 0): Promise<StreamEntry> {
@@ -405,7 +405,7 @@ describe("if an object is missing from the store", () => {
     const key = await fixture.upload([namedStream(entry.streamId, 2, 2)]);
     fixture.store.objects.delete(key);
     const error = await fixture.errorOf(entry, 0, 4);
-    expect(error).toMatchObject({ code: "corrupt", facts: { where: `stream ${entry.streamId}, offset 2` } });
+    expect(error).toMatchObject({ code: "corrupt", details: { where: `stream ${entry.streamId}, offset 2` } });
     expect(error.message).toContain(key);
     expect(fixture.catchUps).toBe(2);
     expect(await fixture.read(entry, 0, 2)).toEqual(named(entry.streamId, 0, 2));
@@ -430,8 +430,14 @@ describe("a record that is in no object", () => {
     await fixture.upload([namedStream(entry.streamId, 5, 3)]);
     fixture.wal.begin(entry.streamId, emptyTailState(10));
     fixture.wal.segment({ streamId: entry.streamId, count: 2 });
-    expect(await fixture.errorOf(entry, 0, 12)).toMatchObject({ code: "corrupt", facts: { where: `stream ${entry.streamId}, offset 3` } });
-    expect(await fixture.errorOf(entry, 5, 12)).toMatchObject({ code: "corrupt", facts: { where: `stream ${entry.streamId}, offset 8` } });
+    expect(await fixture.errorOf(entry, 0, 12)).toMatchObject({
+      code: "corrupt",
+      details: { where: `stream ${entry.streamId}, offset 3` },
+    });
+    expect(await fixture.errorOf(entry, 5, 12)).toMatchObject({
+      code: "corrupt",
+      details: { where: `stream ${entry.streamId}, offset 8` },
+    });
     expect(await fixture.read(entry, 5, 8)).toEqual(named(entry.streamId, 5, 8));
     expect(await fixture.read(entry, 10, 12)).toEqual(named(entry.streamId, 10, 12));
   });
@@ -469,7 +475,7 @@ describe("a record that is in no object", () => {
       });
       const error = await fixture.errorOf(entry, 1, 3);
       expect(error.code).toBe(code as PicoError["code"]);
-      if (code === "offset_gone") expect(error.facts.start).toBe(2);
+      if (code === "offset_gone") expect(error.details.start).toBe(2);
     }
   });
 });
@@ -609,7 +615,7 @@ describe("a sequential reader", () => {
       await page(from);
       await settle(fixture);
     }
-    expect(fixture.blocks.aheadBytes).toBe(0);
+    expect(fixture.blocks.prefetchBytes).toBe(0);
     // The first page of an object costs one extra block, to check that it is the right object.
     expect(blockReads(fixture).bytes).toBeLessThan(5 * (PAGE.bytesMax * 2 + 3 * 200));
     // A second consecutive page prefetches no more than its own size again.
@@ -625,7 +631,7 @@ describe("a sequential reader", () => {
       let aheadMax = 0;
       await readAll(setup, async (fixture) => {
         await settle(fixture);
-        aheadMax = Math.max(aheadMax, fixture.blocks.aheadBytes);
+        aheadMax = Math.max(aheadMax, fixture.blocks.prefetchBytes);
       });
       expect(aheadMax).toBeLessThanOrEqual(cacheBytes / 4);
       const { bytes } = blockReads(setup.fixture);
@@ -645,7 +651,7 @@ describe("a sequential reader", () => {
     const { read } = fixture.store;
     let most = 0;
     fixture.store.read = async (key, range) => {
-      most = Math.max(most, fixture.blocks.aheadBytes);
+      most = Math.max(most, fixture.blocks.prefetchBytes);
       return read.call(fixture.store, key, range);
     };
     const positions = Array.from({ length: 30 }, (_, at) => at * 13);
@@ -655,7 +661,7 @@ describe("a sequential reader", () => {
           positions[at] = from + (await page(from));
         }),
       );
-      expect(fixture.blocks.aheadBytes).toBeLessThanOrEqual(cacheBytes / 4);
+      expect(fixture.blocks.prefetchBytes).toBeLessThanOrEqual(cacheBytes / 4);
     }
     expect(most).toBeWithin(1, cacheBytes / 4 + 1);
   });

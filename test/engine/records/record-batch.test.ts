@@ -4,11 +4,11 @@ import { encodeRecordBatch, encodeSingleBody, mergeRecordBatches } from "../../.
 import { BATCH_HEADER_BYTES, RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter, concatBytes } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { batchOf, Chance, plainRecord, readable, stored } from "./record-fixtures.ts";
+import { batchOf, plainRecord, RandomRecords, readable, stored } from "./record-fixtures.ts";
 
 describe("a record batch", () => {
   test("round-trips plain and non-plain records at any position", () => {
-    const random = new Chance(1);
+    const random = new RandomRecords(1);
     for (let round = 0; round < 200; round++) {
       const records = random.records(1 + random.below(20), random.happens(0.5));
       const baseOffset = random.below(2 ** 31) * 2 ** 20;
@@ -52,7 +52,7 @@ describe("a record batch", () => {
   });
 
   test("returns any range of bodies as one slice", () => {
-    const random = new Chance(2);
+    const random = new RandomRecords(2);
     const records = random.records(12, false);
     const view = batchOf(100, 1, records);
     for (let from = 100; from <= 112; from++) {
@@ -78,7 +78,7 @@ const FRAMING = 1e9;
 describe("a page", () => {
   test("takes records up to its limits, tested just under, at and over each", () => {
     for (const isPlain of [true, false]) {
-      const records = new Chance(3).records(10, isPlain);
+      const records = new RandomRecords(3).records(10, isPlain);
       const sizes = records.map(recordSizeBytes);
       const view = batchOf(50, 1, records);
       for (let from = 0; from < 10; from++) {
@@ -105,7 +105,7 @@ describe("a page", () => {
 
 describe("merging", () => {
   test("consecutive batches preserves their records for any offset range", () => {
-    const random = new Chance(4);
+    const random = new RandomRecords(4);
     for (let round = 0; round < 100; round++) {
       const batches: RecordBatchView[] = [];
       const expected = [];
@@ -162,7 +162,7 @@ describe("a malformed batch", () => {
 
   test("with any bit flipped either decodes or throws corrupt", () => {
     for (const isPlain of [true, false]) {
-      const { bytes } = batchOf(7, 1_760_000_000_000, new Chance(5).records(4, isPlain));
+      const { bytes } = batchOf(7, 1_760_000_000_000, new RandomRecords(5).records(4, isPlain));
       for (let bit = 0; bit < bytes.length * 8; bit++) {
         const corrupted = bytes.slice();
         corrupted[bit >> 3] = (corrupted[bit >> 3] ?? 0) ^ (1 << (bit & 7));
@@ -172,14 +172,14 @@ describe("a malformed batch", () => {
   });
 
   test("truncated at any byte is corrupt", () => {
-    const { bytes } = batchOf(7, 1, new Chance(6).records(3, false));
+    const { bytes } = batchOf(7, 1, new RandomRecords(6).records(3, false));
     for (let length = 0; length < bytes.length; length++) {
       expect(() => new RecordBatchView(bytes.slice(0, length))).toThrow("record batch");
     }
   });
 
   test("with random bytes after a plausible header either decodes or throws corrupt", () => {
-    const random = new Chance(7);
+    const random = new RandomRecords(7);
     for (let round = 0; round < 3000; round++) {
       const out = new ByteWriter();
       const metaBytes = random.below(40);

@@ -15,7 +15,7 @@ export function seededFraction(seed: number): () => number {
   };
 }
 
-export class Chance {
+export class RandomRecords {
   readonly #fraction: () => number;
 
   constructor(seed: number) {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { RECOVERY_BATCH_BYTES } from "../../../src/core/limits.ts";
-import { type ForeignRecoveryComponents, recoverForeign } from "../../../src/engine/recovery/peer-recovery.ts";
+import { type PeerRecoveryDeps, recoverPeer } from "../../../src/engine/recovery/peer-recovery.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
@@ -46,8 +46,8 @@ function setUpRecovery(node: TestNode, { batchBytes = RECOVERY_BATCH_BYTES }: { 
   const { metadata, uploader } = successor;
   const stores = { metadata, wal: successor.wal, uploader, trimmer: successor.engine.trimmer };
   const { log, lines } = noted();
-  const deps: ForeignRecoveryComponents = { clock, random: systemRandom, log, ...stores, toldNumber: 0, batchBytes };
-  const run = (signal = new AbortController().signal) => recoverForeign(deps, VICTIM, SECOND, { signal });
+  const deps: PeerRecoveryDeps = { clock, random: systemRandom, log, ...stores, reportedNumber: 0, batchBytes };
+  const run = (signal = new AbortController().signal) => recoverPeer(deps, VICTIM, SECOND, { signal });
   return { successor, clock, run, lines };
 }
 

@@ -73,7 +73,7 @@ describe("a WAL trimmed beyond the committed position", () => {
     const entry = node.metadata.view.streamByName("/a");
     expect(error.code).toBe("corrupt");
     expect(error.message).toContain(`stream ${entry?.streamId} `);
-    expect(error.facts.where).toContain("segment 2");
+    expect(error.details.where).toContain("segment 2");
     expect([...node.metadata.view.objects()]).toEqual([]);
     expect(node.metadata.view.registration(SELF)?.state).toBe("fenced");
   });
@@ -149,7 +149,7 @@ describe("a WAL far ahead of a restored database", () => {
   test("is uploaded in batches with bounded log cache use", async () => {
     const { next, held } = watched(await deadNode(entries));
     await next.start(2);
-    expect(next.uploader.figures.uploadCount).toBeGreaterThan(3);
+    expect(next.uploader.stats.uploadCount).toBeGreaterThan(3);
     expect(held.bytes).toBeLessThan(3 * LIMIT_BYTES);
     expect(await next.bodies("/a")).toEqual(bodies);
   });
@@ -190,7 +190,7 @@ describe("a WAL far ahead of a restored database", () => {
     node.store.create = create;
     const { next, held } = watched(node);
     await next.start(2);
-    expect(next.uploader.figures.uploadCount).toBe(1);
+    expect(next.uploader.stats.uploadCount).toBe(1);
     expect(held.bytes).toBeGreaterThanOrEqual(LIMIT_BYTES);
     expect((await next.bodies("/a")).length).toBe(count);
   });

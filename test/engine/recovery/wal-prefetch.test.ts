@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { WalReadAhead } from "../../../src/engine/recovery/wal-prefetch.ts";
+import { WalPrefetcher } from "../../../src/engine/recovery/wal-prefetch.ts";
 import { TAKEOVER_READS_MAX } from "../../../src/engine/recovery/wal-takeover.ts";
 import { InvariantError } from "../../../src/lib/assert.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { hastyClock, MemoryWal, OWNER, seededRandom, segmentBytes, TAKER, turn } from "../wal/wal-fixtures.ts";
+import { instantClock, MemoryWal, OWNER, SUCCESSOR, seededRandom, segmentBytes, turn } from "../wal/wal-fixtures.ts";
 
 const SUSPECT = { name: OWNER, committedNumber: 0 };
 const SEGMENTS = 3 * TAKEOVER_READS_MAX;
@@ -15,16 +15,16 @@ function setUp() {
   return {
     store,
     fatal,
-    prefetcher: new WalReadAhead({ store, clock: hastyClock, random: seededRandom(1) }, (error) => fatal.push(error)),
+    prefetcher: new WalPrefetcher({ store, clock: instantClock, random: seededRandom(1) }, (error) => fatal.push(error)),
   };
 }
 
 test("a prefetch is handed over once, and only for its own registration", async () => {
   const { prefetcher } = setUp();
-  prefetcher.turnTo(SUSPECT);
+  prefetcher.setTarget(SUSPECT);
   await turn();
-  prefetcher.turnTo(SUSPECT);
-  expect(prefetcher.take(TAKER)).toBeNull();
+  prefetcher.setTarget(SUSPECT);
+  expect(prefetcher.take(SUCCESSOR)).toBeNull();
   expect(prefetcher.take(OWNER)?.takeDurable(1)?.bytes).toBeInstanceOf(Uint8Array);
   expect(prefetcher.take(OWNER)).toBeNull();
 });
@@ -33,9 +33,9 @@ test("prefetching stops and is discarded if the node's heartbeats resume", async
   const { store, prefetcher } = setUp();
   const reads: number[] = [];
   store.beforeRead = (number) => {
-    if (reads.push(number) === 3) prefetcher.turnTo(null);
+    if (reads.push(number) === 3) prefetcher.setTarget(null);
   };
-  prefetcher.turnTo(SUSPECT);
+  prefetcher.setTarget(SUSPECT);
   await turn();
   expect([reads, prefetcher.take(OWNER)]).toEqual([[1, 2, 3], null]);
 });
@@ -45,9 +45,9 @@ test("only a broken invariant during a prefetch is fatal", async () => {
   const { store, prefetcher, fatal } = setUp();
   for (const error of [new PicoError("incompatible", "newer"), broken]) {
     store.beforeList = () => Promise.reject(error);
-    prefetcher.turnTo(SUSPECT);
+    prefetcher.setTarget(SUSPECT);
     await turn();
-    prefetcher.turnTo(null);
+    prefetcher.setTarget(null);
   }
   expect(fatal).toEqual([broken]);
 });

@@ -7,12 +7,22 @@ import { utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { MemoryDirectory } from "../wal/stores/memory-directory.ts";
-import { codeOf, hastyClock, MemoryWal, OWNER, seededRandom, segmentBytes, TAKER, tombstoneBytes, turn } from "../wal/wal-fixtures.ts";
+import {
+  codeOf,
+  instantClock,
+  MemoryWal,
+  OWNER,
+  SUCCESSOR,
+  seededRandom,
+  segmentBytes,
+  tombstoneBytes,
+  turn,
+} from "../wal/wal-fixtures.ts";
 
-function takeover(store: MemoryWal | LocalDiskWal, position = 0, takenBy: RegistrationName = TAKER, seed = 1) {
+function takeover(store: MemoryWal | LocalDiskWal, position = 0, takenBy: RegistrationName = SUCCESSOR, seed = 1) {
   const options: TakeoverOptions & { takenBy: RegistrationName } = {
     store,
-    clock: hastyClock,
+    clock: instantClock,
     random: seededRandom(seed),
     registration: OWNER,
     position,
@@ -67,7 +77,7 @@ test("segments above the position are replayed in order, and the tombstone follo
   expect(await bodies(taken)).toEqual(["4:b4", "5:b5", "6:b6"]);
   expect(tombstones(store)).toEqual([7]);
   const tombstone = decodeSegment(store.of(OWNER).get(7) ?? new Uint8Array(), OWNER, 7);
-  expect(tombstone).toMatchObject({ tombstoneBy: TAKER, trimPoint: 3, durableNumber: 6 });
+  expect(tombstone).toMatchObject({ tombstoneBy: SUCCESSOR, trimPoint: 3, durableNumber: 6 });
 });
 
 test("a second takeover finds the same end, whatever was written above it since", async () => {
@@ -108,7 +118,7 @@ test("a missing or corrupt segment that was durable or trimmed fails the takeove
   for (const { store, number } of cases) {
     const before = store.of(OWNER).size;
     const failure = await takeOverWal(takeover(store)).catch((error: unknown) => error);
-    expect(failure).toMatchObject({ code: "corrupt", facts: { number } });
+    expect(failure).toMatchObject({ code: "corrupt", details: { number } });
     expect(await codeOf(inspectWal(takeover(store)))).toBe("corrupt");
     expect([store.of(OWNER).size, tombstones(store)]).toEqual([before, []]);
   }
@@ -125,21 +135,21 @@ test("a durable segment missed between two pages of a listing is found by a seco
 
 test("a log that ends below the number in its writer's last heartbeat is corrupt", async () => {
   const store = filled([3, 4]);
-  const takeOverWith = (toldNumber: number) => takeOverWal({ ...takeover(store, 2), toldNumber });
-  for (const toldNumber of [5, 9]) {
-    expect(await takeOverWith(toldNumber).catch((error: unknown) => error)).toMatchObject({
+  const takeOverWith = (reportedNumber: number) => takeOverWal({ ...takeover(store, 2), reportedNumber });
+  for (const reportedNumber of [5, 9]) {
+    expect(await takeOverWith(reportedNumber).catch((error: unknown) => error)).toMatchObject({
       code: "corrupt",
       message: expect.stringContaining("older than the database"),
-      facts: { number: 5 },
+      details: { number: 5 },
     });
   }
   expect(tombstones(store)).toEqual([]);
   // Uploaded segments may be trimmed, and the writer may have continued after its last heartbeat.
-  for (const toldNumber of [1, 2, 3, 4]) expect((await takeOverWith(toldNumber)).lastNumber).toBe(4);
+  for (const reportedNumber of [1, 2, 3, 4]) expect((await takeOverWith(reportedNumber)).lastNumber).toBe(4);
 });
 
 test("with --accept-missing, the replay skips a trimmed gap, but other gaps are still corruption", async () => {
-  const acceptMissing = (store: MemoryWal) => takeOverWal({ ...takeover(store, 1), toldNumber: null });
+  const acceptMissing = (store: MemoryWal) => takeOverWal({ ...takeover(store, 1), reportedNumber: null });
   const trimmed = filled([4, 6, 7], { trim: (number) => (number === 4 ? 0 : 5), durable: (number) => number - 1 });
   expect(await codeOf(takeOverWal(takeover(trimmed, 1)))).toBe("corrupt");
   for (let times = 0; times < 2; times++) {
@@ -245,7 +255,7 @@ test("a takeover succeeds although 30% of store calls fail and responses are los
     store.afterCreate = () => {
       if (random.fraction() < 0.5) throw new PicoError("unknown_outcome", "time-out");
     };
-    const taken = await takeOverWal(takeover(store, 0, TAKER, seed));
+    const taken = await takeOverWal(takeover(store, 0, SUCCESSOR, seed));
     expect([seed, taken.lastNumber, (await bodies(taken)).length]).toEqual([seed, 60, 60]);
   }
 });
@@ -307,7 +317,7 @@ async function race(seed: number, successors: number): Promise<Race> {
   const writer = new WalWriter({
     store,
     registration: OWNER,
-    clock: hastyClock,
+    clock: instantClock,
     random,
     onDurable: (segment) => acknowledged.set(segment.number, utf8Decoder.decode(segment.bytes.subarray(56))),
     onFenced: (error) => {
@@ -356,7 +366,7 @@ test("an owner that was paused through a takeover and trim is fenced by the tomb
   const writer = new WalWriter({
     store,
     registration: OWNER,
-    clock: hastyClock,
+    clock: instantClock,
     random: seededRandom(1),
     onDurable: (segment) => durable.push(segment.number),
     onFenced: (error) => ends.push(error.code),
@@ -390,7 +400,7 @@ test("a local WAL replays the same segments, including all acknowledged ones, af
     const writer = new WalWriter({
       store: wal,
       registration: OWNER,
-      clock: hastyClock,
+      clock: instantClock,
       random,
       onDurable: (segment) => acknowledged.push(`${segment.number}:${utf8Decoder.decode(segment.bytes.subarray(56))}`),
       onFenced: () => {},
@@ -464,7 +474,7 @@ test("prefetched segments are not read again, and later writes and commits are r
   const { store, scan, reads } = await setUpPrefetch();
   expect(tombstones(store)).toEqual([]);
   store.of(OWNER).set(5, segmentBytes(5, "b5"));
-  expect(await bodies(await takeOverWal({ ...takeover(store, 1), early: scan }))).toEqual(["2:b2", "3:b3", "4:b4", "5:b5"]);
+  expect(await bodies(await takeOverWal({ ...takeover(store, 1), prefetched: scan }))).toEqual(["2:b2", "3:b3", "4:b4", "5:b5"]);
   expect(reads).toEqual([4, 5, 6]);
 });
 
@@ -472,18 +482,18 @@ test("a prefetched tail segment that a tombstone has since replaced is not repla
   const { store, scan } = await setUpPrefetch();
   store.of(OWNER).delete(4);
   await takeOverWal(takeover(store));
-  expect((await takeOverWal({ ...takeover(store), early: scan })).lastNumber).toBe(3);
+  expect((await takeOverWal({ ...takeover(store), prefetched: scan })).lastNumber).toBe(3);
   expect(tombstones(store)).toEqual([4]);
 });
 
 test("a segment that was corrupt when prefetched is read again", async () => {
   const { store, scan } = await setUpPrefetch((store) => flipBit(store, 2));
   store.of(OWNER).set(2, segmentBytes(2, "b2"));
-  expect(await bodies(await takeOverWal({ ...takeover(store), early: scan }))).toEqual(["1:b1", "2:b2", "3:b3", "4:b4"]);
+  expect(await bodies(await takeOverWal({ ...takeover(store), prefetched: scan }))).toEqual(["1:b1", "2:b2", "3:b3", "4:b4"]);
 });
 
 test("a prefetched segment that has since disappeared is corruption, as it is without a prefetch", async () => {
   const { store, scan } = await setUpPrefetch();
   store.of(OWNER).delete(2);
-  expect(await codeOf(takeOverWal({ ...takeover(store), early: scan }))).toBe("corrupt");
+  expect(await codeOf(takeOverWal({ ...takeover(store), prefetched: scan }))).toBe("corrupt");
 });

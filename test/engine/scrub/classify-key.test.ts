@@ -1,6 +1,6 @@
 /** The classification of each kind of key. */
 import { describe, expect, test } from "bun:test";
-import { judgeKey } from "../../../src/engine/scrub/classify-key.ts";
+import { classifyKey } from "../../../src/engine/scrub/classify-key.ts";
 import { TOMBSTONE_BYTES } from "../../../src/engine/wal/segment-format.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
@@ -18,7 +18,7 @@ async function makeMetadata(): Promise<DirectMetadata> {
   const apply = async (command: Command) => expect(await metadata.propose(command).outcome).toMatchObject({ applied: true });
   metadata.register(FIRST);
   metadata.register(SECOND);
-  await apply({ type: "end", victim: FIRST, lastNumber: 0, heir: SECOND });
+  await apply({ type: "end", victim: FIRST, lastNumber: 0, successor: SECOND });
   await apply({ type: "prepare_objects", randoms: [RANDOM, RANDOM, RANDOM, RANDOM], expiresAtMs: 1 });
   await apply({ type: "commit", wal: SECOND, from: 0, to: 1, objects: [summaryOf(2)], closedStreams: [] });
   await apply({ type: "destroy_objects", objectIds: [3, 4] });
@@ -68,13 +68,13 @@ describe.each([
   ["a key of a later version", "c/topics/1", 5, { kind: "unexplained", reason: "unknown_kind" }],
 ] as const)("%s", (_, key, sizeBytes, expected) => {
   test(`is ${expected.kind}`, async () => {
-    expect(judgeKey("c", key, sizeBytes, (await makeMetadata()).view)).toMatchObject(expected);
+    expect(classifyKey("c", key, sizeBytes, (await makeMetadata()).view)).toMatchObject(expected);
   });
 });
 
 test("ids that a restore skipped count as allocated", async () => {
   const metadata = await makeMetadata();
   await metadata.propose({ type: "raise_ids", nextStreamId: 1, nextObjectId: 100 }).outcome;
-  expect(judgeKey("c", `c/data/${RANDOM}/99`, 5, metadata.view)).toMatchObject({ kind: "orphan" });
-  expect(judgeKey("c", `c/data/${RANDOM}/100`, 5, metadata.view)).toMatchObject({ kind: "unexplained" });
+  expect(classifyKey("c", `c/data/${RANDOM}/99`, 5, metadata.view)).toMatchObject({ kind: "orphan" });
+  expect(classifyKey("c", `c/data/${RANDOM}/100`, 5, metadata.view)).toMatchObject({ kind: "unexplained" });
 });

@@ -37,10 +37,10 @@ test("the lease holder scrubs once per interval without deleting, and waits for 
   const pollFor = async (minutes: number) => {
     for (let i = 0; i < minutes; i++) {
       await clock.advance(60_000);
-      schedule.look();
+      schedule.poll();
     }
   };
-  schedule.look();
+  schedule.poll();
   await pollFor(10);
   expect(started).toEqual([[600_000, { verifies: false, deletesOrphans: false, minAgeMs: DAY_MS, by: "schedule" }]]);
   isBusy = true;

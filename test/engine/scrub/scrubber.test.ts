@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import type { DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
-import { SCRUB_TRIES_MAX, Scrubber, type ScrubberComponents, type ScrubGate } from "../../../src/engine/scrub/scrubber.ts";
+import { SCRUB_ATTEMPTS_MAX, Scrubber, type ScrubberDeps, type ScrubGuard } from "../../../src/engine/scrub/scrubber.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { ADMIN_ITEMS_MAX } from "../../../src/lib/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
@@ -38,19 +38,19 @@ beforeEach(() => {
   metadata.register(SELF);
   guardedIndexes = [];
   isAllowed = () => true;
-  const gate: ScrubGate = {
+  const gate: ScrubGuard = {
     allow: async (index) => {
       guardedIndexes.push(index);
       return isAllowed();
     },
   };
-  const deps: Omit<ScrubberComponents, "store" | "walStore"> = {
+  const deps: Omit<ScrubberDeps, "store" | "walStore"> = {
     clusterId: CLUSTER_ID,
     clock,
     random: new SeededRandom(1),
     log: silentLog,
     metadata,
-    gate,
+    guard: gate,
   };
   scrubber = new Scrubber({ ...deps, store, walStore: null });
   walStore = new FaultyStore(clock);
@@ -128,7 +128,7 @@ test("a store that matches the metadata is reported as clean and is not modified
   await store.create("another/data/0123456789abcdef/99", new Uint8Array(3));
   store.takeCalls();
   const { report, error, endedAtMs, progress } = await scrub(LIST_ONLY);
-  expect([error, report.hasDamage, report.orphans.count, report.unexplained.count]).toEqual([null, false, 0, 0]);
+  expect([error, report.hasCorruption, report.orphans.count, report.unexplained.count]).toEqual([null, false, 0, 0]);
   expect([report.keyCount, report.liveCount, progress.phase]).toEqual([4, 3, "done"]);
   expect(endedAtMs).not.toBeNull();
   expect(store.takeCalls()).toEqual(["list"]);
@@ -157,7 +157,7 @@ test("an object that exists but is omitted from the listing is not missing", asy
     return { ...page, objects: page.objects.filter(({ key }) => key !== keyOf(objectId)) };
   };
   const { report } = await scrub(LIST_ONLY);
-  expect([report.missing.count, report.hasDamage]).toEqual([0, false]);
+  expect([report.missing.count, report.hasCorruption]).toEqual([0, false]);
 });
 
 test("an object that is compacted between the listing and the lookup is not missing", async () => {
@@ -190,7 +190,7 @@ describe("checksums", () => {
   test("every live object is read, and a corrupt one is reported", async () => {
     const [, bad = 0] = await makeLive(3);
     await replaceBytes(keyOf(bad), flipMiddle);
-    expect((await scrub(LIST_ONLY)).report.hasDamage).toBeFalse();
+    expect((await scrub(LIST_ONLY)).report.hasCorruption).toBeFalse();
     const { report, error } = await scrub(VERIFY);
     expect([error, report.verifiedCount, report.damaged.count]).toEqual([null, 2, 1]);
     expect(report.damaged.items[0]).toEqual({ key: keyOf(bad), what: expect.stringContaining("bytes") });
@@ -241,7 +241,7 @@ describe("orphans", () => {
     await clock.advance(HOUR_MS * 2);
     const { report } = await scrub(LIST_ONLY);
     expect(report.orphans.items).toEqual([{ key, sizeBytes: 7, modifiedMs: expect.any(Number), reason: "removed_object" }]);
-    expect([report.orphanBytes, report.deletedCount, report.hasDamage]).toEqual([7, 0, false]);
+    expect([report.orphanBytes, report.deletedCount, report.hasCorruption]).toEqual([7, 0, false]);
     expect(await store.keys()).toContain(key);
     expect(guardedIndexes).toEqual([]);
   });
@@ -252,7 +252,7 @@ describe("orphans", () => {
     await clock.advance(HOUR_MS);
     const young = await makeOrphan();
     const { report } = await scrub(DELETE);
-    expect([report.deletedCount, report.deletedBytes, report.youngCount, report.deletionRefusal]).toEqual([1, 7, 1, null]);
+    expect([report.deletedCount, report.deletedBytes, report.youngCount, report.deletionBlocker]).toEqual([1, 7, 1, null]);
     expect(await store.keys()).toEqual([keyOf(objectId), young]);
     expect(guardedIndexes).toEqual([metadata.view.appliedIndex]);
     expect(store.calls.filter((call) => call.startsWith("delete"))).toEqual([`delete ${old}`]);
@@ -269,7 +269,7 @@ describe("orphans", () => {
     await store.create(name(10, 2), new Uint8Array(68));
     await clock.advance(HOUR_MS);
     expect((await scrub(DELETE)).report.deletedCount).toBe(0);
-    await apply({ type: "end", victim: SELF, lastNumber: 0, heir: null });
+    await apply({ type: "end", victim: SELF, lastNumber: 0, successor: null });
     expect((await scrub(DELETE)).report.deletedCount).toBe(1);
     expect(await store.keys()).toEqual([name(10, 2), name(11, 1)]);
   });
@@ -289,7 +289,7 @@ describe("orphans", () => {
     await clock.advance(HOUR_MS);
     isAllowed = () => false;
     const { report } = await scrub(DELETE);
-    expect([report.deletedCount, report.deletionRefusal]).toEqual([0, "removal_held"]);
+    expect([report.deletedCount, report.deletionBlocker]).toEqual([0, "removal_held"]);
     expect(await store.keys()).toEqual([key]);
   });
 
@@ -299,10 +299,10 @@ describe("orphans", () => {
     await clock.advance(HOUR_MS);
     await replaceBytes(keyOf(objectId), flipMiddle);
     const { report: corrupt } = await scrub({ ...DELETE, verifies: true });
-    expect([corrupt.deletedCount, corrupt.deletionRefusal]).toEqual([0, "damage"]);
+    expect([corrupt.deletedCount, corrupt.deletionBlocker]).toEqual([0, "damage"]);
     await store.inner.delete([keyOf(objectId)]);
     const { report: missing } = await scrub(DELETE);
-    expect([missing.deletedCount, missing.deletionRefusal]).toEqual([0, "damage"]);
+    expect([missing.deletedCount, missing.deletionBlocker]).toEqual([0, "damage"]);
     expect(guardedIndexes).toEqual([]);
   });
 
@@ -311,7 +311,7 @@ describe("orphans", () => {
     await store.create(keyOf(4711), new Uint8Array(1));
     await clock.advance(HOUR_MS);
     const { report } = await scrub(DELETE);
-    expect([report.deletedCount, report.deletionRefusal]).toEqual([0, "unexplained_keys"]);
+    expect([report.deletedCount, report.deletionBlocker]).toEqual([0, "unexplained_keys"]);
     expect(report.unexplained.items.map(({ key, reason }) => [key, reason])).toEqual([[keyOf(4711), "unknown_object"]]);
   });
 
@@ -355,7 +355,7 @@ describe("an error ends the run before anything is deleted", () => {
           if (pages >= page) throw failure();
         };
       });
-      expect([page, run.error, deletes, pages]).toEqual([page, "the store is away", 0, page + SCRUB_TRIES_MAX - 1]);
+      expect([page, run.error, deletes, pages]).toEqual([page, "the store is away", 0, page + SCRUB_ATTEMPTS_MAX - 1]);
       expect(scrubber.lastSuccessAtMs).toBeNull();
       store.onList = () => {};
       store.inner.list = list;
@@ -436,7 +436,7 @@ describe("a separate WAL store", () => {
 
   beforeEach(async () => {
     metadata.register(ENDED);
-    await apply({ type: "end", victim: ENDED, lastNumber: 0, heir: null });
+    await apply({ type: "end", victim: ENDED, lastNumber: 0, successor: null });
     metadata.registration = SELF;
     await walStore.create(segmentKey(2, 1, 1), new Uint8Array(500));
     await walStore.create(segmentKey(1, 10, 1), new Uint8Array(500));
@@ -466,7 +466,7 @@ describe("a separate WAL store", () => {
     await clock.advance(2 * HOUR_MS);
     const { report } = await runOfTwo(DELETE);
     expect(report.unexplained.items.map(({ reason }) => reason)).toEqual(["unknown_registration"]);
-    expect(report.deletionRefusal).toBe("unexplained_keys");
+    expect(report.deletionBlocker).toBe("unexplained_keys");
     expect((await walStore.keys("")).length).toBe(3);
   });
 

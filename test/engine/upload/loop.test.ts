@@ -33,7 +33,7 @@ test("the WAL is trimmed exactly up to the committed position, and only after th
 test("empty segments count toward the upload trigger and are then trimmed", async () => {
   const clock = new ManualClock();
   const node = await settled(new TestNode({ clock, settings: { uploadSegments: 10 } }).start(1));
-  for (let checks = 0; checks < 25; checks++) await settled(node.engine.prove());
+  for (let checks = 0; checks < 25; checks++) await settled(node.engine.verifyNotFenced());
   await clock.advance(1000);
   expect(node.engine.committedNumber).toBe(20);
   await settled(node.engine.trimmer.trimNow());

@@ -1,10 +1,10 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { type CachedSegment, LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX } from "../../../src/engine/objects/limits.ts";
-import { OBJECT_GIVE_UP_MS } from "../../../src/engine/objects/put.ts";
+import { OBJECT_ABANDON_TIMEOUT_MS } from "../../../src/engine/objects/put.ts";
 import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
-import { DataObjectReaders } from "../../../src/engine/read/object-reader.ts";
+import { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { UPLOADS_FAILING_MS, Uploader, type UploadSource } from "../../../src/engine/upload/uploader.ts";
@@ -137,7 +137,7 @@ class Harness {
   }
 
   #reader(): StreamReader {
-    return new StreamReader(new LogCache(0), this.metadata, new DataObjectReaders(this.store, new BlockCache(MIB), "c", this.clock));
+    return new StreamReader(new LogCache(0), this.metadata, new ObjectReader(this.store, new BlockCache(MIB), "c", this.clock));
   }
 }
 
@@ -402,11 +402,11 @@ describe("when the store fails", () => {
     const long = upload(5);
     harness.store.before = () => (harness.store.errorsBefore.length === 0 ? responded.promise : undefined);
     await harness.clock.advance(2 * UPLOAD_RETRY_MS_MAX);
-    expect([harness.uploader.record.failures, harness.uploader.isFailing]).toEqual([1, false]);
+    expect([harness.uploader.loopStats.failures, harness.uploader.isFailing]).toEqual([1, false]);
     responded.resolve();
     await settled(long);
     // The upload loop does this after each round.
-    harness.uploader.record.succeeded();
+    harness.uploader.loopStats.succeeded();
     const failing = upload(30);
     await harness.clock.advance(UPLOADS_FAILING_MS + UPLOAD_RETRY_MS_MAX);
     expect(harness.uploader.isFailing).toBe(true);
@@ -439,7 +439,7 @@ describe("when the store fails", () => {
       throw failure("corrupt");
     };
     const upload = codeOf(() => harness.upload([harness.wal.segment({ streamId, count: 1 })]));
-    await harness.clock.advance(OBJECT_GIVE_UP_MS);
+    await harness.clock.advance(OBJECT_ABANDON_TIMEOUT_MS);
     expect(await settled(upload)).toBe("corrupt");
     harness.metadata.release();
     await quiet();

@@ -6,8 +6,8 @@ import { decodeTailState, emptyTailState, encodeTailState } from "../../../src/e
 import { decodeWalEntries, encodeWalEntry, type WalEntry, type WalEntryHead } from "../../../src/engine/wal/entry.ts";
 import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { PRODUCER_IDLE_MS, PRODUCER_PLACE_BYTES, PRODUCERS_MAX } from "../../../src/lib/limits.ts";
-import { Chance, plainRecord, readable, stored } from "../records/record-fixtures.ts";
+import { PRODUCER_IDLE_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../src/lib/limits.ts";
+import { plainRecord, RandomRecords, readable, stored } from "../records/record-fixtures.ts";
 
 const U64_MAX = 2n ** 64n - 1n;
 
@@ -75,7 +75,7 @@ describe("a tail state", () => {
 
 describe("WAL entries", () => {
   test("round-trip with every combination of optional fields", () => {
-    const random = new Chance(1);
+    const random = new RandomRecords(1);
     const written: [WalEntryHead, NewRecord[] | Uint8Array | null][] = [];
     for (let mask = 0; mask < 64; mask++) {
       const records = (mask & 16) !== 0 ? random.records(1 + random.below(4), (mask & 32) !== 0) : null;
@@ -138,7 +138,7 @@ describe("WAL entries", () => {
   });
 
   test("with a flipped bit or random bytes either decode or throw corrupt or incompatible", () => {
-    const random = new Chance(2);
+    const random = new RandomRecords(2);
     const body = encode([
       [
         head({ changeNumber: fullState.changeNumber + 1, base: fullState, producer: { producerId: "p", producerEpoch: 1n, seq: 2n } }),
@@ -232,11 +232,11 @@ describe("folding entries", () => {
 
     test("a new producer is accepted once the longest-idle one has been idle long enough", () => {
       const fold = new TailFold(full);
-      expect(fold.hasProducerRoom("p3", 0)).toBe(true);
-      expect(fold.hasProducerRoom("new", PRODUCER_IDLE_MS)).toBe(false);
-      expect(fold.hasProducerRoom("new", PRODUCER_IDLE_MS + 1)).toBe(true);
+      expect(fold.hasProducerCapacity("p3", 0)).toBe(true);
+      expect(fold.hasProducerCapacity("new", PRODUCER_IDLE_MS)).toBe(false);
+      expect(fold.hasProducerCapacity("new", PRODUCER_IDLE_MS + 1)).toBe(true);
       const oneLess = { ...full, producers: new Map([...producers].slice(1)) };
-      expect(new TailFold(oneLess).hasProducerRoom("new", 0)).toBe(true);
+      expect(new TailFold(oneLess).hasProducerCapacity("new", 0)).toBe(true);
     });
 
     test("a new producer evicts only the longest-idle one, even after a forward clock jump", () => {
@@ -247,14 +247,14 @@ describe("folding entries", () => {
     });
 
     test("a long id evicts as many producers as it needs slots, and is rejected unless all were idle long enough", () => {
-      const producer = { producerId: "n".repeat(PRODUCER_PLACE_BYTES * 10 + 1), producerEpoch: 0n, seq: 0n };
+      const producer = { producerId: "n".repeat(PRODUCER_SLOT_BYTES * 10 + 1), producerEpoch: 0n, seq: 0n };
       const fold = new TailFold(full);
-      expect(fold.hasProducerRoom(producer.producerId, PRODUCER_IDLE_MS + 1)).toBe(false);
-      expect(fold.hasProducerRoom(producer.producerId, PRODUCER_IDLE_MS + 2)).toBe(true);
+      expect(fold.hasProducerCapacity(producer.producerId, PRODUCER_IDLE_MS + 1)).toBe(false);
+      expect(fold.hasProducerCapacity(producer.producerId, PRODUCER_IDLE_MS + 2)).toBe(true);
       fold.apply({ ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_IDLE_MS + 2, producer });
       const gone = [...producers.keys()].filter((id) => !fold.producers.has(id));
       expect(gone).toEqual(["p998", "p999", ...Array.from({ length: 9 }, (_, i) => `p${i + 1}999`)]);
-      expect(fold.producerPlaces).toBe(PRODUCERS_MAX);
+      expect(fold.producerSlots).toBe(PRODUCERS_MAX);
     });
 
     test("a producer that the owner accepted over the limit is tracked without evicting another", () => {
@@ -262,14 +262,14 @@ describe("folding entries", () => {
       const { producers: all } = applyEntry(full, { ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_IDLE_MS, producer });
       expect(all.size).toBe(PRODUCERS_MAX + 1);
       const fold = new TailFold({ ...full, producers: all });
-      expect(fold.hasProducerRoom("next", PRODUCER_IDLE_MS)).toBe(false);
+      expect(fold.hasProducerCapacity("next", PRODUCER_IDLE_MS)).toBe(false);
       fold.apply({
         ...head({ nextOffset: 0 }),
         baseOffset: 0,
         timestampMs: PRODUCER_IDLE_MS + 1,
         producer: { ...producer, producerId: "next" },
       });
-      expect(fold.producerPlaces).toBe(PRODUCERS_MAX + 1);
+      expect(fold.producerSlots).toBe(PRODUCERS_MAX + 1);
     });
   });
 });

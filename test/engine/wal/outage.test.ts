@@ -1,7 +1,7 @@
 /** Checks what is logged during a WAL outage. */
 import { expect, test } from "bun:test";
-import { UPLOAD_LOOK_MS } from "../../../src/engine/upload/uploader.ts";
-import { STALL_ANSWER_MS, WAL_RETRY_MS_MAX } from "../../../src/engine/wal/limits.ts";
+import { UPLOAD_POLL_MS } from "../../../src/engine/upload/uploader.ts";
+import { WAL_RETRY_MS_MAX, WAL_STALL_MS } from "../../../src/engine/wal/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { SEGMENTS_IN_FLIGHT_OBJECT } from "../../../src/lib/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
@@ -55,16 +55,16 @@ test.each([
       appends.push(node.append("/a", "x").catch(() => null));
       for (let turns = 0; turns < 3; turns++) await quiet();
     }
-    await clock.advance(STALL_ANSWER_MS - 1000);
+    await clock.advance(WAL_STALL_MS - 1000);
     expect(lines).toEqual([]);
     await clock.advance(3000);
     const warning = `${OUTAGE_LINE}: a WAL write has had no response for 10 s`;
     expect(lines.map(({ text }) => text)).toEqual([warning]);
-    await clock.advance(6 * STALL_ANSWER_MS);
+    await clock.advance(6 * WAL_STALL_MS);
     gated.release();
     await settled(Promise.all(appends));
     // No further append follows, so only the poll can detect the recovery.
-    await clock.advance(UPLOAD_LOOK_MS);
+    await clock.advance(UPLOAD_POLL_MS);
     expect(lines.splice(0).map(({ text }) => text)).toEqual([warning, RECOVERY_LINE]);
   }
 });

@@ -8,7 +8,7 @@ import { formatRegistration, type RegistrationName } from "../../../src/lib/iden
 import type { Random } from "../../../src/lib/random.ts";
 
 export const OWNER: RegistrationName = { nodeId: 3, nodeEpoch: 1_760_000_000_000 };
-export const TAKER: RegistrationName = { nodeId: 4, nodeEpoch: 1_760_000_000_500 };
+export const SUCCESSOR: RegistrationName = { nodeId: 4, nodeEpoch: 1_760_000_000_500 };
 
 /** xorshift32: enough for tests, and the same everywhere. */
 export function seededRandom(seed: number): Random {
@@ -27,7 +27,7 @@ export function seededRandom(seed: number): Random {
 }
 
 /** A clock whose timers fire immediately, for code that retries. */
-export const hastyClock: Clock = {
+export const instantClock: Clock = {
   nowMs: () => 1_760_000_000_000,
   monotonicMs: () => 0,
   schedule(_delayMs, run) {
@@ -68,7 +68,7 @@ export function segmentBytes(number: number, body: string | Uint8Array, marks: P
 }
 
 export function tombstoneBytes(number: number, marks: Partial<SegmentMarks> = {}): Uint8Array {
-  return encodeTombstone({ registration: OWNER, number, trimPoint: 0, durableNumber: number - 1, ...marks }, TAKER);
+  return encodeTombstone({ registration: OWNER, number, trimPoint: 0, durableNumber: number - 1, ...marks }, SUCCESSOR);
 }
 
 export async function codeOf(promise: Promise<unknown>): Promise<string> {

@@ -5,12 +5,23 @@ import type { WalSegment } from "../../../src/engine/wal/segment.ts";
 import { decodeSegment, SEGMENT_HEADER_BYTES } from "../../../src/engine/wal/segment-format.ts";
 import { COMMIT_DELAY_MS_MAX, WalWriter, type WalWriterOptions } from "../../../src/engine/wal/writer.ts";
 import { concatBytes, utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
-import { NEVER_SENT, type SentAt, sentNow } from "../../../src/lib/clock-reading.ts";
+import { type ClockReading, NEVER_SENT, readClocks } from "../../../src/lib/clock-reading.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { formatRegistration } from "../../../src/lib/identity/registration.ts";
-import { FENCE_DOUBT_MARGIN_MS, SEGMENT_BYTES_MAX } from "../../../src/lib/limits.ts";
+import { FENCE_SAFETY_MARGIN_MS, SEGMENT_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
-import { codeOf, hastyClock, MemoryWal, OWNER, seededRandom, segmentBytes, TAKER, tombstoneBytes, turn, until } from "./wal-fixtures.ts";
+import {
+  codeOf,
+  instantClock,
+  MemoryWal,
+  OWNER,
+  SUCCESSOR,
+  seededRandom,
+  segmentBytes,
+  tombstoneBytes,
+  turn,
+  until,
+} from "./wal-fixtures.ts";
 
 interface Harness {
   readonly store: MemoryWal;
@@ -302,8 +313,8 @@ test("the error for a tombstone names its writer and the remedy", async () => {
   store.of(OWNER).set(1, tombstoneBytes(1));
   append(writer, "a");
   await turn();
-  expect(writer.failure?.facts.by).toBe(formatRegistration(TAKER));
-  const taker = `node ${TAKER.nodeId} (${formatRegistration(TAKER)}) has taken over from ${formatRegistration(OWNER)}, `;
+  expect(writer.failure?.details.by).toBe(formatRegistration(SUCCESSOR));
+  const taker = `node ${SUCCESSOR.nodeId} (${formatRegistration(SUCCESSOR)}) has taken over from ${formatRegistration(OWNER)}, `;
   expect(writer.failure?.message).toStartWith(taker);
   expect(writer.failure?.message).toContain("Remedy: restart this node");
 });
@@ -319,7 +330,7 @@ test("a tombstone or another writer's segment at our number fences the writer an
     writer.seal();
     const later = append(writer, "d");
     writer.seal();
-    const waits = [codeOf(writer.whenDurable(3)), codeOf(writer.prove()), codeOf(writer.stop())];
+    const waits = [codeOf(writer.whenDurable(3)), codeOf(writer.verifyNotFenced()), codeOf(writer.stop())];
     await turn();
     held.release(3);
     await turn();
@@ -329,7 +340,7 @@ test("a tombstone or another writer's segment at our number fences the writer an
     expect(durable).toEqual([1]);
     expect([...doomed, later].map(({ segment }) => segment.state)).toEqual(["failed", "failed", "failed"]);
     expect(() => append(writer, "late")).toThrow(PicoError);
-    expect(await codeOf(writer.prove())).toBe("fenced_node");
+    expect(await codeOf(writer.verifyNotFenced())).toBe("fenced_node");
     expect(await codeOf(writer.stop())).toBe("fenced_node");
     expect(await codeOf(writer.whenDurable(1))).toBe("none");
     expect(await codeOf(writer.whenDurable(3))).toBe("fenced_node");
@@ -384,22 +395,22 @@ test("an exception in onDurable stops the writer instead of leaving a gap", asyn
 test("concurrent fence checks share one empty segment and record when it was sent", async () => {
   const { store, clock, writer, durable } = setUp();
   const held = holdCreates(store);
-  const sentAt = sentNow(clock);
-  const checks = [writer.prove(), writer.prove()];
+  const sentAt = readClocks(clock);
+  const checks = [writer.verifyNotFenced(), writer.verifyNotFenced()];
   await turn();
   await clock.advance(700);
-  checks.push(writer.prove());
-  expect(writer.provenAt).toEqual(NEVER_SENT);
+  checks.push(writer.verifyNotFenced());
+  expect(writer.notFencedAt).toEqual(NEVER_SENT);
   held.release(1);
   await Promise.all(checks);
-  expect(writer.provenAt).toEqual(sentAt);
+  expect(writer.notFencedAt).toEqual(sentAt);
   expect(durable).toEqual([1]);
   expect(storedText(store, 1)).toBe("");
-  const next = writer.prove();
+  const next = writer.verifyNotFenced();
   await turn();
   held.release(2);
   await next;
-  expect(writer.provenAt).toEqual({ monotonicMs: sentAt.monotonicMs + 700, wallMs: sentAt.wallMs + 700 });
+  expect(writer.notFencedAt).toEqual({ monotonicMs: sentAt.monotonicMs + 700, wallMs: sentAt.wallMs + 700 });
 });
 
 test("a fence check waits until all earlier segments are durable", async () => {
@@ -408,7 +419,7 @@ test("a fence check waits until all earlier segments are durable", async () => {
   append(writer, "a");
   writer.seal();
   let isVerified = false;
-  void writer.prove().then(() => {
+  void writer.verifyNotFenced().then(() => {
     isVerified = true;
   });
   await turn();
@@ -426,19 +437,19 @@ test("a fence check that is retried through an outage counts from its first atte
   store.beforeCreate = () => {
     if (failures-- > 0) throw new PicoError("unknown_outcome", "time-out");
   };
-  const sentAt = sentNow(clock);
-  const check = writer.prove();
+  const sentAt = readClocks(clock);
+  const check = writer.verifyNotFenced();
   await turn();
   for (let at = 0; at < 5; at++) await clock.advance(WAL_RETRY_MS_MAX);
   await check;
-  expect(writer.provenAt).toEqual(sentAt);
+  expect(writer.notFencedAt).toEqual(sentAt);
 });
 
 test("a fence check after stop writes no segment beyond the last number", async () => {
   const { store, writer } = setUp();
   append(writer, "a");
   await writer.stop();
-  expect(await codeOf(writer.prove())).toBe("unavailable");
+  expect(await codeOf(writer.verifyNotFenced())).toBe("unavailable");
   expect([writer.sealedNumber, await store.list(OWNER, 0)]).toEqual([1, [1]]);
 });
 
@@ -517,7 +528,7 @@ describe("after a segment that acknowledged several appends", () => {
   test("a seal, fence check, stop or abandon ends the delay and cancels its timer", async () => {
     const waits = [
       (writer: WalWriter) => void writer.seal(),
-      (writer: WalWriter) => void writer.prove(),
+      (writer: WalWriter) => void writer.verifyNotFenced(),
       (writer: WalWriter) => void writer.stop(),
       (writer: WalWriter) => writer.abandon(),
     ];
@@ -616,7 +627,7 @@ describe("a late confirmation", () => {
     const held = holdCreates(store);
     append(writer, "a");
     await turn();
-    await clock.advance(FENCEABLE_MS - FENCE_DOUBT_MARGIN_MS);
+    await clock.advance(FENCEABLE_MS - FENCE_SAFETY_MARGIN_MS);
     held.release(1);
     await turn();
     expect(durable).toEqual([]);
@@ -633,7 +644,7 @@ describe("a late confirmation", () => {
     const held = holdCreates(store);
     append(writer, "a");
     await turn();
-    await clock.advance(FENCEABLE_MS - FENCE_DOUBT_MARGIN_MS - 1);
+    await clock.advance(FENCEABLE_MS - FENCE_SAFETY_MARGIN_MS - 1);
     held.release(1);
     await turn();
     expect(durable).toEqual([1]);
@@ -652,14 +663,14 @@ describe("a late confirmation", () => {
   });
 
   test("is acknowledged immediately with a recent heartbeat, but not with an old one", async () => {
-    let lastHeartbeat: SentAt | null = null;
+    let lastHeartbeat: ClockReading | null = null;
     const { store, clock, writer, durable } = setUp({ fenceableMs: FENCEABLE_MS, lastHeartbeat: () => lastHeartbeat });
     const held = holdCreates(store);
-    lastHeartbeat = sentNow(clock);
+    lastHeartbeat = readClocks(clock);
     append(writer, "a");
     await turn();
     await clock.advance(FENCEABLE_MS);
-    lastHeartbeat = sentNow(clock);
+    lastHeartbeat = readClocks(clock);
     held.release(1);
     await turn();
     expect(durable).toEqual([1]);
@@ -731,7 +742,7 @@ test.each([0, 0.3, 1])(
       const store = new MemoryWal(1 + Math.floor(random.fraction() * 4));
       // Jumps are as long as the failover timeout. They simulate a pause, a sleep, or a clock set forward or back.
       const now = { monotonicMs: 0, wallMs: 0 };
-      let lastHeartbeat: SentAt | null = null;
+      let lastHeartbeat: ClockReading | null = null;
       const jump = () => {
         if (random.fraction() < 0.2) lastHeartbeat = { ...now };
         if (random.fraction() >= jumpProbability) return;
@@ -755,7 +766,7 @@ test.each([0, 0.3, 1])(
       const writer = new WalWriter({
         store,
         registration: OWNER,
-        clock: { ...hastyClock, monotonicMs: () => now.monotonicMs, nowMs: () => now.wallMs },
+        clock: { ...instantClock, monotonicMs: () => now.monotonicMs, nowMs: () => now.wallMs },
         random,
         segmentBytes: 200,
         lingerMs: random.fraction() < 0.3 ? 1 : 0,
@@ -775,7 +786,7 @@ test.each([0, 0.3, 1])(
         append(writer, text);
         if (random.fraction() < 0.5) await turn(1);
         if (random.fraction() < 0.1) writer.seal();
-        if (random.fraction() < 0.05) void writer.prove();
+        if (random.fraction() < 0.05) void writer.verifyNotFenced();
       }
       await writer.stop();
       expect([seed, acknowledged.join("")]).toEqual([seed, given.join("")]);

@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
-import { CallGate } from "../../../src/lib/async/semaphore.ts";
+import { Semaphore } from "../../../src/lib/async/semaphore.ts";
 import { quiet } from "../../support/manual-clock.ts";
 
 test("grants weighted requests in FIFO order, and runs an oversized request alone", async () => {
-  const semaphore = new CallGate(10);
+  const semaphore = new Semaphore(10);
   const log: string[] = [];
   const enter = (name: string, places: number, signal = new AbortController().signal) =>
-    semaphore.enter(signal, places).then((isIn) => log.push(`${name} ${isIn ? "in" : "gave up"}`));
+    semaphore.acquire(signal, places).then((isIn) => log.push(`${name} ${isIn ? "in" : "gave up"}`));
   const expectNext = async (...lines: string[]) => {
     await quiet();
     expect(log.splice(0)).toEqual(lines);
@@ -23,16 +23,16 @@ test("grants weighted requests in FIFO order, and runs an oversized request alon
   void enter("all", 11);
   void enter("last", 1);
   await expectNext("a in", "b in");
-  semaphore.leave(4);
+  semaphore.release(4);
   await expectNext();
   // The waiters after it fit within the capacity.
   cancelled.abort();
   await expectNext("c gave up", "d in", "e in");
-  semaphore.leave(6);
-  semaphore.leave(3);
+  semaphore.release(6);
+  semaphore.release(3);
   await expectNext();
-  semaphore.leave();
+  semaphore.release();
   await expectNext("all in");
-  semaphore.leave(11);
+  semaphore.release(11);
   await expectNext("last in");
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { WorkSlices } from "../../../src/lib/async/time-slicer.ts";
+import { TimeSlicer } from "../../../src/lib/async/time-slicer.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
 import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../../src/lib/limits.ts";
 
@@ -17,7 +17,7 @@ function manualClock(monotonicMs = () => 0): { readonly clock: Clock; readonly d
 
 test("yields at the step limit and then starts a new slice", async () => {
   const { clock, due } = manualClock();
-  const slicer = new WorkSlices(clock);
+  const slicer = new TimeSlicer(clock);
   for (let step = 1; step < WORK_SLICE_STEPS; step++) expect(slicer.step(1)).toBeNull();
   const pause = slicer.step(1);
   expect(pause).not.toBeNull();
@@ -27,7 +27,7 @@ test("yields at the step limit and then starts a new slice", async () => {
 });
 
 test("yields at the byte limit, even after few steps", () => {
-  const slicer = new WorkSlices(manualClock().clock);
+  const slicer = new TimeSlicer(manualClock().clock);
   expect(slicer.step(WORK_SLICE_BYTES - 1)).toBeNull();
   expect(slicer.step(1)).not.toBeNull();
 });
@@ -35,7 +35,7 @@ test("yields at the byte limit, even after few steps", () => {
 test("yields at the time limit and then starts a new slice", async () => {
   let nowMs = 5;
   const { clock, due } = manualClock(() => nowMs);
-  const slicer = new WorkSlices(clock);
+  const slicer = new TimeSlicer(clock);
   nowMs += WORK_SLICE_MS - 1;
   expect(slicer.step(1)).toBeNull();
   nowMs += 1;

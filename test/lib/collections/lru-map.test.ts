@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { RecentMap } from "../../../src/lib/collections/lru-map.ts";
+import { LruMap } from "../../../src/lib/collections/lru-map.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 test("evicts the least recently set entry, and set() makes an entry the newest", () => {
-  const map = new RecentMap<string, number>(2);
+  const map = new LruMap<string, number>(2);
   map.set("a", 1);
   map.set("b", 2);
   map.set("a", 3);
@@ -14,7 +14,7 @@ test("evicts the least recently set entry, and set() makes an entry the newest",
 });
 
 test("delete() frees capacity", () => {
-  const map = new RecentMap<string, number>(2);
+  const map = new LruMap<string, number>(2);
   map.set("a", 1);
   map.set("b", 2);
   expect(map.delete("a")).toBe(true);
@@ -24,7 +24,7 @@ test("delete() frees capacity", () => {
 });
 
 test.each([1, 2, 5])("with capacity %d, matches a list model under random sets and deletes", (sizeMax) => {
-  const map = new RecentMap<number, number>(sizeMax);
+  const map = new LruMap<number, number>(sizeMax);
   let list: [number, number][] = [];
   for (const [step, byte] of new SeededRandom(sizeMax).bytes(1000).entries()) {
     const key = byte % 8;

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { IdMap } from "../../../src/lib/collections/paged-id-map.ts";
+import { PagedIdMap } from "../../../src/lib/collections/paged-id-map.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 /** Draws ids from small, widely separated clusters, some above 32 bits, so that ids repeat. */
@@ -9,7 +9,7 @@ function drawId(random: SeededRandom): number {
 
 test("behaves like a Map", () => {
   const random = new SeededRandom(1);
-  const [map, model] = [new IdMap<number>(), new Map<number, number>()];
+  const [map, model] = [new PagedIdMap<number>(), new Map<number, number>()];
   for (let step = 0; step < 5000; step++) {
     const id = drawId(random);
     if (random.below(2) === 0) for (const each of [map, model]) each.set(id, step);
@@ -21,7 +21,7 @@ test("behaves like a Map", () => {
 test("iteration during changes visits each remaining id once and skips deleted ids", () => {
   for (let seed = 1; seed <= 100; seed++) {
     const random = new SeededRandom(seed);
-    const map = new IdMap<number>();
+    const map = new PagedIdMap<number>();
     for (const id of Array.from({ length: 60 }, () => drawId(random))) map.set(id, id);
     const staying = new Set(map.values());
     const met: number[] = [];

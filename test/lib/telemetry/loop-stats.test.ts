@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test";
 import { PROBLEM_CHARACTERS_MAX } from "../../../src/lib/limits.ts";
-import { LoopRecord } from "../../../src/lib/telemetry/loop-stats.ts";
+import { LoopStatsRecorder } from "../../../src/lib/telemetry/loop-stats.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 test("records the last success, the last failure and its truncated message", async () => {
   const clock = new ManualClock();
-  const record = new LoopRecord("upload", 1000, clock);
+  const record = new LoopStatsRecorder("upload", 1000, clock);
   expect({ ...statsOf(record) }).toEqual({ lastSuccessMs: null, lastFailureMs: null, lastError: null, failures: 0 });
   await clock.advance(5);
   record.failed(new Error("x".repeat(10_000)));
@@ -17,7 +17,7 @@ test("records the last success, the last failure and its truncated message", asy
 
 test("failingSinceMs is the time of the first failure since the last success", async () => {
   const clock = new ManualClock();
-  const record = new LoopRecord("upload", 1000, clock);
+  const record = new LoopStatsRecorder("upload", 1000, clock);
   record.succeeded();
   await clock.advance(3_600_000);
   expect(record.failingSinceMs).toBeNull();
@@ -29,6 +29,6 @@ test("failingSinceMs is the time of the first failure since the last success", a
   expect(record.failingSinceMs).toBeNull();
 });
 
-function statsOf({ lastSuccessMs, lastFailureMs, lastError, failures }: LoopRecord) {
+function statsOf({ lastSuccessMs, lastFailureMs, lastError, failures }: LoopStatsRecorder) {
   return { lastSuccessMs, lastFailureMs, lastError, failures };
 }

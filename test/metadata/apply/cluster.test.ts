@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
 import { checkInvariants } from "../../support/state-invariants.ts";
-import { nodeName, registerCommand, StateFixture, verdict } from "../state-fixture.ts";
+import { nodeName, registerCommand, resultOf, StateFixture } from "../state-fixture.ts";
 
 const A = nodeName(1);
 
@@ -13,13 +13,13 @@ function fixture(): StateFixture {
 
 test("a GC hold lasts until it is replaced or released", () => {
   const f = fixture();
-  expect(f.state.removalHeldUntilMs).toBeNull();
+  expect(f.state.gcHeldUntilMs).toBeNull();
   f.run(A, { type: "hold_removal", untilMs: f.atMs + 1000 });
-  expect(f.state.removalHeldUntilMs).toBe(f.atMs + 1000);
+  expect(f.state.gcHeldUntilMs).toBe(f.atMs + 1000);
   f.run(A, { type: "hold_removal", untilMs: f.atMs + 500 });
-  expect(f.state.removalHeldUntilMs).toBe(f.atMs + 500);
+  expect(f.state.gcHeldUntilMs).toBe(f.atMs + 500);
   f.run(A, { type: "hold_removal", untilMs: null });
-  expect(f.state.removalHeldUntilMs).toBeNull();
+  expect(f.state.gcHeldUntilMs).toBeNull();
   checkInvariants(f.state);
 });
 
@@ -27,10 +27,10 @@ test("allocation continues from raised ids, and the counters never decrease", ()
   const f = fixture();
   f.run(A, { type: "raise_ids", nextStreamId: 2 ** 40, nextObjectId: 2 ** 33 });
   f.run(A, { type: "raise_ids", nextStreamId: 5, nextObjectId: 5 });
-  expect(f.run(A, { type: "reserve_ids" }).facts).toEqual({ firstStreamId: 2 ** 40 });
+  expect(f.run(A, { type: "reserve_ids" }).details).toEqual({ firstStreamId: 2 ** 40 });
   expect(f.state.counters.nextStreamId).toBe(2 ** 40 + STREAM_IDS_PER_RESERVATION);
   const prepare = { type: "prepare_objects", randoms: ["00ff00ff00ff00ff"], expiresAtMs: 1 } as const;
-  expect(f.run(A, prepare).facts).toEqual({ firstObjectId: 2 ** 33 });
+  expect(f.run(A, prepare).details).toEqual({ firstObjectId: 2 ** 33 });
   checkInvariants(f.state);
 });
 
@@ -38,6 +38,6 @@ test("a build cannot register once the log contains a command version that it do
   const f = fixture();
   f.run(A, { type: "hold_removal", untilMs: null });
   const B = nodeName(2);
-  expect(verdict(f.run(B, registerCommand(B)))).toBe("stale_version");
-  expect(verdict(f.run(B, { ...registerCommand(B), commandVersion: 2 }))).toBe("applied");
+  expect(resultOf(f.run(B, registerCommand(B)))).toBe("stale_version");
+  expect(resultOf(f.run(B, { ...registerCommand(B), commandVersion: 2 }))).toBe("applied");
 });

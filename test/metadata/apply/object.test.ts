@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import type { Command, ObjectSummary } from "../../../src/metadata/commands/command.ts";
 import { checkInvariants } from "../../support/state-invariants.ts";
-import { nodeName, StateFixture, summaryOf, verdict } from "../state-fixture.ts";
+import { nodeName, resultOf, StateFixture, summaryOf } from "../state-fixture.ts";
 
 const A = nodeName(1);
 const B = nodeName(2);
@@ -22,7 +22,7 @@ test("a commit makes its objects live and moves the committed position", () => {
   f.create(A, 1, "a");
   const ids = f.prepare(A, 2);
   const outcome = f.run(A, { type: "commit", wal: A, from: 0, to: 9, objects: ids.map((id) => summaryOf(id)), closedStreams: [1, 77] });
-  expect(verdict(outcome)).toBe("applied");
+  expect(resultOf(outcome)).toBe("applied");
   expect(f.state.liveObjectsOf(1).map((entry) => entry.objectId)).toEqual(ids.toReversed());
   expect(f.state.registration(A)?.committedNumber).toBe(9);
   expect(f.stream(1).isClosed).toBe(true);
@@ -32,12 +32,12 @@ test("a commit makes its objects live and moves the committed position", () => {
 test("a commit that is misplaced, duplicated or does not advance is rejected and leaves its objects prepared", () => {
   const f = pair();
   const [first = 0, second = 0] = f.prepare(A, 2);
-  expect(verdict(f.run(A, commitOf(A, 1, 2, [first])))).toBe("wal_position");
-  expect(verdict(f.run(A, commitOf(A, 0, 0, [first])))).toBe("wal_position");
-  expect(verdict(f.run(A, commitOf(A, 0, 5, [first])))).toBe("applied");
-  expect(verdict(f.run(A, commitOf(A, 0, 5, [first])))).toBe("wal_position");
-  expect(verdict(f.run(A, commitOf(A, 5, 6, [first])))).toBe("object_state");
-  expect(verdict(f.run(A, commitOf(A, 5, 6, [second, second])))).toBe("object_state");
+  expect(resultOf(f.run(A, commitOf(A, 1, 2, [first])))).toBe("wal_position");
+  expect(resultOf(f.run(A, commitOf(A, 0, 0, [first])))).toBe("wal_position");
+  expect(resultOf(f.run(A, commitOf(A, 0, 5, [first])))).toBe("applied");
+  expect(resultOf(f.run(A, commitOf(A, 0, 5, [first])))).toBe("wal_position");
+  expect(resultOf(f.run(A, commitOf(A, 5, 6, [first])))).toBe("object_state");
+  expect(resultOf(f.run(A, commitOf(A, 5, 6, [second, second])))).toBe("object_state");
   expect(f.state.object(second)?.state).toBe("prepared");
   checkInvariants(f.state);
 });
@@ -45,12 +45,12 @@ test("a commit that is misplaced, duplicated or does not advance is rejected and
 test("a peer's WAL can be committed only between its fence and its end", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(B, 1);
-  expect(verdict(f.run(B, commitOf(A, 0, 4, [objectId])))).toBe("not_fenced");
+  expect(resultOf(f.run(B, commitOf(A, 0, 4, [objectId])))).toBe("not_fenced");
   f.run(B, { type: "fence", victim: A });
-  expect(verdict(f.run(B, commitOf(A, 0, 4, [objectId])))).toBe("applied");
+  expect(resultOf(f.run(B, commitOf(A, 0, 4, [objectId])))).toBe("applied");
   expect(f.state.registration(A)).toMatchObject({ committedNumber: 4, fencedNumber: 0 });
-  expect(verdict(f.run(B, { type: "end", victim: A, lastNumber: 4, heir: null }))).toBe("applied");
-  expect(verdict(f.run(B, commitOf(A, 4, 5, [])))).toBe("already_ended");
+  expect(resultOf(f.run(B, { type: "end", victim: A, lastNumber: 4, successor: null }))).toBe("applied");
+  expect(resultOf(f.run(B, commitOf(A, 4, 5, [])))).toBe("already_ended");
 });
 
 test("a second node's commit of the same recovered WAL range is rejected", () => {
@@ -60,24 +60,24 @@ test("a second node's commit of the same recovered WAL range is rejected", () =>
   f.run(B, { type: "fence", victim: A });
   const [ofB = 0] = f.prepare(B, 1);
   const [ofC = 0] = f.prepare(C, 1);
-  expect(verdict(f.run(B, commitOf(A, 0, 4, [ofB])))).toBe("applied");
-  expect(verdict(f.run(C, commitOf(A, 0, 4, [ofC])))).toBe("wal_position");
+  expect(resultOf(f.run(B, commitOf(A, 0, 4, [ofB])))).toBe("applied");
+  expect(resultOf(f.run(C, commitOf(A, 0, 4, [ofC])))).toBe("wal_position");
 });
 
 test("objects prepared by another node cannot be committed", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(B, 1);
-  expect(verdict(f.run(A, commitOf(A, 0, 4, [objectId])))).toBe("object_state");
+  expect(resultOf(f.run(A, commitOf(A, 0, 4, [objectId])))).toBe("object_state");
 });
 
 test("an abandoned object is destroyed after its expiry, and then cannot be committed", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(A, 1, f.atMs + 1000);
   const destroy = { type: "destroy_objects", objectIds: [objectId] } as const;
-  expect(verdict(f.run(B, destroy))).toBe("object_state");
+  expect(resultOf(f.run(B, destroy))).toBe("object_state");
   f.atMs += 1000;
-  expect(verdict(f.run(B, destroy))).toBe("applied");
-  expect(verdict(f.run(A, commitOf(A, 0, 1, [objectId])))).toBe("object_state");
+  expect(resultOf(f.run(B, destroy))).toBe("applied");
+  expect(resultOf(f.run(A, commitOf(A, 0, 1, [objectId])))).toBe("object_state");
   expect(f.state.object(objectId)).toMatchObject({ state: "destroyed", destroyedIndex: f.state.appliedIndex - 1, destroyedAtMs: f.atMs });
 });
 
@@ -85,7 +85,7 @@ test("an expired object can be committed if it has not been destroyed", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(A, 1, f.atMs + 1000);
   f.atMs += 5000;
-  expect(verdict(f.run(A, commitOf(A, 0, 1, [objectId])))).toBe("applied");
+  expect(resultOf(f.run(A, commitOf(A, 0, 1, [objectId])))).toBe("applied");
 });
 
 test("an object committed at the last moment is not destroyed as abandoned", () => {
@@ -93,14 +93,14 @@ test("an object committed at the last moment is not destroyed as abandoned", () 
   const [objectId = 0] = f.prepare(A, 1, f.atMs + 1000);
   f.atMs += 5000;
   f.run(A, commitOf(A, 0, 1, [objectId]));
-  for (const name of [A, B]) expect(verdict(f.run(name, { type: "destroy_objects", objectIds: [objectId] }))).toBe("object_state");
+  for (const name of [A, B]) expect(resultOf(f.run(name, { type: "destroy_objects", objectIds: [objectId] }))).toBe("object_state");
   expect(f.state.object(objectId)?.state).toBe("live");
 });
 
 test("the node that prepared an object can abandon it at any time", () => {
   const f = pair();
   const [objectId = 0] = f.prepare(A, 1);
-  expect(verdict(f.run(A, { type: "destroy_objects", objectIds: [objectId] }))).toBe("applied");
+  expect(resultOf(f.run(A, { type: "destroy_objects", objectIds: [objectId] }))).toBe("applied");
 });
 
 test("a compaction replaces live inputs with prepared outputs exactly once", () => {
@@ -109,11 +109,11 @@ test("a compaction replaces live inputs with prepared outputs exactly once", () 
   f.run(A, commitOf(A, 0, 1, inputs));
   const [output = 0, spare = 0] = f.prepare(B, 2);
   const compact = { type: "compact", inputs, outputs: [summaryOf(output, 1, 100, 1)] } as const;
-  expect(verdict(f.run(B, { ...compact, outputs: [summaryOf(inputs[0] ?? 0)] }))).toBe("object_state");
-  expect(verdict(f.run(B, { ...compact, inputs: [spare] }))).toBe("object_state");
-  expect(verdict(f.run(B, compact))).toBe("applied");
-  expect(verdict(f.run(B, compact))).toBe("object_state");
-  expect(verdict(f.run(B, { ...compact, outputs: [summaryOf(spare, 1, 100, 1)] }))).toBe("object_state");
+  expect(resultOf(f.run(B, { ...compact, outputs: [summaryOf(inputs[0] ?? 0)] }))).toBe("object_state");
+  expect(resultOf(f.run(B, { ...compact, inputs: [spare] }))).toBe("object_state");
+  expect(resultOf(f.run(B, compact))).toBe("applied");
+  expect(resultOf(f.run(B, compact))).toBe("object_state");
+  expect(resultOf(f.run(B, { ...compact, outputs: [summaryOf(spare, 1, 100, 1)] }))).toBe("object_state");
   expect(f.state.object(spare)?.state).toBe("prepared");
   expect(f.state.liveObjectsOf(50).map((entry) => entry.objectId)).toEqual([output]);
   checkInvariants(f.state);
@@ -140,8 +140,8 @@ describe("a compaction is rejected if it has", () => {
     const ids = f.prepare(A, 2);
     const outputs = changes.map((change, at) => ({ ...summaryOf(ids[at] ?? 0, 10, 20, 1), ...change }));
     const outcome = f.run(A, { type: "compact", inputs, outputs });
-    expect(verdict(outcome)).toBe("object_state");
-    expect(outcome.facts.objectId).toBe(outputs.at(-1)?.objectId ?? 0);
+    expect(resultOf(outcome)).toBe("object_state");
+    expect(outcome.details.objectId).toBe(outputs.at(-1)?.objectId ?? 0);
     expect(inputs.map((objectId) => f.state.object(objectId)?.state)).toEqual(["live", "live"]);
     checkInvariants(f.state);
   });
@@ -151,8 +151,8 @@ describe("a compaction is rejected if it has", () => {
     const inputs = f.prepare(A, 1);
     f.run(A, commitOf(A, 0, 1, inputs));
     const [output = 0] = f.prepare(A, 1);
-    expect(verdict(f.run(A, { type: "compact", inputs: [], outputs: [summaryOf(output)] }))).toBe("object_state");
-    expect(verdict(f.run(A, { type: "compact", inputs, outputs: [] }))).toBe("applied");
+    expect(resultOf(f.run(A, { type: "compact", inputs: [], outputs: [summaryOf(output)] }))).toBe("object_state");
+    expect(resultOf(f.run(A, { type: "compact", inputs, outputs: [] }))).toBe("applied");
     expect(f.state.object(inputs[0] ?? 0)?.state).toBe("destroyed");
     checkInvariants(f.state);
   });
@@ -163,10 +163,10 @@ test("only destroyed objects can be removed, and a command removes all of its ob
   const [destroyed = 0, live = 0] = f.prepare(A, 2);
   f.run(A, commitOf(A, 0, 1, [live]));
   f.run(A, { type: "destroy_objects", objectIds: [destroyed] });
-  expect(verdict(f.run(B, { type: "remove_objects", objectIds: [destroyed, live] }))).toBe("object_state");
+  expect(resultOf(f.run(B, { type: "remove_objects", objectIds: [destroyed, live] }))).toBe("object_state");
   expect(f.state.object(destroyed)).not.toBeNull();
-  expect(verdict(f.run(B, { type: "remove_objects", objectIds: [destroyed] }))).toBe("applied");
-  expect(verdict(f.run(B, { type: "remove_objects", objectIds: [destroyed] }))).toBe("unknown_object");
+  expect(resultOf(f.run(B, { type: "remove_objects", objectIds: [destroyed] }))).toBe("applied");
+  expect(resultOf(f.run(B, { type: "remove_objects", objectIds: [destroyed] }))).toBe("unknown_object");
   checkInvariants(f.state);
 });
 

@@ -31,7 +31,7 @@ const golden: readonly (readonly [Command, string])[] = [
     "01fffffff98080b3c19c33010a687474703a2f2f613a3100010a687474703a2f2f613a32020673333a2f2f62088827010180ecc7e49833",
   ],
   [{ type: "fence", victim: node }, "02fffffff98080b3c19c33"],
-  [{ type: "end", victim: node, lastNumber: 300, heir: { nodeId: 1, nodeEpoch: 2 } }, "03fffffff98080b3c19c33ac02010000000102"],
+  [{ type: "end", victim: node, lastNumber: 300, successor: { nodeId: 1, nodeEpoch: 2 } }, "03fffffff98080b3c19c33ac02010000000102"],
   [{ type: "resize", nodeId: 3, slots: 200 }, "0400000003c801"],
   [{ type: "remove_node", nodeId: 3 }, "0500000003"],
   [{ type: "reserve_ids" }, "06"],

@@ -40,7 +40,7 @@ function written(write: (writer: ByteWriter) => void): Uint8Array {
 
 test("each rejection round-trips with its permanent code", () => {
   for (const [code, number] of Object.entries(REJECTIONS) as [RejectionCode, string][]) {
-    const outcome: Outcome = { applied: false, code, facts: {} };
+    const outcome: Outcome = { applied: false, code, details: {} };
     const bytes = written((writer) => writeOutcome(writer, outcome));
     expect([code, bytes.toHex()]).toEqual([code, `${number}00`]);
     expect(readOutcome(new ByteReader(bytes))).toEqual(outcome);

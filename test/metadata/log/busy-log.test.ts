@@ -22,7 +22,7 @@ test("the lease holder can end after one snapshot even if another is always due"
     }
   };
   await keepProposing();
-  expect(holder.log.snapshotFigures.taken).toBeGreaterThan(1);
+  expect(holder.log.snapshotStats.taken).toBeGreaterThan(1);
   const end = watch(holder.log.end(0));
   await keepProposing();
   expect(end.state).toBe("applied");

@@ -26,19 +26,19 @@ function rowsOf(fixture: LogFixture): number[] {
 test("a proposal is applied from the insert's result without reading the log", async () => {
   const { log, store } = await f.node(A);
   store.calls.length = 0;
-  const counted = log.figures.proposals.count;
+  const counted = log.stats.proposals.count;
   const watched = watch(log.propose(createCommand(1)).outcome);
   await quiet();
   expect(watched.state).toBe("applied");
-  expect(log.figures).toMatchObject({ appliedIndex: log.view.appliedIndex, waitingCount: 0, unappliedCount: 0 });
-  expect(log.figures.proposals.count).toBe(counted + 1);
+  expect(log.stats).toMatchObject({ appliedIndex: log.view.appliedIndex, waitingCount: 0, unappliedCount: 0 });
+  expect(log.stats.proposals.count).toBe(counted + 1);
   expect(store.calls).toEqual(["insertBatch"]);
   expect(log.view.streamByName("s/1")?.streamId).toBe(1);
 });
 
 test("proposal latency is measured until the outcome, however long the database takes", async () => {
   const { log, store } = await f.node(A);
-  const { sumMs } = log.figures.proposals;
+  const { sumMs } = log.stats.proposals;
   const insert = store.insertBatch.bind(store);
   const { promise: gate, resolve: open } = Promise.withResolvers<void>();
   store.insertBatch = async (...parts) => {
@@ -51,7 +51,7 @@ test("proposal latency is measured until the outcome, however long the database 
   open();
   await quiet();
   expect(watched.state).toBe("applied");
-  expect(log.figures.proposals.sumMs - sumMs).toBe(70);
+  expect(log.stats.proposals.sumMs - sumMs).toBe(70);
 });
 
 test("commands proposed in the same turn, or while a batch is in flight, share a batch", async () => {
@@ -125,11 +125,11 @@ test("a batch with an unknown outcome stays pending however often later attempts
   const watched = watch(log.propose(createCommand(1)).outcome);
   await f.clock.advance(120_000);
   expect(watched.state).toBe("pending");
-  expect(log.isAnswerOverdue).toBe(true);
+  expect(log.isProposalOverdue).toBe(true);
   store.faultOf = () => null;
   await f.clock.advance(3000);
   expect(watched.state).toBe("applied");
-  expect(log.isAnswerOverdue).toBe(false);
+  expect(log.isProposalOverdue).toBe(false);
 });
 
 test("a batch that definitely failed is rejected as unavailable, changes nothing and frees its number", async () => {
@@ -165,7 +165,7 @@ test("withdrawn proposals do not accumulate during a database outage", async () 
     store,
     clock: f.clock,
     random: new SeededRandom(1),
-    onInserted: ({ batch, rowId }) => proposer.settle(batch, rowId, [{ applied: true, facts: {} }]),
+    onInserted: ({ batch, rowId }) => proposer.settle(batch, rowId, [{ applied: true, details: {} }]),
     onFound: () => undefined,
     onFatal: (error) => expect(error).toBeUndefined(),
   });
@@ -335,7 +335,7 @@ test("a register is rejected if another process took the same epoch, and can be 
   expect(await log.register(registerCommand(A, null), null)).toMatchObject({
     applied: false,
     code: "epoch_conflict",
-    facts: { lastEpoch: A.nodeEpoch },
+    details: { lastEpoch: A.nodeEpoch },
   });
   expect([log.registration, fatal]).toEqual([null, []]);
   await f.clock.advance(1000);

@@ -26,13 +26,13 @@ function corrupt({ log }: TestNode): void {
 test("a node that diverges from the majority stops, and its peers count it as differing", async () => {
   const [a, b, c] = [await f.node(A), await f.node(B), await f.node(C)];
   await f.clock.advance(5000);
-  expect([a, b, c].map(({ log }) => log.figures.differingCount)).toEqual([0, 0, 0]);
+  expect([a, b, c].map(({ log }) => log.stats.differingCount)).toEqual([0, 0, 0]);
   corrupt(c);
   await a.log.propose(createCommand(1)).outcome;
   await f.clock.advance(5000);
   expect(c.fatal).toMatchObject([{ code: "corrupt" }]);
   expect([a.fatal, b.fatal]).toEqual([[], []]);
-  expect([a, b].map(({ log }) => log.figures.differingCount)).toEqual([1, 1]);
+  expect([a, b].map(({ log }) => log.stats.differingCount)).toEqual([1, 1]);
 });
 
 test("if two nodes diverge, both keep running and each counts the other as differing", async () => {
@@ -41,7 +41,7 @@ test("if two nodes diverge, both keep running and each counts the other as diffe
   await a.log.propose(createCommand(1)).outcome;
   await f.clock.advance(5000);
   expect([a.fatal, b.fatal]).toEqual([[], []]);
-  expect([a, b].map(({ log }) => log.figures.differingCount)).toEqual([1, 1]);
+  expect([a, b].map(({ log }) => log.stats.differingCount)).toEqual([1, 1]);
 });
 
 test("marks are recorded at fixed indexes while the log grows, and at the head when it is idle", () => {

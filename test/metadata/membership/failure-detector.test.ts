@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { type HeartbeatObservation, isSilent, type Look, observe } from "../../../src/metadata/membership/failure-detector.ts";
+import { type HeartbeatObservation, type HeartbeatPoll, isSilent, observe } from "../../../src/metadata/membership/failure-detector.ts";
 
 const LIMIT_MS = 5000;
 const POLL_MS = 500;
@@ -18,7 +18,7 @@ class Polls {
     const sentMs = this.nowMs + pauseMs;
     const receivedMs = sentMs + tookMs;
     const { succeededSinceMs, counter } = this;
-    const own: Look["own"] = succeededSinceMs === null ? null : { succeededSinceMs, lastSentMs: this.lastSentMs ?? sentMs - 100 };
+    const own: HeartbeatPoll["own"] = succeededSinceMs === null ? null : { succeededSinceMs, lastSentMs: this.lastSentMs ?? sentMs - 100 };
     this.observation = observe(this.observation, { counter, limitMs: LIMIT_MS, sentMs, receivedMs, gapMs: receivedMs - this.#endMs, own });
     this.nowMs = receivedMs;
     this.#endMs = receivedMs;
@@ -40,14 +40,14 @@ test("a peer is silent once its counter is unchanged for the timeout, and a chan
   expect(silentMs).toBeGreaterThanOrEqual(LIMIT_MS);
   expect(silentMs).toBeLessThan(LIMIT_MS + 2 * POLL_MS);
   polls.counter += 1;
-  expect(polls.poll()).toMatchObject({ stillMs: 0, movedMs: polls.nowMs });
+  expect(polls.poll()).toMatchObject({ stalledMs: 0, changedMs: polls.nowMs });
   expect(polls.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
 });
 
 test("a peer with no heartbeat yet gets the full timeout from the first poll", () => {
   const polls = new Polls();
   polls.counter = 0;
-  expect(polls.poll().stillMs).toBe(0);
+  expect(polls.poll().stalledMs).toBe(0);
   expect(polls.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
 });
 
@@ -70,7 +70,7 @@ test("no peer is silent while our own heartbeat fails or hangs, and the timeout 
 test("if our own heartbeat fails between polls, the measurement restarts at the next successful one", () => {
   const polls = new Polls();
   polls.poll();
-  while (polls.poll().stillMs < LIMIT_MS - 2 * POLL_MS);
+  while (polls.poll().stalledMs < LIMIT_MS - 2 * POLL_MS);
   polls.succeededSinceMs = polls.nowMs;
   expect(polls.untilSilent()).toBeGreaterThanOrEqual(LIMIT_MS);
 });
@@ -83,13 +83,13 @@ test("a slow poll or a local pause restarts the measurement and raises the thres
   ] as const) {
     const polls = new Polls();
     polls.poll();
-    while (polls.poll().stillMs < LIMIT_MS - 2 * POLL_MS);
+    while (polls.poll().stalledMs < LIMIT_MS - 2 * POLL_MS);
     expect(isSilent(polls.poll(tookMs, pauseMs))).toBe(false);
-    expect(polls.observation?.stillMs).toBe(0);
-    const neededMs = Math.max(LIMIT_MS, Math.min(120_000, 2 * (tookMs + pauseMs)));
-    expect(polls.observation?.neededMs).toBe(neededMs);
+    expect(polls.observation?.stalledMs).toBe(0);
+    const thresholdMs = Math.max(LIMIT_MS, Math.min(120_000, 2 * (tookMs + pauseMs)));
+    expect(polls.observation?.thresholdMs).toBe(thresholdMs);
     polls.counter += 1;
-    expect(polls.poll().neededMs).toBe(LIMIT_MS);
+    expect(polls.poll().thresholdMs).toBe(LIMIT_MS);
   }
 });
 

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { HeartbeatWatch } from "../../../src/metadata/membership/heartbeat-monitor.ts";
+import { HeartbeatMonitor } from "../../../src/metadata/membership/heartbeat-monitor.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -20,7 +20,7 @@ function setUp(names: readonly RegistrationName[] = [SELF, SECOND, THIRD], self 
   const store = new MemorySqlStore(database);
   const sender = { succeededSinceMs: 0 as number | null, lastSuccess: { monotonicMs: 0, wallMs: 0 } };
   let polls = 0;
-  const monitor = new HeartbeatWatch({ self, store, clock, view: fixture.state, sender, onLooked: () => polls++ });
+  const monitor = new HeartbeatMonitor({ self, store, clock, view: fixture.state, sender, onPolled: () => polls++ });
   const counters = new Map<RegistrationName, number>();
   const beat = (registration: RegistrationName, changes: Partial<Heartbeat> = {}) => {
     const counter = (counters.get(registration) ?? 0) + 1;
@@ -31,7 +31,7 @@ function setUp(names: readonly RegistrationName[] = [SELF, SECOND, THIRD], self 
   const poll = async () => {
     await clock.advance(500);
     sender.lastSuccess = { monotonicMs: clock.monotonicMs(), wallMs: clock.nowMs() };
-    await monitor.look();
+    await monitor.poll();
   };
   return { clock, fixture, database, store, sender, monitor, beat, poll, pollCount: () => polls };
 }
@@ -48,12 +48,12 @@ test("a single node deletes the heartbeat rows of its previous incarnations once
   const { fixture, database, store, beat, poll } = setUp([first], self);
   const rows = () => database.statements.readHeartbeats().map(({ registration }) => registration);
   beat(first);
-  fixture.batch(second, [registerCommand(second, 1), { type: "end", victim: first, lastNumber: 0, heir: second }]);
+  fixture.batch(second, [registerCommand(second, 1), { type: "end", victim: first, lastNumber: 0, successor: second }]);
   beat(second);
   fixture.batch(self, [registerCommand(self, 2)]);
   beat(self);
   await poll();
-  fixture.batch(self, [{ type: "end", victim: second, lastNumber: 0, heir: self }]);
+  fixture.batch(self, [{ type: "end", victim: second, lastNumber: 0, successor: self }]);
   for (let times = 0; times < 4; times++) await poll();
   expect(rows()).toEqual([self]);
   store.calls.length = 0;
@@ -82,8 +82,8 @@ test("the monitor reports each live peer's silence, load and current recovery", 
     beat(SECOND, { load: '{"streams":3}', recovering: THIRD, appliedIndex: 5 });
     await poll();
   }
-  expect(monitor.node(SECOND)).toMatchObject({ counter: 4, load: '{"streams":3}', recovering: THIRD, appliedIndex: 5, stillMs: 0 });
-  expect(monitor.node(THIRD)).toMatchObject({ counter: 0, load: "", recovering: null, stillMs: 1500 });
+  expect(monitor.node(SECOND)).toMatchObject({ counter: 4, load: '{"streams":3}', recovering: THIRD, appliedIndex: 5, stalledMs: 0 });
+  expect(monitor.node(THIRD)).toMatchObject({ counter: 0, load: "", recovering: null, stalledMs: 1500 });
   expect([monitor.silentForMs(SECOND), monitor.silentForMs(THIRD), monitor.silentForMs(nodeName(4))]).toEqual([0, 1500, 0]);
   expect([...monitor.nodes()].map(({ registration }) => registration)).toEqual([SECOND, THIRD]);
 });
@@ -114,7 +114,7 @@ test("a poll that takes long to fail counts as a slow poll", async () => {
   expect(await codeOf(poll)).toBe("database_failed");
   store.faultOf = () => null;
   await poll();
-  expect(monitor.node(SECOND)).toMatchObject({ stillMs: 0, neededMs: 2 * 4500 });
+  expect(monitor.node(SECOND)).toMatchObject({ stalledMs: 0, thresholdMs: 2 * 4500 });
 });
 
 test("only fresh heartbeats count as recovery reports, not a row left by a dead node", async () => {
@@ -132,7 +132,7 @@ test("only fresh heartbeats count as recovery reports, not a row left by a dead 
   beat(SECOND);
   await poll();
   expect(monitor.recovery(THIRD)).toEqual({ seenMs: namedMs, by: SECOND });
-  fixture.batch(SELF, [{ type: "end", victim: THIRD, lastNumber: 0, heir: SELF }]);
+  fixture.batch(SELF, [{ type: "end", victim: THIRD, lastNumber: 0, successor: SELF }]);
   await poll();
   expect(monitor.recovery(THIRD)).toBeNull();
 });
@@ -144,7 +144,7 @@ test("an ended registration's heartbeat row is deleted only after the node regis
   beat(THIRD);
   fixture.batch(SELF, [{ type: "fence", victim: THIRD }]);
   await poll();
-  fixture.batch(SELF, [{ type: "end", victim: THIRD, lastNumber: 0, heir: SELF }]);
+  fixture.batch(SELF, [{ type: "end", victim: THIRD, lastNumber: 0, successor: SELF }]);
   await poll();
   expect(rows()).toEqual([SECOND, THIRD]);
   const later = nodeName(3, 2);

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { sleep } from "../../../src/lib/clock.ts";
-import { awaitStandstill } from "../../../src/metadata/membership/predecessor-monitor.ts";
+import { awaitHeartbeatStall } from "../../../src/metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import { codeOf } from "../../support/code-of.ts";
@@ -75,7 +75,7 @@ function makeHost() {
   const watch = () => {
     const seen: { verdict: string | null } = { verdict: null };
     const signal = new AbortController().signal;
-    const isOver = codeOf(() => awaitStandstill(victimEntry(), { sql, clock, log: silentLog, signal }));
+    const isOver = codeOf(() => awaitHeartbeatStall(victimEntry(), { sql, clock, log: silentLog, signal }));
     void isOver.then((code) => {
       seen.verdict = code ?? "stalled";
     });

@@ -11,7 +11,7 @@ const golden: readonly (readonly [string, StateRow, string])[] = [
     "c",
     {
       kind: "counters",
-      entry: { nextStreamId: 300, nextObjectId: 2, commandVersion: 1, appliedAtMs: 128, removalHeldUntilMs: null },
+      entry: { nextStreamId: 300, nextObjectId: 2, commandVersion: 1, appliedAtMs: 128, gcHeldUntilMs: null },
     },
     "01ac0202018001",
   ],
@@ -19,7 +19,7 @@ const golden: readonly (readonly [string, StateRow, string])[] = [
     "c",
     {
       kind: "counters",
-      entry: { nextStreamId: 300, nextObjectId: 2, commandVersion: 2, appliedAtMs: 128, removalHeldUntilMs: 129 },
+      entry: { nextStreamId: 300, nextObjectId: 2, commandVersion: 2, appliedAtMs: 128, gcHeldUntilMs: 129 },
     },
     "02ac02020280 01018101".replaceAll(" ", ""),
   ],
@@ -41,11 +41,11 @@ const golden: readonly (readonly [string, StateRow, string])[] = [
         fencedNumber: 3,
         endedAtMs: 9,
         streamIdBlocks: [1, 300],
-        heir: { nodeId: 2, nodeEpoch: 1 },
+        successor: { nodeId: 2, nodeEpoch: 1 },
         lastBatch: 7,
         lastOutcomes: [
-          { applied: true, facts: { streamId: 1 } },
-          { applied: false, code: "batch_order", facts: {} },
+          { applied: true, details: { streamId: 1 } },
+          { applied: false, code: "batch_order", details: {} },
         ],
       },
     },

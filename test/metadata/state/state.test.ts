@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { apply, type CommandRow, isRepeat } from "../../../src/metadata/apply/apply.ts";
-import { comparePlaces } from "../../../src/metadata/state/object-index.ts";
+import { comparePositions } from "../../../src/metadata/state/object-index.ts";
 import { MetadataState } from "../../../src/metadata/state/state.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
@@ -158,7 +158,10 @@ test("the object index finds the same objects as a full scan, at any log index",
       const end = { streamId: position.streamId, offset: run.random.pick([position.offset, position.offset + 7, Number.MAX_SAFE_INTEGER]) };
       const scanned = [...run.fixture.state.objects()].filter(
         ({ state, summary }) =>
-          state === "live" && summary !== null && comparePlaces(summary.first, end) <= 0 && comparePlaces(summary.last, position) >= 0,
+          state === "live" &&
+          summary !== null &&
+          comparePositions(summary.first, end) <= 0 &&
+          comparePositions(summary.last, position) >= 0,
       );
       const found = run.fixture.state.liveObjectsOf(position.streamId, position.offset, end.offset);
       expect(found.map((entry) => entry.objectId).sort()).toEqual(scanned.map((entry) => entry.objectId).sort());

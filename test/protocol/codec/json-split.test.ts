@@ -4,13 +4,13 @@ import { RecordBatchView } from "../../../src/engine/records/record-batch-view.t
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { findMemberArrays, splitJsonBody } from "../../../src/protocol/codec/json-split.ts";
-import { runAtOnce } from "../../../src/protocol/codec/work-queue.ts";
+import { runInline } from "../../../src/protocol/codec/work-queue.ts";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 function split(text: string): string[] {
-  return runAtOnce(splitJsonBody(encoder.encode(text))).batches.flatMap((batch) => {
+  return runInline(splitJsonBody(encoder.encode(text))).batches.flatMap((batch) => {
     const out = new ByteWriter();
     encodePackedBatch(out, 0, 0, batch);
     return Array.from(new RecordBatchView(out.written()).records(), ({ body }) => decoder.decode(body ?? undefined));
@@ -63,7 +63,7 @@ describe("JSON bodies", () => {
       '"\t"',
     ];
     for (const text of wrong) expect(codeOf(() => split(text))).toBe("bad_request");
-    expect(codeOf(() => runAtOnce(splitJsonBody(Uint8Array.of(0x22, 0xff, 0x22))))).toBe("bad_request");
+    expect(codeOf(() => runInline(splitJsonBody(Uint8Array.of(0x22, 0xff, 0x22))))).toBe("bad_request");
   });
 
   test("a leading byte order mark is dropped, and one inside a string is kept", () => {
@@ -80,13 +80,13 @@ describe("JSON bodies", () => {
       "UTF-32LE": utf32,
       "UTF-32BE": Buffer.from(utf32).swap32(),
     };
-    for (const [encoding, body] of Object.entries(bodies)) expect(() => runAtOnce(splitJsonBody(body))).toThrow(`body is ${encoding}`);
+    for (const [encoding, body] of Object.entries(bodies)) expect(() => runInline(splitJsonBody(body))).toThrow(`body is ${encoding}`);
   });
 
   test("a long array is packed into small batches", () => {
     const values = Array.from({ length: 20_001 }, (_, index) => String(index));
     const text = `[${values.join(", ")}]`;
-    const { batches } = runAtOnce(splitJsonBody(encoder.encode(text)));
+    const { batches } = runInline(splitJsonBody(encoder.encode(text)));
     for (const { meta, bodies } of batches) expect(meta.length + bodies.length).toBeLessThan(16 * 1024);
     expect(split(text)).toEqual(values);
   });
@@ -148,8 +148,8 @@ describe("JSON bodies", () => {
 
   test("the limit on values counts values of every type", () => {
     const body = encoder.encode('{"a":[{},[]],"b":"c","d":1,"e":null}');
-    expect(codeOf(() => runAtOnce(findMemberArrays(body, 7)))).toBe("none");
-    expect(codeOf(() => runAtOnce(findMemberArrays(body, 6)))).toBe("bad_request");
+    expect(codeOf(() => runInline(findMemberArrays(body, 7)))).toBe("none");
+    expect(codeOf(() => runInline(findMemberArrays(body, 6)))).toBe("bad_request");
   });
 
   test("nesting deeper than the call stack does not crash the process", () => {

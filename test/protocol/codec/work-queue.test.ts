@@ -60,7 +60,7 @@ describe("the work queue", () => {
     const { loop, job, queue } = setUp();
     for (let count = 0; count < LANE_JOBS_MAX.list; count++) void queue.run("list", job("a", 1));
     const shed = await queue.run("list", job("shed", 1)).catch((error: unknown) => error);
-    expect(shed).toMatchObject({ code: "unavailable", facts: { retryAfterSeconds: 1 } });
+    expect(shed).toMatchObject({ code: "unavailable", details: { retryAfterSeconds: 1 } });
     const other = queue.run("parse", job("other", 1));
     loop.turn();
     const later = queue.run("list", job("later", 1));

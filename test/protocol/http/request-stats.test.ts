@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from "bun:test";
-import { ERROR_CODES, type ListenerObserver, STATUS_CLASSES, Traffic } from "../../../src/protocol/http/request-stats.ts";
+import { ERROR_CODES, type ListenerObserver, RequestStats, STATUS_CLASSES } from "../../../src/protocol/http/request-stats.ts";
 import { listenTo, type TestListeners } from "../../support/test-listener.ts";
 import { FakeStream } from "../fake-streams.ts";
 
@@ -17,9 +17,9 @@ function listen(observers: { readonly pico: ListenerObserver; readonly durableSt
 }
 
 /** Returns the non-zero response counts by operation and status class. */
-function responseCounts(stats: Traffic): Record<string, number> {
+function responseCounts(stats: RequestStats): Record<string, number> {
   const counts: Record<string, number> = {};
-  for (const [operation, { answers }] of stats.operations) {
+  for (const [operation, { responses: answers }] of stats.operations) {
     for (const status of STATUS_CLASSES) if (answers[status] > 0) counts[`${operation} ${status}`] = answers[status];
   }
   return counts;
@@ -27,7 +27,7 @@ function responseCounts(stats: Traffic): Record<string, number> {
 
 describe("request stats", () => {
   test("each response is counted once by operation, status class and error code", async () => {
-    const stats = { pico: new Traffic(), durableStreams: new Traffic() };
+    const stats = { pico: new RequestStats(), durableStreams: new RequestStats() };
     const { pico, durableStreams } = listen(stats);
     for (const base of [pico, durableStreams]) {
       await fetch(`${base}/s`);
@@ -56,8 +56,8 @@ describe("request stats", () => {
     };
     const nothing = () => {};
     const observer = {
-      answered: fail,
-      refused: fail,
+      onResponse: fail,
+      onError: fail,
       longPollBegan: nothing,
       longPollEnded: nothing,
       eventStreamBegan: nothing,

@@ -3,7 +3,7 @@ import type { Clock } from "../../../src/lib/clock.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { MIB, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../src/lib/limits.ts";
 import { SSE_COMMENT } from "../../../src/protocol/codec/sse-encoder.ts";
-import { AnswerRoom } from "../../../src/protocol/http/response-budget.ts";
+import { ResponseBudget } from "../../../src/protocol/http/response-budget.ts";
 import { makePageSource, type PageEvents } from "../../../src/protocol/live/live-pages.ts";
 import {
   BUDGET_RETRY_MS,
@@ -59,7 +59,7 @@ function lost(): never {
   throw new Error("lost");
 }
 
-function open(source: EventSource, known?: LiveReads, budget?: AnswerRoom) {
+function open(source: EventSource, known?: LiveReads, budget?: ResponseBudget) {
   const clock = new TriggeredClock();
   const liveReads = known ?? new LiveReads(10, new AbortController().signal, clock);
   let ends = 0;
@@ -90,7 +90,7 @@ describe("event streams", () => {
   });
 
   test.each(["reads it", "leaves"])("a large chunk keeps its reservation after the time limit until the client %s", async (what) => {
-    const budget = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
     const source: EventSource = {
       next(_, reserveBytes) {
         reserveBytes(MIB);
@@ -113,8 +113,8 @@ describe("event streams", () => {
 
   test("a record that exceeds the budget is not re-encoded while it waits, heartbeats continue, and it is sent once it fits", async () => {
     const clock = new ManualClock();
-    const budget = new AnswerRoom({ pendingRequests: 10_000 }, 3 * MIB);
-    const release = budget.take(MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, 3 * MIB);
+    const release = budget.reserve(MIB);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(MIB));
     const request = { name: "/s", from: 0, recordsMax: 0, bytesMax: 1 };
@@ -148,8 +148,8 @@ describe("event streams", () => {
 
   test("a reader that waits for budget polls the tail, and ends when the stream is deleted", async () => {
     const clock = new ManualClock();
-    const budget = new AnswerRoom({ pendingRequests: 10_000 }, 3 * MIB);
-    const release = budget.take(3 * MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, 3 * MIB);
+    const release = budget.reserve(3 * MIB);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(MIB));
     const request: ReadRequest = { name: "/s", from: 0, recordsMax: 0, bytesMax: 1 };
@@ -174,8 +174,8 @@ describe("event streams", () => {
 
   test("a large record is measured once, and holds a reservation while it is encoded", async () => {
     const clock = new ManualClock();
-    const budget = new AnswerRoom({ pendingRequests: 10_000 }, 3 * PAGE_BYTES_MAX);
-    const release = budget.take(PAGE_BYTES_MAX);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, 3 * PAGE_BYTES_MAX);
+    const release = budget.reserve(PAGE_BYTES_MAX);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(PAGE_BYTES_MAX + 1));
     const request: ReadRequest = { name: "/s", from: 0, recordsMax: 0, bytesMax: 1 };
@@ -203,8 +203,8 @@ describe("event streams", () => {
 
   test("a retry leaves no reservation if the record no longer exists", async () => {
     const clock = new ManualClock();
-    const budget = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
-    const release = budget.take(MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
+    const release = budget.reserve(MIB);
     const chunks: NextChunk[] = ["wait", new Uint8Array(1), null];
     let calls = 0;
     const source: EventSource = {
@@ -310,7 +310,7 @@ describe("event streams", () => {
   });
 
   test("after a disconnect, a chunk being produced keeps its reservation until it completes and cannot reserve more", async () => {
-    const budget = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
     const produced = Promise.withResolvers<NextChunk>();
     let reserveBytes: ReserveBytes = () => {};
     let isWaiting = true;

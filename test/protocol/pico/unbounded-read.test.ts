@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { WorkQueue } from "../../../src/protocol/codec/work-queue.ts";
-import { AnswerRoom } from "../../../src/protocol/http/response-budget.ts";
+import { ResponseBudget } from "../../../src/protocol/http/response-budget.ts";
 import { streamPages } from "../../../src/protocol/http/streamed-pages.ts";
 import { lastOffsetOf, picoPartEncoder } from "../../../src/protocol/pico/unbounded-read.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
@@ -17,7 +17,7 @@ function openResponse() {
     { service, committed: service, work: new WorkQueue(systemClock) },
     { page, last: 2 },
     picoPartEncoder("json", 0, 2),
-    new AnswerRoom({ pendingRequests: 1 }),
+    new ResponseBudget({ pendingRequests: 1 }),
   );
   return { reader: body.getReader(), firstPage: new WeakRef(page) };
 }
@@ -49,8 +49,8 @@ test("a response that has begun is not aborted when other responses exhaust the 
   service.push("x".repeat(100_000), "y".repeat(100_000));
   service.push("z");
   const page = service.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 200_000 });
-  const budget = new AnswerRoom({ pendingRequests: 100_000 }, 100_000);
-  budget.take(100_000);
+  const budget = new ResponseBudget({ pendingRequests: 100_000 }, 100_000);
+  budget.reserve(100_000);
   const sources = { service, committed: service, work: new WorkQueue(systemClock) };
   const body = streamPages(sources, { page, last: 3 }, picoPartEncoder("raw", 0, 3), budget);
   expect((await new Response(body).bytes()).length).toBe(200_001);

@@ -9,10 +9,10 @@ import { MIB, REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
 import type { Route } from "../../../src/ownership/router.ts";
 import { createDurableStreamsListener } from "../../../src/protocol/durable-streams/listener.ts";
 import { openExchange } from "../../../src/protocol/http/exchange.ts";
-import { ForwardMarks } from "../../../src/protocol/http/forward-headers.ts";
+import { ForwardHeaders } from "../../../src/protocol/http/forward-headers.ts";
 import { type HttpListener, IDLE_SECONDS } from "../../../src/protocol/http/listener.ts";
 import { RequestBodies } from "../../../src/protocol/http/request-body.ts";
-import { Traffic } from "../../../src/protocol/http/request-stats.ts";
+import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
 import { createPicoListener } from "../../../src/protocol/pico/listener.ts";
 import type { ProtocolContext } from "../../../src/protocol/pipeline/context.ts";
 import { FORWARD_CHECK_MS, RequestForwarder } from "../../../src/protocol/proxy/forwarder.ts";
@@ -62,7 +62,7 @@ interface EdgeOptions {
 function startEdge(create: (context: ProtocolContext) => HttpListener, address: string, options: EdgeOptions = {}) {
   const { service = new FakeStream("/none"), bodies = new RequestBodies(REQUEST_BYTES_DEFAULT), corsOrigins = [] } = options;
   const { stopping = new AbortController(), isLost = () => false, countMax, clock = systemClock, idleSeconds = IDLE_SECONDS } = options;
-  const marks = new ForwardMarks(() => SECRET);
+  const marks = new ForwardHeaders(() => SECRET);
   const router = { route: options.route ?? (() => ({ kind: "elsewhere", address, node: OWNER_NODE }) as const), isLost };
   const limits = { idleSeconds, ...(countMax === undefined ? {} : { countMax }) };
   const parts = { marks, router, bodies, clock, log: silentLog, longPollSeconds: 25, stopping: stopping.signal, ...limits };
@@ -71,7 +71,7 @@ function startEdge(create: (context: ProtocolContext) => HttpListener, address: 
   const context = {
     ...testContext(service, stopping.signal, { bodies, settings: { corsOrigins }, idleSeconds }),
     router,
-    forwardMarks: marks,
+    forwardHeaders: marks,
     forwarder,
   };
   return { address: listen(create, context), forwarder, bodies, stopping };
@@ -81,7 +81,7 @@ function startEdge(create: (context: ProtocolContext) => HttpListener, address: 
 async function startOwner(create: (context: ProtocolContext) => HttpListener, changes: Partial<ProtocolContext> = {}) {
   const node = await new TestNode().start(1);
   const stopping = new AbortController();
-  const context = { ...testContext(node.streams, stopping.signal), forwardMarks: new ForwardMarks(() => SECRET), ...changes };
+  const context = { ...testContext(node.streams, stopping.signal), forwardHeaders: new ForwardHeaders(() => SECRET), ...changes };
   const address = listen(create, context);
   closing.push(() => {
     stopping.abort();
@@ -227,7 +227,7 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     const stream = new FakeStream("/s");
     const clock = new ManualClock();
     const context = testContext(stream, new AbortController().signal, { clock });
-    const address = listen(create, { ...context, forwardMarks: new ForwardMarks(() => SECRET) });
+    const address = listen(create, { ...context, forwardHeaders: new ForwardHeaders(() => SECRET) });
     const edge = startEdge(create, address, { clock });
     const leaving = new AbortController();
     const query = kind === "pico" ? "?live=sse" : "?offset=-1&live=sse";
@@ -253,7 +253,10 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
       return outcome;
     };
     const service: StreamService = Object.assign(Object.create(stream), { wait });
-    const address = listen(create, { ...testContext(service, new AbortController().signal), forwardMarks: new ForwardMarks(() => SECRET) });
+    const address = listen(create, {
+      ...testContext(service, new AbortController().signal),
+      forwardHeaders: new ForwardHeaders(() => SECRET),
+    });
     const edge = startEdge(create, address);
     const query = kind === "pico" ? "?live=long-poll&seq=0" : "?offset=-1&live=long-poll";
     const leaving = new AbortController();
@@ -270,7 +273,10 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
 
   test("a stop of the edge ends event streams, and answers long polls with unavailable", async () => {
     const stream = new FakeStream("/s");
-    const address = listen(create, { ...testContext(stream, new AbortController().signal), forwardMarks: new ForwardMarks(() => SECRET) });
+    const address = listen(create, {
+      ...testContext(stream, new AbortController().signal),
+      forwardHeaders: new ForwardHeaders(() => SECRET),
+    });
     const edge = startEdge(create, address);
     const [offset, from] = kind === "pico" ? ["", "&seq=0"] : ["&offset=-1", "&offset=-1"];
     const events = await fetch(`${edge.address}/s?live=sse${offset}`);
@@ -519,7 +525,7 @@ describe("to a proxy that speaks HTTP/1.0", () => {
 
   test("the request of a client that leaves while its answer is gathered ends", async () => {
     const raw = startRaw((socket) => socket.write("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nabc"));
-    const traffic = new Traffic();
+    const traffic = new RequestStats();
     const listeners: HttpListener[] = [];
     const create = (context: ProtocolContext) => {
       const listener = createPicoListener({ ...context, observers: { pico: traffic, durableStreams: traffic } });

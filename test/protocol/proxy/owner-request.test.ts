@@ -11,7 +11,7 @@ test("a body shorter than its declared length ends the connection, whose next re
   }
   const address = new URL(`http://127.0.0.1:${server.port}`);
   const request = new ConnectionPool().request(address, { method: "POST", path: "/", headers: { "content-length": "5" } });
-  const { response } = new OwnerRequest(request, { length: 5, pieces: pieces() }, systemClock, () => {});
+  const { response } = new OwnerRequest(request, { length: 5, chunks: pieces() }, systemClock, () => {});
   await expect(response).rejects.toMatchObject({ stage: "sending", message: "the body has 3 bytes, not 5" });
   await closed.promise;
 });

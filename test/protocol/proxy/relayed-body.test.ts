@@ -2,14 +2,14 @@ import { expect, test } from "bun:test";
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
-import { AnswerRoom } from "../../../src/protocol/http/response-budget.ts";
+import { ResponseBudget } from "../../../src/protocol/http/response-budget.ts";
 import { RelayedBody } from "../../../src/protocol/proxy/relayed-body.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 
 const SIZE = 200 * KIB;
 
 test.each(["read", "cancel"])("bodies that clients do not read are bounded, and release their budget on %s", async (end) => {
-  const budget = new AnswerRoom({ pendingRequests: 10_000 }, MIB);
+  const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
   let ended = 0;
   const bodies = Array.from({ length: 8 }, () => {
     const source = Object.assign(new Readable({ read() {} }), { headers: {} });

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { toRefusal, WIRE_ERRORS } from "../../../src/protocol/wire/error-table.ts";
+import { toRejection, WIRE_ERRORS } from "../../../src/protocol/wire/error-table.ts";
 
 test("wire codes and statuses match the protocol", () => {
   const wire = Object.fromEntries(Object.entries(WIRE_ERRORS).map(([code, { status, code: wireCode }]) => [code, `${status} ${wireCode}`]));
@@ -37,15 +37,15 @@ test("wire codes and statuses match the protocol", () => {
 
 test("internal error messages are not sent to clients", () => {
   for (const error of [new TypeError("secret"), new PicoError("internal", "secret"), new PicoError("storage_failed", "secret"), "secret"]) {
-    expect(toRefusal(error).message).not.toContain("secret");
+    expect(toRejection(error).message).not.toContain("secret");
   }
 });
 
 test("the name of a corrupt object is sent to the client", () => {
-  expect(toRefusal(new PicoError("corrupt", "data object x/7: bad checksum")).message).toContain("x/7");
+  expect(toRejection(new PicoError("corrupt", "data object x/7: bad checksum")).message).toContain("x/7");
 });
 
 test("an aborted upload is a client error", () => {
   const cut = Object.assign(new Error("aborted"), { name: "AbortError" });
-  expect(toRefusal(cut)).toMatchObject({ status: 400, code: "bad_request" });
+  expect(toRejection(cut)).toMatchObject({ status: 400, code: "bad_request" });
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { formatInstant, parseInstant, parsePicoTimestamp } from "../../../src/protocol/wire/rfc3339.ts";
+import { formatTimestamp, parsePicoTimestamp, parseTimestamp } from "../../../src/protocol/wire/rfc3339.ts";
 
 test("UTC timestamps are parsed to the millisecond", () => {
   expect(parsePicoTimestamp("1970-01-01T00:00:00Z")).toBe(0);
@@ -32,12 +32,12 @@ test("rejects numeric offsets, times before 1970, invalid dates and other format
 });
 
 test("a timestamp with a numeric offset is converted to UTC", () => {
-  expect(parseInstant("2100-01-01T02:30:00+02:30")).toBe(Date.UTC(2100, 0, 1));
-  expect(parseInstant("2099-12-31T23:00:00-01:00")).toBe(Date.UTC(2100, 0, 1));
-  expect(parseInstant("2100-01-01T00:00:00+24:00")).toBeNull();
+  expect(parseTimestamp("2100-01-01T02:30:00+02:30")).toBe(Date.UTC(2100, 0, 1));
+  expect(parseTimestamp("2099-12-31T23:00:00-01:00")).toBe(Date.UTC(2100, 0, 1));
+  expect(parseTimestamp("2100-01-01T00:00:00+24:00")).toBeNull();
 });
 
 test("formats with three fractional digits, or none for a whole second", () => {
-  expect(formatInstant(Date.UTC(2100, 0, 1))).toBe("2100-01-01T00:00:00Z");
-  expect(formatInstant(Date.UTC(2100, 0, 1) + 50)).toBe("2100-01-01T00:00:00.050Z");
+  expect(formatTimestamp(Date.UTC(2100, 0, 1))).toBe("2100-01-01T00:00:00Z");
+  expect(formatTimestamp(Date.UTC(2100, 0, 1) + 50)).toBe("2100-01-01T00:00:00.050Z");
 });

@@ -4,7 +4,7 @@
  * another life of it comes later.
  */
 
-import { rosterKey } from "../../../src/core/shared-store-check.ts";
+import { nodeMarkerKey } from "../../../src/core/shared-store-check.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
@@ -50,7 +50,7 @@ export class Neighbour extends Actor {
     }
     // Nobody would end what it leaves.
     if (this.#name === null && this.#epoch > 0) this.#begin();
-    if (this.#name !== null) this.#insert([{ type: "end", victim: this.#name, lastNumber: 0, heir: null }]);
+    if (this.#name !== null) this.#insert([{ type: "end", victim: this.#name, lastNumber: 0, successor: null }]);
     this.#fall();
   }
 
@@ -62,7 +62,7 @@ export class Neighbour extends Actor {
     if (this.#epoch === 0) {
       // As every node it signs the roster before it first registers, and waits for room to do so.
       if (this.bucket.isFull) return;
-      this.bucket.create(rosterKey(CLUSTER_ID, NEIGHBOUR_ID), new Uint8Array(1));
+      this.bucket.create(nodeMarkerKey(CLUSTER_ID, NEIGHBOUR_ID), new Uint8Array(1));
     }
     if (this.#name === null) this.#begin();
     else if (this.prng.chance(DEATH_CHANCE)) {
@@ -95,7 +95,7 @@ export class Neighbour extends Actor {
       commandVersion: COMMAND_VERSION,
       replaces: predecessor?.nodeEpoch ?? null,
     };
-    const end: Command[] = predecessor === null ? [] : [{ type: "end", victim: predecessor, lastNumber: 0, heir: null }];
+    const end: Command[] = predecessor === null ? [] : [{ type: "end", victim: predecessor, lastNumber: 0, successor: null }];
     this.#insert([register, ...end]);
     this.#reportedIndex = this.checker.state.appliedIndex;
     this.#samples = [];

@@ -69,8 +69,8 @@ export class OwnershipChecker {
 
   /** Also over lives between that never answered. It may have released what it inherited, or ended, before it answers for the first time. */
   #isHeirOf(name: RegistrationName, by: RegistrationName): boolean {
-    let heir = this.checker.state.registration(name)?.heir ?? null;
-    while (heir !== null && !sameRegistration(heir, by)) heir = this.checker.state.registration(heir)?.heir ?? null;
+    let heir = this.checker.state.registration(name)?.successor ?? null;
+    while (heir !== null && !sameRegistration(heir, by)) heir = this.checker.state.registration(heir)?.successor ?? null;
     return heir !== null;
   }
 

@@ -142,7 +142,7 @@ export class StoreChecker {
   get unsettled(): string | null {
     const lastEndMs = Math.max(0, ...[...this.#ends.values()].map(({ trueMs }) => trueMs));
     if (this.world.nowMs < lastEndMs + LATE_WRITE_MS) return "a write of an ended registration may come late";
-    const { prepared, destroyed } = this.state.objectFigures();
+    const { prepared, destroyed } = this.state.objectStats();
     if (prepared > 0 || destroyed > 0) return `${prepared} prepared and ${destroyed} destroyed objects are listed`;
     return this.#leftoverSegment();
   }

@@ -208,7 +208,7 @@ export class Client {
     };
     const operate = (): void => {
       this.#operate(serving, request, (answer) => {
-        const again = answer.kind === "refused" ? answer.error.facts.ownedElsewhere : null;
+        const again = answer.kind === "refused" ? answer.error.details.ownedElsewhere : null;
         if (typeof again !== "string") reply(answer);
         else this.#whenRouted(router, again, (route) => (route.kind === "here" ? reply(answer) : goElsewhere(route)));
       });

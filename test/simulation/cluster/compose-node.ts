@@ -1,10 +1,10 @@
 /** Builds a simulated node as the product is built, from `NodeCore`, over the simulated seams of its host. */
 
-import { orderRemoval, orderSlots, orderTransfer } from "../../../src/admin/service/operations.ts";
-import { EXCLUSIVE_LIFE, UNPROVEN_LIFE } from "../../../src/backends/incarnation-lock.ts";
+import { removeNode, requestTransfer, setNodeSlots } from "../../../src/admin/service/operations.ts";
+import { EXCLUSIVE_INCARNATION_LOCK, NO_INCARNATION_LOCK } from "../../../src/backends/incarnation-lock.ts";
 import { RECOVERY_BATCH_BYTES } from "../../../src/core/limits.ts";
 import { NodeCore } from "../../../src/core/node-core.ts";
-import type { NodeCoreComponents, NodeCoreSettings } from "../../../src/core/options.ts";
+import type { NodeCoreSettings, NodeDeps } from "../../../src/core/options.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
@@ -23,10 +23,10 @@ import { traceLogger } from "./trace-logger.ts";
 
 /** Where a variant may put something else: each gets what the product has, and returns what is used. */
 export interface NodeSubstitutes {
-  readonly wal?: (wal: WalStore, components: Omit<NodeCoreComponents, "wal">) => WalStore;
-  readonly components?: (components: NodeCoreComponents) => NodeCoreComponents;
+  readonly wal?: (wal: WalStore, components: Omit<NodeDeps, "wal">) => WalStore;
+  readonly components?: (components: NodeDeps) => NodeDeps;
   /** Called with the core, and what it was made of, before it starts. */
-  readonly core?: (core: NodeCore, components: NodeCoreComponents) => void;
+  readonly core?: (core: NodeCore, components: NodeDeps) => void;
 }
 
 /** Reasons for which a node may end by itself while faults are about. */
@@ -49,8 +49,8 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const random = world.prng.branch(`random of ${process.name}`);
     const store = new SimObjectStore(cluster.bucket, new ServiceLink(cluster.store, process, nodeId));
     const sql = new SimSqlStore(cluster.database, new ServiceLink(cluster.databaseService, process, nodeId), process);
-    const lifeLock = hasLifeLock(options, nodeId) ? EXCLUSIVE_LIFE : UNPROVEN_LIFE;
-    const base = { clock, random, log, sql, store, settings: settingsOf(options, nodeId), lifeLock };
+    const incarnationLock = hasLifeLock(options, nodeId) ? EXCLUSIVE_INCARNATION_LOCK : NO_INCARNATION_LOCK;
+    const base = { clock, random, log, sql, store, settings: settingsOf(options, nodeId), incarnationLock };
     const stopped = Promise.withResolvers<{ readonly error: unknown }>();
     let core: NodeCore | null = null;
 
@@ -72,7 +72,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
 
     const start = async (): Promise<void> => {
       const opened = await openWal(options, place, store, random);
-      const components: NodeCoreComponents = { ...base, wal: substitutes.wal?.(opened, base) ?? opened };
+      const components: NodeDeps = { ...base, wal: substitutes.wal?.(opened, base) ?? opened };
       core = await NodeCore.open(substitutes.components?.(components) ?? components);
       substitutes.core?.(core, components);
       void core.failed.then((error) => stopped.resolve({ error }));
@@ -95,9 +95,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
         const node = core;
         const { metadata } = node;
         return {
-          transfer: (name, toNode) => orderTransfer(node, clock, { stream: name, toNode }),
-          setSlots: (id, slots) => orderSlots(metadata, id, slots, nodeId),
-          removeNode: (id) => orderRemoval(node, id),
+          transfer: (name, toNode) => requestTransfer(node, clock, { stream: name, toNode }),
+          setSlots: (id, slots) => setNodeSlots(metadata, id, slots, nodeId),
+          removeNode: (id) => removeNode(node, id),
         };
       },
       start,
@@ -145,7 +145,7 @@ export async function openWal(
   options: SimulationOptions,
   place: NodePlace,
   store: SimObjectStore,
-  random: NodeCoreComponents["random"],
+  random: NodeDeps["random"],
 ): Promise<WalStore> {
   const directory = new SimLocalDirectory(place.world, place.process, place.disk, options.disk);
   if (walKindOf(options, place.nodeId) === "local") {

@@ -137,7 +137,7 @@ export class SimNode {
     if (!this.isWanted) return;
     const restartMs = this.drawRestartMs(this.#prng);
     if (restartMs === null) return;
-    const backOffMs = Math.max(0, this.#lives - this.#readyLife - STARTS_AT_ONCE) * BACK_OFF_STEP_MS;
-    this.world.scheduler.schedule(restartMs + backOffMs, `node ${this.nodeId} is started again`, () => this.#start());
+    const backoffMs = Math.max(0, this.#lives - this.#readyLife - STARTS_AT_ONCE) * BACK_OFF_STEP_MS;
+    this.world.scheduler.schedule(restartMs + backoffMs, `node ${this.nodeId} is started again`, () => this.#start());
   }
 }

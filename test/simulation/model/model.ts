@@ -368,7 +368,7 @@ export class Model {
       only.isCreatedClosed || this.#closersOf.has(span.name),
       () => `${what} of ${span.name}: refused as closed, and nobody closed it`,
     );
-    const { tail } = error.facts;
+    const { tail } = error.details;
     if (typeof tail === "number") this.stream(only.streamId).seeClosedAt(tail, what);
   }
 

@@ -152,9 +152,9 @@ function drawCompaction(prng: Prng): CompactionSettings {
     readBytes: size(100, 100_000),
     windowBytesMax: size(50, 50_000),
     deadShareMin: prng.pick([0.01, 0.2, 0.5]),
-    looksPerRound: prng.between(1, 5),
-    lookAgainMs: size(500, 60_000),
-    lookPauseMs: 500,
+    checksPerRound: prng.between(1, 5),
+    recheckAfterMs: size(500, 60_000),
+    checkIntervalMsMin: 500,
   };
 }
 

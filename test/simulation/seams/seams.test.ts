@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import type { LocalFile } from "../../../src/storage/file/wal-directory.ts";
+import type { WalFile } from "../../../src/storage/file/wal-directory.ts";
 import { SimProcess } from "../world/process.ts";
 import { World } from "../world/world.ts";
 import { CALM_DISK } from "./disk-weather.ts";
@@ -108,7 +108,7 @@ function directoryAt(seed: string, weather = CALM_DISK) {
   return { world, disk, openAs };
 }
 
-function fileOf(answer: LocalFile | string | null): LocalFile {
+function fileOf(answer: WalFile | string | null): WalFile {
   if (answer === null || typeof answer === "string") throw new Error(`no file: ${answer}`);
   return answer;
 }

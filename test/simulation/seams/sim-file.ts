@@ -1,7 +1,7 @@
 /** An open file of one process: writes go to the page cache at once, `sync` makes pages durable later. */
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { LocalFile } from "../../../src/storage/file/wal-directory.ts";
+import type { WalFile } from "../../../src/storage/file/wal-directory.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 import type { DiskWeather } from "./disk-weather.ts";
@@ -17,7 +17,7 @@ export interface FileSeams {
   readonly call: <T>(what: string, operate: () => T) => Promise<T>;
 }
 
-export class SimFile implements LocalFile {
+export class SimFile implements WalFile {
   #isClosed = false;
   /** A failed sync: nothing is known about the file, and writing on is the caller's fault (FAULTS W2). */
   #isPoisoned = false;

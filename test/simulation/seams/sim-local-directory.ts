@@ -1,6 +1,6 @@
-/** `LocalDirectory` of one process on the disk of its host. */
+/** `WalDirectory` of one process on the disk of its host. */
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { LocalDirectory, LocalFile } from "../../../src/storage/file/wal-directory.ts";
+import type { WalDirectory, WalFile } from "../../../src/storage/file/wal-directory.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 import { CALM_DISK, type DiskWeather } from "./disk-weather.ts";
@@ -8,7 +8,7 @@ import { never } from "./service-link.ts";
 import { type SimDisk, SimInode } from "./sim-disk.ts";
 import { type FileSeams, SimFile } from "./sim-file.ts";
 
-export class SimLocalDirectory implements LocalDirectory {
+export class SimLocalDirectory implements WalDirectory {
   readonly path: string;
 
   constructor(
@@ -44,7 +44,7 @@ export class SimLocalDirectory implements LocalDirectory {
     return this.#call("list", () => [...this.disk.entries.keys()].sort());
   }
 
-  async create(name: string, sizeBytes: number): Promise<LocalFile> {
+  async create(name: string, sizeBytes: number): Promise<WalFile> {
     const inode = await this.#call(`create ${name}`, () => {
       if (this.disk.entries.has(name)) throw new PicoError("storage_failed", `${this.path}/${name} exists`);
       if (this.disk.isFull) {
@@ -66,7 +66,7 @@ export class SimLocalDirectory implements LocalDirectory {
     return new SimFile(name, inode, this.#fileSeams());
   }
 
-  open(name: string): Promise<LocalFile> {
+  open(name: string): Promise<WalFile> {
     return this.#call(`open ${name}`, () => {
       const inode = this.disk.entries.get(name);
       if (inode === undefined) throw new PicoError("storage_failed", `${this.path}/${name} does not exist`);

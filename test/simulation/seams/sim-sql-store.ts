@@ -1,7 +1,7 @@
 /** `SqlStore` of one process on the simulated database: each method is one call through a `ServiceLink`. */
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { PostgresPatience } from "../../../src/sql/postgres/adaptive-timeout.ts";
+import { AdaptiveTimeout } from "../../../src/sql/postgres/adaptive-timeout.ts";
 import type {
   BatchInsert,
   BatchOutcome,
@@ -26,8 +26,8 @@ const LOSE_WAKE_CHANCE = 0.2;
 export class SimSqlStore implements SqlStore {
   readonly description = "sim://database";
   readonly #lossCount: number;
-  readonly #beatPatience = new PostgresPatience();
-  readonly #fencePatience = new PostgresPatience();
+  readonly #beatPatience = new AdaptiveTimeout();
+  readonly #fencePatience = new AdaptiveTimeout();
 
   constructor(
     private readonly database: SimDatabase,
@@ -129,14 +129,14 @@ export class SimSqlStore implements SqlStore {
   }
 
   /** On Postgres, what a failover depends on is given up where no answer comes soon, and the next call passes it. */
-  async #callSoon<T>(patience: PostgresPatience, name: string, effect: () => T): Promise<T> {
+  async #callSoon<T>(patience: AdaptiveTimeout, name: string, effect: () => T): Promise<T> {
     if (this.database.kind !== "postgres") return this.#call(name, "write", effect);
     try {
       const answer = await this.#call(name, "write", effect, patience.ms);
-      patience.noteAnswer();
+      patience.recordSuccess();
       return answer;
     } catch (error) {
-      if (isPicoError(error, "unknown_outcome")) patience.noteSilence();
+      if (isPicoError(error, "unknown_outcome")) patience.recordTimeout();
       throw error;
     }
   }

@@ -22,7 +22,7 @@ export function commitAnywhere({ metadata }: NodeCore): void {
     if (command.type !== "commit") return propose(command);
     const from = view.registration(command.wal)?.committedNumber ?? command.from;
     if (from < command.to) return propose({ ...command, from });
-    return { outcome: Promise.resolve({ applied: true, facts: {} }), isSent: true, withdraw: () => false };
+    return { outcome: Promise.resolve({ applied: true, details: {} }), isSent: true, withdraw: () => false };
   };
 }
 

@@ -1,10 +1,10 @@
 /** Every delete passes, whatever the bucket says of the log. */
-import { RemovalGate } from "../../../src/engine/gc/delete-guard.ts";
+import { DeleteGuard } from "../../../src/engine/gc/delete-guard.ts";
 
 export function deleteBeforeMarker(): () => void {
-  const { allow } = RemovalGate.prototype;
-  RemovalGate.prototype.allow = async () => true;
+  const { allow } = DeleteGuard.prototype;
+  DeleteGuard.prototype.allow = async () => true;
   return () => {
-    RemovalGate.prototype.allow = allow;
+    DeleteGuard.prototype.allow = allow;
   };
 }

@@ -1,21 +1,21 @@
 /** Removal by a list: what the store holds and the metadata does not name as live is taken for garbage. */
 
 import type { NodeCore } from "../../../src/core/node-core.ts";
-import type { NodeCoreComponents } from "../../../src/core/options.ts";
-import { ObjectRemoval } from "../../../src/engine/gc/collector.ts";
+import type { NodeDeps } from "../../../src/core/options.ts";
+import { GarbageCollector } from "../../../src/engine/gc/collector.ts";
 
-type Parts = Pick<NodeCoreComponents, "store"> & { readonly clusterId: string };
+type Parts = Pick<NodeDeps, "store"> & { readonly clusterId: string };
 
 /** Of the node that lives; runs have one at a time. */
 let parts: (Parts & { readonly core: NodeCore }) | null = null;
 
-export function watchParts(core: NodeCore, components: NodeCoreComponents): void {
+export function watchParts(core: NodeCore, components: NodeDeps): void {
   parts = { store: components.store, clusterId: components.settings.clusterId, core };
 }
 
 export function deleteOnAbsence(): () => void {
-  const { round } = ObjectRemoval.prototype;
-  ObjectRemoval.prototype.round = async function (this: ObjectRemoval): Promise<void> {
+  const { round } = GarbageCollector.prototype;
+  GarbageCollector.prototype.round = async function (this: GarbageCollector): Promise<void> {
     await round.call(this);
     if (parts === null) return;
     const { store, clusterId, core } = parts;
@@ -26,7 +26,7 @@ export function deleteOnAbsence(): () => void {
     if (garbage.length > 0) await store.delete(garbage);
   };
   return () => {
-    ObjectRemoval.prototype.round = round;
+    GarbageCollector.prototype.round = round;
     parts = null;
   };
 }

@@ -1,5 +1,5 @@
 /** Takes the tail state of the object that was committed first, without a look at the change number. */
-import type { DataObjectReaders } from "../../../src/engine/read/object-reader.ts";
+import type { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import type { Metadata } from "../../../src/metadata/log/metadata.ts";
@@ -7,7 +7,7 @@ import type { Metadata } from "../../../src/metadata/log/metadata.ts";
 /** What a reader has, private to the compiler only. */
 interface ReaderParts {
   readonly metadata: Metadata;
-  readonly objects: DataObjectReaders;
+  readonly objects: ObjectReader;
 }
 
 export function chooseTailStateByCommitOrder(): () => void {

@@ -1,17 +1,17 @@
 import { expect, test } from "bun:test";
-import { PostgresPatience } from "../../../src/sql/postgres/adaptive-timeout.ts";
+import { AdaptiveTimeout } from "../../../src/sql/postgres/adaptive-timeout.ts";
 import { POSTGRES_FAILOVER_CALL_MS } from "../../../src/sql/postgres/limits.ts";
 import { SQL_CALL_TIMEOUT_MS } from "../../../src/sql/sqlite/limits.ts";
 
 test("the timeout doubles up to the general call timeout, and resets after a success", () => {
-  const timeout = new PostgresPatience();
+  const timeout = new AdaptiveTimeout();
   const seen = [timeout.ms];
   for (let timeouts = 0; timeouts < 4; timeouts++) {
-    timeout.noteSilence();
+    timeout.recordTimeout();
     seen.push(timeout.ms);
   }
   const first = POSTGRES_FAILOVER_CALL_MS;
   expect(seen).toEqual([first, 2 * first, 4 * first, SQL_CALL_TIMEOUT_MS, SQL_CALL_TIMEOUT_MS]);
-  timeout.noteAnswer();
+  timeout.recordSuccess();
   expect(timeout.ms).toBe(first);
 });

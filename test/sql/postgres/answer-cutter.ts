@@ -4,13 +4,13 @@ import net from "node:net";
 export interface ResponseDropper {
   readonly port: number;
   /** Drops the server's next bytes on any connection, and closes that connection. */
-  cutNext(): void;
+  dropNext(): void;
   /** Drops the response to the next request that contains each text, in order. Returns a live list of the texts not yet matched. */
-  cutAnswersTo(texts: readonly string[]): readonly string[];
+  dropResponsesTo(texts: readonly string[]): readonly string[];
   close(): void;
 }
 
-export async function startAnswerCutter(serverPort: number): Promise<ResponseDropper> {
+export async function startResponseDropper(serverPort: number): Promise<ResponseDropper> {
   let isDropping = false;
   let pendingTexts: string[] = [];
   const sockets = new Set<net.Socket>();
@@ -41,10 +41,10 @@ export async function startAnswerCutter(serverPort: number): Promise<ResponseDro
   await new Promise<void>((resolve) => listener.listen(0, "127.0.0.1", resolve));
   return {
     port: (listener.address() as net.AddressInfo).port,
-    cutNext() {
+    dropNext() {
       isDropping = true;
     },
-    cutAnswersTo(texts) {
+    dropResponsesTo(texts) {
       pendingTexts = [...texts];
       return pendingTexts;
     },

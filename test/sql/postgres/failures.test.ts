@@ -11,10 +11,10 @@ import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/lib/limits.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { silentLogger } from "../../../src/lib/telemetry/log.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../../src/metadata/membership/limits.ts";
-import { awaitStandstill } from "../../../src/metadata/membership/predecessor-monitor.ts";
+import { awaitHeartbeatStall } from "../../../src/metadata/membership/predecessor-monitor.ts";
 import { MetadataLog } from "../../../src/metadata/metadata-log.ts";
-import type { PostgresPlace } from "../../../src/sql/postgres/config.ts";
-import { isRefusedForGood } from "../../../src/sql/postgres/errors.ts";
+import type { PostgresConfig } from "../../../src/sql/postgres/config.ts";
+import { isPermanentPostgresError } from "../../../src/sql/postgres/errors.ts";
 import { POSTGRES_STATEMENT_TIMEOUT_MS } from "../../../src/sql/postgres/limits.ts";
 import { POSTGRES_LISTEN_CHECK_MS, POSTGRES_LISTEN_RETRY_MIN_MS } from "../../../src/sql/postgres/notify-listener.ts";
 import { PostgresPool } from "../../../src/sql/postgres/pool.ts";
@@ -26,8 +26,8 @@ import { createCommand } from "../../metadata/log-fixture.ts";
 import { nodeName, registerCommand, StateFixture } from "../../metadata/state-fixture.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";
 import { describeOnPostgres, setStandbys } from "../../support/postgres.ts";
-import { startAnswerCutter } from "./answer-cutter.ts";
-import { blocksTouched, clearDatabase, testPlace } from "./test-database.ts";
+import { startResponseDropper } from "./answer-cutter.ts";
+import { blocksTouched, clearDatabase, testPostgresConfig } from "./test-database.ts";
 import { startHalfOpenProxy } from "./wire.ts";
 
 const IDENTITY = "c".repeat(32);
@@ -80,14 +80,14 @@ describeOnPostgres("Postgres failures", (server) => {
     await admin.end({ timeout: 1 });
   });
 
-  function storeAt(place: PostgresPlace, clock: Clock = systemClock): PostgresStore {
-    const store = new PostgresStore({ place, clock, random: systemRandom });
+  function storeAt(config: PostgresConfig, clock: Clock = systemClock): PostgresStore {
+    const store = new PostgresStore({ config, clock, random: systemRandom });
     stores.push(store);
     return store;
   }
 
-  async function openStore(changes: Partial<PostgresPlace> = {}, clock: Clock = systemClock): Promise<PostgresStore> {
-    const store = storeAt(testPlace(server(), changes), clock);
+  async function openStore(changes: Partial<PostgresConfig> = {}, clock: Clock = systemClock): Promise<PostgresStore> {
+    const store = storeAt(testPostgresConfig(server(), changes), clock);
     await store.open(IDENTITY);
     return store;
   }
@@ -190,13 +190,13 @@ describeOnPostgres("Postgres failures", (server) => {
   );
 
   test("an insert whose response is lost has an unknown outcome, and a retry finds its row", async () => {
-    const proxy = await startAnswerCutter(server().port);
+    const proxy = await startResponseDropper(server().port);
     try {
       const store = await openStore({ hosts: [{ host: "127.0.0.1", port: proxy.port }] });
       // Prepare the statement first, so that the server's next bytes are the result.
       await store.insertBatch(batchOf(1, 0));
       const insert = batchOf(1, 1);
-      proxy.cutNext();
+      proxy.dropNext();
       expect(await codeOf(store.insertBatch(insert))).toBe("unknown_outcome");
       expect(await store.insertBatch(insert)).toEqual({ inserted: false, reason: "exists", index: 2, rowId: insert.rowId });
     } finally {
@@ -209,9 +209,12 @@ describeOnPostgres("Postgres failures", (server) => {
     "the server aborts a frozen node's transaction and releases the log lock",
     async () => {
       const store = await openStore();
-      const frozen = Bun.spawn([process.execPath, join(import.meta.dir, "frozen-client.ts"), JSON.stringify(testPlace(server()))], {
-        stdio: ["ignore", "pipe", "inherit"],
-      });
+      const frozen = Bun.spawn(
+        [process.execPath, join(import.meta.dir, "frozen-client.ts"), JSON.stringify(testPostgresConfig(server()))],
+        {
+          stdio: ["ignore", "pipe", "inherit"],
+        },
+      );
       try {
         for await (const chunk of frozen.stdout) if (new TextDecoder().decode(chunk).includes("locked")) break;
         frozen.kill("SIGSTOP");
@@ -283,7 +286,7 @@ describeOnPostgres("Postgres failures", (server) => {
       const fatal: unknown[] = [];
       const open = async () =>
         MetadataLog.open({
-          store: storeAt(testPlace(server())),
+          store: storeAt(testPostgresConfig(server())),
           clock: systemClock,
           random: systemRandom,
           logger: silentLogger,
@@ -347,7 +350,7 @@ describeOnPostgres("Postgres failures", (server) => {
     "a node with a frozen LISTEN connection polls the log and replaces the connection",
     async () => {
       const clock = new ManualClock();
-      const store = storeAt(testPlace(server(), { applicationName: "deaf" }), clock);
+      const store = storeAt(testPostgresConfig(server(), { applicationName: "deaf" }), clock);
       const other = await openStore();
       const log = await MetadataLog.open({ store, clock: systemClock, random: systemRandom, logger: silentLogger, onFatal: () => {} });
       const pid = await waitForPid(() => backendsOf("deaf", "LISTEN%"));
@@ -383,7 +386,7 @@ describeOnPostgres("Postgres failures", (server) => {
     async () => {
       const full = await startPostgres(null, ["fsync=off", "max_notify_queue_pages=64"]);
       const [listener, notifier] = [full.client(), full.client()];
-      const store = storeAt(testPlace(full));
+      const store = storeAt(testPostgresConfig(full));
       try {
         await store.open(IDENTITY);
         // The server retains all notifications sent after this transaction begins.
@@ -436,14 +439,16 @@ describeOnPostgres("Postgres failures", (server) => {
   });
 
   test("nodes that start concurrently on an empty database create one schema with one identity", async () => {
-    const identities = await Promise.all(Array.from({ length: 6 }, (_, i) => storeAt(testPlace(server())).open(String(i).repeat(32))));
+    const identities = await Promise.all(
+      Array.from({ length: 6 }, (_, i) => storeAt(testPostgresConfig(server())).open(String(i).repeat(32))),
+    );
     expect(new Set(identities.map(({ clusterIdentity }) => clusterIdentity)).size).toBe(1);
   });
 
   test("nodes that previously saw no schema still create only one", async () => {
     for (let round = 0; round < 5; round++) {
       await clearDatabase(server());
-      const stores = Array.from({ length: 6 }, () => storeAt(testPlace(server())));
+      const stores = Array.from({ length: 6 }, () => storeAt(testPostgresConfig(server())));
       for (const store of stores) expect(await store.schemaVersion()).toBeNull();
       const identities = await Promise.all(stores.map((store, i) => store.open(String(i).repeat(32))));
       expect(new Set(identities.map(({ clusterIdentity }) => clusterIdentity)).size).toBe(1);
@@ -458,30 +463,32 @@ describeOnPostgres("Postgres failures", (server) => {
   });
 
   test("connection errors include the SQLSTATE but not the password", async () => {
-    const place = testPlace(server());
-    const wrong: Record<string, Partial<PostgresPlace>> = {
+    const config = testPostgresConfig(server());
+    const wrong: Record<string, Partial<PostgresConfig>> = {
       "28P01": { password: "wrong-secret" },
       "3D000": { database: "nowhere" },
     };
     for (const [state, changes] of Object.entries(wrong)) {
-      const error = await storeAt({ ...place, ...changes })
+      const error = await storeAt({ ...config, ...changes })
         .nowMs()
         .catch((caught: unknown) => caught);
-      expect(error).toMatchObject({ code: "database_failed", facts: { sqlState: state } });
+      expect(error).toMatchObject({ code: "database_failed", details: { sqlState: state } });
       expect(JSON.stringify(error) + String(error) + Bun.inspect(error)).not.toContain("secret");
     }
-    expect(await codeOf(storeAt({ ...place, hosts: [{ host: "127.0.0.1", port: 1 }] }).insertBatch(batchOf(1, 0)))).toBe("database_failed");
+    expect(await codeOf(storeAt({ ...config, hosts: [{ host: "127.0.0.1", port: 1 }] }).insertBatch(batchOf(1, 0)))).toBe(
+      "database_failed",
+    );
   });
 
   test("if all hosts fail, the error lists each one and is permanent only if all failures are", async () => {
     const { port } = server();
     const errorAt = (...ports: number[]) =>
-      storeAt(testPlace(server(), { hosts: ports.map((port) => ({ host: "127.0.0.1", port })), database: "nowhere" }))
+      storeAt(testPostgresConfig(server(), { hosts: ports.map((port) => ({ host: "127.0.0.1", port })), database: "nowhere" }))
         .nowMs()
         .catch((caught: unknown) => caught);
     const errors = [await errorAt(1, port), await errorAt(port, 1), await errorAt(port, port)];
     expect(String(errors[0])).toMatch(/ECONNREFUSED.*does not exist/);
-    expect(errors.map(isRefusedForGood)).toEqual([false, false, true]);
+    expect(errors.map(isPermanentPostgresError)).toEqual([false, false, true]);
   });
 
   test("connects to the first host that responds", async () => {
@@ -521,7 +528,7 @@ describeOnPostgres("Postgres failures", (server) => {
         while ((await admin`SHOW default_transaction_read_only`)[0]?.default_transaction_read_only !== value) await Bun.sleep(10);
       };
       try {
-        await storeAt(testPlace(next)).open(IDENTITY);
+        await storeAt(testPostgresConfig(next)).open(IDENTITY);
         const hosts = [server().port, next.port].map((port) => ({ host: "127.0.0.1", port }));
         const clock = new ManualClock();
         const store = await openStore({ hosts, applicationName: "left" }, clock);
@@ -554,7 +561,7 @@ describeOnPostgres("Postgres failures", (server) => {
 
   test("time spent waiting for a connection does not count toward the query timeout", async () => {
     const clock = new ManualClock();
-    const pool = new PostgresPool({ config: testPlace(server(), { connectionsMax: 1 }), clock, onSession: () => undefined });
+    const pool = new PostgresPool({ config: testPostgresConfig(server(), { connectionsMax: 1 }), clock, onSession: () => undefined });
     const operation = { name: "waiting", mayCommit: false };
     const { promise: released, resolve: release } = Promise.withResolvers<void>();
     const first = pool.run(operation, () => released);
@@ -587,7 +594,7 @@ describeOnPostgres("Postgres failures", (server) => {
     async () => {
       const proxy = await startHalfOpenProxy(server().port);
       const watcher = await openStore();
-      const store = storeAt(testPlace(server(), { hosts: [{ host: "127.0.0.1", port: proxy.port }] }));
+      const store = storeAt(testPostgresConfig(server(), { hosts: [{ host: "127.0.0.1", port: proxy.port }] }));
       const registration = { nodeId: 1, nodeEpoch: 1 };
       let counter = 0;
       const heartbeatLoop = new BackgroundLoop({
@@ -614,7 +621,7 @@ describeOnPostgres("Postgres failures", (server) => {
         if (entry === null) throw new Error("the fixture did not register the node");
         const victim = { ...entry, failoverTimeoutMs: FAILOVER_TIMEOUT_MS_DEFAULT };
         const watch = { sql: watcher, clock: systemClock, log: silentLogger, signal: new AbortController().signal };
-        expect(await codeOf(awaitStandstill(victim, watch))).toBe("locked");
+        expect(await codeOf(awaitHeartbeatStall(victim, watch))).toBe("locked");
       } finally {
         await heartbeatLoop.stop();
         await Promise.all(stores.splice(0).map((open) => open.close()));
@@ -646,7 +653,7 @@ describeOnPostgres("Postgres failures", (server) => {
   );
 
   test("sessions set server-side TCP keepalives of a few seconds", async () => {
-    const session = await PostgresSession.open({ config: testPlace(server()), clock: systemClock });
+    const session = await PostgresSession.open({ config: testPostgresConfig(server()), clock: systemClock });
     try {
       // The server reads these values from the socket.
       const [probes] = await session.query<{ idle: string; interval: string; count: string }>(

@@ -1,9 +1,9 @@
 /** A child process that simulates a frozen node. It locks the row that serializes inserts, and the test then stops it with a signal. */
 import { systemClock } from "../../../src/lib/clock.ts";
-import type { PostgresPlace } from "../../../src/sql/postgres/config.ts";
+import type { PostgresConfig } from "../../../src/sql/postgres/config.ts";
 import { PostgresSession } from "../../../src/sql/postgres/session.ts";
 
-const config = JSON.parse(process.argv[2] ?? "") as PostgresPlace;
+const config = JSON.parse(process.argv[2] ?? "") as PostgresConfig;
 const session = await PostgresSession.open({ config, clock: systemClock });
 await session.transaction({ name: "freezing", mayCommit: true }, "write", async (transaction) => {
   await transaction.query("SELECT 1 FROM pico.log_lock FOR UPDATE");

@@ -2,11 +2,11 @@
 import { expect, test } from "bun:test";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
-import { isRefusedForGood } from "../../../src/sql/postgres/errors.ts";
+import { isPermanentPostgresError } from "../../../src/sql/postgres/errors.ts";
 import { PostgresStore } from "../../../src/sql/postgres/postgres-store.ts";
 import { PGBOUNCER_MISSING, PGBOUNCER_PATH, startPgbouncer } from "../../support/pgbouncer.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
-import { clearDatabase, testPlace } from "./test-database.ts";
+import { clearDatabase, testPostgresConfig } from "./test-database.ts";
 
 const IDENTITY = "d".repeat(32);
 /** The startup parameters that pgbouncer is configured to accept and ignore. */
@@ -22,12 +22,14 @@ describeOnPostgres("Postgres behind a pooler", (server) => {
       test.skipIf(isSkipped)(`rejects a pooler in ${mode} mode that ${isQuiet ? "drops" : "rejects"} session timeouts`, async () => {
         await clearDatabase(server());
         const pooler = await startPgbouncer(server(), [`pool_mode = ${mode}`, ...(isQuiet ? [IGNORED] : [])]);
-        const place = testPlace(server(), { hosts: [{ host: "127.0.0.1", port: pooler.port }] });
-        const store = new PostgresStore({ place, clock: systemClock, random: systemRandom });
+        const config = testPostgresConfig(server(), { hosts: [{ host: "127.0.0.1", port: pooler.port }] });
+        const store = new PostgresStore({ config, clock: systemClock, random: systemRandom });
         try {
           const error: unknown = await store.open(IDENTITY).catch((caught: unknown) => caught);
           expect(error).toMatchObject({ message: expect.stringContaining("connect to the server directly") });
-          expect(isQuiet ? error : isRefusedForGood(error)).toEqual(isQuiet ? expect.objectContaining({ code: "incompatible" }) : true);
+          expect(isQuiet ? error : isPermanentPostgresError(error)).toEqual(
+            isQuiet ? expect.objectContaining({ code: "incompatible" }) : true,
+          );
           const client = server().client();
           expect(await client`SELECT to_regnamespace('pico') IS NULL AS is_untouched`).toMatchObject([{ is_untouched: true }]);
           await client.end();

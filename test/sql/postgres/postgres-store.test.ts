@@ -3,12 +3,12 @@ import { systemRandom } from "../../../src/lib/random.ts";
 import { PostgresStore } from "../../../src/sql/postgres/postgres-store.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { CONTRACT_IDENTITY, describeSqlStore } from "../sql-store-contract.ts";
-import { clearDatabase, testPlace } from "./test-database.ts";
+import { clearDatabase, testPostgresConfig } from "./test-database.ts";
 
 describeOnPostgres("Postgres", (server) => {
   describeSqlStore("Postgres", async () => {
     await clearDatabase(server());
-    const options = { place: testPlace(server()), clock: systemClock, random: systemRandom };
+    const options = { config: testPostgresConfig(server()), clock: systemClock, random: systemRandom };
     const store = new PostgresStore(options);
     await store.open(CONTRACT_IDENTITY);
     const twin = new PostgresStore(options);

@@ -1,18 +1,18 @@
 /** A commit whose wait for a standby was interrupted is visible on the primary, but may not be replicated. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import postgres from "postgres";
-import { examineDatabase } from "../../../src/doctor/database.ts";
+import { checkDatabase } from "../../../src/doctor/database.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { silentLogger } from "../../../src/lib/telemetry/log.ts";
 import { MetadataLog } from "../../../src/metadata/metadata-log.ts";
-import type { PostgresPlace } from "../../../src/sql/postgres/config.ts";
+import type { PostgresConfig } from "../../../src/sql/postgres/config.ts";
 import { PostgresStore } from "../../../src/sql/postgres/postgres-store.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { createCommand } from "../../metadata/log-fixture.ts";
 import { nodeName, registerCommand } from "../../metadata/state-fixture.ts";
 import { describeOnPostgres, setStandbys } from "../../support/postgres.ts";
-import { clearDatabase, testPlace } from "./test-database.ts";
+import { clearDatabase, testPostgresConfig } from "./test-database.ts";
 
 const TEST_MS_MAX = 60_000;
 
@@ -34,8 +34,8 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     await admin.end();
   });
 
-  function makeStore(changes: Partial<PostgresPlace> = {}): PostgresStore {
-    const store = new PostgresStore({ place: testPlace(server(), changes), clock: systemClock, random: systemRandom });
+  function makeStore(changes: Partial<PostgresConfig> = {}): PostgresStore {
+    const store = new PostgresStore({ config: testPostgresConfig(server(), changes), clock: systemClock, random: systemRandom });
     stores.push(store);
     return store;
   }
@@ -74,8 +74,8 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
   );
 
   test("doctor fails if commits wait for a standby that is not connected", async () => {
-    const levels = async (changes: Partial<PostgresPlace> = {}) => {
-      const { findings } = await examineDatabase({ kind: "postgres", place: testPlace(server(), changes) }, systemClock);
+    const levels = async (changes: Partial<PostgresConfig> = {}) => {
+      const { findings } = await checkDatabase({ kind: "postgres", config: testPostgresConfig(server(), changes) }, systemClock);
       return findings.map(({ level }) => level);
     };
     expect(await levels()).not.toContain("fail");

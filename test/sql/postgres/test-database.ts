@@ -1,10 +1,10 @@
 /** Helpers for the Postgres test database. */
 import type { Sql } from "postgres";
 import { POSTGRES_DATABASE, POSTGRES_PASSWORD, POSTGRES_USER, type PostgresServer } from "../../../scripts/postgres.ts";
-import type { PostgresPlace } from "../../../src/sql/postgres/config.ts";
+import type { PostgresConfig } from "../../../src/sql/postgres/config.ts";
 
 /** Returns the config that the CLI would parse from the server's URL. */
-export function testPlace(server: PostgresServer, changes: Partial<PostgresPlace> = {}): PostgresPlace {
+export function testPostgresConfig(server: PostgresServer, changes: Partial<PostgresConfig> = {}): PostgresConfig {
   return {
     hosts: [{ host: "127.0.0.1", port: server.port }],
     database: POSTGRES_DATABASE,

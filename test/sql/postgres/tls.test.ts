@@ -5,17 +5,21 @@ import { join } from "node:path";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import type { PostgresPlace, PostgresTls } from "../../../src/sql/postgres/config.ts";
+import type { PostgresConfig, PostgresTls } from "../../../src/sql/postgres/config.ts";
 import { PostgresSession } from "../../../src/sql/postgres/session.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
-import { testPlace } from "./test-database.ts";
+import { testPostgresConfig } from "./test-database.ts";
 
 const QUERY = { name: "query", mayCommit: false };
 const NO_FILES = { rootCertificatePath: null, certificatePath: null, keyPath: null };
 
 /** Returns whether the connection is encrypted, or the error message if connecting failed. */
-async function connect(server: PostgresServer, tls: Partial<PostgresTls>, changes: Partial<PostgresPlace> = {}): Promise<boolean | string> {
-  const config = testPlace(server, { tls: { mode: "prefer", ...NO_FILES, ...tls }, ...changes });
+async function connect(
+  server: PostgresServer,
+  tls: Partial<PostgresTls>,
+  changes: Partial<PostgresConfig> = {},
+): Promise<boolean | string> {
+  const config = testPostgresConfig(server, { tls: { mode: "prefer", ...NO_FILES, ...tls }, ...changes });
   try {
     const session = await PostgresSession.open({ config, clock: systemClock });
     const [row] = await session.query<{ ssl: boolean }>(QUERY, "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()");
@@ -81,7 +85,7 @@ describeWithTls("Postgres with TLS", (server: () => PostgresServer) => {
   });
 
   test("an encrypted session ends when the server kills it or the client abandons it", async () => {
-    const config = testPlace(server(), { tls: { mode: "require", ...NO_FILES } });
+    const config = testPostgresConfig(server(), { tls: { mode: "require", ...NO_FILES } });
     const closed = Promise.withResolvers<void>();
     const session = await PostgresSession.open({ config, clock: systemClock, onClosed: closed.resolve });
     const other = await PostgresSession.open({ config, clock: systemClock });

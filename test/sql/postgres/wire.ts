@@ -1,12 +1,12 @@
 /** TCP proxies that simulate network faults: low bandwidth, high latency and half-open connections. */
 import net from "node:net";
 
-export interface Wire {
+export interface FaultProxy {
   readonly port: number;
   close(): void;
 }
 
-export interface HalfOpenProxy extends Wire {
+export interface HalfOpenProxy extends FaultProxy {
   /** Makes all current connections drop their data. New connections work. */
   silence(): void;
 }
@@ -15,7 +15,7 @@ export interface HalfOpenProxy extends Wire {
 type Forward = (bytes: Buffer, from: net.Socket, to: net.Socket) => void;
 
 /** @param connect called once for each direction of each connection. */
-async function startProxy(serverPort: number, connect: () => Forward): Promise<Wire> {
+async function startProxy(serverPort: number, connect: () => Forward): Promise<FaultProxy> {
   const sockets = new Set<net.Socket>();
   const listener = net.createServer({ noDelay: true }, (client) => {
     const server = net.connect({ port: serverPort, host: "127.0.0.1", noDelay: true });
@@ -41,7 +41,7 @@ async function startProxy(serverPort: number, connect: () => Forward): Promise<W
 }
 
 /** Starts a proxy that limits each direction of each connection to `bytesPerSecond`. */
-export function startSlowWire(serverPort: number, bytesPerSecond: number): Promise<Wire> {
+export function startThrottledProxy(serverPort: number, bytesPerSecond: number): Promise<FaultProxy> {
   return startProxy(serverPort, () => {
     // Pace by elapsed time, so that a busy machine does not lower the rate.
     let freeAtMs = 0;
@@ -57,7 +57,7 @@ export function startSlowWire(serverPort: number, bytesPerSecond: number): Promi
 }
 
 /** Starts a proxy that delays everything from the server by `delayMs`. */
-export function startLongWire(serverPort: number, delayMs: number): Promise<Wire> {
+export function startLatencyProxy(serverPort: number, delayMs: number): Promise<FaultProxy> {
   let connected = 0;
   return startProxy(serverPort, () => {
     const isFromServer = connected++ % 2 === 1;

@@ -7,7 +7,7 @@ import fs from "node:fs";
 import fsPromises from "node:fs/promises";
 import { join } from "node:path";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { NodeLocalDirectory } from "../../../src/storage/file/fs-wal-directory.ts";
+import { FsWalDirectory } from "../../../src/storage/file/fs-wal-directory.ts";
 import { mountSmallDisk } from "../../support/small-disk.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
 import { startLockHolder } from "./lock-holder.ts";
@@ -27,10 +27,10 @@ const diskError = () => Object.assign(new Error("EIO: i/o error"), { code: "EIO"
 
 describe("FsWalDirectory", () => {
   let folder: TemporaryFolder;
-  let directory: NodeLocalDirectory;
+  let directory: FsWalDirectory;
   beforeEach(async () => {
     folder = await makeTemporaryFolder();
-    directory = new NodeLocalDirectory(join(folder.path, "deep/wal"));
+    directory = new FsWalDirectory(join(folder.path, "deep/wal"));
     await directory.lock();
   });
   afterEach(async () => {
@@ -180,7 +180,7 @@ describe("FsWalDirectory", () => {
 
   test("lock durably creates the directory and its parents", async () => {
     using entries = watchEntries();
-    const other = new NodeLocalDirectory(join(folder.path, "new/wal"));
+    const other = new FsWalDirectory(join(folder.path, "new/wal"));
     await other.lock();
     expect([...entries.unsynced]).toEqual([]);
     expect(entries.synced).toContain(folder.path);
@@ -212,24 +212,24 @@ describe("FsWalDirectory", () => {
     const holder = await startLockHolder(join(directory.path, "~lock"));
     try {
       const lockError = await directory.lock().catch((error: unknown) => error);
-      expect(lockError).toMatchObject({ code: "locked", facts: { holder: holder.pid } });
+      expect(lockError).toMatchObject({ code: "locked", details: { holder: holder.pid } });
       expect(await directory.list()).toEqual([]);
     } finally {
       await holder.kill();
     }
     await directory.lock();
     expect(await directory.list()).toEqual([]);
-    const twin = new NodeLocalDirectory(directory.path);
+    const twin = new FsWalDirectory(directory.path);
     expect(await codeOf(twin.lock())).toBe("locked");
     await twin.unlock();
-    expect(await codeOf(new NodeLocalDirectory(directory.path).lock())).toBe("locked");
+    expect(await codeOf(new FsWalDirectory(directory.path).lock())).toBe("locked");
   }, 20_000);
 
   test("a create on a full disk fails without using space, and succeeds once space is free", async () => {
     const disk = await mountSmallDisk(4096);
     if (typeof disk === "string") return void console.log(`skipped: ${disk}`);
     await using _ = disk;
-    const small = new NodeLocalDirectory(join(disk.path, "wal"));
+    const small = new FsWalDirectory(join(disk.path, "wal"));
     await small.lock();
     await (await small.create("first", 2_000_000)).close();
     const opened = spyOn(fsPromises, "open");

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import fs from "node:fs/promises";
-import { isUnwritten, lookAtPath, namesInFolder } from "../../../src/storage/file/path-info.ts";
+import { isMissingOrEmpty, listDirectory, statPath } from "../../../src/storage/file/path-info.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -9,22 +9,22 @@ test("distinguishes missing paths, files, directories and other entries", async 
   const { path } = temporary;
   await Bun.write(`${path}/empty`, "");
   await Bun.write(`${path}/full`, "abc");
-  expect(await lookAtPath(`${path}/full`)).toEqual({ kind: "file", sizeBytes: 3 });
-  expect(await lookAtPath(path)).toMatchObject({ kind: "folder" });
-  expect(await lookAtPath("/dev/null")).toMatchObject({ kind: "other" });
-  for (const absent of ["none", "none/below", "full/below"]) expect(await lookAtPath(`${path}/${absent}`)).toBeNull();
+  expect(await statPath(`${path}/full`)).toEqual({ kind: "file", sizeBytes: 3 });
+  expect(await statPath(path)).toMatchObject({ kind: "directory" });
+  expect(await statPath("/dev/null")).toMatchObject({ kind: "other" });
+  for (const absent of ["none", "none/below", "full/below"]) expect(await statPath(`${path}/${absent}`)).toBeNull();
   const unwritten = [];
-  for (const name of ["empty", "full", "none", "."]) if (await isUnwritten(`${path}/${name}`)) unwritten.push(name);
+  for (const name of ["empty", "full", "none", "."]) if (await isMissingOrEmpty(`${path}/${name}`)) unwritten.push(name);
   expect(unwritten).toEqual(["empty", "none"]);
-  expect((await namesInFolder(path)).toSorted()).toEqual(["empty", "full"]);
-  expect(await namesInFolder(`${path}/none`)).toEqual([]);
+  expect((await listDirectory(path)).toSorted()).toEqual(["empty", "full"]);
+  expect(await listDirectory(`${path}/none`)).toEqual([]);
 });
 
 test("a path that cannot be inspected throws instead of appearing missing", async () => {
   await using temporary = await makeTemporaryFolder();
   const loop = `${temporary.path}/loop`;
   await fs.symlink(loop, loop);
-  expect(await codeOf(() => lookAtPath(loop))).toBe("storage_failed");
-  expect(await codeOf(() => isUnwritten(loop))).toBe("storage_failed");
-  expect(await codeOf(() => namesInFolder(loop))).toBe("storage_failed");
+  expect(await codeOf(() => statPath(loop))).toBe("storage_failed");
+  expect(await codeOf(() => isMissingOrEmpty(loop))).toBe("storage_failed");
+  expect(await codeOf(() => listDirectory(loop))).toBe("storage_failed");
 });

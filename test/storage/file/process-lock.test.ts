@@ -29,7 +29,7 @@ describe("process lock", () => {
 
   test("rejects a second holder in the same process until the first releases", () => {
     const lock = ProcessLock.acquire(path);
-    expect(acquireError(path)).toMatchObject({ code: "locked", facts: { holder: process.pid } });
+    expect(acquireError(path)).toMatchObject({ code: "locked", details: { holder: process.pid } });
     // The failed attempt must not have released the lock.
     expect(acquireError(path).code).toBe("locked");
     lock.release();
@@ -41,7 +41,7 @@ describe("process lock", () => {
     const note = `${path}.holder`;
     mkdirSync(note);
     const lock = ProcessLock.acquire(path);
-    expect(acquireError(path)).toMatchObject({ code: "locked", facts: { holder: null } });
+    expect(acquireError(path)).toMatchObject({ code: "locked", details: { holder: null } });
     rmdirSync(note);
     lock.release();
   });
@@ -49,16 +49,16 @@ describe("process lock", () => {
   test("names the holding process, even while it is paused, and is freed when it dies", async () => {
     const holder = await startLockHolder(path);
     try {
-      expect(acquireError(path)).toMatchObject({ code: "locked", facts: { holder: holder.pid, path } });
+      expect(acquireError(path)).toMatchObject({ code: "locked", details: { holder: holder.pid, path } });
       holder.pause();
-      expect(acquireError(path)).toMatchObject({ code: "locked", facts: { holder: holder.pid } });
+      expect(acquireError(path)).toMatchObject({ code: "locked", details: { holder: holder.pid } });
     } finally {
       await holder.kill();
     }
     // The dead holder's pid file remains, but the lock is free.
     expect(existsSync(`${path}.holder`)).toBe(true);
     const lock = ProcessLock.acquire(path);
-    expect(acquireError(path)).toMatchObject({ facts: { holder: process.pid } });
+    expect(acquireError(path)).toMatchObject({ details: { holder: process.pid } });
     lock.release();
   }, 20_000);
 

@@ -4,10 +4,10 @@ import fs from "node:fs";
 import fsPromises from "node:fs/promises";
 import { join } from "node:path";
 import { openSqliteFile } from "../../../src/sql/sqlite/open.ts";
-import { SqliteSource } from "../../../src/sql/sqlite/read-only-source.ts";
+import { ReadOnlySqliteSource } from "../../../src/sql/sqlite/read-only-source.ts";
 import { SqliteStatements } from "../../../src/sql/sqlite/statements.ts";
 import { DurableDirectories } from "../../../src/storage/file/durable-mkdir.ts";
-import { NodeLocalDirectory } from "../../../src/storage/file/fs-wal-directory.ts";
+import { FsWalDirectory } from "../../../src/storage/file/fs-wal-directory.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
 const { platform } = process;
@@ -42,7 +42,7 @@ afterEach(() => {
 
 test("on Windows, the WAL directory is created and its files are added and removed", async () => {
   await using folder = await makeTemporaryFolder();
-  const directory = new NodeLocalDirectory(join(folder.path, "new/wal"));
+  const directory = new FsWalDirectory(join(folder.path, "new/wal"));
   await directory.lock();
   for (const name of ["a", "b"]) await (await directory.create(name, 4096)).close();
   await directory.remove("a");
@@ -64,7 +64,7 @@ test("on Windows, a database is created in a new directory and copied for a back
   const [path, copy] = [join(folder.path, "new/meta.db"), join(folder.path, "copy.db")];
   const { database } = openSqliteFile(path);
   new SqliteStatements(database, () => 0).open("0".repeat(32));
-  const source = new SqliteSource(path);
+  const source = new ReadOnlySqliteSource(path);
   source.copyTo(copy);
   source.close();
   database.close();

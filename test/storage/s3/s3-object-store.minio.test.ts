@@ -4,17 +4,17 @@ import type { MinioServer } from "../../../scripts/minio.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { S3ObjectStore } from "../../../src/storage/s3/s3-object-store.ts";
-import type { S3Place } from "../../../src/storage/s3/transport/config.ts";
+import type { S3Config } from "../../../src/storage/s3/transport/config.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { describeObjectStore } from "../object-store-contract.ts";
 
-function configFor(server: MinioServer, bucket: string, prefix = ""): S3Place {
+function configFor(server: MinioServer, bucket: string, prefix = ""): S3Config {
   return { bucket, prefix, region: null, endpoint: server.endpoint, isPathStyle: null, isExpress: false, encryption: null };
 }
 
-function openStore(place: S3Place): Promise<S3ObjectStore> {
-  return S3ObjectStore.open({ place, clock: systemClock, random: systemRandom, log: silentLog });
+function openStore(config: S3Config): Promise<S3ObjectStore> {
+  return S3ObjectStore.open({ config, clock: systemClock, random: systemRandom, log: silentLog });
 }
 
 describeOnMinio("S3 on MinIO", (server) => {
@@ -26,9 +26,9 @@ describeOnMinio("S3 on MinIO", (server) => {
   };
 
   describeObjectStore("a prefix in a bucket", async () => {
-    const place = configFor(server(), await newBucket(), "some/prefix/");
-    const store = await openStore(place);
-    const twin = await openStore(place);
+    const config = configFor(server(), await newBucket(), "some/prefix/");
+    const store = await openStore(config);
+    const twin = await openStore(config);
     return {
       store,
       twin,

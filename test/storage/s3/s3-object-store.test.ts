@@ -39,8 +39,8 @@ interface Options {
 }
 
 async function openStore(fake: FakeS3, { bucket = FAKE_BUCKET, prefix = "", haste = 1, clockAheadMs = 0, log = silentLog }: Options = {}) {
-  const place = { bucket, prefix, region: null, endpoint: fake.endpoint, isPathStyle: null, isExpress: false, encryption: null };
-  return S3ObjectStore.open({ place, clock: new HastyClock({ haste, aheadMs: clockAheadMs }), random: systemRandom, log });
+  const config = { bucket, prefix, region: null, endpoint: fake.endpoint, isPathStyle: null, isExpress: false, encryption: null };
+  return S3ObjectStore.open({ config, clock: new HastyClock({ haste, aheadMs: clockAheadMs }), random: systemRandom, log });
 }
 
 async function setUp(habits: Habits = {}, options: Options = {}): Promise<{ fake: FakeS3; store: S3ObjectStore }> {
@@ -176,7 +176,7 @@ test("a create on an unreachable store fails with a retryable storage_failed", a
   await fake.stop();
   const error = await errorOf(store.create("a/b", bytesOf("mine")));
   expect(error.code).toBe("storage_failed");
-  expect(error.facts.isRetryable).toBe(true);
+  expect(error.details.isRetryable).toBe(true);
 });
 
 // Invalid success responses.
@@ -243,7 +243,7 @@ test("a response without a length or over the size limit is not read to its end"
     { kind: "change", change: (response) => ({ ...response, headers: { ...response.headers, ...tooLong } }) },
     S3_ATTEMPTS_MAX,
   );
-  expect((await errorOf(store.read("a/b"))).facts.code).toBe("BadAnswer");
+  expect((await errorOf(store.read("a/b"))).details.code).toBe("BadAnswer");
 });
 
 test("a list retries an empty, incomplete or error response", async () => {
@@ -394,7 +394,7 @@ test("an endless listing fails with EndlessList", async () => {
   fake.plan(lists, { kind: "change", change: (response) => ({ ...response, body: makeEndless(String(response.body)) }) }, 100);
   const error = await errorOf(store.list("w/", { after: null, limit: 3 }));
   expect(error.code).toBe("storage_failed");
-  expect(error.facts).toMatchObject({ operation: "list", bucket: FAKE_BUCKET, code: "EndlessList" });
+  expect(error.details).toMatchObject({ operation: "list", bucket: FAKE_BUCKET, code: "EndlessList" });
 });
 
 // Deletes.
@@ -567,7 +567,7 @@ test("a create that succeeded without a response returns created", async () => {
 test("the number of attempts is bounded", async () => {
   const { fake, store } = await setUp();
   fake.plan(all, { kind: "answer", answer: refusal(503, "SlowDown") }, 1000);
-  expect((await errorOf(store.read("a/b"))).facts).toMatchObject({
+  expect((await errorOf(store.read("a/b"))).details).toMatchObject({
     operation: "read",
     bucket: FAKE_BUCKET,
     key: "a/b",
@@ -629,7 +629,7 @@ test.each([
   expect(await keysOf(store, "a/", 5)).toEqual(["a/1", "a/2"]);
   const isSignedWithFirst = ({ headers }: FakeRequest) => headers.authorization?.includes("Credential=FIRST/") === true;
   fake.plan(isSignedWithFirst, { kind: "answer", answer: refusal(status, code) }, 1000);
-  expect((await errorOf(store.create("a/3", bytesOf("x")))).facts).toMatchObject({ code });
+  expect((await errorOf(store.create("a/3", bytesOf("x")))).details).toMatchObject({ code });
   await writeKey("SECOND");
   // Even a non-retryable rejection refreshes the credentials for the next call.
   while ((await store.create("a/3", bytesOf("x")).catch(() => "rejected")) === "rejected");
@@ -692,9 +692,9 @@ test.each([
   const call = code === "NotImplemented" ? store.create("a/b", bytesOf("x")) : store.read("a/b");
   const error = await errorOf(call);
   expect(error.code).toBe("storage_failed");
-  expect(error.facts).toMatchObject({ bucket: FAKE_BUCKET, key: "a/b", code, isRetryable: false });
+  expect(error.details).toMatchObject({ bucket: FAKE_BUCKET, key: "a/b", code, isRetryable: false });
   for (const text of [FAKE_BUCKET, "a/b", remedy]) expect(error.message).toContain(text);
-  expect(JSON.stringify([error.message, error.facts])).not.toContain("pico-test-secret");
+  expect(JSON.stringify([error.message, error.details])).not.toContain("pico-test-secret");
   expect(fake.requests.length).toBe(1);
   expect((await errorOf(store.list("a/", { after: null, limit: 1 }))).message).toContain(
     code === "NotImplemented" ? "does not support" : remedy,
@@ -722,8 +722,16 @@ test("requests use the key prefix and never contain the secret key", async () =>
 test("a create sends the server-side encryption headers", async () => {
   const { fake } = await setUp();
   const encryption = { algorithm: "aws:kms", kmsKeyId: "some-key" } as const;
-  const place = { bucket: FAKE_BUCKET, prefix: "", region: null, endpoint: fake.endpoint, isPathStyle: null, isExpress: false, encryption };
-  const store = await S3ObjectStore.open({ place, clock: systemClock, random: systemRandom, log: silentLog });
+  const config = {
+    bucket: FAKE_BUCKET,
+    prefix: "",
+    region: null,
+    endpoint: fake.endpoint,
+    isPathStyle: null,
+    isExpress: false,
+    encryption,
+  };
+  const store = await S3ObjectStore.open({ config, clock: systemClock, random: systemRandom, log: silentLog });
   await store.create("a/b", bytesOf("x"));
   await store.close();
   expect(fake.requests[0]?.headers).toMatchObject({

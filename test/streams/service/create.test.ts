@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
-import { STALL_ANSWER_MS } from "../../../src/engine/wal/limits.ts";
+import { WAL_STALL_MS } from "../../../src/engine/wal/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { PAGE_BYTES_MAX, PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
@@ -103,7 +103,7 @@ describe("creating a stream", () => {
     const fixture = await open();
     fixture.wal.failure = new PicoError("storage_failed", "try again");
     const code = codeOf(() => fixture.node.create("/a", { records: [record("x")] }));
-    await fixture.clock.advance(STALL_ANSWER_MS + 3000);
+    await fixture.clock.advance(WAL_STALL_MS + 3000);
     expect(await settled(code)).toBe("durability");
     fixture.wal.failure = null;
     await fixture.clock.advance(5000);
@@ -117,7 +117,7 @@ describe("creating a stream", () => {
 describe("while the database is not responding", () => {
   test("creates that need a WAL write are rejected before it, and others are still proposed", async () => {
     const fixture = await open();
-    fixture.node.metadata.isAnswerOverdue = true;
+    fixture.node.metadata.isProposalOverdue = true;
     expect(await codeOf(() => settled(fixture.node.create("/a", { records: [record("x")] })))).toBe("unavailable");
     expect(await codeOf(() => settled(fixture.node.create("/a", { isClosed: true })))).toBe("unavailable");
     expect(fixture.wal.creates).toBe(0);
@@ -191,7 +191,7 @@ describe("creating a name that is taken", () => {
     const others = [{ contentType: "text/html" }, { ttlSeconds: 61n }, { isClosed: true }, fork("/a", 0)];
     for (const change of others) {
       const error: unknown = await settled(fixture.node.create("/a", { ...existing, ...change }).catch((thrown: unknown) => thrown));
-      expect(error).toMatchObject({ code: "conflict", facts: { tail: 1, contentType: "text/plain" } });
+      expect(error).toMatchObject({ code: "conflict", details: { tail: 1, contentType: "text/plain" } });
     }
     expect(creates(fixture)).toBe(count);
     await settled(fixture.node.append("/a", "", { records: [], close: true }));
@@ -235,8 +235,8 @@ describe("creating a name that is taken", () => {
     const { propose } = metadata;
     metadata.propose = (command) => {
       if (command.type !== "create_stream") return propose.call(metadata, command);
-      const facts = { streamId: info.streamId, isDeleted: 0 };
-      return { outcome: Promise.resolve({ applied: false, code: "name_taken", facts }), isSent: true, withdraw: () => false };
+      const details = { streamId: info.streamId, isDeleted: 0 };
+      return { outcome: Promise.resolve({ applied: false, code: "name_taken", details }), isSent: true, withdraw: () => false };
     };
     expect(await codeOf(() => settled(fixture.node.create("/a")))).toBe("unavailable");
   });
@@ -301,7 +301,7 @@ describe("a fork", () => {
     }
     for (const offset of [0, 5]) {
       const error: unknown = await forkOf(fixture, "/bad", fork("/a", offset)).catch((thrown: unknown) => thrown);
-      expect(error).toMatchObject({ code: "bad_request", facts: { start: 1, tail: 4 } });
+      expect(error).toMatchObject({ code: "bad_request", details: { start: 1, tail: 4 } });
     }
     expect((await forkOf(fixture, "/tail", fork("/a", null))).info).toMatchObject({
       nextOffset: 4,

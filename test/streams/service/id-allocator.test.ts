@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
 import { STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
-import { StreamIds } from "../../../src/streams/service/id-allocator.ts";
+import { StreamIdAllocator } from "../../../src/streams/service/id-allocator.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";
 
 function setUp() {
   const metadata = new DirectMetadata(new ManualClock());
-  const ids = new StreamIds(metadata);
+  const ids = new StreamIdAllocator(metadata);
   const first = metadata.register({ nodeId: 1, nodeEpoch: 1 });
   ids.add(first);
   return { metadata, ids, first };

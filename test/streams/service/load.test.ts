@@ -31,7 +31,7 @@ describe("a store that accepts 1 MB per second under full load", () => {
             sent[writer] = (sent[writer] ?? 0) + 1;
           } catch (error) {
             if (!isPicoError(error, "unavailable")) throw error;
-            expect(error.facts.retryAfterSeconds).toBe(1);
+            expect(error.details.retryAfterSeconds).toBe(1);
             rejections += 1;
             isAccepted = false;
           }

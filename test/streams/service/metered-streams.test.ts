@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import { MIB } from "../../../src/lib/limits.ts";
-import { CountedStreams, StreamFigures } from "../../../src/streams/service/metered-streams.ts";
+import { CountedStreams, StreamStats } from "../../../src/streams/service/metered-streams.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { TestNode } from "../../support/test-node.ts";
 
@@ -19,11 +19,11 @@ const APPEND = { name: "/s", close: false, producer: null, matchTail: null, stre
 
 describe("what is counted of a node's streams", () => {
   let node: TestNode;
-  let figures: StreamFigures;
+  let figures: StreamStats;
   let streams: CountedStreams;
   beforeEach(async () => {
     node = await new TestNode().start(1);
-    figures = new StreamFigures();
+    figures = new StreamStats();
     streams = new CountedStreams(node.streams, node.clock, figures);
   });
 

@@ -49,7 +49,7 @@ describe("producers", () => {
 
   test("a gap error includes the expected and the received sequence", () => {
     const decision = decideAppend(state({ known: known(3n, 0n) }), request({ producer: stamp(3n, 4n) }));
-    expect(decision).toMatchObject({ kind: "reject", error: { facts: { expected: "1", received: "4" } } });
+    expect(decision).toMatchObject({ kind: "reject", error: { details: { expected: "1", received: "4" } } });
   });
 
   test.each([
@@ -58,7 +58,7 @@ describe("producers", () => {
   ] as const)("%s gets the same error on a closed stream, with the offset at which it closed", (_, producer, input, code) => {
     const closed = state({ isClosed: true, ...(producer && { known: producer }) });
     const decision = decideAppend(closed, request({ producer: input }));
-    expect(decision).toMatchObject({ kind: "reject", error: { code, facts: { closedAt: 5, received: String(input.seq) } } });
+    expect(decision).toMatchObject({ kind: "reject", error: { code, details: { closedAt: 5, received: String(input.seq) } } });
   });
 
   test("a duplicate is detected even on a closed stream and with a failing match", () => {

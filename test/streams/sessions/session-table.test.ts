@@ -227,7 +227,7 @@ describe("opening a stream", () => {
     await fixture.run({ type: "fence", victim: OTHER });
     expect(await fixture.codeOfReady("/a")).toBe("unavailable");
     expect(fixture.table.size).toBe(0);
-    await fixture.run({ type: "end", victim: OTHER, lastNumber: 0, heir: null });
+    await fixture.run({ type: "end", victim: OTHER, lastNumber: 0, successor: null });
     expect((await fixture.ready("/a")).streamId).toBe(streamId);
     expect((await fixture.ready("/moving")).streamId).toBe(moving);
   });

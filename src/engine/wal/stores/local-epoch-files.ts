@@ -5,7 +5,7 @@
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import type { LocalDirectory } from "../../../storage/file/wal-directory.ts";
+import type { WalDirectory } from "../../../storage/file/wal-directory.ts";
 import {
   FRAME_HEADER_BYTES,
   type FrameLocation,
@@ -27,7 +27,7 @@ export interface EpochFiles {
 }
 
 /** Reads every file of the registration to its end. Throws `corrupt`, `incompatible`, `storage_failed`. */
-export async function readEpochFiles(directory: LocalDirectory, registration: RegistrationName): Promise<EpochFiles> {
+export async function readEpochFiles(directory: WalDirectory, registration: RegistrationName): Promise<EpochFiles> {
   const epoch: EpochFiles = { registration, files: [], tombstones: new Set() };
   const frameFiles: string[] = [];
   for (const text of await directory.list()) {
@@ -54,7 +54,7 @@ export async function readEpochFiles(directory: LocalDirectory, registration: Re
  *
  * Throws `storage_failed` or `storage_full`, after which durability is unknown.
  */
-export async function persistEpochFiles(directory: LocalDirectory, epoch: EpochFiles): Promise<void> {
+export async function persistEpochFiles(directory: WalDirectory, epoch: EpochFiles): Promise<void> {
   const page = { position: 0, length: WAL_PAGE_BYTES };
   for (const { file, frames } of epoch.files) {
     const ranges = [...frames.values()].map(({ position, length }) => ({
@@ -70,7 +70,7 @@ export async function persistEpochFiles(directory: LocalDirectory, epoch: EpochF
 
 /** Opens the file again for each attempt: a handle whose sync failed cannot be written to, but a new one may succeed. */
 async function rewrite(
-  directory: LocalDirectory,
+  directory: WalDirectory,
   name: string,
   ranges: readonly { readonly position: number; readonly length: number }[],
 ): Promise<void> {
@@ -94,7 +94,7 @@ export function holdsNumber(epoch: EpochFiles, number: number): boolean {
   return epoch.tombstones.has(number) || epoch.files.some(({ frames }) => frames.has(number));
 }
 
-async function readFrameFile(directory: LocalDirectory, name: string, registration: RegistrationName): Promise<FrameFile> {
+async function readFrameFile(directory: WalDirectory, name: string, registration: RegistrationName): Promise<FrameFile> {
   const file = await directory.open(name);
   try {
     await file.sync();

@@ -32,7 +32,7 @@ import { checksum64 } from "../../../lib/checksum.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { MIB } from "../../../lib/limits.ts";
-import type { LocalFile } from "../../../storage/file/wal-directory.ts";
+import type { WalFile } from "../../../storage/file/wal-directory.ts";
 
 export const WAL_PAGE_BYTES = 4096;
 export const FRAME_HEADER_BYTES = 48;
@@ -91,7 +91,7 @@ export function encodeFrameHeader(header: Uint8Array, registration: Registration
  * Returns every frame in file order, without validating the segments in them. Throws `corrupt` if the file's salt is lost,
  * and `incompatible` for a newer format.
  */
-export async function scanWalFile(file: LocalFile, path: string, registration: RegistrationName): Promise<readonly FrameLocation[]> {
+export async function scanWalFile(file: WalFile, path: string, registration: RegistrationName): Promise<readonly FrameLocation[]> {
   const frames: FrameLocation[] = [];
   let salt: bigint | null = null;
   const buffer = new Uint8Array(Math.min(SCAN_BYTES, file.sizeBytes));

@@ -12,12 +12,12 @@ import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { Random } from "../../../lib/random.ts";
 import { isOutOfDescriptors } from "../../../storage/file/errors.ts";
-import type { LocalDirectory, LocalFile } from "../../../storage/file/wal-directory.ts";
+import type { WalDirectory, WalFile } from "../../../storage/file/wal-directory.ts";
 import { encodeFileHeader, type FrameLocation, formatWalFileName, WAL_PAGE_BYTES } from "./local-file-format.ts";
 
 /** A file of frames. */
 export interface FrameFile {
-  readonly file: LocalFile;
+  readonly file: WalFile;
   readonly salt: bigint;
   /** Position of the next frame; the end of the file if no frames may be added. */
   position: number;
@@ -28,7 +28,7 @@ export interface FrameFile {
 }
 
 export interface WalFilePoolOptions {
-  readonly directory: LocalDirectory;
+  readonly directory: WalDirectory;
   readonly random: Random;
   readonly registration: RegistrationName;
   /** Size of spare files. Files of any other size are not recycled. */
@@ -45,7 +45,7 @@ export class WalFilePool {
   /** Ready for use. */
   #spares: FrameFile[] = [];
   /** Fully trimmed files whose headers have not been replaced yet. */
-  #retired: LocalFile[] = [];
+  #retired: WalFile[] = [];
   #preparing: Promise<void> | null = null;
   /** True if creating the last file failed and no space has been freed since. */
   #isOutOfSpace = false;
@@ -87,7 +87,7 @@ export class WalFilePool {
   }
 
   /** Keeps a fully trimmed file for reuse. Returns false if it has the wrong size or the pool is full. */
-  retire(file: LocalFile): boolean {
+  retire(file: WalFile): boolean {
     const { fileBytes, sparesMax } = this.#options;
     if (file.sizeBytes !== fileBytes || this.#spares.length + this.#retired.length >= sparesMax) return false;
     this.#retired.push(file);
@@ -159,7 +159,7 @@ export class WalFilePool {
 }
 
 /** Closes a file after a failure that has already been reported, ignoring I/O errors. */
-export async function closeQuietly(file: LocalFile | undefined): Promise<void> {
+export async function closeQuietly(file: WalFile | undefined): Promise<void> {
   try {
     await file?.close();
   } catch (error) {

@@ -23,7 +23,7 @@ import { formatRegistration, type RegistrationName, sameRegistration } from "../
 import { MIB, SEGMENTS_IN_FLIGHT_LOCAL, WAL_FILE_BYTES } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import { isOutOfDescriptors } from "../../../storage/file/errors.ts";
-import type { LocalDirectory, LocalFile } from "../../../storage/file/wal-directory.ts";
+import type { WalDirectory, WalFile } from "../../../storage/file/wal-directory.ts";
 import { isTombstone } from "../segment-format.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal-store.ts";
 import { type EpochFiles, holdsNumber, numbersOf, persistEpochFiles, readEpochFiles } from "./local-epoch-files.ts";
@@ -42,7 +42,7 @@ import { closeQuietly, type FrameFile, WalFilePool } from "./local-file-pool.ts"
 const WAL_FIRST_FILE_BYTES = 4 * MIB;
 
 export interface LocalDiskWalOptions {
-  readonly directory: LocalDirectory;
+  readonly directory: WalDirectory;
   readonly random: Random;
   /** Size of the two files that an incarnation starts with. */
   readonly firstFileBytes?: number;
@@ -68,7 +68,7 @@ export class LocalDiskWal implements WalStore {
   readonly kind = "local";
   readonly inFlightMax = SEGMENTS_IN_FLIGHT_LOCAL;
   readonly description: string;
-  readonly #directory: LocalDirectory;
+  readonly #directory: WalDirectory;
   readonly #random: Random;
   readonly #firstFileBytes: number;
   readonly #fileBytes: number;
@@ -370,7 +370,7 @@ export class LocalDiskWal implements WalStore {
     const isOwn = epoch === this.#own?.epoch;
     if (holdsNumber(epoch, number) || (isOwn && (number <= this.#trimmedTo || this.#inFlight.has(number)))) return "exists";
     const name = formatWalFileName({ kind: "tombstone", registration, number });
-    let file: LocalFile | undefined;
+    let file: WalFile | undefined;
     try {
       file = await this.#directory.create(name, bytes.length);
       file.write([bytes], 0);

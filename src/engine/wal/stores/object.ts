@@ -12,7 +12,7 @@ import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, SEGMENTS_IN_FLIGHT_OBJECT } from "../../../lib/limits.ts";
 import { type ListedObject, listAll, type ObjectStore } from "../../../storage/object-store.ts";
 import { decodeSegment, TOMBSTONE_BYTES } from "../segment-format.ts";
-import { HELD_BACK, type WalStore } from "../wal-store.ts";
+import { DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
 
 /** Digits of the largest number that a double holds exactly. */
 const NUMBER_DIGITS = 16;
@@ -91,7 +91,7 @@ export class ObjectWal implements WalStore {
       else if (kind !== "tombstone") failures.push(kind);
     }
     for (let from = 0; from < numbers.length; from += OBJECT_DELETE_KEYS_MAX) {
-      if (!(await mayDelete())) return [...failures, ...numbers.slice(from).map((number) => ({ number, reason: HELD_BACK }))];
+      if (!(await mayDelete())) return [...failures, ...numbers.slice(from).map((number) => ({ number, reason: DELETE_ON_HOLD }))];
       failures.push(...(await this.#delete(registration, numbers.slice(from, from + OBJECT_DELETE_KEYS_MAX))));
     }
     return failures;

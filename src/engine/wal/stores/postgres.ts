@@ -11,7 +11,7 @@ import { formatRegistration, type RegistrationName } from "../../../lib/identity
 import { withWalIdentity } from "../../../lib/identity/wal-identity.ts";
 import type { PostgresSegmentTable } from "../../../sql/postgres/segment-table.ts";
 import { isTombstone } from "../segment-format.ts";
-import { ALL_NUMBERS, HELD_BACK, type WalStore } from "../wal-store.ts";
+import { ALL_NUMBERS, DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
 
 export class PostgresWal implements WalStore {
   readonly kind = "postgres";
@@ -80,8 +80,8 @@ export class PostgresWal implements WalStore {
     let above = this.#trimmed.get(key) ?? 0;
     try {
       for (;;) {
-        if (!(await mayDelete())) return [{ number: upTo, reason: HELD_BACK }];
-        const last = await this.#table.trimSome(registration, above, upTo);
+        if (!(await mayDelete())) return [{ number: upTo, reason: DELETE_ON_HOLD }];
+        const last = await this.#table.trimChunk(registration, above, upTo);
         if (last === null) return [];
         above = last;
         if (upTo !== ALL_NUMBERS) this.#trimmed.set(key, last);
@@ -102,7 +102,7 @@ async function withStorageErrors<Result>(call: Promise<Result>): Promise<Result>
   try {
     return await call;
   } catch (error) {
-    if (isPicoError(error, "database_failed")) throw new PicoError("storage_failed", error.message, error.facts, error);
+    if (isPicoError(error, "database_failed")) throw new PicoError("storage_failed", error.message, error.details, error);
     throw error;
   }
 }

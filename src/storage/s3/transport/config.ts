@@ -6,7 +6,7 @@ export interface S3Encryption {
   readonly kmsKeyId: string | null;
 }
 
-export interface S3Place {
+export interface S3Config {
   readonly bucket: string;
   /** Prepended to every key. Either empty or ends in a slash. */
   readonly prefix: string;
@@ -31,11 +31,11 @@ export function supportsSubdomains(hostname: string): boolean {
 }
 
 /** Whether both configs refer to the same objects. */
-export function sameS3Place(left: S3Place, right: S3Place): boolean {
+export function sameS3Location(left: S3Config, right: S3Config): boolean {
   return left.bucket === right.bucket && left.prefix === right.prefix && left.endpoint === right.endpoint;
 }
 
 /** For messages: `s3://bucket/prefix`. */
-export function formatS3Place({ bucket, prefix }: Pick<S3Place, "bucket" | "prefix">): string {
+export function formatS3Location({ bucket, prefix }: Pick<S3Config, "bucket" | "prefix">): string {
   return `s3://${bucket}${prefix === "" ? "" : `/${prefix.replace(/\/$/, "")}`}`;
 }

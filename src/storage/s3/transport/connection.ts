@@ -12,11 +12,11 @@ import { type S3Client, S3ServiceException } from "@aws-sdk/client-s3";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/limits.ts";
-import { formatS3Place, type S3Place } from "./config.ts";
+import { formatS3Location, type S3Config } from "./config.ts";
 import { type CredentialProvider, type Credentials, standardCredentials } from "./credentials.ts";
 import { type ObjectEndpoint, openClient } from "./endpoint.ts";
 import { readErrorDocument } from "./error-xml.ts";
-import { badResponse, connectionFailure, credentialFailure, refusalOf, S3Error } from "./errors.ts";
+import { badResponse, connectionFailure, credentialFailure, errorResponse, S3Error } from "./errors.ts";
 import { S3_OBJECT_BYTES_MAX } from "./limits.ts";
 import type { DownloadProgress } from "./retry.ts";
 import { EMPTY_SHA256, hashBody } from "./sha256.ts";
@@ -60,7 +60,7 @@ export interface ObjectResponse {
 }
 
 export class S3Connection {
-  readonly config: S3Place;
+  readonly config: S3Config;
   /** For messages: `s3://bucket/prefix at https://...`. */
   readonly description: string;
   /** The resolved origin, which may come from the environment or profile. */
@@ -74,7 +74,7 @@ export class S3Connection {
   #skewMs = 0;
   #isRefreshing = false;
 
-  private constructor(config: S3Place, clock: Clock, client: S3Client, credentials: CredentialProvider, objects: ObjectEndpoint) {
+  private constructor(config: S3Config, clock: Clock, client: S3Client, credentials: CredentialProvider, objects: ObjectEndpoint) {
     this.config = config;
     this.#clock = clock;
     this.#client = client;
@@ -82,11 +82,11 @@ export class S3Connection {
     this.#objects = objects;
     this.#signer = new S3Signer(objects.region, objects.service);
     this.origin = objects.url.origin;
-    this.description = `${formatS3Place(config)} at ${this.origin}`;
+    this.description = `${formatS3Location(config)} at ${this.origin}`;
   }
 
   /** Resolves the endpoint from the config, environment and profile without sending a request. Throws `S3Error` on failure. */
-  static async open(config: S3Place, clock: Clock): Promise<S3Connection> {
+  static async open(config: S3Config, clock: Clock): Promise<S3Connection> {
     const credentials = standardCredentials();
     try {
       const { client, objects } = await openClient(config, credentials);
@@ -100,7 +100,7 @@ export class S3Connection {
 
   /** Formats a key for messages. `key` excludes the prefix. */
   describeKey(key: string): string {
-    return `${formatS3Place(this.config)}/${key}`;
+    return `${formatS3Location(this.config)}/${key}`;
   }
 
   /** Sends one object request. Throws `S3Error` if the status is not in `expected`. */
@@ -273,7 +273,7 @@ function parseRejection({ status, headers }: Response, body: Uint8Array): Reject
     error:
       status < 300
         ? badResponse(status, `unexpected status ${status} for this request`)
-        : refusalOf(status, code ?? codeWithoutDocument(status), message ?? `status ${status}`, bucketRegion),
+        : errorResponse(status, code ?? codeWithoutDocument(status), message ?? `status ${status}`, bucketRegion),
     serverTimeMs: Number.isNaN(serverTimeMs) ? null : serverTimeMs,
   };
 }
@@ -309,7 +309,7 @@ function classifySdkError(error: unknown): Rejection {
     error:
       status < 300
         ? badResponse(status, `cannot parse the response: ${error.message}`)
-        : refusalOf(status, code, error.message, Region ?? headers["x-amz-bucket-region"] ?? null),
+        : errorResponse(status, code, error.message, Region ?? headers["x-amz-bucket-region"] ?? null),
     serverTimeMs: Number.isNaN(serverTimeMs) ? null : serverTimeMs,
   };
 }

@@ -3,7 +3,7 @@
  * `AWS_ENDPOINT_URL_S3`, ...) and the profile. Sends no request.
  */
 import { HeadObjectCommand, S3Client } from "@aws-sdk/client-s3";
-import { type S3Place, supportsSubdomains } from "./config.ts";
+import { type S3Config, supportsSubdomains } from "./config.ts";
 import type { CredentialProvider } from "./credentials.ts";
 import { S3_CONTROL_SOCKETS_MAX } from "./limits.ts";
 
@@ -20,7 +20,7 @@ export interface ObjectEndpoint {
 
 /** Throws if the environment variables or profile are unusable. */
 export async function openClient(
-  config: S3Place,
+  config: S3Config,
   credentials: CredentialProvider,
 ): Promise<{ readonly client: S3Client; readonly objects: ObjectEndpoint }> {
   const region = await regionOf(config);
@@ -34,7 +34,7 @@ export async function openClient(
   return openClient({ ...config, isPathStyle: true }, credentials);
 }
 
-function makeClient(config: S3Place, region: string, forcePathStyle: boolean, credentials: CredentialProvider): S3Client {
+function makeClient(config: S3Config, region: string, forcePathStyle: boolean, credentials: CredentialProvider): S3Client {
   return new S3Client({
     region,
     credentials,
@@ -50,7 +50,7 @@ function makeClient(config: S3Place, region: string, forcePathStyle: boolean, cr
 }
 
 /** Returns the region from the config, else from the environment or profile, else the default. */
-async function regionOf({ region }: S3Place): Promise<string> {
+async function regionOf({ region }: S3Config): Promise<string> {
   if (region !== null) return region;
   const probe = new S3Client({});
   try {
@@ -63,7 +63,7 @@ async function regionOf({ region }: S3Place): Promise<string> {
 }
 
 /** Lets the SDK build an object request, and intercepts it before it is sent. */
-async function findObjectEndpoint(client: S3Client, { bucket }: S3Place): Promise<ObjectEndpoint> {
+async function findObjectEndpoint(client: S3Client, { bucket }: S3Config): Promise<ObjectEndpoint> {
   const key = "k";
   let found: ObjectEndpoint | null = null;
   const command = new HeadObjectCommand({ Bucket: bucket, Key: key });

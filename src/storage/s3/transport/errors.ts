@@ -6,7 +6,7 @@
  * connection, the outcome is unknown.
  */
 import { messageOf, PicoError } from "../../../lib/errors.ts";
-import { formatS3Place, type S3Place, supportsSubdomains } from "./config.ts";
+import { formatS3Location, type S3Config, supportsSubdomains } from "./config.ts";
 
 export interface S3Failure {
   /** Null if there was no response. */
@@ -58,7 +58,7 @@ const FULL_CODES: ReadonlySet<string> = new Set(["QuotaExceeded", "XMinioAdminBu
 const CERTIFICATE_CODES = /CERT|SIGNATURE|ERR_TLS/;
 
 /** Classifies a response with an error status. */
-export function refusalOf(status: number, code: string, message: string, region: string | null = null): S3Error {
+export function errorResponse(status: number, code: string, message: string, region: string | null = null): S3Error {
   const isFull = status === 507;
   const isServerFault = status >= 500 && !isFull && status !== 501;
   return new S3Error({
@@ -117,7 +117,7 @@ export function hasS3Code(error: unknown, ...codes: readonly string[]): error is
  */
 export function storeError(call: {
   readonly operation: string;
-  readonly config: S3Place;
+  readonly config: S3Config;
   /** The key without the prefix, or null for a bucket-level call. */
   readonly key: string | null;
   readonly isInDoubt: boolean;
@@ -125,7 +125,7 @@ export function storeError(call: {
 }): PicoError {
   const { operation, config, key, isInDoubt, error } = call;
   const { status, code, message, isRetryable } = error.failure;
-  const where = `${formatS3Place(config)}${key === null || key === "" ? "" : `/${key}`}`;
+  const where = `${formatS3Location(config)}${key === null || key === "" ? "" : `/${key}`}`;
   const summary = `${operation} at ${where} ${isInDoubt ? "may have taken effect" : "failed"}: ${code === message ? code : `${code}, ${message}`}`;
   const remedy = remedyOf(error.failure, config);
   const details = { operation, bucket: config.bucket, key, status, code, isRetryable };
@@ -134,7 +134,10 @@ export function storeError(call: {
 }
 
 /** Returns advice for the operator, or null if the only remedy is to wait. */
-export function remedyOf({ status, code, region }: S3Failure, config: Pick<S3Place, "bucket" | "endpoint" | "isPathStyle">): string | null {
+export function remedyOf(
+  { status, code, region }: S3Failure,
+  config: Pick<S3Config, "bucket" | "endpoint" | "isPathStyle">,
+): string | null {
   const { endpoint, isPathStyle } = config;
   // The bucket was addressed as a subdomain of the endpoint, which a self-hosted store may not support.
   const orPathStyle =

@@ -4,13 +4,13 @@
  *
  * Writes have their own concurrency limit, so heavy reading never delays a data object or WAL segment.
  */
-import { backOffMs } from "../../../lib/async/backoff.ts";
-import { CallGate } from "../../../lib/async/semaphore.ts";
+import { backoffMs } from "../../../lib/async/backoff.ts";
+import { Semaphore } from "../../../lib/async/semaphore.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { transferMs } from "../../../lib/transfer-time.ts";
-import type { S3Place } from "./config.ts";
+import type { S3Config } from "./config.ts";
 import { DownloadTimeout } from "./download-timeout.ts";
 import { connectionFailure, responseTimeout, S3Error, storeError } from "./errors.ts";
 import { S3_ATTEMPT_TIMEOUT_MS, S3_CALL_TIMEOUT_MS, S3_READ_TIMEOUT_MS_MAX, S3_READS_MAX, S3_WRITES_MAX } from "./limits.ts";
@@ -45,11 +45,11 @@ interface Attempt {
 }
 
 export class S3Retrier {
-  readonly #config: S3Place;
+  readonly #config: S3Config;
   readonly #clock: Clock;
   readonly #random: Random;
-  readonly #reads = new CallGate(S3_READS_MAX);
-  readonly #writes = new CallGate(S3_WRITES_MAX);
+  readonly #reads = new Semaphore(S3_READS_MAX);
+  readonly #writes = new Semaphore(S3_WRITES_MAX);
   readonly #uploadTimeout = new UploadTimeout();
   readonly #inFlight = new Set<AbortController>();
   /** Read attempts that hold a permit. */
@@ -59,7 +59,7 @@ export class S3Retrier {
   #isClosed = false;
 
   /** `config` is used only in error messages. */
-  constructor(config: S3Place, clock: Clock, random: Random) {
+  constructor(config: S3Config, clock: Clock, random: Random) {
     this.#config = config;
     this.#clock = clock;
     this.#random = random;
@@ -90,7 +90,7 @@ export class S3Retrier {
           const failed = error instanceof S3Error ? error : connectionFailure(error);
           if (call.isWrite && failed.failure.isInDoubt) isInDoubt = true;
           const isFinal = isLast || callAbort.signal.aborted || !failed.failure.isRetryable || number >= S3_ATTEMPTS_MAX;
-          if (!isFinal) await sleep(this.#clock, backOffMs(this.#random, number, S3_RETRY_MS_MIN, S3_RETRY_MS_MAX), callAbort.signal);
+          if (!isFinal) await sleep(this.#clock, backoffMs(this.#random, number, S3_RETRY_MS_MIN, S3_RETRY_MS_MAX), callAbort.signal);
           if (isFinal || callAbort.signal.aborted) throw this.#errorOf(call, isInDoubt, failed);
         }
       }
@@ -119,7 +119,7 @@ export class S3Retrier {
   ): Promise<T> {
     const { bytes, isWrite } = call;
     const semaphore = isWrite ? this.#writes : this.#reads;
-    if (!(await semaphore.enter(callSignal))) throw queueTimeoutError();
+    if (!(await semaphore.acquire(callSignal))) throw queueTimeoutError();
     if (!isWrite) this.#readsInFlight += 1;
     const attempt = new AbortController();
     const abort = () => attempt.abort();
@@ -147,7 +147,7 @@ export class S3Retrier {
       current.deadline = null;
       callSignal.removeEventListener("abort", abort);
       if (!isWrite) this.#readsInFlight -= 1;
-      semaphore.leave();
+      semaphore.release();
     }
   }
 

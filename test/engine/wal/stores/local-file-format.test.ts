@@ -4,22 +4,22 @@ import { join } from "node:path";
 import { decodeSegment } from "../../../../src/engine/wal/segment-format.ts";
 import { formatWalFileName, frameBytes, parseWalFileName, scanWalFile } from "../../../../src/engine/wal/stores/local-file-format.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
-import type { LocalFile } from "../../../../src/storage/file/wal-directory.ts";
+import type { WalFile } from "../../../../src/storage/file/wal-directory.ts";
 import { GOLDEN_MARKS } from "../golden/write-wal.ts";
 import { codeOf, seededRandom } from "../wal-fixtures.ts";
 import { MemoryDirectory } from "./memory-directory.ts";
 
-async function fileOf(bytes: Uint8Array): Promise<LocalFile> {
+async function fileOf(bytes: Uint8Array): Promise<WalFile> {
   const file = await new MemoryDirectory().create("file", bytes.length);
   file.write([bytes], 0);
   return file;
 }
 
-function golden(name: string): Promise<LocalFile> {
+function golden(name: string): Promise<WalFile> {
   return fileOf(new Uint8Array(readFileSync(join(import.meta.dir, "../golden", `${name}.bin`))));
 }
 
-async function numbersIn(file: LocalFile): Promise<number[]> {
+async function numbersIn(file: WalFile): Promise<number[]> {
   return (await scanWalFile(file, "file", GOLDEN_MARKS.registration)).map(({ number }) => number);
 }
 

@@ -5,7 +5,7 @@ import { encodeFrameHeader, scanWalFile, WAL_PAGE_BYTES } from "../../../../src/
 import { ALL_NUMBERS } from "../../../../src/engine/wal/wal-store.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { NodeLocalDirectory } from "../../../../src/storage/file/fs-wal-directory.ts";
+import { FsWalDirectory } from "../../../../src/storage/file/fs-wal-directory.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { codeOf, OWNER, seededRandom, segmentBytes, tombstoneBytes, turn, until } from "../wal-fixtures.ts";
 import { MemoryDirectory } from "./memory-directory.ts";
@@ -35,7 +35,7 @@ describeWalStore(
     const temporary = await makeTemporaryFolder();
     const sizes = { firstFileBytes: FIRST_FILE_BYTES, fileBytes: FILE_BYTES };
     return {
-      open: () => LocalDiskWal.open({ directory: new NodeLocalDirectory(`${temporary.path}/wal`), random: systemRandom, ...sizes }),
+      open: () => LocalDiskWal.open({ directory: new FsWalDirectory(`${temporary.path}/wal`), random: systemRandom, ...sizes }),
       dispose: () => temporary[Symbol.asyncDispose](),
     };
   },
@@ -457,7 +457,7 @@ test.each(["every file", "the directory"])("creates fail only while opening %s g
   await using temporary = await makeTemporaryFolder();
   const path = `${temporary.path}/wal`;
   const sizes = { firstFileBytes: FIRST_FILE_BYTES, fileBytes: FILE_BYTES };
-  const wal = await LocalDiskWal.open({ directory: new NodeLocalDirectory(path), random: systemRandom, ...sizes });
+  const wal = await LocalDiskWal.open({ directory: new FsWalDirectory(path), random: systemRandom, ...sizes });
   await wal.begin(OWNER);
   await put(wal, 1);
   const { open: realOpen } = fs;
@@ -551,7 +551,7 @@ test("a file with an unreadable header and first frame is reported as corrupt, n
   inode?.cached.fill(0xa5, 0, 2 * WAL_PAGE_BYTES);
   const reopened = await open(directory, 2);
   const failure = await reopened.list(OWNER, 0).catch((error: unknown) => error);
-  expect(failure).toMatchObject({ code: "corrupt", facts: { where: `${directory.path}/${name}` } });
+  expect(failure).toMatchObject({ code: "corrupt", details: { where: `${directory.path}/${name}` } });
 });
 
 test("a file left unfinished by a crash is treated as empty", async () => {

@@ -1,7 +1,7 @@
-/** An in-memory `LocalDirectory` that tracks what is synced. It can simulate failed calls, a full disk and a power cut. */
+/** An in-memory `WalDirectory` that tracks what is synced. It can simulate failed calls, a full disk and a power cut. */
 import { PicoError } from "../../../../src/lib/errors.ts";
 import type { Random } from "../../../../src/lib/random.ts";
-import type { LocalDirectory, LocalFile } from "../../../../src/storage/file/wal-directory.ts";
+import type { WalDirectory, WalFile } from "../../../../src/storage/file/wal-directory.ts";
 
 const PAGE_BYTES = 4096;
 
@@ -13,7 +13,7 @@ interface Inode {
   readonly dirtyPages: Set<number>;
 }
 
-export class MemoryDirectory implements LocalDirectory {
+export class MemoryDirectory implements WalDirectory {
   readonly path = "/memory/wal";
   readonly files = new Map<string, Inode>();
   isLocked = false;
@@ -39,7 +39,7 @@ export class MemoryDirectory implements LocalDirectory {
     return [...this.files.keys()].sort();
   }
 
-  async create(name: string, sizeBytes: number): Promise<LocalFile> {
+  async create(name: string, sizeBytes: number): Promise<WalFile> {
     if (this.files.has(name)) throw new PicoError("storage_failed", `${name} exists`);
     let usedBytes = 0;
     for (const { cached } of this.files.values()) usedBytes += cached.length;
@@ -53,7 +53,7 @@ export class MemoryDirectory implements LocalDirectory {
     return this.#open(name, inode);
   }
 
-  async open(name: string): Promise<LocalFile> {
+  async open(name: string): Promise<WalFile> {
     const inode = this.files.get(name);
     if (inode === undefined) throw new PicoError("storage_failed", `${name} does not exist`);
     return this.#open(name, inode);
@@ -65,7 +65,7 @@ export class MemoryDirectory implements LocalDirectory {
     this.files.delete(name);
   }
 
-  #open(name: string, inode: Inode): LocalFile {
+  #open(name: string, inode: Inode): WalFile {
     return {
       name,
       sizeBytes: inode.cached.length,

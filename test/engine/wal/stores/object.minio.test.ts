@@ -23,7 +23,7 @@ describeOnMinio("WAL on MinIO", (server) => {
         isExpress: false,
         encryption: null,
       };
-      const store = await S3ObjectStore.open({ place, clock: systemClock, random: systemRandom, log: silentLog });
+      const store = await S3ObjectStore.open({ config: place, clock: systemClock, random: systemRandom, log: silentLog });
       return { open: async () => new ObjectWal(store, "test"), dispose: () => store.close() };
     },
     64 * 1024,

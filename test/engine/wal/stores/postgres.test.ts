@@ -6,10 +6,10 @@ import { formatRegistration, type RegistrationName } from "../../../../src/lib/i
 import { isSameWal } from "../../../../src/lib/identity/wal-identity.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import type { PostgresPlace } from "../../../../src/sql/postgres/config.ts";
+import type { PostgresConfig } from "../../../../src/sql/postgres/config.ts";
 import { PostgresSegmentTable } from "../../../../src/sql/postgres/segment-table.ts";
-import { blocksTouched, clearDatabase, testPlace } from "../../../sql/postgres/test-database.ts";
-import { startSlowWire } from "../../../sql/postgres/wire.ts";
+import { blocksTouched, clearDatabase, testPostgresConfig } from "../../../sql/postgres/test-database.ts";
+import { startThrottledProxy } from "../../../sql/postgres/wire.ts";
 import { HastyClock } from "../../../support/hasty-clock.ts";
 import { describeOnPostgres, setStandbys } from "../../../support/postgres.ts";
 import { codeOf, OWNER, segmentBytes, tombstoneBytes } from "../wal-fixtures.ts";
@@ -17,8 +17,13 @@ import { describeWalStore } from "./wal-store-contract.ts";
 
 describeOnPostgres("WAL in Postgres", (server) => {
   /** The server of these tests runs with `fsync = off`. */
-  async function open(clusterId = "test", changes: Partial<PostgresPlace> = {}, isUnsafeAllowed = true): Promise<PostgresWal> {
-    const table = new PostgresSegmentTable({ place: testPlace(server(), changes), clusterId, clock: systemClock, isUnsafeAllowed });
+  async function open(clusterId = "test", changes: Partial<PostgresConfig> = {}, isUnsafeAllowed = true): Promise<PostgresWal> {
+    const table = new PostgresSegmentTable({
+      config: testPostgresConfig(server(), changes),
+      clusterId,
+      clock: systemClock,
+      isUnsafeAllowed,
+    });
     await table.open();
     return new PostgresWal(table, clusterId, 4);
   }
@@ -66,7 +71,11 @@ describeOnPostgres("WAL in Postgres", (server) => {
     const sharing = (registered: string) => wals.map(({ description }) => isSameWal(registered, description));
     // The same identity under another host name may be a copy.
     expect(sharing(wals[0].description)).toEqual([true, false, false]);
-    expect(sharing(`postgres://127.0.0.1:${server().port}/${testPlace(server()).database}, cluster test`)).toEqual([true, false, false]);
+    expect(sharing(`postgres://127.0.0.1:${server().port}/${testPostgresConfig(server()).database}, cluster test`)).toEqual([
+      true,
+      false,
+      false,
+    ]);
     expect(await wals[1].list(OWNER, 0)).toEqual([1]);
     await Promise.all(wals.map((wal) => wal.close()));
   });
@@ -128,7 +137,12 @@ describeOnPostgres("WAL in Postgres", (server) => {
   test("trim deletes large segments in size-limited batches, and an oversized one alone", async () => {
     await clearDatabase(server());
     const wal = await open();
-    const table = new PostgresSegmentTable({ place: testPlace(server()), clusterId: "test", clock: systemClock, isUnsafeAllowed: true });
+    const table = new PostgresSegmentTable({
+      config: testPostgresConfig(server()),
+      clusterId: "test",
+      clock: systemClock,
+      isUnsafeAllowed: true,
+    });
     const admin = server().client();
     for (const [at, mib] of [33, 16, 16, 1, 1].entries()) {
       await admin`INSERT INTO pico.wal_segments (cluster_id, node_id, node_epoch, number, is_tombstone, bytes)
@@ -136,11 +150,11 @@ describeOnPostgres("WAL in Postgres", (server) => {
     }
     let above = 0;
     for (const left of [[2, 3, 4, 5], [4, 5], [5]]) {
-      above = (await table.trimSome(OWNER, above, 4)) ?? 0;
+      above = (await table.trimChunk(OWNER, above, 4)) ?? 0;
       expect(above).toBe((left[0] ?? 0) - 1);
       expect(await wal.list(OWNER, 0)).toEqual(left);
     }
-    expect(await table.trimSome(OWNER, 4, 4)).toBeNull();
+    expect(await table.trimChunk(OWNER, 4, 4)).toBeNull();
     expect(await wal.trim(OWNER, 5)).toEqual([]);
     expect(await wal.list(OWNER, 0)).toEqual([]);
     await Promise.all([admin.end(), table.close(), wal.close()]);
@@ -149,9 +163,9 @@ describeOnPostgres("WAL in Postgres", (server) => {
   test("a large segment is created over a slow connection that exceeds the normal query timeout", async () => {
     await clearDatabase(server());
     const wal = await open();
-    const wire = await startSlowWire(server().port, 1.2 * MIB);
-    const place = testPlace(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
-    const slow = new PostgresSegmentTable({ place, clusterId: "test", clock: systemClock, isUnsafeAllowed: true });
+    const wire = await startThrottledProxy(server().port, 1.2 * MIB);
+    const place = testPostgresConfig(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
+    const slow = new PostgresSegmentTable({ config: place, clusterId: "test", clock: systemClock, isUnsafeAllowed: true });
     try {
       // 13 MiB on the wire, over a connection that has not prepared the statement.
       const bytes = systemRandom.bytes(6.5 * MIB);
@@ -166,10 +180,10 @@ describeOnPostgres("WAL in Postgres", (server) => {
   test("a large segment is read over a slow connection that exceeds the timeout of one query", async () => {
     await clearDatabase(server());
     const wal = await open();
-    const wire = await startSlowWire(server().port, 8 * MIB);
-    const place = testPlace(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
+    const wire = await startThrottledProxy(server().port, 8 * MIB);
+    const place = testPostgresConfig(server(), { hosts: [{ host: "127.0.0.1", port: wire.port }] });
     // The query timeout is 2 s, and 32 MiB cross the wire.
-    const slow = new PostgresSegmentTable({ place, clusterId: "test", clock: new HastyClock({ haste: 5 }), isUnsafeAllowed: true });
+    const slow = new PostgresSegmentTable({ config: place, clusterId: "test", clock: new HastyClock({ haste: 5 }), isUnsafeAllowed: true });
     try {
       const bytes = systemRandom.bytes(16 * MIB + 1);
       await wal.create(OWNER, 1, bytes);

@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test";
-import type { S3Place } from "../../../../src/storage/s3/transport/config.ts";
+import type { S3Config } from "../../../../src/storage/s3/transport/config.ts";
 import { openClient } from "../../../../src/storage/s3/transport/endpoint.ts";
 import { remedyOf } from "../../../../src/storage/s3/transport/errors.ts";
 
 const CREDENTIALS = async () => ({ accessKeyId: "id", secretAccessKey: "secret" });
 
-function configFor(endpoint: string | null, changes: Partial<S3Place> = {}): S3Place {
+function configFor(endpoint: string | null, changes: Partial<S3Config> = {}): S3Config {
   return { bucket: "picomq", prefix: "", region: "eu-west-1", endpoint, isPathStyle: null, isExpress: false, encryption: null, ...changes };
 }
 
@@ -23,7 +23,7 @@ test.each([
 
 test("suggests pathStyle=true only if the bucket was addressed as a subdomain by default", () => {
   const failure = { status: null, message: "", region: null, isRetryable: true, isInDoubt: false };
-  const remedies = (config: S3Place) => ["ENOTFOUND", "NoSuchBucket"].map((code) => remedyOf({ ...failure, code }, config) ?? "");
+  const remedies = (config: S3Config) => ["ENOTFOUND", "NoSuchBucket"].map((code) => remedyOf({ ...failure, code }, config) ?? "");
   for (const remedy of remedies(configFor("https://s3.example.com"))) expect(remedy).toEndWith(", or set pathStyle=true");
   const others = [configFor(null), configFor("http://minio:9000"), configFor("https://s3.example.com", { isPathStyle: true })];
   for (const remedy of others.flatMap(remedies)) expect(remedy).not.toContain("pathStyle");
