@@ -74,6 +74,7 @@ async function follow(block: Block): Promise<void> {
 async function untilFollowed(): Promise<void> {
   for (let tries = 0; tries < 3000; tries++) {
     const response = await fetch("http://127.0.0.1:9090/admin/activity");
+    if (!response.ok) throw new Error(`/admin/activity returned ${response.status}: ${await response.text()}`);
     const { readers } = (await response.json()) as { readers: { longPoll: number; sse: number } };
     if (readers.longPoll + readers.sse > 0) return;
     await Bun.sleep(20);
