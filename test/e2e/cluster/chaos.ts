@@ -191,7 +191,7 @@ async function setBackOnce(cluster: PostgresCluster, database: PostgresServer): 
   renameSync(dataPath, newer);
   renameSync(older, dataPath);
   await database.resume();
-  const ends = cluster.nodes.keys().map((at) => judgeEnd(cluster, at + 1, /set back or replaced/));
+  const ends = cluster.nodes.keys().map((at) => judgeEnd(cluster, at + 1, /rolled back or replaced/));
   const problems = (await Promise.all(ends)).flat();
   await database.halt("SIGINT");
   rmSync(dataPath, { recursive: true });

@@ -53,7 +53,7 @@ class Cluster implements AsyncDisposable {
   async endedBySetBack(): Promise<void> {
     for (const node of this.nodes) {
       expect(await node.process.exited).toEqual({ exitCode: 1, signal: null });
-      expect(node.process.lastWords()).toContain("set back or replaced; nothing was deleted");
+      expect(node.process.lastWords()).toContain("rolled back or replaced; nothing was deleted");
     }
   }
 
@@ -182,9 +182,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         const expected = await backup.copyThenDump();
         await using restored = await Cluster.create(await backup.dump.restore(), uriOf(minio(), backup.copy), NO_UPLOADS);
         for (const refusal of await restored.refused()) {
-          expect(refusal).toMatch(
-            /^pico: WAL segment \d+ of .+ is missing, yet the last heartbeat of its writer .+ older than the database/,
-          );
+          expect(refusal).toMatch(/^pico: WAL segment \d+ of .+ is missing, but its writer's last heartbeat .+ older than the database/);
         }
         await backup.copyBucket();
         await restored.start();
@@ -249,7 +247,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         await newest.take(backup.database);
         await backup.setDatabaseBack();
         await cluster.endedBySetBack();
-        for (const refusal of await cluster.refused()) expect(refusal).toContain("the database is older than what is stored");
+        for (const refusal of await cluster.refused()) expect(refusal).toContain("the database is older than the stored data");
         await newest.setBack(backup.database);
         await cluster.start();
         expect(await cluster.read(cluster.acknowledged.keys())).toEqual(cluster.acknowledged);
@@ -284,7 +282,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         // The one that was given up is refused from here on.
         await cluster.kill();
         await newest.setBack(backup.database);
-        for (const refusal of await cluster.refused()) expect(refusal).toContain("the database is older than what is stored");
+        for (const refusal of await cluster.refused()) expect(refusal).toContain("the database is older than the stored data");
       },
       TEST_MS,
     );
@@ -347,7 +345,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         await cluster.write("between");
         await backup.copyBucket();
         await using restored = await backup.loseAndRestore();
-        for (const refusal of await restored.refused()) expect(refusal).toContain("the database is older than what is stored");
+        for (const refusal of await restored.refused()) expect(refusal).toContain("the database is older than the stored data");
       },
       TEST_MS,
     );

@@ -40,13 +40,13 @@ test(
     expect(output).not.toContain("\u001b");
     for (const line of output.trimEnd().split("\n")) expect(line).toMatch(/^(ok|warn) {2,4}\S/);
     expect(output).toMatch(new RegExp(`^ok +lock .* a node runs on .*: process ${node.process.pid};`, "m"));
-    expect(output.match(/is taken by a pico node, and one runs on these places/g)).toHaveLength(3);
+    expect(output.match(/is in use by a pico node, and a node is running on this data/g)).toHaveLength(3);
     expect(output).toMatch(/^ok +database .*schema version 1/m);
     expect((await node.append("/s", "on")).status).toBe(200);
 
     const elsewhere = await doctor(node, join(node.folder, "elsewhere"));
     expect(elsewhere.exitCode).toBe(1);
-    expect(elsewhere.output.match(/^fail .*is taken by a pico node that runs on other places; .*listen$/gm)).toHaveLength(3);
+    expect(elsewhere.output.match(/^fail .*is in use by a pico node that runs on other data; .*listen$/gm)).toHaveLength(3);
   },
   TEST_MS,
 );
@@ -59,9 +59,9 @@ test(
     await node.start(...flags);
     const { exitCode, output } = await doctor(node, node.dataDirectory, ...flags);
     expect(exitCode).toBe(0);
-    expect(output.match(/is taken by a pico node, and one runs on these places/g)).toHaveLength(3);
+    expect(output.match(/is in use by a pico node, and a node is running on this data/g)).toHaveLength(3);
     const { output: ofAnother } = await doctor(node, node.dataDirectory, ...flags, "--node-id", "2");
-    expect(ofAnother.match(/is taken by a pico node that runs on other places/g)).toHaveLength(3);
+    expect(ofAnother.match(/is in use by a pico node that runs on other data/g)).toHaveLength(3);
   },
   TEST_MS,
 );
@@ -109,7 +109,7 @@ describeOnPostgres("on Postgres, where no lock tells of a node,", (server) => {
       await using node = await TestNode.create();
       await node.start(...flags);
       const { exitCode, output } = await doctor(node, node.dataDirectory, ...flags);
-      expect(output.match(/^ok .*is taken by a pico node, and one runs on these places/gm)).toHaveLength(3);
+      expect(output.match(/^ok .*is in use by a pico node, and a node is running on this data/gm)).toHaveLength(3);
       expect(exitCode).toBe(0);
 
       await using other = await TestNode.create();
@@ -117,10 +117,10 @@ describeOnPostgres("on Postgres, where no lock tells of a node,", (server) => {
       await other.start(...otherFlags);
       for (const places of [[...flags, "--node-id", "2"], otherFlags, placesIn(await server().makeDatabase())]) {
         const elsewhere = await doctor(node, node.dataDirectory, ...places);
-        expect(elsewhere.output.match(/^fail .*is taken by a pico node that runs on other places/gm)).toHaveLength(3);
+        expect(elsewhere.output.match(/^fail .*is in use by a pico node that runs on other data/gm)).toHaveLength(3);
       }
       const untold = await doctor(node, node.dataDirectory, ...flags, "--no-admin");
-      expect(untold.output.match(/^warn .*is taken by a pico node, which may be that of these places/gm)).toHaveLength(2);
+      expect(untold.output.match(/^warn .*is in use by a pico node, which may be this one/gm)).toHaveLength(2);
       expect(untold.exitCode).toBe(0);
     },
     TEST_MS,
@@ -138,7 +138,7 @@ test(
     const before = filesOf(node.dataDirectory);
     const { exitCode, output } = await doctor(node);
     expect(exitCode).toBe(0);
-    expect(output).toMatch(new RegExp(`^ok +lock +process ${pid} ended without a stop; .*the next start recovers`, "m"));
+    expect(output).toMatch(new RegExp(`^ok +lock +process ${pid} did not shut down cleanly; .*the next start recovers`, "m"));
     expect(output.match(/ is free$/gm)).toHaveLength(3);
     expect(filesOf(node.dataDirectory)).toEqual(before);
     await node.start();

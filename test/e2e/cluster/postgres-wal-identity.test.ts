@@ -47,8 +47,8 @@ describeOnPostgres("a WAL in Postgres", (server) => {
       const places = ["--meta-url", metadata, "--storage", storage];
       await using other = await TestNode.create();
       await other.start("--node-id", "2", ...places, ...wal);
-      await eventually("the owner is missed", async () => /cannot take its WAL over|recover/.test(await Bun.file(other.logPath).text()));
-      expect(await Bun.file(other.logPath).text()).toContain("cannot take its WAL over");
+      await eventually("the owner is missed", async () => /cannot take over the WAL|recover/.test(await Bun.file(other.logPath).text()));
+      expect(await Bun.file(other.logPath).text()).toContain("cannot take over the WAL");
       const refused = await owner.refused({ flags: [...places, ...wal] });
       expect(refused.errors).toContain("may hold acknowledged records");
       await owner.start(...places, "--wal", server().url("original", "allowUnsafe=true"));

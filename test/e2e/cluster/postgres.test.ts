@@ -77,7 +77,7 @@ describeOnPostgres("a node on Postgres", (server) => {
       await server().halt("SIGINT");
       try {
         node.spawn("--meta-url", url);
-        await eventually("it says so", async () => node.process.lastWords().includes("cannot be reached yet"));
+        await eventually("it says so", async () => node.process.lastWords().includes("cannot reach the database yet"));
         expect(node.process.hasExited).toBe(false);
       } finally {
         await server().resume();
@@ -171,7 +171,7 @@ describeOnPostgres("a node on Postgres", (server) => {
       await client`DELETE FROM pico.log WHERE log_index > ${before?.head ?? ""}`;
       await client.end();
       expect(await node.process.exited).toEqual({ exitCode: 1, signal: null });
-      expect(node.process.lastWords()).toContain("set back or replaced; nothing was deleted");
+      expect(node.process.lastWords()).toContain("rolled back or replaced; nothing was deleted");
     },
     TEST_MS,
   );
@@ -191,7 +191,7 @@ describeOnPostgres("a node on Postgres", (server) => {
       ];
       const words = ["doctor", "--data-dir", node.dataDirectory, ...listeners, "--meta-url"];
       const fresh = await PicoCommand.run([...words, await makeUrl(server())]);
-      expect(fresh.output).toMatch(/ok\s+database\s+postgres:\/\/127.0.0.1:\d+\/\w+ answers, and has no cluster yet/);
+      expect(fresh.output).toMatch(/ok\s+database\s+postgres:\/\/127.0.0.1:\d+\/\w+ is reachable and has no cluster yet/);
       const missing = await PicoCommand.run([...words, server().url("nowhere")]);
       expect(missing.exitCode).toBe(1);
       expect(missing.output).toMatch(/fail\s+database\s+.*create the database/);

@@ -100,7 +100,7 @@ async function loseAndRestore(node: TestNode, serveFlags: readonly string[], res
     expect({ exitCode, errors }).toEqual({ exitCode: 0, errors: "" });
     expect(JSON.parse(output)).toMatchObject({ streams: 1, problems: [], lostStreamCount: 0 });
     const again = await restore(restoreFlags, null);
-    expect({ ...again, output: "" }).toEqual({ exitCode: 1, output: "", errors: expect.stringContaining("is there already") });
+    expect({ ...again, output: "" }).toEqual({ exitCode: 1, output: "", errors: expect.stringContaining("already exists") });
     await node.start(...serveFlags);
     const found = await bodies(node, "/known");
     expect(new Set(found).size).toBe(found.length);
@@ -204,7 +204,7 @@ describeOnMinio("restore from a bucket", (minio) => {
         const first = await restore(flags, null);
         expect(first.exitCode).toBe(isWalEmpty ? 1 : 0);
         if (isWalEmpty) {
-          expect(first.errors).toContain(`whole copy`);
+          expect(first.errors).toContain("complete copy");
           expect((await restore([...flags, "--force"], null)).exitCode).toBe(0);
         }
         await other.start(...storage);

@@ -40,7 +40,7 @@ test(
     );
     expect(await run("append /v/none")).toEqual(end(0, "", ""));
     expect(await run("append /v/none", "a\n")).toEqual(
-      end(1, "", "pico: not_found (404): there is no stream /v/none; pico create makes one; no line is durable\n"),
+      end(1, "", "pico: not_found (404): there is no stream /v/none; create it with pico create; no line is durable\n"),
     );
     expect(await run("read /v/a")).toEqual(end(0, "0\ta\n1\tb\n2\t\n3\tlast\n", ""));
     expect(await run("read /v/a --from 3")).toEqual(end(0, "3\tlast\n", ""));
@@ -214,7 +214,9 @@ test(
       command.write("b\n");
       expect(await command.ended).toMatchObject({
         exitCode: 1,
-        errors: expect.stringMatching(/pico: bad_request \(400\): .+; 1 line went with the stream, which was deleted meanwhile, .+\n$/),
+        errors: expect.stringMatching(
+          /pico: bad_request \(400\): .+; the stream was deleted or recreated during the run, along with 1 line\n$/,
+        ),
       });
     }
   },
@@ -253,7 +255,7 @@ test(
     const full = shell(`${command} read /long > /dev/full; echo $?`);
     expect([await full.stdout.text(), await full.stderr.text()]).toEqual([
       "1\n",
-      expect.stringMatching(/^pico: the output cannot be written: .*ENOSPC.*\n$/),
+      expect.stringMatching(/^pico: failed to write the output: .*ENOSPC.*\n$/),
     ]);
   },
   TEST_MS,
@@ -422,19 +424,19 @@ test(
     expect(await appending.ended).toMatchObject({
       exitCode: 1,
       errors: expect.stringMatching(
-        /^start=0 next=1\npico: transport: .+; trying again for up to 4 s\npico: transport: .+ attempts\).*; 1 line is durable.*; to resume: pico append \/away --from-line 2 --retry-sec 4 --endpoint \S+ < FILE\n$/,
+        /^start=0 next=1\npico: transport: .+; retrying for up to 4 s\npico: transport: .+ attempts\).*; 1 line is durable.*; to resume: pico append \/away --from-line 2 --retry-sec 4 --endpoint \S+ < FILE\n$/,
       ),
     });
     expect(await following.ended).toMatchObject({
       exitCode: 1,
-      errors: expect.stringMatching(/trying again for up to 4 s\npico: transport: /),
+      errors: expect.stringMatching(/retrying for up to 4 s\npico: transport: /),
     });
     const gaveUp = await impatient.ended;
     expect(gaveUp.exitCode).toBe(1);
-    expect(gaveUp.errors).not.toContain("trying again");
+    expect(gaveUp.errors).not.toContain("retrying");
     expect(await PicoCommand.run(["tail", "-f", "/away"], "", pico(node))).toMatchObject({
       exitCode: 1,
-      errors: expect.not.stringContaining("trying again"),
+      errors: expect.not.stringContaining("retrying"),
     });
   },
   TEST_MS,

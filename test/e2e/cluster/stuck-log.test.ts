@@ -48,7 +48,7 @@ test("a server whose log nobody reads starts, serves and stops; what it had to s
     });
     expect(await second.stop()).toBe(0);
     text += pipe.readNow();
-    expect(text.replace(/^\.+/, "").trimEnd().split("\n").at(-1)).toContain("the node stops");
+    expect(text.replace(/^\.+/, "").trimEnd().split("\n").at(-1)).toContain("stopping the node");
   } finally {
     pipe.close();
   }

@@ -96,7 +96,7 @@ async function pauseAndReplace(firstStorage: string, secondStorage: string, befo
 
   await pauseWithoutLock(first);
   await second.start("--storage", secondStorage);
-  expect(readFileSync(second.logPath, "utf8")).toContain("replaced if its heartbeat stands still");
+  expect(readFileSync(second.logPath, "utf8")).toContain("waiting for its heartbeats to stop");
   expect((await second.append("/s", "second;")).status).toBe(200);
 
   isTaken = true;
