@@ -96,7 +96,7 @@ test("files of the folder that it is started from change nothing", async () => {
   writeFileSync(join(folder.path, "package.json"), "no JSON");
   writeFileSync(join(folder.path, "tsconfig.json"), "no JSON");
   const { errors, exitCode } = await run(["serve", "--backlog", "0"], folder.path);
-  expect({ errors, exitCode }).toEqual({ errors: 'pico: --backlog "0" is no whole number from 1 to 65535\n', exitCode: 2 });
+  expect({ errors, exitCode }).toEqual({ errors: 'pico: --backlog "0" is not an integer from 1 to 65535\n', exitCode: 2 });
   expect(readdirSync(folder.path)).toHaveLength(4);
 });
 
