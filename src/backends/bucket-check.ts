@@ -6,15 +6,11 @@
  * permission, no credentials, a missing feature) fails the startup.
  */
 
-import { backoffMs } from "../lib/async/backoff.ts";
-import { sleep } from "../lib/clock.ts";
-import { isPicoError, PicoError } from "../lib/errors.ts";
-import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
-import { retryLog } from "../lib/telemetry/retry-log.ts";
+import { isPicoError } from "../lib/errors.ts";
 import { probeObjectStore, type UndeletedProbe } from "../storage/object-store-probe.ts";
 import type { BucketSettings } from "../storage/s3/bucket-settings.ts";
 import type { S3ObjectStore } from "../storage/s3/s3-object-store.ts";
-import type { RetryDeps } from "./missing-database.ts";
+import { type RetryDeps, retryAtStartup } from "./startup-retry.ts";
 
 export interface BucketCheckDeps extends RetryDeps {
   readonly store: S3ObjectStore;
@@ -22,20 +18,11 @@ export interface BucketCheckDeps extends RetryDeps {
 }
 
 /** Throws `settings` for a missing feature, `storage_failed` for a permanent failure, and `unavailable` if the node is stopping. */
-export async function checkBucket({ store, clusterId, clock, random, log, stopping }: BucketCheckDeps): Promise<void> {
-  const warn = retryLog(log, "cannot use the bucket yet; retrying", { bucket: store.description });
-  for (let attempt = 1; ; attempt++) {
-    try {
-      const warning = undeletedProbeWarning(await probeObjectStore(store, clusterId, random));
-      if (warning !== null) log.warn(warning, { bucket: store.description });
-      break;
-    } catch (error) {
-      if (!isTransientFailure(error)) throw error;
-      warn(error);
-      await sleep(clock, backoffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
-      if (stopping.aborted) throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
-    }
-  }
+export async function checkBucket(deps: BucketCheckDeps): Promise<void> {
+  const { store, clusterId, random, log } = deps;
+  const step = { warning: "cannot use the bucket yet; retrying", fields: { bucket: store.description }, isRetryable: isTransientFailure };
+  const probeWarning = undeletedProbeWarning(await retryAtStartup(deps, step, () => probeObjectStore(store, clusterId, random)));
+  if (probeWarning !== null) log.warn(probeWarning, { bucket: store.description });
   const info = await store.bucketSettings(`${clusterId}/`);
   for (const why of info.readErrors) log.debug("could not read all bucket settings", { bucket: store.description, why });
   for (const warning of bucketSettingWarnings(info)) log.warn(warning, { bucket: store.description });

@@ -3,14 +3,10 @@
  * refuse to start (`consistency-check.ts`). The new file would also be in the way of the right one, so this check runs before a
  * database is created.
  */
-import { backoffMs } from "../lib/async/backoff.ts";
-import { type Clock, sleep } from "../lib/clock.ts";
+
 import { isPicoError, PicoError } from "../lib/errors.ts";
-import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
-import type { Random } from "../lib/random.ts";
-import type { Logger } from "../lib/telemetry/log.ts";
-import { retryLog } from "../lib/telemetry/retry-log.ts";
 import { CLUSTER_ARTIFACTS, type ClusterStores } from "./cluster-artifacts.ts";
+import { type RetryDeps, retryAtStartup } from "./startup-retry.ts";
 
 export interface ExistingStores extends ClusterStores {
   /** The node mirrors its command log, and therefore rejects the mirror of another database. */
@@ -32,39 +28,20 @@ export interface ExpectedDatabase {
   readonly isMissing: () => Promise<boolean>;
 }
 
-/** What a startup step needs in order to retry until it succeeds. */
-export interface RetryDeps {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Logger;
-  /** Aborts when the node is stopping, which ends the retries. */
-  readonly stopping: AbortSignal;
-}
-
 /**
  * Throws `corrupt` if the database is missing but the stores contain data, and `unavailable` if the node is stopping. Waits for
  * unreachable stores. Writes nothing.
  */
 export async function assertDatabaseNotMissing(database: ExpectedDatabase, stores: ExistingStores, deps: RetryDeps): Promise<void> {
-  const { clock, random, log, stopping } = deps;
   const { absence, isMissing } = database;
   if (!(await isMissing())) return;
-  const warn = retryLog(log, "there is no database yet and the store cannot be checked for existing data; retrying");
-  for (let attempt = 1; ; attempt++) {
-    try {
-      const artifact = await findArtifact(stores);
-      // Another process may have created the database and its first objects in the meantime.
-      if (artifact === null || !(await isMissing())) return;
-      throw new PicoError("corrupt", `${describeMissing(absence, artifact)}. Nothing was created or changed`, {
-        where: "the database",
-      });
-    } catch (error) {
-      if (!isPicoError(error, "storage_failed")) throw error;
-      warn(error);
-      await sleep(clock, backoffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
-      if (stopping.aborted) throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
-    }
-  }
+  const warning = "there is no database yet and the store cannot be checked for existing data; retrying";
+  await retryAtStartup(deps, { warning, isRetryable: (error) => isPicoError(error, "storage_failed") }, async () => {
+    const artifact = await findArtifact(stores);
+    // Another process may have created the database and its first objects in the meantime.
+    if (artifact === null || !(await isMissing())) return;
+    throw new PicoError("corrupt", `${describeMissing(absence, artifact)}. Nothing was created or changed`, { where: "the database" });
+  });
 }
 
 /** Returns null if it is safe to create a new database. Store errors are rethrown. */

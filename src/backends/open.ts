@@ -23,9 +23,10 @@ import { type S3Config, sameS3Location } from "../storage/s3/transport/config.ts
 import { awaitDatabase } from "./await-database.ts";
 import { checkBucket } from "./bucket-check.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, type IncarnationLock, NO_INCARNATION_LOCK } from "./incarnation-lock.ts";
-import { assertDatabaseNotMissing, type RetryDeps } from "./missing-database.ts";
+import { assertDatabaseNotMissing } from "./missing-database.ts";
 import { NodeIdLock } from "./node-id-lock.ts";
 import { openPostgresWal } from "./postgres-wal.ts";
+import type { RetryDeps } from "./startup-retry.ts";
 
 /** Where a node keeps its state. */
 export interface Backends {

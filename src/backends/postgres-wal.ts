@@ -6,7 +6,7 @@ import type { Clock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import type { PostgresSegmentTable } from "../sql/postgres/segment-table.ts";
 import { awaitDatabase } from "./await-database.ts";
-import type { RetryDeps } from "./missing-database.ts";
+import type { RetryDeps } from "./startup-retry.ts";
 
 type PostgresWalSettings = Extract<WalSettings, { kind: "postgres" }>;
 

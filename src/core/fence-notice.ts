@@ -6,6 +6,9 @@
  *
  * A notice decides nothing: only the tombstone determines where the WAL ends. A notice is written only after the fence has been
  * applied, so a node that finds one stops just as if it had read the fence from the database.
+ *
+ * Known limit: notices are never deleted. If a node reuses a `--node-epoch` that the database has forgotten, an old notice can stop
+ * it during a database outage that it would otherwise survive.
  */
 
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
@@ -13,7 +16,7 @@ import { utf8Encoder } from "../lib/bytes.ts";
 import { ageMs } from "../lib/clock-reading.ts";
 import { fencedError } from "../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
-import { retryLog } from "../lib/telemetry/retry-log.ts";
+import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import type { NodeContext } from "./components.ts";
 import { canBeTakenOver } from "./options.ts";
@@ -32,8 +35,11 @@ const NOTICE_BYTES = utf8Encoder.encode("This run of a PicoMQ node is fenced.\n"
  * tombstone may win without it.
  */
 export function createFenceNotifier(deps: NoticeDeps, victim: RegistrationName): () => void {
-  const warn = retryLog(deps.log, "failed to store the notice that stops a fenced node from writing its WAL");
-  return () => void storeOf(deps).create(keyOf(deps, victim), NOTICE_BYTES).catch(warn);
+  const outage = new OutageLog({ log: deps.log, startMessage: "failed to store the notice that stops a fenced node from writing its WAL" });
+  return () =>
+    void storeOf(deps)
+      .create(keyOf(deps, victim), NOTICE_BYTES)
+      .catch((error: unknown) => outage.failed(error));
 }
 
 /** Stops the node with `fenced_node` if it finds its notice. Makes no store requests while heartbeats succeed. */

@@ -16,13 +16,13 @@ import type { Engine } from "../engine/engine.ts";
 import type { BlockCache } from "../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../engine/recovery/self-recovery.ts";
 import type { BackgroundLoop } from "../lib/async/background-loop.ts";
-import { backoffMs } from "../lib/async/backoff.ts";
-import { settlesWithin, sleep } from "../lib/clock.ts";
+import { type RetryPolicy, retry } from "../lib/async/retry.ts";
+import { settlesWithin } from "../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { OWNER_SILENCE_MS, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../lib/limits.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
-import { retryLog } from "../lib/telemetry/retry-log.ts";
+import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { Addresses, Outcome } from "../metadata/commands/command.ts";
 import { isLostHistory } from "../metadata/log/tailer.ts";
 import type { NodeLoad } from "../metadata/membership/heartbeat-payload.ts";
@@ -122,7 +122,17 @@ export class NodeCore {
     this.gate = createOwnershipGate(context);
     this.failover = createFailover(context);
     this.history = new ClusterHistory(metadata);
-    this.streams = new Streams({ clock, log, metadata, engine, ids, isOwn, gate: this.gate, takesStreams: this.liveness.takesStreams });
+    this.streams = new Streams({
+      clock,
+      log,
+      metadata,
+      engine,
+      ids,
+      isOwn,
+      stats: context.streamStats,
+      gate: this.gate,
+      takesStreams: this.liveness.takesStreams,
+    });
     this.committed = new CommittedReads(metadata, engine);
     this.router = new ViewRouter({
       metadata,
@@ -277,16 +287,18 @@ export class NodeCore {
   async #endRegistration(lastNumber: number): Promise<Outcome> {
     const { clock, random, log } = this.#context;
     const { signal } = this.#stopping;
-    const warn = retryLog(log, "upload completed, but failed to end the registration in the database; retrying");
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await this.metadata.end(lastNumber);
-      } catch (error) {
-        if (!isPicoError(error, "unavailable") || signal.aborted) throw signal.reason ?? error;
-        warn(error);
-      }
-      await sleep(clock, backoffMs(random, attempt, PROPOSAL_RETRY_MIN_MS, PROPOSAL_RETRY_MAX_MS), signal);
-    }
+    const outage = new OutageLog({ log, startMessage: "upload completed, but failed to end the registration in the database; retrying" });
+    const policy: RetryPolicy = {
+      clock,
+      random,
+      signal,
+      delayMs: [PROPOSAL_RETRY_MIN_MS, PROPOSAL_RETRY_MAX_MS],
+      isRetryable: (error) => isPicoError(error, "unavailable"),
+      onRetry: (error) => outage.failed(error),
+    };
+    return retry(policy, () => this.metadata.end(lastNumber)).catch((error: unknown) => {
+      throw signal.reason ?? error;
+    });
   }
 
   /** Mirrors the last commands, so that the bucket alone is a complete copy. If this fails, the next startup catches up. */

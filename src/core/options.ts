@@ -7,6 +7,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { RoutingMode } from "../ownership/router.ts";
+import type { StreamStats } from "../streams/service/stream-stats.ts";
 
 export interface NodeCoreSettings extends EngineSettings {
   readonly nodeId: number;
@@ -39,6 +40,8 @@ export interface NodeDeps extends Backends {
   readonly random: Random;
   readonly log: Logger;
   readonly settings: NodeCoreSettings;
+  /** The metrics exist before the node does, so they supply the counters. */
+  readonly streamStats?: StreamStats;
 }
 
 /** Returns true if another process can fence this node and take over its WAL. */

@@ -1,6 +1,9 @@
 /**
  * Recovers this node's previous incarnations that have not ended. Their WALs hold records that were acknowledged but not uploaded.
  * The next incarnation to register recovers those records and inherits the streams. Until it can write, it can serve reads of them.
+ *
+ * Known limit: with the WAL in a bucket or in Postgres, every start that fails after registering adds 1.5 s to the next successful
+ * start.
  */
 import { type RecoveryProgress, SelfRecovery } from "../engine/recovery/self-recovery.ts";
 import { sleep } from "../lib/clock.ts";

@@ -12,12 +12,13 @@
  * If a step cannot write (full disk, unreachable database), startup or the upload within it is retried, without repeating finished
  * work. Meanwhile reads are served from the replayed WAL, if its lock proves that no other process is writing to it.
  */
-import { backoffMs } from "../lib/async/backoff.ts";
+
+import { type RetryPolicy, retry } from "../lib/async/retry.ts";
 import { sleep } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
-import { retryLog } from "../lib/telemetry/retry-log.ts";
+import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import { isTransientError } from "../lib/transient-error.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
 import type { NodeContext } from "./components.ts";
@@ -53,18 +54,21 @@ export class NodeStartup {
   /** Calls `serve` in the same tick in which the WAL starts accepting appends, then resolves. Rejects on a permanent failure or a stop. */
   async run(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
     const { clock, random, log, stopping } = this.#deps;
-    const warn = retryLog(log, "the node cannot start yet; retrying, and serving reads if possible");
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await this.#tryOnce(addresses, serve);
-      } catch (error) {
-        if (!isTransientError(error) || stopping.aborted) throw stopping.reason ?? error;
-        warn(error);
-      }
-      await this.#serveReads();
-      await sleep(clock, backoffMs(random, attempt, START_RETRY_MS_MIN, START_RETRY_MS_MAX), stopping);
-      if (stopping.aborted) throw stopping.reason ?? new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
-    }
+    const outage = new OutageLog({ log, startMessage: "the node cannot start yet; retrying, and serving reads if possible" });
+    const policy: RetryPolicy = {
+      clock,
+      random,
+      signal: stopping,
+      delayMs: [START_RETRY_MS_MIN, START_RETRY_MS_MAX],
+      isRetryable: isTransientError,
+      onRetry: (error) => {
+        outage.failed(error);
+        return this.#serveReads();
+      },
+    };
+    await retry(policy, () => this.#tryOnce(addresses, serve)).catch((error: unknown) => {
+      throw stopping.reason ?? error;
+    });
   }
 
   async #tryOnce(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {

@@ -1,6 +1,9 @@
 /**
  * Wires up both sides of a takeover: this node fences failed peers and takes over their WALs, and guards against peers doing the
  * same to it. A WAL on a local disk or in memory is never taken over.
+ *
+ * Known limit: a registration that names another bucket, as after a restore from a renamed copy, is skipped without a log line; its
+ * streams return 503 until that node starts.
  */
 import { warmCache } from "../engine/recovery/cache-warming.ts";
 import { type RecoveredWal, type RecoveryAttempt, recoverPeer } from "../engine/recovery/peer-recovery.ts";

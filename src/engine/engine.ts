@@ -133,20 +133,15 @@ export class Engine {
     // A broken invariant or a marker from another database: the engine must stop.
     const onFatal = (error: unknown) => this.#fail(isPicoError(error) ? error : new PicoError("internal", messageOf(error), {}, error));
     this.#outage = new OutageLog({
-      clock,
       log,
       startMessage: "WAL writes are failing; rejecting appends and retrying the pending writes",
-      endMessage: "WAL writes recovered",
       fields: { wal: wal.description },
-      quietPeriodMs: 0,
+      end: { message: "WAL writes recovered", clock, quietPeriodMs: 0 },
     });
     this.#backlogOutage = new OutageLog({
-      clock,
       log,
       startMessage: "upload backlog is full (`maxUnflushedBytes` of `--wal`); rejecting appends until an upload commits",
-      endMessage: "upload backlog is no longer full; accepting appends again",
-      fields: {},
-      quietPeriodMs: STORE_QUIET_PERIOD_MS,
+      end: { message: "upload backlog is no longer full; accepting appends again", clock, quietPeriodMs: STORE_QUIET_PERIOD_MS },
     });
     this.trimmer = new WalTrimmer({ clock, log, metadata, wal, guard: deleteGuard, isCleaner, onFatal });
   }

@@ -42,7 +42,6 @@ import { createPicoListener } from "../protocol/pico/listener.ts";
 import type { ProtocolContext } from "../protocol/pipeline/context.ts";
 import { RequestForwarder } from "../protocol/proxy/forwarder.ts";
 import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
-import { CountedStreams } from "../streams/service/metered-streams.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 
 const UPLOAD_SEGMENTS_DEFAULT = 1000;
@@ -129,7 +128,7 @@ class Node implements RunningNode {
     this.#assertNotStopping();
     const runtime = { clock: systemClock, random: systemRandom, log: this.#log };
     const startupDeps = { ...runtime, stopping: this.#stopping.signal };
-    const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings) };
+    const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings), streamStats: this.#metrics.streams };
     const core = await awaitDatabase("--meta-url", () => NodeCore.open(deps), startupDeps);
     this.#core = core;
     this.#assertNotStopping();
@@ -182,7 +181,7 @@ class Node implements RunningNode {
     const forwardHeaders = new ForwardHeaders(() => secret.value);
     const forwarder = this.#createForwarder(core, bodies, forwardHeaders);
     const context: ProtocolContext = {
-      service: new CountedStreams(core.streams, systemClock, this.#metrics.streams),
+      service: core.streams,
       committed: core.committed,
       router: core.router,
       gate: core.gate,

@@ -1,4 +1,9 @@
-/** A progress-based timeout for one attempt to recover another node. */
+/**
+ * A progress-based timeout for one attempt to recover another node.
+ *
+ * Known limit: a recovery is aborted if listing the WAL takes more than 60 s, which means several hundred thousand segments above
+ * the fenced position.
+ */
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { RECOVERY_ATTEMPT_MS } from "./limits.ts";

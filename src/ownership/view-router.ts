@@ -7,6 +7,9 @@
  * - Clients are never sent in a loop. The target's view may lag behind this node's, in which case it would send the client
  *   back. The client therefore waits here briefly, and the target reads the log before redirecting if its view is older than
  *   that wait.
+ *
+ * Known limit: while a WAL's database is unavailable, the error for a create may say that other nodes accept streams even though
+ * none does.
  */
 import type { Clock } from "../lib/clock.ts";
 import { LruMap } from "../lib/collections/lru-map.ts";

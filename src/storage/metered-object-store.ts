@@ -78,12 +78,10 @@ export class MeteredObjectStore implements ObjectStore {
     this.#store = store;
     this.#metrics = metrics;
     this.#outage = new OutageLog({
-      clock: metrics.clock,
       log,
       startMessage: "object store reads are failing; only data in memory can be served until they recover",
-      endMessage: "object store reads recovered",
       fields: { store: store.description },
-      quietPeriodMs: STORE_QUIET_PERIOD_MS,
+      end: { message: "object store reads recovered", clock: metrics.clock, quietPeriodMs: STORE_QUIET_PERIOD_MS },
     });
   }
 

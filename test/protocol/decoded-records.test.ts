@@ -1,25 +1,25 @@
 /** Decoded, a body of small records takes a hundred times its size, and only the body counts against the memory budget. */
+
 import { describe, expect, test } from "bun:test";
-import { CountedStreams, StreamStats } from "../../src/streams/service/metered-streams.ts";
-import type { AppendRequest, CreateRequest } from "../../src/streams/stream-service.ts";
+import { Streams } from "../../src/streams/service/streams.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
 import { gate } from "../support/gated-wal.ts";
 import { listenTo } from "../support/test-listener.ts";
 import { TestNode } from "../support/test-node.ts";
 
-/** Holds a weak reference to the records of each request. */
-class WatchedStreams extends CountedStreams {
-  readonly records: WeakRef<object>[] = [];
-
-  override append(request: AppendRequest) {
-    this.records.push(new WeakRef(request.records));
-    return super.append(request);
-  }
-
-  override create(request: CreateRequest) {
-    this.records.push(new WeakRef(request.records));
-    return super.create(request);
-  }
+/** Returns weak references to the records of each request. */
+function watchRecords(streams: Streams) {
+  const records: WeakRef<object>[] = [];
+  const { append, create } = Streams.prototype;
+  streams.append = (request) => {
+    records.push(new WeakRef(request.records));
+    return append.call(streams, request);
+  };
+  streams.create = (request) => {
+    records.push(new WeakRef(request.records));
+    return create.call(streams, request);
+  };
+  return records;
 }
 
 const LISTENERS = [
@@ -33,13 +33,13 @@ describe.each(LISTENERS)("%s: decoded records are garbage collected while the WA
     const node = await new TestNode({ wal }).start(1);
     const names = Array.from({ length: 10 }, (_, at) => `/${at}`);
     if (method === "POST") for (const name of names) await node.create(name, { contentType: "application/json" });
-    const streams = new WatchedStreams(node.streams, node.clock, new StreamStats());
-    const listeners = listenTo(streams);
+    const watched = watchRecords(node.streams);
+    const listeners = listenTo(node.streams);
     gated().hold();
     const responses = names.map((name) => fetch(listeners[protocol] + name, { method, headers: { "content-type": type }, body }));
     const areCollected = async () => {
       Bun.gc(true);
-      return streams.records.length === names.length && streams.records.filter((records) => records.deref() !== undefined).length <= 1;
+      return watched.length === names.length && watched.filter((records) => records.deref() !== undefined).length <= 1;
     };
     await eventually("all records except those of the last call are garbage collected", areCollected, 4000);
     gated().release();

@@ -21,7 +21,7 @@ test("a restore from an unresponsive endpoint times out and names the endpoint",
   const root = temporary.path;
   using server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { open: (socket) => void socket.end(), data: () => {} } });
   const endpoint = `http://127.0.0.1:${server.port}`;
-  const place = {
+  const config = {
     bucket: "b2b",
     prefix: "",
     region: null,
@@ -35,8 +35,8 @@ test("a restore from an unresponsive endpoint times out and names the endpoint",
     clusterId: "c",
     dataDirectory: root,
     metadata: { kind: "sqlite-file", path: `${root}/meta.db` },
-    storage: { kind: "s3", id: -2, place },
-    wal: { kind: "s3", id: -2, place, parameters },
+    storage: { kind: "s3", id: -2, config },
+    wal: { kind: "s3", id: -2, config, parameters },
   } as const;
   const clock = new HastyClock({ haste: 600 });
   const options: RestoreToFileOptions = {

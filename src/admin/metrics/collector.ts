@@ -6,7 +6,7 @@ import type { BlockCache } from "../../engine/read/block-cache.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
-import { StreamStats } from "../../streams/service/metered-streams.ts";
+import { StreamStats } from "../../streams/service/stream-stats.ts";
 import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";

@@ -9,7 +9,7 @@ import type { MetadataStats } from "../../metadata/metadata-log.ts";
 import type { ObjectStats } from "../../metadata/state/object-counts.ts";
 import type { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
-import type { StreamStats } from "../../streams/service/metered-streams.ts";
+import type { StreamStats } from "../../streams/service/stream-stats.ts";
 
 export interface CacheStats {
   /** Bytes cached, including overhead. `bytesMax` is the limit. */

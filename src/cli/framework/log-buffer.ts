@@ -6,6 +6,8 @@
  *   writes succeed again.
  * - Only one write is in flight across all outputs. A blocked write occupies a thread of the runtime's pool, which may have only
  *   two and needs them for file I/O.
+ *
+ * Known limit: a stalled reader of the log output blocks one of the runtime's threads, and there may be only two.
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";

@@ -9,7 +9,7 @@
  * - Compaction uses the event loop for at most half of the time.
  */
 
-import { ThrottledSlicer } from "../../lib/async/throttled-slicer.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -120,7 +120,7 @@ export class Compactor {
   }
 
   /** Returns the dependencies for scanning one object. The dead object scan uses them too. */
-  scanDeps(pace: ThrottledSlicer): ScanDeps {
+  scanDeps(pace: TimeSlicer): ScanDeps {
     const { store, clusterId } = this.#deps;
     return {
       store,
@@ -135,7 +135,7 @@ export class Compactor {
   async #merge(plan: CompactionPlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
     const { clusterId, clock, metadata, settings } = this.#deps;
     const { objectBytesTarget, blockBytesTarget, leafBytes } = settings;
-    const pace = new ThrottledSlicer(clock, signal);
+    const pace = new TimeSlicer(clock, { signal });
     const check = () => {
       this.#assertMayContinue(objects, signal);
       if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the compaction is no longer live");

@@ -15,9 +15,11 @@
  *
  * Invariant: nothing is concluded from an error. An object is wholly dead only if the id of every stream in it was read from
  * the object and none of them is in the view.
+ *
+ * Known limit: the lease holder scans all objects each time it starts.
  */
 
-import type { ThrottledSlicer } from "../../lib/async/throttled-slicer.ts";
+import type { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -32,7 +34,7 @@ import { type DeadBytes, estimateDeadBytes } from "./dead-bytes.ts";
 export interface DeadObjectScanOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly metadata: Pick<Metadata, "view">;
-  readonly scanDeps: (pace: ThrottledSlicer) => ScanDeps;
+  readonly scanDeps: (pace: TimeSlicer) => ScanDeps;
   readonly windowBytes: number;
   readonly deadShareMin: number;
   readonly recheckAfterMs: number;
@@ -126,7 +128,7 @@ export class DeadObjectScan {
   }
 
   /** Checks up to `checksMax` objects and returns the first that has enough dead bytes, or null if none has. */
-  async next(checksMax: number, pace: ThrottledSlicer): Promise<DeadFinding | null> {
+  async next(checksMax: number, pace: TimeSlicer): Promise<DeadFinding | null> {
     for (let checked = 0; checked < checksMax; checked++) {
       const entry = this.#take();
       if (entry === null) return null;
@@ -200,7 +202,7 @@ export class DeadObjectScan {
     this.#deaths.set(objectId, { count: 0, mergedCount: 0, checkedAtMs: this.#options.clock.monotonicMs() });
   }
 
-  async #check(entry: ObjectEntry, pace: ThrottledSlicer): Promise<DeadBytes> {
+  async #check(entry: ObjectEntry, pace: TimeSlicer): Promise<DeadBytes> {
     const { scanDeps, windowBytes, metadata } = this.#options;
     const scan = await ObjectScan.open(scanDeps(pace), entry, windowBytes);
     const { footer, recordEntries, stateEntries } = scan;
@@ -227,7 +229,7 @@ function idsOfIndex({ footer, recordEntries, stateEntries }: ObjectScan): number
 }
 
 /** Adds the streams that have a tail state in the object to `named`. Only streams that continue in another object have none. */
-async function idsOfStates({ states }: ObjectScan, named: readonly number[], pace: ThrottledSlicer) {
+async function idsOfStates({ states }: ObjectScan, named: readonly number[], pace: TimeSlicer) {
   const ids: number[] = [];
   const nextOffsets: (number | null)[] = [];
   let namedAt = 0;

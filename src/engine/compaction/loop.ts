@@ -13,7 +13,7 @@
 
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
-import { ThrottledSlicer } from "../../lib/async/throttled-slicer.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
@@ -196,7 +196,7 @@ export class CompactionLoop {
 
   async #scanForDead(): Promise<boolean> {
     const { clock, settings } = this.#deps;
-    const pace = new ThrottledSlicer(clock, this.#stopping.signal);
+    const pace = new TimeSlicer(clock, { signal: this.#stopping.signal });
     const finding = await this.#scan.next(settings.checksPerRound, pace);
     if (finding === null) return false;
     try {

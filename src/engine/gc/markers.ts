@@ -19,6 +19,8 @@
  *
  * Within one history only the highest marker matters, and lower ones may be deleted once it is certainly stored. After a
  * rollback the bucket may have markers of two histories, so all of them are compared with the log (`lost-markers.ts`).
+ *
+ * Known limit: nodes keep no spare object to delete first, so a bucket that is too full for a marker cannot be freed by deletes.
  */
 import { ByteReader, ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";

@@ -1,6 +1,9 @@
 /**
  * Finds the live data objects that contain a stream, for the admin API. No stream request waits for this search. It reads the
  * newest objects first, a few at a time, and stops when it has enough results.
+ *
+ * Known limit: the first read of a stream checks every object whose range covers it: all unmerged objects of level 0, and at most
+ * seven of each deeper level. The result is cached.
  */
 
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";

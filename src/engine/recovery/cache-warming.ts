@@ -2,6 +2,10 @@
  * A successor finishes uploading a WAL before it may serve the WAL's streams, and their clients are all waiting. It uses
  * that time to load what they will request first, tail states and last records, into the block cache. The results are
  * discarded, so correctness does not depend on this.
+ *
+ * Known limit: warming is bounded by the size of the WAL and by the wait until the dead registration can be ended, but not by the
+ * size of the cache.
+ * Warming stops at the first failed read and logs nothing.
  */
 
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";

@@ -7,6 +7,8 @@
  * Recovery can be retried from any point, by any node, even concurrently. The replay always starts at the position of the
  * fence, where the tail states are. The upload starts at the current committed position, and the `end` command is rejected
  * until that position is the WAL's last number. If two nodes race, one has its commit rejected and backs off.
+ *
+ * Known limit: two concurrent recoveries may hold an estimated 350 MiB.
  */
 import { sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";

@@ -4,6 +4,9 @@
  *
  * Invariant: it reads one WAL at a time and caches at most `TAKEOVER_CACHE_BYTES` of it. After `take`, the recovery owns
  * those bytes.
+ *
+ * Known limit: prefetched segments that the recovery does not need, up to 64 MiB, stay in memory until it ends.
+ * If the store loses durable segments in the 2 s before a fence, two recovering nodes may disagree on where the WAL ends.
  */
 import { InvariantError } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";

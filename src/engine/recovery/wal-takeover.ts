@@ -17,10 +17,11 @@
  * bytes never change and the end cannot be below it. The listing, and the tail that decides the end, are always read after
  * the fence.
  */
+
 import { assert } from "../../lib/assert.ts";
-import { backoffMs } from "../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import { type Clock, sleep } from "../../lib/clock.ts";
+import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import { MIB, SEGMENT_BYTES_DEFAULT } from "../../lib/limits.ts";
@@ -434,16 +435,16 @@ async function putTombstone(
 }
 
 /** Retries a store call that failed or whose response was lost. All calls in this file are safe to repeat. */
-async function withRetries<T>(options: TakeoverOptions, call: () => Promise<T>): Promise<T> {
-  const { clock, random, signal } = options;
-  for (let attempt = 1; ; attempt++) {
-    if (signal?.aborted) throw stopping();
-    try {
-      return await call();
-    } catch (error) {
-      const isRetryable = isPicoError(error, "storage_failed") || isPicoError(error, "unknown_outcome");
-      if (!isRetryable || attempt >= TAKEOVER_ATTEMPTS_MAX) throw error;
-      await sleep(clock, backoffMs(random, attempt, WAL_RETRY_MS_MIN, WAL_RETRY_MS_MAX), signal);
-    }
-  }
+async function withRetries<T>({ clock, random, signal }: TakeoverOptions, call: () => Promise<T>): Promise<T> {
+  if (signal?.aborted) throw stopping();
+  const policy: RetryPolicy = {
+    clock,
+    random,
+    signal,
+    delayMs: [WAL_RETRY_MS_MIN, WAL_RETRY_MS_MAX],
+    attemptsMax: TAKEOVER_ATTEMPTS_MAX,
+    isRetryable: (error) => isPicoError(error, "storage_failed") || isPicoError(error, "unknown_outcome"),
+    stoppedError: () => stopping(),
+  };
+  return retry(policy, call);
 }

@@ -13,8 +13,9 @@
  * - An error from the store or the database ends the run and is reported. The findings are then incomplete.
  * - Memory is bounded by the ids of the live objects, `SCRUB_ORPHANS_MAX` orphans and one read of one object.
  */
-import { backoffMs } from "../../lib/async/backoff.ts";
+
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { MIB, OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
@@ -337,17 +338,18 @@ export class Scrubber {
   /** Runs a read-only call and retries transient errors. */
   async #withRetries<Result>(call: () => Promise<Result>): Promise<Result> {
     const { clock, random } = this.#deps;
-    for (let attempt = 1; ; attempt++) {
-      this.#assertNotStopping();
-      try {
-        return await call();
-      } catch (error) {
-        const isTransient =
-          isPicoError(error, "storage_failed") || isPicoError(error, "unknown_outcome") || isPicoError(error, "unavailable");
-        if (!isTransient || attempt >= SCRUB_ATTEMPTS_MAX) throw error;
-      }
-      await sleep(clock, backoffMs(random, attempt, SCRUB_RETRY_MS_MIN, SCRUB_RETRY_MS_MAX), this.#stopping.signal);
-    }
+    this.#assertNotStopping();
+    const policy: RetryPolicy = {
+      clock,
+      random,
+      signal: this.#stopping.signal,
+      delayMs: [SCRUB_RETRY_MS_MIN, SCRUB_RETRY_MS_MAX],
+      attemptsMax: SCRUB_ATTEMPTS_MAX,
+      stoppedError: () => new Stopped(),
+      isRetryable: (error) =>
+        isPicoError(error, "storage_failed") || isPicoError(error, "unknown_outcome") || isPicoError(error, "unavailable"),
+    };
+    return retry(policy, call);
   }
 
   #assertNotStopping(): void {

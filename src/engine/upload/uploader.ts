@@ -12,10 +12,11 @@
  * - A finished object is stored before building continues, so that few bytes are in memory twice.
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
+
 import { assert } from "../../lib/assert.ts";
-import { backoffMs } from "../../lib/async/backoff.ts";
+import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
-import { type Clock, sleep } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import { KIB } from "../../lib/limits.ts";
@@ -135,29 +136,29 @@ export class Uploader {
   async upload(source: UploadSource, signal: AbortSignal): Promise<void> {
     const { clock, random, log } = this.#deps;
     const startedMs = clock.monotonicMs();
-    for (let attempt = 1; ; attempt++) {
+    const policy: RetryPolicy = {
+      clock,
+      random,
+      signal,
+      delayMs: [UPLOAD_RETRY_MS_MIN, UPLOAD_RETRY_MS_MAX],
+      isRetryable,
+      stoppedError: stopping,
+      onRetry: async (error, attempt) => {
+        log.warn("upload failed; retrying", { wal: formatRegistration(source.wal), from: source.from, to: source.to, attempt, error });
+        await source.onFailed?.();
+      },
+    };
+    await retry(policy, async () => {
       try {
         await this.#settleCreates(source, signal);
         await this.#attempt(source, signal);
-        this.#uploadCount += 1;
-        this.#durations.record(clock.monotonicMs() - startedMs);
-        return;
       } catch (error) {
         this.loopStats.failed(error);
-        if (!isRetryable(error)) throw error;
-        if (signal.aborted) throw stopping(error);
-        log.warn("upload failed; retrying", {
-          wal: formatRegistration(source.wal),
-          from: source.from,
-          to: source.to,
-          attempt,
-          error,
-        });
+        throw error;
       }
-      await source.onFailed?.();
-      await sleep(clock, backoffMs(random, attempt, UPLOAD_RETRY_MS_MIN, UPLOAD_RETRY_MS_MAX), signal);
-      if (signal.aborted) throw stopping();
-    }
+    });
+    this.#uploadCount += 1;
+    this.#durations.record(clock.monotonicMs() - startedMs);
   }
 
   /** Waits for the interval's pending creates. A create can wait for as long as the database is down, so `signal` ends the wait. */

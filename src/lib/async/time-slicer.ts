@@ -2,31 +2,56 @@
  * Splits long work into slices and yields to the event loop between them. A slice ends at a limit on bytes, steps or time,
  * whichever comes first. Bytes alone underestimate many small entries, and steps alone underestimate a slow step.
  */
-import type { Clock } from "../clock.ts";
+import { type Clock, sleep } from "../clock.ts";
 import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../limits.ts";
+
+/** Limits background work to half of the event loop's time: each slice is followed by a pause of the same length. */
+export interface Throttle {
+  /** Aborting it ends a pause early. */
+  readonly signal: AbortSignal;
+}
 
 export class TimeSlicer {
   #bytes = 0;
   #steps = 0;
-  #sliceStartMs: number;
+  /** Work before `#resumedMs` that no pause has made up for yet. */
+  #workedMs = 0;
+  #resumedMs: number;
 
-  constructor(private readonly clock: Clock) {
-    this.#sliceStartMs = clock.monotonicMs();
+  constructor(
+    private readonly clock: Clock,
+    private readonly throttle: Throttle | null = null,
+  ) {
+    this.#resumedMs = clock.monotonicMs();
   }
 
   /** Counts one step. If the slice is used up, returns a promise to await before the next step; otherwise returns null. */
   step(bytes: number): Promise<void> | null {
     this.#bytes += bytes;
     this.#steps += 1;
-    const isLong = this.clock.monotonicMs() - this.#sliceStartMs >= WORK_SLICE_MS;
+    const isLong = this.clock.monotonicMs() - this.#resumedMs >= WORK_SLICE_MS;
     if (!isLong && this.#bytes < WORK_SLICE_BYTES && this.#steps < WORK_SLICE_STEPS) return null;
     this.#bytes = 0;
     this.#steps = 0;
-    return new Promise((resolve) =>
-      this.clock.soon(() => {
-        this.#sliceStartMs = this.clock.monotonicMs();
-        resolve();
-      }),
-    );
+    return this.#pause();
+  }
+
+  /** Awaits a promise, such as a store request, without counting the wait as work. */
+  async idle<Result>(wait: Promise<Result>): Promise<Result> {
+    this.#workedMs += this.clock.monotonicMs() - this.#resumedMs;
+    try {
+      return await wait;
+    } finally {
+      this.#resumedMs = this.clock.monotonicMs();
+    }
+  }
+
+  async #pause(): Promise<void> {
+    const workedMs = this.#workedMs + this.clock.monotonicMs() - this.#resumedMs;
+    // Timers cannot wait for less than a millisecond, but other tasks must still get a turn.
+    if (this.throttle !== null && workedMs >= 1) await sleep(this.clock, workedMs, this.throttle.signal);
+    else await new Promise<void>((resolve) => this.clock.soon(resolve));
+    this.#workedMs = workedMs >= 1 ? 0 : workedMs;
+    this.#resumedMs = this.clock.monotonicMs();
   }
 }

@@ -1,26 +1,33 @@
 /**
- * Logs an outage as two lines: a warning with the cause when it starts, and an info line when it ends. The failures in between
- * are only counted, because they would flood the log. An intermittently failing dependency counts as down until it has had no
- * failure for `quietPeriodMs`.
+ * Logs repeated failures without flooding the log: a warning with the cause at the first failure, and an info line when the outage
+ * ends. An intermittently failing dependency counts as down until it has had no failure for `quietPeriodMs`.
  */
 import type { Clock, Timer } from "../clock.ts";
+import { messageOf } from "../errors.ts";
 import type { LogFields, Logger } from "./log.ts";
 
+/** Ignored when causes are compared, because numbers and random ids differ between attempts. */
+const NUMBERS = /[0-9a-f]*\d[0-9a-f]*/g;
+
 export interface OutageLogOptions {
-  readonly clock: Clock;
   readonly log: Logger;
-  /** Logged at the first failure. Says what is failing and what the consequence is. */
+  /** Says what is failing and what the consequence is. */
   readonly startMessage: string;
-  readonly endMessage: string;
-  /** Added to both lines, for example to identify the store. */
-  readonly fields: LogFields;
-  /** Time from the first success until the end is logged. 0 logs it immediately. */
-  readonly quietPeriodMs: number;
+  /** Added to every line, for example to identify the store. */
+  readonly fields?: LogFields;
+  /** Leave it out for a single operation that is retried until it succeeds. Its warning is then repeated when the cause changes. */
+  readonly end?: {
+    readonly message: string;
+    readonly clock: Clock;
+    /** Time from the first success until the end is logged. 0 logs it immediately. */
+    readonly quietPeriodMs: number;
+  };
 }
 
 export class OutageLog {
   readonly #options: OutageLogOptions;
   #failures = 0;
+  #lastCause: string | null = null;
   #quietTimer: Timer | null = null;
   #isStopped = false;
 
@@ -37,17 +44,19 @@ export class OutageLog {
     if (this.#isStopped) return;
     this.#quietTimer?.cancel();
     this.#quietTimer = null;
-    const { log, startMessage, fields } = this.#options;
+    const { log, startMessage, fields, end } = this.#options;
+    const cause = end === undefined ? messageOf(error).replace(NUMBERS, "") : null;
     this.#failures += 1;
-    if (this.#failures === 1) log.warn(startMessage, { ...fields, error });
+    if (this.#failures === 1 || cause !== this.#lastCause) log.warn(startMessage, { ...fields, error });
+    this.#lastCause = cause;
   }
 
   /** Call this for a successful operation that started after the last failure. */
   succeeded(): void {
-    if (this.#failures === 0 || this.#quietTimer !== null || this.#isStopped) return;
-    const { clock, quietPeriodMs } = this.#options;
-    if (quietPeriodMs === 0) this.#end();
-    else this.#quietTimer = clock.schedule(quietPeriodMs, () => this.#end());
+    const { end } = this.#options;
+    if (end === undefined || this.#failures === 0 || this.#quietTimer !== null || this.#isStopped) return;
+    if (end.quietPeriodMs === 0) this.#end(end.message);
+    else this.#quietTimer = end.clock.schedule(end.quietPeriodMs, () => this.#end(end.message));
   }
 
   /** Stops all further logging. */
@@ -56,9 +65,8 @@ export class OutageLog {
     this.#quietTimer?.cancel();
   }
 
-  #end(): void {
-    const { log, endMessage, fields } = this.#options;
-    log.info(endMessage, { ...fields, failures: this.#failures });
+  #end(message: string): void {
+    this.#options.log.info(message, { ...this.#options.fields, failures: this.#failures });
     this.#failures = 0;
     this.#quietTimer = null;
   }

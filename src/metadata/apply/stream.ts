@@ -8,6 +8,8 @@
  * - `forkCount` increases only in the command that creates the fork.
  * - A stream's lifetime is never shortened: the stored deadline never decreases, and a stated deadline counts only if it is
  *   later.
+ *
+ * Known limit: removing the last fork in a chain of 100,000 deleted forks removes all of them in one event loop turn of about 2 s.
  */
 import { assert } from "../../lib/assert.ts";
 import { sameRegistration } from "../../lib/identity/registration.ts";

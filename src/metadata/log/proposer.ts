@@ -8,6 +8,9 @@
  * - A batch is settled when this node applies its row. The result of an insert settles it only if it shows that the batch is
  *   not in the log. If a confirmed row cannot be read back, it was lost in a database failover and the insert is retried.
  * - Each proposal is settled exactly once, with an outcome or an error.
+ *
+ * Known limit: a node's own commands get no priority: with 20,000 creates and deletes waiting for a slow database, an upload's
+ * commands queue after them or are rejected, and the backlog fills up.
  */
 import { InvariantError } from "../../lib/assert.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";

@@ -11,6 +11,8 @@
  *   another node had written first. The stored snapshot is then read and verified in full before the next one is built on it.
  * - The stored index never decreases. If it does, the database was rolled back and lacks rows that are no longer marked dirty
  *   here. That throws `corrupt`, and nothing is built on the older snapshot.
+ *
+ * Known limit: a new lease holder reads the whole snapshot once.
  */
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";

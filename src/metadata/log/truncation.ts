@@ -2,6 +2,8 @@
  * Truncates the command log below the stored snapshot. Recent rows, and rows that a live node has not applied, are retained so
  * that no live node has to restart. Beyond a hard cap the older half is dropped regardless. The row at the snapshot's index is
  * always retained, because the loader uses it to verify that the log matches the snapshot.
+ *
+ * Known limit: the log is truncated without waiting for a mirror that cannot keep up.
  */
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { LiveNodes } from "../state/live-nodes.ts";

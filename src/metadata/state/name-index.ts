@@ -4,6 +4,9 @@
  * JavaScript compares UTF-16 code units, which differs from UTF-8 order only when a surrogate pair (U+10000 and up) is compared
  * with U+E000 to U+FFFF. Names are therefore stored under a key that swaps those two ranges. This allows the native string
  * comparison, which is many times faster than a custom one. For nearly every name, the key is the name itself.
+ *
+ * Known limit: looking up scattered names among a million takes about 12 µs each; redirects and first uses pay that, and so does
+ * every request while any transfer is pending.
  */
 import { SortedMap, sortedMapOf } from "../../lib/collections/sorted-map.ts";
 

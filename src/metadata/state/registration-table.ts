@@ -6,6 +6,8 @@
  * compression. The shortcuts are derived from the entries and are never stored.
  *
  * Invariant: the successor of an ended registration never changes, so a shortcut stays valid even if its target ends later.
+ *
+ * Known limit: ended registrations are never pruned.
  */
 import { assert } from "../../lib/assert.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";

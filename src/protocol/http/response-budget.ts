@@ -5,6 +5,9 @@
  * one record of any size and a list is as long as requested. Such a response reserves from a common budget until it has been
  * sent, and is rejected if that budget is exhausted. The idle timeout closes the connection of a stalled client, which releases
  * its reservation.
+ *
+ * Known limit: data that was read for a request that is then rejected stays in memory until it is garbage collected: 48 concurrent
+ * requests for 30 MiB records take 1.4 GB for a second.
  */
 import type { Server, UnderlyingSource } from "bun";
 import { PicoError } from "../../lib/errors.ts";

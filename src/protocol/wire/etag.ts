@@ -1,4 +1,9 @@
-/** Entity tags of pages. They contain the stream's id, so a page of a deleted stream never matches one of a new stream with its name. */
+/**
+ * Entity tags of pages. They contain the stream's id, so a page of a deleted stream never matches one of a new stream with its name.
+ *
+ * Known limit: after a database is discarded, a new stream with the same name, id and range has the same ETag, so a browser may
+ * serve cached pages of the old stream.
+ */
 import { isAscii, utf8Encoder } from "../../lib/bytes.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
 

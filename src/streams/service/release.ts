@@ -17,6 +17,9 @@
  *   cut made after the fork was created.
  * - Once a release is proposed, no request is served until this node has applied the outcome. Before that, a stream is held
  *   off for a bounded time and is served again if the cut did not complete.
+ *
+ * Known limit: a fork whose source is written continuously cannot be moved alone while an upload takes more than 10 s: its transfers
+ * expire, and it stays where it is.
  */
 import type { Engine } from "../../engine/engine.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";

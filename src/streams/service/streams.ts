@@ -5,6 +5,7 @@
  * moment the command is proposed. Requests wait, for a bounded time, until this node has applied the outcome, so no response
  * is based on state that the command may already have changed.
  */
+
 import type { Engine } from "../../engine/engine.ts";
 import type { ProducerState } from "../../engine/records/tail-state.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -42,6 +43,7 @@ import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
 import { StreamReleaser } from "./release.ts";
+import { measureRecords, StreamStats } from "./stream-stats.ts";
 
 /** The interval between sweeps for idle sessions. */
 const SWEEP_MS = 10_000;
@@ -54,6 +56,8 @@ export interface StreamsDeps {
   readonly ids: StreamIdAllocator;
   /** Whether this node serves the registration's streams: it is this node's own, or one that it recovers under a lock. */
   readonly isOwn: (registration: RegistrationName, streamId: number) => boolean;
+  /** Where appends and reads are counted. @default new counters */
+  readonly stats?: StreamStats | undefined;
   /** Holds back responses until ownership is verified. @default OPEN_GATE */
   readonly gate?: OwnershipGate;
   /** Whether a live node, this one or a peer, can take on an unowned stream. @default always true */
@@ -74,6 +78,7 @@ export interface SessionStats {
 }
 
 export class Streams implements StreamService {
+  readonly stats: StreamStats;
   readonly #clock: Clock;
   readonly #log: Logger;
   readonly #metadata: Metadata;
@@ -93,6 +98,7 @@ export class Streams implements StreamService {
 
   constructor(deps: StreamsDeps) {
     const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true } = deps;
+    this.stats = deps.stats ?? new StreamStats();
     this.#clock = clock;
     this.#log = log;
     this.#metadata = metadata;
@@ -217,10 +223,24 @@ export class Streams implements StreamService {
 
   create(request: CreateRequest): Promise<CreateResult> {
     this.#assertServing();
-    return this.#creator.create(request);
+    const size = measureRecords(request.records);
+    return this.#creator.create(request).then((result) => {
+      if (result.isNew) this.stats.countRecords(size);
+      return result;
+    });
   }
 
   append(request: AppendRequest): Promise<AppendResult> {
+    const startedMs = this.#clock.monotonicMs();
+    const size = measureRecords(request.records);
+    // The callback must not share a scope with one that uses `request`, or the records would stay in memory.
+    return this.#append(request).then((result) => {
+      if (result.kind === "appended") this.stats.countAppend(size, this.#clock.monotonicMs() - startedMs);
+      return result;
+    });
+  }
+
+  #append(request: AppendRequest): Promise<AppendResult> {
     return this.#use(request.name, (session) => {
       // A rejected append renews the TTL too.
       this.#deadlines.touch(session);
@@ -277,12 +297,19 @@ export class Streams implements StreamService {
   }
 
   read(request: ReadRequest): MaybePromise<ReadPage> {
-    return this.#gated(() =>
+    const startedMs = this.#clock.monotonicMs();
+    const page = this.#gated(() =>
       this.#use(request.name, (session) => {
         this.#deadlines.touch(session);
         return session.read(request);
       }),
     );
+    return page instanceof Promise ? page.then((ready) => this.#countRead(ready, startedMs)) : this.#countRead(page, startedMs);
+  }
+
+  #countRead(page: ReadPage, startedMs: number): ReadPage {
+    this.stats.countRead(page, this.#clock.monotonicMs() - startedMs);
+    return page;
   }
 
   /** Runs `operation` and holds its result or error until the ownership gate is open. */

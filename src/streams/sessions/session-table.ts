@@ -8,6 +8,8 @@
  * - A session is dropped only when the committed WAL position covers its last entry, so the tail state is in a data object
  *   before it leaves memory.
  * - No session that accepts appends has a tail that was loaded before the engine started (`dropProvisional`).
+ *
+ * Known limit: an acquire that is rejected with an unknown code is proposed again immediately, for up to 10 s.
  */
 import type { Engine } from "../../engine/engine.ts";
 import { TailFold } from "../../engine/records/tail-fold.ts";

@@ -7,7 +7,7 @@ import { ScrubReport, type ScrubRun } from "../../../src/engine/scrub/report.ts"
 import { DurationHistogram } from "../../../src/lib/telemetry/duration-histogram.ts";
 import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
 import type { StoreCallStats } from "../../../src/storage/metered-object-store.ts";
-import { StreamStats } from "../../../src/streams/service/metered-streams.ts";
+import { StreamStats } from "../../../src/streams/service/stream-stats.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { type ParsedMetric, parsePrometheusText } from "../../support/prometheus-text.ts";
 

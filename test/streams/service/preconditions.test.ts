@@ -1,6 +1,5 @@
 import { describe, expect, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { CountedStreams, StreamStats } from "../../../src/streams/service/metered-streams.ts";
 import type { Precondition, StreamService } from "../../../src/streams/stream-service.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { gate } from "../../support/gated-wal.ts";
@@ -32,7 +31,7 @@ async function startNode() {
   const { wal, gated } = gate();
   const node = await new TestNode({ wal }).start(1);
   await node.create("/a", { records: [record("0")] });
-  return { node, wal: gated(), streams: new CountedStreams(node.streams, node.clock, new StreamStats()) };
+  return { node, wal: gated(), streams: node.streams };
 }
 
 describe.each(OPERATIONS)("$verb with a precondition", ({ run, result }) => {

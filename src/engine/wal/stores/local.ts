@@ -16,6 +16,8 @@
  * - Lack of space for a file fails only that create, with `storage_full`, and leaves its number free. Running out of file
  *   descriptors does the same with `storage_failed`.
  * - Each tombstone is a small file of its own and is never deleted.
+ *
+ * Known limit: a corrupt file that an ended registration left behind stops the node that tries to delete it.
  */
 import { assert } from "../../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";

@@ -5,6 +5,8 @@
  * Invariants:
  * - The only write inserts a number that is absent, and only a trim deletes.
  * - Each row records whether it is a tombstone, so a trim keeps tombstones without reading any segment.
+ *
+ * Known limit: while the WAL's database is unavailable, every retry of a waiting append is logged as an error.
  */
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { ThrottledSlicer } from "../../../src/lib/async/throttled-slicer.ts";
+import { TimeSlicer } from "../../../src/lib/async/time-slicer.ts";
 import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../../src/lib/limits.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 
@@ -16,7 +16,7 @@ async function isSettled(promise: Promise<unknown>): Promise<boolean> {
 
 test("pauses after a slice for as long as the slice took", async () => {
   const clock = new ManualClock();
-  const pace = new ThrottledSlicer(clock, new AbortController().signal);
+  const pace = new TimeSlicer(clock, { signal: new AbortController().signal });
   for (let step = 1; step < WORK_SLICE_STEPS; step++) expect(pace.step(1)).toBeNull();
   clock.stall(8);
   const pause = pace.step(1);
@@ -30,7 +30,7 @@ test("pauses after a slice for as long as the slice took", async () => {
 
 test("yields at the byte limit, and carries work under a millisecond over to the next slice", async () => {
   const clock = new ManualClock();
-  const pace = new ThrottledSlicer(clock, new AbortController().signal);
+  const pace = new TimeSlicer(clock, { signal: new AbortController().signal });
   clock.stall(0.6);
   await settled(pace.step(WORK_SLICE_BYTES));
   expect(clock.timerCount).toBe(0);
@@ -44,7 +44,7 @@ test("yields at the byte limit, and carries work under a millisecond over to the
 
 test("one slow step ends the slice", async () => {
   const clock = new ManualClock();
-  const pace = new ThrottledSlicer(clock, new AbortController().signal);
+  const pace = new TimeSlicer(clock, { signal: new AbortController().signal });
   clock.stall(WORK_SLICE_MS - 1);
   expect(pace.step(1)).toBeNull();
   clock.stall(1);
@@ -57,7 +57,7 @@ test("one slow step ends the slice", async () => {
 
 test("time spent in idle() does not count as work", async () => {
   const clock = new ManualClock();
-  const pace = new ThrottledSlicer(clock, new AbortController().signal);
+  const pace = new TimeSlicer(clock, { signal: new AbortController().signal });
   clock.stall(3);
   const waited = pace.idle(Promise.resolve("bytes"));
   clock.stall(1000);
@@ -70,7 +70,7 @@ test("time spent in idle() does not count as work", async () => {
 test("aborting the signal ends a pause", async () => {
   const clock = new ManualClock();
   const stopping = new AbortController();
-  const pace = new ThrottledSlicer(clock, stopping.signal);
+  const pace = new TimeSlicer(clock, { signal: stopping.signal });
   clock.stall(1000);
   const pause = pace.step(WORK_SLICE_BYTES);
   stopping.abort();

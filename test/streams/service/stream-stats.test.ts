@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import { MIB } from "../../../src/lib/limits.ts";
-import { CountedStreams, StreamStats } from "../../../src/streams/service/metered-streams.ts";
+import type { StreamStats } from "../../../src/streams/service/stream-stats.ts";
+import type { Streams } from "../../../src/streams/service/streams.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { TestNode } from "../../support/test-node.ts";
 
@@ -19,21 +20,21 @@ const APPEND = { name: "/s", close: false, producer: null, matchTail: null, stre
 
 describe("what is counted of a node's streams", () => {
   let node: TestNode;
-  let figures: StreamStats;
-  let streams: CountedStreams;
+  let stats: StreamStats;
+  let streams: Streams;
   beforeEach(async () => {
     node = await new TestNode().start(1);
-    figures = new StreamStats();
-    streams = new CountedStreams(node.streams, node.clock, figures);
+    streams = node.streams;
+    stats = streams.stats;
   });
 
   test("an append and the page that reads it have the same records and bytes: keys, bodies, names and values of headers", async () => {
     await streams.create({ ...STREAM, records: [RICH] });
     await streams.append({ ...APPEND, records: [RICH, RICH] });
-    expect(figures).toMatchObject({ appendCount: 1, appendRecords: 3, appendBytes: 45 });
+    expect(stats).toMatchObject({ appendCount: 1, appendRecords: 3, appendBytes: 45 });
     await streams.read({ name: "/s", from: "start", recordsMax: 0, bytesMax: MIB });
-    expect(figures).toMatchObject({ readCount: 1, readRecords: 3, readBytes: 45 });
-    expect([figures.appends.count, figures.reads.count]).toEqual([1, 1]);
+    expect(stats).toMatchObject({ readCount: 1, readRecords: 3, readBytes: 45 });
+    expect([stats.appends.count, stats.reads.count]).toEqual([1, 1]);
   });
 
   test("what writes nothing is not counted: a create of what exists, a duplicate, a refusal", async () => {
@@ -44,7 +45,7 @@ describe("what is counted of a node's streams", () => {
     expect(await codeOf(() => streams.append({ ...APPEND, records: [RICH], matchTail: 7n }))).toBe("match_failed");
     expect(await codeOf(() => streams.append({ ...APPEND, name: "/absent", records: [RICH] }))).toBe("not_found");
     expect(await codeOf(async () => streams.read({ name: "/absent", from: 0, recordsMax: 0, bytesMax: 1 }))).toBe("not_found");
-    expect(figures).toMatchObject({ appendCount: 1, appendRecords: 1, appendBytes: 15, readCount: 0 });
-    expect([figures.appends.count, figures.reads.count]).toEqual([1, 0]);
+    expect(stats).toMatchObject({ appendCount: 1, appendRecords: 1, appendBytes: 15, readCount: 0 });
+    expect([stats.appends.count, stats.reads.count]).toEqual([1, 0]);
   });
 });
