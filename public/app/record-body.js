@@ -10,6 +10,8 @@ export const BODY_MODES = [
 const SHOWN_CHARS_MAX = 32_768;
 const SHOWN_BYTES_MAX = 4096;
 const PREVIEW_CHARS_MAX = 240;
+/** How much of one body `truncateBody` keeps. */
+const RETAINED_CHARS_MAX = 64 * 1024;
 
 const encoder = new TextEncoder();
 
@@ -23,8 +25,26 @@ export function isJsonType(contentType) {
   return /^application\/([\w.-]+\+)?json\b/i.test(contentType.trim());
 }
 
-/** Returns the size in bytes of a body that was sent as text or base64. */
+/** Returns the record with only the start of a large body. Its `original` field then describes the whole body. */
+export function truncateBody(record) {
+  if (typeof record.body === "string" && record.body.length > RETAINED_CHARS_MAX) {
+    const original = { bytes: sizeOf(record), chars: record.body.length, isJson: isJson(record.body) };
+    return { ...record, body: copyOfStart(record.body), original };
+  }
+  if (typeof record.body_b64 === "string" && record.body_b64.length > RETAINED_CHARS_MAX) {
+    return { ...record, body_b64: copyOfStart(record.body_b64), original: { bytes: sizeOf(record) } };
+  }
+  return record;
+}
+
+/** Copies the start of a string. A plain slice would keep the whole string in memory. */
+function copyOfStart(text) {
+  return new TextDecoder("utf-8", { ignoreBOM: true }).decode(encoder.encode(text.slice(0, RETAINED_CHARS_MAX)));
+}
+
+/** Returns the size in bytes of a whole body that was sent as text or base64. */
 export function sizeOf(record) {
+  if (record.original !== undefined) return record.original.bytes;
   if (typeof record.body === "string") return encoder.encode(record.body).length;
   if (typeof record.body_b64 === "string") return base64Size(record.body_b64);
   return 0;
@@ -47,11 +67,16 @@ export function formatBody(record, mode) {
     const { text, note } = formatHex(record);
     return { text, note: joinNotes("The body is not UTF-8 text.", note), isHex: true };
   }
-  const indented = mode === "json" ? indentJson(record.body) : record.body;
+  const indented = mode === "json" ? indentJson(record.body, record.original?.isJson) : record.body;
   const note = indented === null ? "The body is not JSON; it is shown as text." : null;
   const text = indented ?? record.body;
-  if (text.length <= SHOWN_CHARS_MAX) return { text, note, isHex: false };
-  const cut = `The first ${SHOWN_CHARS_MAX.toLocaleString("en")} of ${text.length.toLocaleString("en")} characters are shown.`;
+  if (text.length <= SHOWN_CHARS_MAX && record.original === undefined) return { text, note, isHex: false };
+  const total = (record.original?.chars ?? record.body.length).toLocaleString("en");
+  // Indentation changes the length, so the characters shown cannot be compared with the total.
+  const cut =
+    mode === "json" && indented !== null
+      ? `Only the start of the body is shown; it has ${total} characters.`
+      : `The first ${SHOWN_CHARS_MAX.toLocaleString("en")} of ${total} characters are shown.`;
   return { text: text.slice(0, SHOWN_CHARS_MAX), note: joinNotes(note, cut), isHex: false };
 }
 
@@ -71,20 +96,17 @@ function formatHex(record) {
 
 /**
  * Indents JSON text, or returns null if it is invalid. Works on tokens so that numbers, escapes and key order stay as written:
- * parsing and printing would round large numbers.
+ * parsing and printing would round large numbers. If `text` is only the start of a body, `isValid` says whether the whole is JSON.
  */
-export function indentJson(text) {
-  try {
-    JSON.parse(text);
-  } catch {
-    return null;
-  }
+export function indentJson(text, isValid = isJson(text)) {
+  if (!isValid) return null;
   let out = "";
   let depth = 0;
   // True if the previous token opened an object or array. An empty one stays on one line.
   let opened = false;
   const newLine = () => `\n${"  ".repeat(depth)}`;
-  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g)) {
+  // A truncated body may end inside a string, so the closing quote is optional.
+  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"?|[{}[\],:]|[^\s{}[\],:"]+/g)) {
     const isOpened = opened;
     opened = token === "{" || token === "[";
     if (opened) {
@@ -98,6 +120,15 @@ export function indentJson(text) {
     if (out.length > SHOWN_CHARS_MAX * 2) break;
   }
   return out;
+}
+
+function isJson(text) {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 function bytesOf(record) {

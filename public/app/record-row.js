@@ -1,13 +1,11 @@
 /** One row of a record list, which expands to show the key, headers and body. */
 import { element } from "./dom.js";
 import { formatBytes, formatClock, formatInstant } from "./format.js";
-import { formatBody, previewOf, sizeOf } from "./record-body.js";
+import { formatBody, previewOf, sizeOf, truncateBody } from "./record-body.js";
 import { streamHref } from "./routes.js";
 import { streamPath } from "./streams-api.js";
 
-/** With `truncate`, a row retains only this much of its body. */
-const RETAINED_CHARS_MAX = 64 * 1024;
-
+/** With `truncate`, the row keeps only the start of a large body in memory. */
 export function recordRow(record, { name, mode, isOpen = false, truncate = false }) {
   const size = sizeOf(record);
   const retained = truncate ? truncateBody(record) : record;
@@ -75,17 +73,4 @@ function keyOf(record) {
 function headerValue(header) {
   if (typeof header.value === "string") return header.value;
   return typeof header.value_b64 === "string" ? `base64 ${header.value_b64}` : "null";
-}
-
-/** Copies the start of a string. A plain slice would keep the whole string in memory. */
-function copyOfStart(text) {
-  return new TextDecoder("utf-8", { ignoreBOM: true }).decode(new TextEncoder().encode(text.slice(0, RETAINED_CHARS_MAX)));
-}
-
-function truncateBody(record) {
-  if (typeof record.body === "string" && record.body.length > RETAINED_CHARS_MAX) return { ...record, body: copyOfStart(record.body) };
-  if (typeof record.body_b64 === "string" && record.body_b64.length > RETAINED_CHARS_MAX) {
-    return { ...record, body_b64: copyOfStart(record.body_b64) };
-  }
-  return record;
 }
