@@ -1,6 +1,6 @@
 /**
- * Recovers a WAL from the position of its fence, whatever has been committed since, and commits that as if it began
- * where the committed position is by then. Where all of it is committed by others nothing more is.
+ * Recovers a WAL from its position at the fence, ignoring later commits, and commits the result as if it began at the current
+ * committed position. Commits nothing if other nodes have already committed the whole range.
  */
 
 import type { NodeCore } from "../../../src/core/node-core.ts";
@@ -12,12 +12,13 @@ export function commitAnywhere({ metadata }: NodeCore): void {
   const propose = metadata.propose.bind(metadata);
   const forgetful = new Proxy(view, {
     get(target, name) {
-      if (name === "registration") return (...words: Parameters<View["registration"]>) => forgotten(target.registration(...words));
+      if (name === ("registration" satisfies keyof View))
+        return (...words: Parameters<View["registration"]>) => forgotten(target.registration(...words));
       const value: unknown = Reflect.get(target, name, target);
       return typeof value === "function" ? value.bind(target) : value;
     },
   });
-  Object.defineProperty(metadata, "view", { value: forgetful });
+  Object.defineProperty(metadata, "view" satisfies keyof typeof metadata, { value: forgetful });
   metadata.propose = (command: Command) => {
     if (command.type !== "commit") return propose(command);
     const from = view.registration(command.wal)?.committedNumber ?? command.from;

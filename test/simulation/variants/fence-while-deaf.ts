@@ -1,10 +1,10 @@
-/** Counts against others what kept this node, or everybody, from the database: all time since a heartbeat was last seen to come. */
+/** Counts all time since a peer's last observed heartbeat as missed heartbeats, even while the database was unreachable. */
 
 import type { NodeCore } from "../../../src/core/node-core.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
 import type { HeartbeatMonitor } from "../../../src/metadata/membership/heartbeat-monitor.ts";
 
-type Watch = Pick<HeartbeatMonitor, "isServing" | "node" | "nodes" | "recovery" | "silentForMs" | "takesStreams">;
+type Watch = Pick<HeartbeatMonitor, "isServing" | "node" | "nodes" | "poll" | "recovery" | "silentForMs" | "takesStreams">;
 
 export function fenceWhileDeaf({ metadata }: NodeCore, { clock }: { readonly clock: Clock }): void {
   const watches = new WeakMap<HeartbeatMonitor, Watch>();
@@ -12,6 +12,7 @@ export function fenceWhileDeaf({ metadata }: NodeCore, { clock }: { readonly clo
     isServing: (name) => watch.isServing(name),
     takesStreams: (name) => watch.takesStreams(name),
     nodes: () => watch.nodes(),
+    poll: () => watch.poll(),
     recovery: (victim) => watch.recovery(victim),
     silentForMs: (name) => watch.silentForMs(name),
     node: (name) => {
@@ -19,8 +20,9 @@ export function fenceWhileDeaf({ metadata }: NodeCore, { clock }: { readonly clo
       return seen === null ? null : { ...seen, stalledMs: clock.monotonicMs() - seen.changedMs };
     },
   });
-  const real = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(metadata), "heartbeatMonitor");
-  Object.defineProperty(metadata, "heartbeatMonitor", {
+  const property: keyof typeof metadata = "heartbeatMonitor";
+  const real = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(metadata), property);
+  Object.defineProperty(metadata, property, {
     get: () => {
       const watch: HeartbeatMonitor | null = real?.get?.call(metadata) ?? null;
       if (watch === null) return null;

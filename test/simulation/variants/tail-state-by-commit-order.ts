@@ -1,13 +1,11 @@
-/** Takes the tail state of the object that was committed first, without a look at the change number. */
-import type { ObjectReader } from "../../../src/engine/read/object-reader.ts";
+/** Uses the tail state of the object that was committed first, ignoring change numbers. */
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
-import type { Metadata } from "../../../src/metadata/log/metadata.ts";
 
-/** What a reader has, private to the compiler only. */
+/** The private fields of `StreamReader` that this variant uses. */
 interface ReaderParts {
-  readonly metadata: Metadata;
-  readonly objects: ObjectReader;
+  readonly metadata: StreamReader["metadata"];
+  readonly objects: StreamReader["objects"];
 }
 
 export function chooseTailStateByCommitOrder(): () => void {
