@@ -1,4 +1,4 @@
-/** Comparisons of the suite: they throw what was expected and what came. */
+/** Assertions for suites that run outside a test runner. Each error has the expected and the actual value. */
 import { dequal } from "dequal";
 
 export function equal(actual: unknown, expected: unknown, what: string): void {
@@ -6,29 +6,29 @@ export function equal(actual: unknown, expected: unknown, what: string): void {
 }
 
 export function isTrue(condition: boolean, what: string): void {
-  if (!condition) throw new Error(`not so: ${what}`);
+  if (!condition) throw new Error(`assertion failed: ${what}`);
 }
 
 export function matches(text: string | null, pattern: RegExp, what: string): void {
   if (text === null || !pattern.test(text)) throw new Error(`${what}: expected ${pattern}, got ${show(text)}`);
 }
 
-/** The answer's status, with its body in the message if it is another. */
-export function status(answer: { readonly status: number; readonly text: string }, expected: number, what = "status"): void {
-  if (answer.status !== expected) throw new Error(`${what}: expected ${expected}, got ${answer.status} ${answer.text.slice(0, 200)}`);
+/** Checks the status. The error includes the start of the body. */
+export function status(response: { readonly status: number; readonly text: string }, expected: number, what = "status"): void {
+  if (response.status !== expected) throw new Error(`${what}: expected ${expected}, got ${response.status} ${response.text.slice(0, 200)}`);
 }
 
-/** An error answer of the protocol (§2). */
-export function refused(
-  answer: { readonly status: number; readonly text: string; readonly headers: Headers },
+/** Checks that the response is a Pico protocol error with the given status and code. */
+export function rejected(
+  response: { readonly status: number; readonly text: string; readonly headers: Headers },
   expected: number,
   code: string,
-  what = "refusal",
+  what = "error response",
 ): void {
-  status(answer, expected, what);
-  equal(answer.headers.get("content-type"), "application/json", `${what}: content type`);
-  equal(answer.headers.get("cache-control"), "no-store", `${what}: cache-control`);
-  equal((JSON.parse(answer.text) as { error: unknown }).error, code, `${what}: code`);
+  status(response, expected, what);
+  equal(response.headers.get("content-type"), "application/json", `${what}: content type`);
+  equal(response.headers.get("cache-control"), "no-store", `${what}: cache-control`);
+  equal((JSON.parse(response.text) as { error: unknown }).error, code, `${what}: code`);
 }
 
 function show(value: unknown): string {

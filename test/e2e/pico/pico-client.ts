@@ -1,6 +1,6 @@
-/** HTTP as the suite speaks it: by `fetch` where that changes nothing, by bytes on a socket where it would. */
+/** The suite's HTTP client. It uses `fetch`, or a raw socket for requests that `fetch` would normalize or reject. */
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly text: string;
@@ -20,20 +20,20 @@ export interface JsonRecord {
 type HeaderList = Readonly<Record<string, string>>;
 type RequestBody = string | Uint8Array<ArrayBuffer>;
 
-/** The head of an answer that sends to another node. */
+/** Matches the headers of a redirect to another node. */
 const REDIRECT = /^HTTP\/1\.1 307 .*?\r\nlocation: (http:\/\/[^/]+).*?\r\n\r\n/is;
 
-/** Hops of one request. */
+/** Redirects to follow for one request. */
 const HOPS_MAX = 5;
 
 export class PicoClient {
-  /** `followsRedirects`: a request is sent again, whole, to where a 307 says. */
+  /** With `followsRedirects`, a 307 makes the client resend the whole request to the new location. */
   constructor(
     readonly url: string,
     readonly followsRedirects = false,
   ) {}
 
-  async request(method: string, target: string, headers: HeaderList = {}, body?: RequestBody): Promise<Answer> {
+  async request(method: string, target: string, headers: HeaderList = {}, body?: RequestBody): Promise<HttpResponse> {
     const init: RequestInit = { method, headers, redirect: "manual", ...(body === undefined ? {} : { body }) };
     let response = await fetch(this.url + target, init);
     for (let hop = 1; this.followsRedirects && response.status === 307 && hop <= HOPS_MAX; hop++) {
@@ -44,28 +44,28 @@ export class PicoClient {
     return { status: response.status, headers: response.headers, text, bytes, json: () => JSON.parse(text) as unknown };
   }
 
-  get(target: string, headers?: HeaderList): Promise<Answer> {
+  get(target: string, headers?: HeaderList): Promise<HttpResponse> {
     return this.request("GET", target, headers);
   }
 
-  head(target: string): Promise<Answer> {
+  head(target: string): Promise<HttpResponse> {
     return this.request("HEAD", target);
   }
 
-  put(target: string, headers?: HeaderList, body?: RequestBody): Promise<Answer> {
+  put(target: string, headers?: HeaderList, body?: RequestBody): Promise<HttpResponse> {
     return this.request("PUT", target, headers, body);
   }
 
-  /** Without a content type unless one is given. */
-  post(target: string, body: RequestBody, headers: HeaderList = {}): Promise<Answer> {
+  /** Sends no content type unless one is given. */
+  post(target: string, body: RequestBody, headers: HeaderList = {}): Promise<HttpResponse> {
     return this.request("POST", target, { "content-type": "", ...headers }, body);
   }
 
-  delete(target: string): Promise<Answer> {
+  delete(target: string): Promise<HttpResponse> {
     return this.request("DELETE", target);
   }
 
-  /** Creates a stream and appends one record a text. */
+  /** Creates a stream and appends one record per body. */
   async fill(name: string, bodies: readonly string[], headers: HeaderList = { "content-type": "text/plain" }): Promise<void> {
     await this.put(name, headers);
     for (const body of bodies) await this.post(name, body);
@@ -75,11 +75,11 @@ export class PicoClient {
     return (await this.get(target)).json() as readonly JsonRecord[];
   }
 
-  /** Sends bytes as they are and returns the answer's bytes as text, once the connection ends or `until` is in it. */
+  /** Sends `text` verbatim. Returns what was received once it matches `until`, the connection closes or the timeout passes. */
   async raw(text: string, until: RegExp | null = null, timeoutMs = 5000): Promise<string> {
     const received = await this.#rawAt(this.url, text, until, timeoutMs);
-    const leadsTo = this.followsRedirects ? REDIRECT.exec(received)?.[1] : undefined;
-    return leadsTo === undefined ? received : this.#rawAt(leadsTo, text, until, timeoutMs);
+    const redirectUrl = this.followsRedirects ? REDIRECT.exec(received)?.[1] : undefined;
+    return redirectUrl === undefined ? received : this.#rawAt(redirectUrl, text, until, timeoutMs);
   }
 
   #rawAt(url: string, text: string, until: RegExp | null, timeoutMs: number): Promise<string> {
@@ -110,13 +110,13 @@ export class PicoClient {
     });
   }
 
-  /** Where the stream is answered for, for clients that follow no redirect. */
+  /** Returns the URL of the node that serves the stream, for clients that do not follow redirects. */
   async homeOf(target: string): Promise<string> {
     const { status, headers } = await fetch(this.url + target, { method: "HEAD", redirect: "manual" });
     return status === 307 ? new URL(headers.get("location") ?? "").origin : this.url;
   }
 
-  /** A request line with its target as written, answered in full. */
+  /** Sends a request without normalizing its target, and reads the whole response. */
   async rawRequest(
     method: string,
     target: string,
@@ -131,8 +131,8 @@ export class PicoClient {
     return { status: Number(text.slice(9, 12)), head: text.slice(0, end), body: text.slice(end + 4) };
   }
 
-  /** The events of an SSE answer, until it ends or `isEnough`. */
-  async events(target: string, isEnough: (events: readonly SseEvent[]) => boolean, headers: HeaderList = {}): Promise<SseAnswer> {
+  /** Reads an SSE response until it ends or `isEnough` returns true. */
+  async events(target: string, isEnough: (events: readonly SseEvent[]) => boolean, headers: HeaderList = {}): Promise<SseResponse> {
     const abort = new AbortController();
     const response = await fetch(this.url + target, { headers, signal: abort.signal });
     const reader = response.body?.getReader();
@@ -157,12 +157,12 @@ export interface SseEvent {
   readonly data: string;
 }
 
-export interface SseAnswer {
+export interface SseResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly text: string;
   readonly events: readonly SseEvent[];
-  /** The server ended it. */
+  /** True if the server ended the response. */
   readonly isEnded: boolean;
 }
 

@@ -1,12 +1,12 @@
 /**
- * Runs the Pico suite against the real server process, or against `PICO_URL` (and `PICO_DS_URL`, the
- * Durable Streams listener of the same node). A foreign server's settings are told by `PICO_LONG_POLL_SEC`,
+ * Runs the Pico suite against a real server process, or against the external server at `PICO_URL` (with `PICO_DS_URL`, the
+ * same node's Durable Streams listener). Give an external server's settings in `PICO_LONG_POLL_SEC`,
  * `PICO_SSE_SEC` and `PICO_REQUEST_BYTES`.
  *
  *   bun test/e2e/pico/run.ts [--minio | --postgres]
  *   bun test/e2e/pico/run.ts --through redirect|proxy     against a node that owns none of the streams
  *
- * `--minio`: storage and WAL of the server are in a bucket of a real MinIO; `--postgres`: metadata and WAL in a real Postgres.
+ * `--minio` puts the server's storage and WAL in a MinIO bucket; `--postgres` puts its metadata and WAL in Postgres.
  */
 
 import { isMinioThere, startMinio } from "../../../scripts/minio.ts";
@@ -19,12 +19,12 @@ import { appendCases } from "./cases/append-cases.ts";
 import { commonCases } from "./cases/common-cases.ts";
 import { createCases } from "./cases/create-cases.ts";
 import { edgeCases } from "./cases/edge-cases.ts";
+import { exampleCases } from "./cases/example-cases.ts";
 import { liveCases } from "./cases/live-cases.ts";
 import { producerCases } from "./cases/producer-cases.ts";
 import { protocolsCases } from "./cases/protocols-cases.ts";
 import { readCases } from "./cases/read-cases.ts";
 import { streamCases } from "./cases/stream-cases.ts";
-import { workedCases } from "./cases/worked-cases.ts";
 import { startServer } from "./server-process.ts";
 import { runSuite, type SuiteResult, type Target } from "./suite.ts";
 
@@ -38,10 +38,10 @@ const CASES = [
   ...liveCases,
   ...streamCases,
   ...protocolsCases,
-  ...workedCases,
+  ...exampleCases,
 ];
 
-/** Short waits and a small body limit, so that reaching them is quick. */
+/** Short waits and a small body limit, so that the cases reach them quickly. */
 const LONG_POLL_SECONDS = 2;
 const SSE_SECONDS = 3;
 const REQUEST_BYTES = 1024 * 1024;
@@ -56,7 +56,7 @@ const FLAGS = [
 process.exit(await main());
 
 async function main(): Promise<number> {
-  if (process.env.PICO_URL !== undefined) return close(await runSuite(foreignTarget(process.env.PICO_URL), CASES));
+  if (process.env.PICO_URL !== undefined) return close(await runSuite(externalTarget(process.env.PICO_URL), CASES));
   const routing = routingToTest(process.argv);
   if (routing !== null) return close(await runThrough(routing));
   if (process.argv.includes("--minio")) return runOnMinio();
@@ -88,19 +88,19 @@ function close({ passed, failed, skipped }: SuiteResult): number {
   return closeSuite(passed, failed, skipped);
 }
 
-/** `places`: flags of where the node keeps its state. */
-async function runOwnServer(places: readonly string[], environment: Readonly<Record<string, string>> = {}): Promise<SuiteResult> {
-  const server = await startServer([...FLAGS, ...places], environment);
-  return endWith(await runSuite(ownTarget(server), CASES), await server.stop());
+/** `storageFlags` say where the node keeps its state. */
+async function runOwnServer(storageFlags: readonly string[], environment: Readonly<Record<string, string>> = {}): Promise<SuiteResult> {
+  const server = await startServer([...FLAGS, ...storageFlags], environment);
+  return withExitCode(await runSuite(ownTarget(server), CASES), await server.stop());
 }
 
 async function runThrough(routing: "redirect" | "proxy"): Promise<SuiteResult> {
   const cluster = await startSplitCluster(routing, FLAGS);
-  const result = await runSuite({ ...ownTarget(cluster), isForeign: true, isRedirecting: routing === "redirect" }, CASES);
+  const result = await runSuite({ ...ownTarget(cluster), isNonOwner: true, isRedirecting: routing === "redirect" }, CASES);
   const strayCount = await cluster.strayCount();
-  const ended = endWith(result, await cluster.stop());
+  const ended = withExitCode(result, await cluster.stop());
   if (strayCount === 0) return ended;
-  console.log(`failed: the node that was to own nothing owns ${strayCount} streams`);
+  console.log(`failed: the node that should own no streams owns ${strayCount} streams`);
   return { ...ended, failed: ended.failed + 1 };
 }
 
@@ -115,13 +115,13 @@ function ownTarget({ picoUrl, durableStreamsUrl }: { readonly picoUrl: string; r
   };
 }
 
-function endWith(result: SuiteResult, exitCode: number): SuiteResult {
+function withExitCode(result: SuiteResult, exitCode: number): SuiteResult {
   if (exitCode === 0) return result;
   console.log(`failed: the server's graceful stop ended with exit code ${exitCode}`);
   return { ...result, failed: result.failed + 1 };
 }
 
-function foreignTarget(picoUrl: string): Target {
+function externalTarget(picoUrl: string): Target {
   return {
     picoUrl,
     durableStreamsUrl: process.env.PICO_DS_URL ?? null,

@@ -1,43 +1,64 @@
 /**
- * A black-box suite of the Pico protocol: cases that know a URL and nothing of the server behind it.
- * Each names the sections of the contract that it checks; a section without a case fails the run.
+ * A black-box test suite for the Pico protocol: its cases know only the server's URL and settings.
+ * Each case names the topics that it covers, and a topic without a case fails the run.
  */
 import { PicoClient } from "./pico-client.ts";
 
-/** Sections of the contract that must have cases. */
-export const SECTIONS = ["1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "12", "13", "14", "15"] as const;
+const TOPICS = [
+  "routes",
+  "names",
+  "query parameters",
+  "value syntax",
+  "response headers",
+  "CORS",
+  "errors and limits",
+  "create",
+  "expiry",
+  "append",
+  "producers",
+  "match, close and trim",
+  "read",
+  "long poll",
+  "SSE",
+  "head, delete and list",
+  "binary batches",
+  "both protocols",
+  "ownership",
+  "examples",
+] as const;
+
+type Topic = (typeof TOPICS)[number];
 
 export interface Target {
   readonly picoUrl: string;
-  /** The Durable Streams listener of the same streams; null: cases that need it are left out. */
+  /** The Durable Streams listener for the same streams. If null, the cases that need it are skipped. */
   readonly durableStreamsUrl: string | null;
   readonly longPollSeconds: number;
   readonly sseSeconds: number;
   readonly requestBytesMax: number;
   readonly pageBytes: number;
-  /** The node answers for streams of others by redirects. @default false */
+  /** The node redirects requests for streams that it does not own. @default false */
   readonly isRedirecting?: boolean;
-  /** Another node than the one that answers owns the streams. @default false */
-  readonly isForeign?: boolean;
+  /** The node under test owns none of the streams. @default false */
+  readonly isNonOwner?: boolean;
 }
 
 export interface CaseContext {
   readonly target: Target;
   readonly pico: PicoClient;
-  /** Throws in a case that `needsDurableStreams` does not mark. */
+  /** Throws if the target has no such listener, so a case that uses it must set `needsDurableStreams`. */
   readonly durableStreams: PicoClient;
-  /** A stream name that nobody else uses. */
+  /** Returns a unique stream name. */
   newName(): string;
 }
 
 export interface PicoCase {
-  /** `§7`, `§1.4`: of the contract's page on the protocol. */
-  readonly sections: readonly string[];
-  /** The fact, and its condition. */
+  readonly topics: readonly Topic[];
+  /** The behaviour and its condition. */
   readonly name: string;
   readonly needsDurableStreams?: boolean;
-  /** Why it cannot hold where another node owns the streams; it is left out there. */
-  readonly whyNotForeign?: string;
+  /** If set, the case is skipped on a node that does not own the streams, for this reason. */
+  readonly ownerOnlyReason?: string;
   run(context: CaseContext): Promise<void>;
 }
 
@@ -49,64 +70,65 @@ export interface SuiteResult {
   readonly skipped: number;
 }
 
-/** Cases under way at once: they wait more than they work. */
+/** Cases that run concurrently. They spend most of their time waiting. */
 const PARALLEL_MAX = 8;
 
 export async function runSuite(target: Target, cases: CaseList): Promise<SuiteResult> {
   const runId = crypto.randomUUID().slice(0, 8);
-  const isOffered = (one: PicoCase) =>
-    (one.needsDurableStreams !== true || target.durableStreamsUrl !== null) &&
-    (one.whyNotForeign === undefined || target.isForeign !== true);
-  const chosen = cases.filter(isOffered);
+  const isApplicable = (testCase: PicoCase) =>
+    (testCase.needsDurableStreams !== true || target.durableStreamsUrl !== null) &&
+    (testCase.ownerOnlyReason === undefined || target.isNonOwner !== true);
+  const chosen = cases.filter(isApplicable);
   const failures: string[] = [];
-  let taken = 0;
+  let nextIndex = 0;
   async function work(): Promise<void> {
-    for (let index = taken++; index < chosen.length; index = taken++) {
-      const one = chosen[index];
-      if (one === undefined) return;
-      const error = await runCase(target, one, `/suite/${runId}/${index}`);
-      if (error !== null) failures.push(`${label(one)}\n    ${error.split("\n").slice(0, 12).join("\n    ")}`);
+    for (let index = nextIndex++; index < chosen.length; index = nextIndex++) {
+      const testCase = chosen[index];
+      if (testCase === undefined) return;
+      const error = await runCase(target, testCase, `/suite/${runId}/${index}`);
+      if (error !== null) failures.push(`${label(testCase)}\n    ${error.split("\n").slice(0, 12).join("\n    ")}`);
     }
   }
   await Promise.all(Array.from({ length: PARALLEL_MAX }, work));
   for (const failure of failures) console.log(`failed: ${failure}`);
-  const missing = printSections(chosen);
+  const missing = printTopics(chosen);
   const failed = failures.length + missing;
   return { passed: chosen.length - failures.length, failed, skipped: cases.length - chosen.length };
 }
 
-async function runCase(target: Target, one: PicoCase, prefix: string): Promise<string | null> {
+async function runCase(target: Target, testCase: PicoCase, prefix: string): Promise<string | null> {
   let names = 0;
   const context: CaseContext = {
     target,
     pico: new PicoClient(target.picoUrl, target.isRedirecting),
     get durableStreams() {
-      if (target.durableStreamsUrl === null) throw new Error("the case does not say that it needs the Durable Streams listener");
+      if (target.durableStreamsUrl === null)
+        throw new Error("the case uses the Durable Streams listener but does not set needsDurableStreams");
       return new PicoClient(target.durableStreamsUrl, target.isRedirecting);
     },
     newName: () => `${prefix}/${names++}`,
   };
   try {
-    await one.run(context);
+    await testCase.run(context);
     return null;
   } catch (error) {
     return error instanceof Error ? (error.stack ?? error.message) : String(error);
   }
 }
 
-/** Prints each section with the number of its cases; returns how many sections have none. */
-function printSections(cases: CaseList): number {
+/** Prints the number of cases for each topic, and returns how many topics have none. */
+function printTopics(cases: CaseList): number {
   let missing = 0;
-  for (const section of SECTIONS) {
-    const count = cases.filter(({ sections }) => sections.some((one) => one === section || one.startsWith(`${section}.`))).length;
-    console.log(`§${section}: ${count} cases`);
+  for (const topic of TOPICS) {
+    const count = cases.filter(({ topics }) => topics.includes(topic)).length;
+    console.log(`${topic}: ${count} cases`);
     if (count > 0) continue;
     missing += 1;
-    console.log(`failed: section ${section} has no case`);
+    console.log(`failed: topic "${topic}" has no case`);
   }
   return missing;
 }
 
-function label(one: PicoCase): string {
-  return `${one.sections.map((section) => `§${section}`).join(", ")} ${one.name}`;
+function label(testCase: PicoCase): string {
+  return `[${testCase.topics.join("; ")}] ${testCase.name}`;
 }

@@ -1,29 +1,29 @@
-/** §1: routes, names, queries, numbers, headers of all answers. */
+/** Rules for all requests: routes, names, query parameters, value syntax, response headers and CORS. */
 import { connect } from "node:http2";
-import { equal, isTrue, matches, refused, status } from "../expect.ts";
+import { equal, isTrue, matches, rejected, status } from "../expect.ts";
 import type { CaseList } from "../suite.ts";
 
 const TEXT = { "content-type": "text/plain" };
 
 export const commonCases: CaseList = [
   {
-    sections: ["1.1"],
-    name: "the root is no stream: PUT and POST 400, DELETE 404 without body, HEAD as the list",
+    topics: ["routes"],
+    name: "the root is not a stream: PUT and POST are 400, DELETE is an empty 404, and HEAD is that of the list",
     async run({ pico }) {
-      refused(await pico.put("/"), 400, "bad_request", "PUT");
-      refused(await pico.post("/", "x"), 400, "bad_request", "POST");
+      rejected(await pico.put("/"), 400, "bad_request", "PUT");
+      rejected(await pico.post("/", "x"), 400, "bad_request", "POST");
       for (const [method, expected] of [
         ["HEAD", 200],
         ["DELETE", 404],
       ] as const) {
-        const answer = await pico.request(method, "/");
-        status(answer, expected, method);
-        equal(answer.text, "", `${method} body`);
+        const response = await pico.request(method, "/");
+        status(response, expected, method);
+        equal(response.text, "", `${method} body`);
       }
     },
   },
   {
-    sections: ["1.1", "2"],
+    topics: ["routes", "errors and limits"],
     name: "other methods are 405 with Allow, also on missing streams and on the root",
     async run({ pico, newName }) {
       for (const [method, target] of [
@@ -31,15 +31,15 @@ export const commonCases: CaseList = [
         ["PURGE", newName()],
         ["PROPFIND", "/"],
       ] as const) {
-        const answer = await pico.rawRequest(method, target);
-        equal(answer.status, 405, `${method} status`);
-        matches(answer.head, /\r\nallow: .*\bGET\b/i, "Allow");
-        equal((JSON.parse(answer.body) as { error: string }).error, "method_not_allowed", "code");
+        const response = await pico.rawRequest(method, target);
+        equal(response.status, 405, `${method} status`);
+        matches(response.head, /\r\nallow: .*\bGET\b/i, "Allow");
+        equal((JSON.parse(response.body) as { error: string }).error, "method_not_allowed", "code");
       }
     },
   },
   {
-    sections: ["1.1"],
+    topics: ["routes"],
     name: "HTTP/2 with prior knowledge is served on the same port",
     async run({ pico, newName }) {
       const name = newName();
@@ -61,15 +61,15 @@ export const commonCases: CaseList = [
           session.on("error", reject);
           stream.end();
         });
-        equal(body, "200 over h2", "answer");
+        equal(body, "200 over h2", "response");
       } finally {
         session.close();
       }
     },
   },
   {
-    sections: ["1.2"],
-    name: "names are not folded: a, a/, a//b and A are four streams",
+    topics: ["names"],
+    name: "names are not normalized: a, a/, a//b and A are four streams",
     async run({ pico, newName }) {
       const base = newName();
       for (const suffix of ["/a", "/a/", "/a//b", "/A"]) {
@@ -82,7 +82,7 @@ export const commonCases: CaseList = [
     },
   },
   {
-    sections: ["1.2"],
+    topics: ["names"],
     name: "a name is the path decoded once: %61 is a, %2F is a slash, %2561 stays %61",
     async run({ pico, newName }) {
       const base = newName();
@@ -99,31 +99,31 @@ export const commonCases: CaseList = [
     },
   },
   {
-    sections: ["1.2", "3.2"],
+    topics: ["names", "create"],
     name: "Location has each segment percent-encoded",
     async run({ pico, newName }) {
       const base = newName();
-      const answer = await pico.rawRequest("PUT", `${base}/a%20b/%C3%A9%3F`, TEXT);
-      matches(answer.head, new RegExp(`\\r\\nlocation: ${base}/a%20b/%C3%A9%3F\\r?`, "i"), "Location");
-      // "//host/path" would be an address of another server.
+      const response = await pico.rawRequest("PUT", `${base}/a%20b/%C3%A9%3F`, TEXT);
+      matches(response.head, new RegExp(`\\r\\nlocation: ${base}/a%20b/%C3%A9%3F\\r?`, "i"), "Location");
+      // "//host/path" would refer to another server.
       const slashes = await pico.rawRequest("PUT", `/${base}`, TEXT);
-      matches(slashes.head, new RegExp(`\\r\\nlocation: /%2F${base.slice(1)}\\r?`, "i"), "Location of a name with two slashes in front");
+      matches(slashes.head, new RegExp(`\\r\\nlocation: /%2F${base.slice(1)}\\r?`, "i"), "Location of a name with two leading slashes");
     },
   },
   {
-    sections: ["1.2"],
+    topics: ["names"],
     name: "malformed escapes, invalid UTF-8, control characters and encoded dot segments are 400",
     async run({ pico, newName }) {
       const base = newName();
       for (const path of ["/%", "/%zz", "/%C3", "/%ff%fe", "/%00", "/%0d%0a", "/%7f", "/a%2F..%2Fb", "/a%2F.", "/x#y"]) {
-        const answer = await pico.rawRequest("PUT", base + path, TEXT);
-        equal(answer.status, 400, `PUT ${path}`);
-        equal((JSON.parse(answer.body) as { error: string }).error, "bad_request", "code");
+        const response = await pico.rawRequest("PUT", base + path, TEXT);
+        equal(response.status, 400, `PUT ${path}`);
+        equal((JSON.parse(response.body) as { error: string }).error, "bad_request", "code");
       }
     },
   },
   {
-    sections: ["1.2"],
+    topics: ["names"],
     name: "encoded slashes and dots never reach another stream",
     async run({ pico, newName }) {
       const base = newName();
@@ -134,46 +134,46 @@ export const commonCases: CaseList = [
         "/other/..%2ftenant/secret",
         "/%252e%252e/tenant/secret",
       ]) {
-        const answer = await pico.rawRequest("GET", `${base}${path}?format=raw`);
-        isTrue(!answer.body.includes("secret") || answer.status >= 400, `${path} gave ${answer.status} ${answer.body}`);
+        const response = await pico.rawRequest("GET", `${base}${path}?format=raw`);
+        isTrue(!response.body.includes("secret") || response.status >= 400, `${path} gave ${response.status} ${response.body}`);
       }
     },
   },
   {
-    sections: ["1.2"],
-    name: "names have 1,024 bytes at most; the refusal names the limit",
+    topics: ["names"],
+    name: "a name over 1,024 bytes is rejected, and the error names the limit",
     async run({ pico, newName }) {
       const base = `${newName()}/`;
       status(await pico.put(base + "n".repeat(1024 - base.length), TEXT), 201, "1,024 bytes");
-      const answer = await pico.put(base + "n".repeat(1025 - base.length), TEXT);
-      refused(answer, 400, "bad_request", "1,025 bytes");
-      matches(answer.text, /1024/, "message");
+      const response = await pico.put(base + "n".repeat(1025 - base.length), TEXT);
+      rejected(response, 400, "bad_request", "1,025 bytes");
+      matches(response.text, /1024/, "message");
     },
   },
   {
-    sections: ["1.2"],
-    name: "reserved names: writes below /_sys are 400, unknown ones read as 404",
+    topics: ["names"],
+    name: "reserved names: writes under /_sys are 400, and reads of unknown ones are 404",
     async run({ pico }) {
-      refused(await pico.put("/_sys/x", TEXT), 400, "bad_request", "PUT");
-      refused(await pico.post("/_sys/x", "x"), 400, "bad_request", "POST");
+      rejected(await pico.put("/_sys/x", TEXT), 400, "bad_request", "PUT");
+      rejected(await pico.post("/_sys/x", "x"), 400, "bad_request", "POST");
       status(await pico.delete("/_sys/x"), 400, "DELETE");
-      refused(await pico.get("/_sys/no-such"), 404, "not_found", "GET");
-      refused(await pico.put("/_streams/x", TEXT), 400, "bad_request", "PUT /_streams");
+      rejected(await pico.get("/_sys/no-such"), 404, "not_found", "GET");
+      rejected(await pico.put("/_streams/x", TEXT), 400, "bad_request", "PUT /_streams");
     },
   },
   {
-    sections: ["1.2"],
-    name: "reserved paths of features that are not there answer 404 not_found",
+    topics: ["names"],
+    name: "paths reserved for unsupported features are 404 not_found",
     async run({ pico }) {
       for (const path of ["/_schemas/x", "/_streams/x", "/_groups", "/_groups/g/members"]) {
-        refused(await pico.get(path), 404, "not_found", path);
+        rejected(await pico.get(path), 404, "not_found", path);
       }
-      refused(await pico.put("/_schemas/x.json", { "content-type": "application/schema+json" }, "{}"), 404, "not_found", "PUT /_schemas");
+      rejected(await pico.put("/_schemas/x.json", { "content-type": "application/schema+json" }, "{}"), 404, "not_found", "PUT /_schemas");
     },
   },
   {
-    sections: ["1.2"],
-    name: "a longer segment that begins like a reserved one is an ordinary name",
+    topics: ["names"],
+    name: "a segment that only starts with a reserved name is an ordinary name",
     async run({ pico, newName }) {
       const name = `/_system${newName()}`;
       status(await pico.put(name, TEXT), 201, "PUT");
@@ -181,8 +181,8 @@ export const commonCases: CaseList = [
     },
   },
   {
-    sections: ["1.3"],
-    name: "the first duplicate wins, unknown parameters are ignored, keys are case-sensitive",
+    topics: ["query parameters"],
+    name: "the first of a repeated query parameter wins, unknown ones are ignored, and names are case-sensitive",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b", "c"]);
@@ -195,35 +195,35 @@ export const commonCases: CaseList = [
     },
   },
   {
-    sections: ["1.3", "1.4"],
+    topics: ["query parameters", "value syntax"],
     name: "values are percent-decoded: %2B7 is +7, a bare plus is a space",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b"]);
       equal((await pico.records(`${name}?seq=%2B1`)).length, 1, "records from +1");
-      refused(await pico.get(`${name}?seq=+1`), 400, "bad_request", "a space before the number");
+      rejected(await pico.get(`${name}?seq=+1`), 400, "bad_request", "a space before the number");
       equal((await pico.records(`${name}?seq=%31`)).length, 1, "records from %31");
     },
   },
   {
-    sections: ["1.4"],
+    topics: ["value syntax"],
     name: "strict numbers: no sign, space, leading zero, point, exponent or overflow",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
       for (const value of ["-1", "%2B1", "01", "1.0", "1e3", "0x1", "18446744073709551616", "abc", "1%20"]) {
-        for (const key of ["count", "bytes"]) refused(await pico.get(`${name}?${key}=${value}`), 400, "bad_request", `${key}=${value}`);
+        for (const key of ["count", "bytes"]) rejected(await pico.get(`${name}?${key}=${value}`), 400, "bad_request", `${key}=${value}`);
       }
       for (const value of ["-1", "+1", "01", "1.0", "18446744073709551616"]) {
-        refused(await pico.post(name, "x", { "pico-match-seq": value }), 400, "bad_request", `Pico-Match-Seq ${value}`);
-        refused(await pico.post(name, "", { "pico-trim-seq": value }), 400, "bad_request", `Pico-Trim-Seq ${value}`);
-        refused(await pico.put(newName(), { "pico-ttl": value }), 400, "bad_request", `Pico-TTL ${value}`);
+        rejected(await pico.post(name, "x", { "pico-match-seq": value }), 400, "bad_request", `Pico-Match-Seq ${value}`);
+        rejected(await pico.post(name, "", { "pico-trim-seq": value }), 400, "bad_request", `Pico-Trim-Seq ${value}`);
+        rejected(await pico.put(newName(), { "pico-ttl": value }), 400, "bad_request", `Pico-TTL ${value}`);
       }
       equal((await pico.head(name)).headers.get("pico-next-seq"), "1", "nothing was changed");
     },
   },
   {
-    sections: ["1.4"],
+    topics: ["value syntax"],
     name: "numbers keep their value at 2^53, 2^63 and 2^64-1",
     async run({ pico, newName }) {
       for (const ttl of ["9007199254740993", "9223372036854775807", "18446744073709551615"]) {
@@ -237,8 +237,8 @@ export const commonCases: CaseList = [
     },
   },
   {
-    sections: ["1.4"],
-    name: "an empty strict number means absent",
+    topics: ["value syntax"],
+    name: "an empty numeric header or parameter counts as absent",
     async run({ pico, newName }) {
       const name = newName();
       status(await pico.put(name, { "pico-ttl": "" }), 201, "PUT");
@@ -249,8 +249,8 @@ export const commonCases: CaseList = [
     },
   },
   {
-    sections: ["1.4", "7"],
-    name: "positions: leading zeros are fine, negative ones are 0, others are 400",
+    topics: ["value syntax", "read"],
+    name: "a position may have leading zeros, a negative one means 0, and an invalid one is 400",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b"]);
@@ -267,14 +267,14 @@ export const commonCases: CaseList = [
         "9007199254740993",
         "9223372036854775807",
       ]) {
-        refused(await pico.get(`${name}?seq=${value}`), 400, "bad_request", `seq=${value}`);
-        if (value !== "") refused(await pico.get(name, { "last-event-id": value }), 400, "bad_request", `Last-Event-ID ${value}`);
+        rejected(await pico.get(`${name}?seq=${value}`), 400, "bad_request", `seq=${value}`);
+        if (value !== "") rejected(await pico.get(name, { "last-event-id": value }), 400, "bad_request", `Last-Event-ID ${value}`);
       }
     },
   },
   {
-    sections: ["1.4"],
-    name: "boolean headers are true for true in any letter case, and false otherwise",
+    topics: ["value syntax"],
+    name: 'a boolean header is true only if its value is "true", in any letter case',
     async run({ pico, newName }) {
       for (const [value, isClosed] of [
         ["TRUE", "true"],
@@ -291,8 +291,8 @@ export const commonCases: CaseList = [
     },
   },
   {
-    sections: ["1.4", "3.1"],
-    name: "instants: UTC or unix milliseconds; other offsets, times before 1970 and other forms are 400",
+    topics: ["value syntax", "create"],
+    name: "a time is UTC or Unix milliseconds; other offsets, other formats and times before 1970 are 400",
     async run({ pico, newName }) {
       for (const [given, shown] of [
         ["2100-01-01T00:00:00Z", "2100-01-01T00:00:00Z"],
@@ -305,16 +305,16 @@ export const commonCases: CaseList = [
         equal((await pico.head(name)).headers.get("pico-expires-at"), shown, `shown for ${given}`);
       }
       for (const value of ["2100-01-01T00:00:00+00:00", "1969-12-31T23:59:59Z", "2100-02-30T00:00:00Z", "tomorrow", "2100-01-01"]) {
-        refused(await pico.put(newName(), { "pico-expires-at": value }), 400, "bad_request", value);
+        rejected(await pico.put(newName(), { "pico-expires-at": value }), 400, "bad_request", value);
       }
     },
   },
   {
-    sections: ["1.5"],
-    name: "every answer says nosniff and same-origin, errors too",
+    topics: ["response headers"],
+    name: "every response has the nosniff and same-origin headers, including errors",
     async run({ pico, newName }) {
       const name = newName();
-      const answers = [
+      const responses = [
         await pico.put(name, TEXT),
         await pico.post(name, "x"),
         await pico.get(name),
@@ -324,15 +324,15 @@ export const commonCases: CaseList = [
         await pico.request("OPTIONS", name),
         await pico.delete(name),
       ];
-      for (const answer of answers) {
-        equal(answer.headers.get("x-content-type-options"), "nosniff", "X-Content-Type-Options");
-        equal(answer.headers.get("cross-origin-resource-policy"), "same-origin", "Cross-Origin-Resource-Policy");
+      for (const response of responses) {
+        equal(response.headers.get("x-content-type-options"), "nosniff", "X-Content-Type-Options");
+        equal(response.headers.get("cross-origin-resource-policy"), "same-origin", "Cross-Origin-Resource-Policy");
       }
     },
   },
   {
-    sections: ["1.5", "7"],
-    name: "only full pages below the tail are cacheable; tail, empty and now answers are no-store",
+    topics: ["response headers", "read"],
+    name: "only full pages below the tail are cacheable; tail, empty and seq=now responses are no-store",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b", "c"]);
@@ -341,29 +341,29 @@ export const commonCases: CaseList = [
         equal((await pico.get(name + query)).headers.get("cache-control"), "no-store", query);
       }
       const byHeader = await pico.get(`${name}?count=1`, { "last-event-id": "1" });
-      equal(byHeader.headers.get("cache-control"), "no-store", "a position in a header, which caches do not look at");
+      equal(byHeader.headers.get("cache-control"), "no-store", "a position in a header, which caches ignore");
     },
   },
   {
-    sections: ["1.6"],
+    topics: ["CORS"],
     name: "OPTIONS is 204 with the protocol's headers, on any path",
     async run({ pico, newName }) {
       for (const target of ["/", newName(), "/_sys/x"]) {
-        const answer = await pico.request("OPTIONS", target);
-        status(answer, 204, target);
-        equal(answer.headers.get("cache-control"), "no-store", "Cache-Control");
-        equal(answer.headers.get("access-control-allow-methods"), "GET, PUT, POST, DELETE, HEAD, OPTIONS", "methods");
+        const response = await pico.request("OPTIONS", target);
+        status(response, 204, target);
+        equal(response.headers.get("cache-control"), "no-store", "Cache-Control");
+        equal(response.headers.get("access-control-allow-methods"), "GET, PUT, POST, DELETE, HEAD, OPTIONS", "methods");
         for (const name of ["Pico-Match-Seq", "Pico-Trim-Seq", "Pico-TTL", "Pico-Producer-Seq", "If-None-Match", "content-type"]) {
-          matches(answer.headers.get("access-control-allow-headers"), new RegExp(`\\b${name}\\b`, "i"), "allowed headers");
+          matches(response.headers.get("access-control-allow-headers"), new RegExp(`\\b${name}\\b`, "i"), "allowed headers");
         }
-        matches(answer.headers.get("access-control-expose-headers"), /Pico-Next-Seq.*Pico-Received-Seq.*etag/i, "exposed headers");
-        equal(answer.headers.get("access-control-allow-origin"), null, "no origin asked, none allowed");
+        matches(response.headers.get("access-control-expose-headers"), /Pico-Next-Seq.*Pico-Received-Seq.*etag/i, "exposed headers");
+        equal(response.headers.get("access-control-allow-origin"), null, "allowed origin of a request without Origin");
       }
     },
   },
   {
-    sections: ["1.6"],
-    name: "a page of a loopback origin may read and write; the answer names that origin",
+    topics: ["CORS"],
+    name: "a page from a loopback origin may read and write, and the response allows that origin",
     async run({ pico, newName }) {
       const name = newName();
       const origin = "http://localhost:3000";
@@ -375,25 +375,25 @@ export const commonCases: CaseList = [
     },
   },
   {
-    sections: ["1.6"],
-    name: "a foreign page gets 403 on every method but OPTIONS, no allowed origin, and changes nothing",
+    topics: ["CORS"],
+    name: "a cross-origin page gets 403 for every method but OPTIONS, is not allowed by CORS, and changes nothing",
     async run({ pico, newName }) {
       const name = newName();
       for (const origin of ["https://evil.example", "null", "http://localhost.evil.example"]) {
-        refused(await pico.put(name, { ...TEXT, origin }), 403, "permission_denied", `PUT from ${origin}`);
-        const answer = await pico.get(name, { origin });
-        status(answer, 403, `GET from ${origin}`);
-        equal(answer.headers.get("access-control-allow-origin"), null, "Access-Control-Allow-Origin");
+        rejected(await pico.put(name, { ...TEXT, origin }), 403, "permission_denied", `PUT from ${origin}`);
+        const response = await pico.get(name, { origin });
+        status(response, 403, `GET from ${origin}`);
+        equal(response.headers.get("access-control-allow-origin"), null, "Access-Control-Allow-Origin");
         const preflight = await pico.request("OPTIONS", name, { origin });
         status(preflight, 204, "OPTIONS");
-        equal(preflight.headers.get("access-control-allow-origin"), null, "of a preflight");
+        equal(preflight.headers.get("access-control-allow-origin"), null, "allowed origin of a preflight");
       }
       status(await pico.head(name), 404, "nothing was created");
     },
   },
   {
-    sections: ["1.6"],
-    name: "a page that names a foreign host is refused whatever its origin says",
+    topics: ["CORS"],
+    name: "a browser request with an unknown Host is rejected, whatever its Origin",
     async run({ pico, newName }) {
       const name = newName();
       for (const headers of [
@@ -403,9 +403,13 @@ export const commonCases: CaseList = [
       ]) {
         equal((await pico.rawRequest("PUT", name, headers)).status, 403, JSON.stringify(headers));
       }
-      equal((await pico.rawRequest("GET", name, { host: "other.example" })).status, 404, "without a browser's headers nobody is judged");
+      equal(
+        (await pico.rawRequest("GET", name, { host: "other.example" })).status,
+        404,
+        "a request without browser headers is not checked",
+      );
       const reader = { host: "evil.example:4437", "accept-language": "en" };
-      equal((await pico.rawRequest("GET", name, reader)).status, 403, "a page's read of the name that it came from");
+      equal((await pico.rawRequest("GET", name, reader)).status, 403, "a page's read from its own host");
       const node = { host: "other.example", "accept-language": "*", "sec-fetch-mode": "cors" };
       equal((await pico.rawRequest("GET", name, node)).status, 404, "what Node's fetch sends");
     },

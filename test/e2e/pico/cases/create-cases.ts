@@ -1,12 +1,12 @@
-/** §3: create, settings, lifetime. */
-import { equal, isTrue, refused, status } from "../expect.ts";
+/** Stream creation, settings and expiry. */
+import { equal, isTrue, rejected, status } from "../expect.ts";
 import type { CaseList } from "../suite.ts";
 
 const TEXT = { "content-type": "text/plain" };
 
 export const createCases: CaseList = [
   {
-    sections: ["3.2"],
+    topics: ["create"],
     name: "a create is 201 with Location, type and sequence; a repeat is 200 without Location",
     async run({ pico, newName }) {
       const name = newName();
@@ -25,8 +25,8 @@ export const createCases: CaseList = [
     },
   },
   {
-    sections: ["3.1"],
-    name: "without a content type, or with an empty one, the stream is application/octet-stream",
+    topics: ["create"],
+    name: "a missing or empty content type defaults to application/octet-stream",
     async run({ pico, newName }) {
       const name = newName();
       equal((await pico.rawRequest("PUT", name)).status, 201, "PUT");
@@ -37,8 +37,8 @@ export const createCases: CaseList = [
     },
   },
   {
-    sections: ["3.2"],
-    name: "other settings are 409: type, TTL, expiry, closed flag",
+    topics: ["create"],
+    name: "a create with a different type, TTL, expiry or closed flag is 409",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, { ...TEXT, "pico-ttl": "100" });
@@ -50,50 +50,50 @@ export const createCases: CaseList = [
         { ...TEXT, "pico-expires-at": "2100-01-01T00:00:00Z" },
         { ...TEXT, "pico-ttl": "100", "pico-closed": "true" },
       ]) {
-        refused(await pico.put(name, headers), 409, "conflict", JSON.stringify(headers));
+        rejected(await pico.put(name, headers), 409, "conflict", JSON.stringify(headers));
       }
     },
   },
   {
-    sections: ["3.2", "6"],
-    name: "the closed flag is compared as it is now",
+    topics: ["create", "match, close and trim"],
+    name: "a repeated create is compared with the stream's current closed flag",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
       await pico.post(name, "", { "pico-closed": "true" });
-      refused(await pico.put(name, TEXT), 409, "conflict", "open, asked of a closed stream");
-      const answer = await pico.put(name, { ...TEXT, "pico-closed": "true" });
-      status(answer, 200);
-      equal(answer.headers.get("pico-closed"), "true", "Pico-Closed");
+      rejected(await pico.put(name, TEXT), 409, "conflict", "creating it as open after the close");
+      const response = await pico.put(name, { ...TEXT, "pico-closed": "true" });
+      status(response, 200);
+      equal(response.headers.get("pico-closed"), "true", "Pico-Closed");
     },
   },
   {
-    sections: ["3.1"],
-    name: "TTL and expiry exclude each other",
+    topics: ["create"],
+    name: "a TTL and an expiry time are mutually exclusive",
     async run({ pico, newName }) {
-      const answer = await pico.put(newName(), { "pico-ttl": "5", "pico-expires-at": "2100-01-01T00:00:00Z" });
-      refused(answer, 400, "bad_request");
+      const response = await pico.put(newName(), { "pico-ttl": "5", "pico-expires-at": "2100-01-01T00:00:00Z" });
+      rejected(response, 400, "bad_request");
     },
   },
   {
-    sections: ["3.1"],
+    topics: ["create"],
     name: "a stream can be created closed",
     async run({ pico, newName }) {
       const name = newName();
-      const answer = await pico.put(name, { ...TEXT, "pico-closed": "true" });
-      status(answer, 201);
-      equal(answer.headers.get("pico-closed"), "true", "Pico-Closed");
-      refused(await pico.post(name, "x"), 409, "closed");
+      const response = await pico.put(name, { ...TEXT, "pico-closed": "true" });
+      status(response, 201);
+      equal(response.headers.get("pico-closed"), "true", "Pico-Closed");
+      rejected(await pico.post(name, "x"), 409, "closed");
     },
   },
   {
-    sections: ["3.1"],
-    name: "a body on PUT is the first record, and is ignored where the stream exists",
+    topics: ["create"],
+    name: "a body on PUT is the first record, and is ignored if the stream exists",
     async run({ pico, newName }) {
       const name = newName();
-      const answer = await pico.put(name, TEXT, "first");
-      status(answer, 201);
-      equal(answer.headers.get("pico-next-seq"), "1", "Pico-Next-Seq");
+      const response = await pico.put(name, TEXT, "first");
+      status(response, 201);
+      equal(response.headers.get("pico-next-seq"), "1", "Pico-Next-Seq");
       const again = await pico.put(name, TEXT, "ignored");
       status(again, 200);
       equal(again.headers.get("pico-next-seq"), "1", "Pico-Next-Seq of the repeat");
@@ -105,22 +105,22 @@ export const createCases: CaseList = [
     },
   },
   {
-    sections: ["3.1", "4.2"],
-    name: "a batch body on PUT makes several records; a wrong one creates nothing",
+    topics: ["create", "append"],
+    name: "a batch body on PUT creates several records; an invalid one creates no stream",
     async run({ pico, newName }) {
       const name = newName();
       const batch = { "content-type": "application/vnd.picomq.batch+json" };
-      refused(await pico.put(name, batch, '{"records":[]}'), 400, "bad_request");
-      status(await pico.head(name), 404, "HEAD after the refusal");
-      const answer = await pico.put(name, { ...batch, "pico-closed": "true" }, '{"records":[{"body":"a"},{"body":"b"}]}');
-      status(answer, 201);
-      equal(answer.headers.get("pico-next-seq"), "2", "Pico-Next-Seq");
-      equal(answer.headers.get("pico-closed"), "true", "Pico-Closed");
+      rejected(await pico.put(name, batch, '{"records":[]}'), 400, "bad_request");
+      status(await pico.head(name), 404, "HEAD after the rejection");
+      const response = await pico.put(name, { ...batch, "pico-closed": "true" }, '{"records":[{"body":"a"},{"body":"b"}]}');
+      status(response, 201);
+      equal(response.headers.get("pico-next-seq"), "2", "Pico-Next-Seq");
+      equal(response.headers.get("pico-closed"), "true", "Pico-Closed");
     },
   },
   {
-    sections: ["3.2"],
-    name: "of racing equal creates one is 201 and the others are 200, and whoever hears of it finds the stream",
+    topics: ["create"],
+    name: "concurrent identical creates return one 201 and otherwise 200, and each caller can append immediately",
     async run({ pico, newName }) {
       const name = newName();
       const statuses = await Promise.all(
@@ -138,8 +138,8 @@ export const createCases: CaseList = [
     },
   },
   {
-    sections: ["3.3"],
-    name: "a stream is gone on every verb after its TTL, and its name starts anew at 0",
+    topics: ["expiry"],
+    name: "an expired stream is 404 for every method, and a new stream with its name starts at 0",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, { ...TEXT, "pico-ttl": "1" }, "old");
@@ -156,13 +156,13 @@ export const createCases: CaseList = [
     },
   },
   {
-    sections: ["3.3"],
+    topics: ["expiry"],
     name: "reads and appends renew a TTL, HEAD does not",
     async run({ pico, newName }) {
       const [read, appended, headed] = [newName(), newName(), newName()];
       for (const name of [read, appended, headed]) await pico.put(name, { ...TEXT, "pico-ttl": "4" });
       const startedMs = Date.now();
-      // A busy machine stands still for a second or two.
+      // The TTL leaves room for a busy machine to pause for a second or two.
       while (Date.now() - startedMs < 5000) {
         status(await pico.get(read), 200, "GET");
         status(await pico.post(appended, "x"), 200, "POST");
@@ -173,7 +173,7 @@ export const createCases: CaseList = [
     },
   },
   {
-    sections: ["3.3"],
+    topics: ["expiry"],
     name: "a past expiry and a TTL of 0 are accepted, and the stream is gone at the next access",
     async run({ pico, newName }) {
       for (const lifetime of [{ "pico-expires-at": "2001-01-01T00:00:00Z" }, { "pico-ttl": "0" }]) {
@@ -181,24 +181,24 @@ export const createCases: CaseList = [
         status(await pico.put(name, lifetime), 201, `PUT with ${JSON.stringify(lifetime)}`);
         status(await pico.head(name), 404, "HEAD");
         status(await pico.get(name), 404, "GET");
-        status(await pico.put(name, TEXT), 201, "PUT anew");
+        status(await pico.put(name, TEXT), 201, "second PUT");
       }
     },
   },
   {
-    sections: ["3.1"],
+    topics: ["create"],
     name: "a content type is at most 1,024 characters",
     async run({ pico, newName }) {
-      refused(await pico.put(newName(), { "content-type": `text/${"x".repeat(1020)}` }), 400, "bad_request");
+      rejected(await pico.put(newName(), { "content-type": `text/${"x".repeat(1020)}` }), 400, "bad_request");
     },
   },
 ];
 
-/** Asks until it is so; the case fails after 10 s. */
-async function waitFor(isSo: () => Promise<boolean>): Promise<void> {
+/** Polls until the condition holds, and throws after 10 s. */
+async function waitFor(condition: () => Promise<boolean>): Promise<void> {
   const startedMs = Date.now();
-  while (!(await isSo())) {
-    if (Date.now() - startedMs > 10_000) throw new Error("not so after 10 s");
+  while (!(await condition())) {
+    if (Date.now() - startedMs > 10_000) throw new Error("condition not met within 10 s");
     await Bun.sleep(50);
   }
 }

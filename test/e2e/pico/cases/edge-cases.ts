@@ -1,54 +1,58 @@
-/** §2: errors and limits of the HTTP edge; §14: ownership. */
-import { equal, isTrue, matches, refused, status } from "../expect.ts";
+/** Errors and limits of the HTTP layer, and stream ownership. */
+import { equal, isTrue, matches, rejected, status } from "../expect.ts";
 import type { CaseList } from "../suite.ts";
 
 const TEXT = { "content-type": "text/plain" };
 
 export const edgeCases: CaseList = [
   {
-    sections: ["2"],
-    name: "errors are JSON with code and message; a tail in the body is in Pico-Next-Seq too",
+    topics: ["errors and limits"],
+    name: "an error is JSON with a code and a message, and its next_seq is also in Pico-Next-Seq",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
-      const answer = await pico.post(name, "b", { "pico-match-seq": "0" });
-      refused(answer, 412, "match_failed");
-      equal((answer.json() as { next_seq: number }).next_seq, 1, "next_seq");
-      equal(answer.headers.get("pico-next-seq"), "1", "Pico-Next-Seq");
+      const response = await pico.post(name, "b", { "pico-match-seq": "0" });
+      rejected(response, 412, "match_failed");
+      equal((response.json() as { next_seq: number }).next_seq, 1, "next_seq");
+      equal(response.headers.get("pico-next-seq"), "1", "Pico-Next-Seq");
     },
   },
   {
-    sections: ["2"],
-    name: "a missing stream is 404 with body on GET and POST, without on HEAD, DELETE and SSE",
+    topics: ["errors and limits"],
+    name: "a missing stream is 404, with a body for GET and POST but none for HEAD, DELETE and SSE",
     async run({ pico, newName }) {
       const name = newName();
-      refused(await pico.get(name), 404, "not_found", "GET");
-      refused(await pico.post(name, "x"), 404, "not_found", "POST");
-      refused(await pico.post(name, "", { "pico-trim-seq": "1" }), 404, "not_found", "trim");
-      refused(await pico.post(name, "", { "pico-closed": "true" }), 404, "not_found", "close");
-      refused(await pico.get(`${name}?live=long-poll`), 404, "not_found", "long poll");
-      for (const answer of [await pico.head(name), await pico.delete(name), await pico.get(`${name}?live=sse`)]) {
-        status(answer, 404);
-        equal([answer.text, answer.headers.get("cache-control")], ["", "no-store"], "body, and what tells it from a gateway's");
+      rejected(await pico.get(name), 404, "not_found", "GET");
+      rejected(await pico.post(name, "x"), 404, "not_found", "POST");
+      rejected(await pico.post(name, "", { "pico-trim-seq": "1" }), 404, "not_found", "trim");
+      rejected(await pico.post(name, "", { "pico-closed": "true" }), 404, "not_found", "close");
+      rejected(await pico.get(`${name}?live=long-poll`), 404, "not_found", "long poll");
+      for (const response of [await pico.head(name), await pico.delete(name), await pico.get(`${name}?live=sse`)]) {
+        status(response, 404);
+        equal(
+          [response.text, response.headers.get("cache-control")],
+          ["", "no-store"],
+          "empty body, and the header that distinguishes it from a gateway's 404",
+        );
       }
     },
   },
   {
-    sections: ["2"],
+    topics: ["errors and limits"],
     name: "a body over the limit is 413 before it is read, and names the limit",
     async run({ pico, target, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
       const head = `POST ${name} HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${target.requestBytesMax + 1}\r\n\r\n`;
-      const answer = await pico.raw(head, /\}/);
-      matches(answer, /^HTTP\/1\.1 413 /, "status line");
-      matches(answer, new RegExp(`"error":"internal".*${target.requestBytesMax}`), "body");
+      const response = await pico.raw(head, /\}/);
+      matches(response, /^HTTP\/1\.1 413 /, "status line");
+      matches(response, new RegExp(`"error":"internal".*${target.requestBytesMax}`), "body");
       equal((await pico.head(name)).headers.get("pico-next-seq"), "0", "tail");
     },
   },
   {
-    sections: ["2"],
-    name: "a chunked body is counted: the limit passes, one byte more is 413",
+    topics: ["errors and limits"],
+    name: "a chunked body at the limit is accepted, and one byte more is 413",
     async run({ pico, target, newName }) {
       if (target.requestBytesMax > 8 * 1024 * 1024) return;
       const name = newName();
@@ -67,8 +71,8 @@ export const edgeCases: CaseList = [
     },
   },
   {
-    sections: ["2", "4.1"],
-    name: "what arrived of an upload that was cut is never appended",
+    topics: ["errors and limits", "append"],
+    name: "an interrupted upload appends nothing",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
@@ -84,32 +88,32 @@ export const edgeCases: CaseList = [
     },
   },
   {
-    sections: ["2"],
-    name: "a compressed body is refused by name, as bodies are stored as sent",
+    topics: ["errors and limits"],
+    name: "a compressed body is rejected with an error that names Content-Encoding",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
-      const answer = await pico.post(name, new Uint8Array(Bun.gzipSync("x")), { "content-encoding": "gzip" });
-      refused(answer, 400, "bad_request");
-      matches(answer.text, /Content-Encoding/i, "message");
+      const response = await pico.post(name, new Uint8Array(Bun.gzipSync("x")), { "content-encoding": "gzip" });
+      rejected(response, 400, "bad_request");
+      matches(response.text, /Content-Encoding/i, "message");
     },
   },
   {
-    sections: ["2"],
-    name: "a body with announced trailers is refused and not appended",
-    whyNotForeign: "the runtime of the front before the nodes answers trailers by itself",
+    topics: ["errors and limits"],
+    name: "a body with announced trailers is rejected and not appended",
+    ownerOnlyReason: "the HTTP runtime of the test's front proxy handles trailers itself",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
       const head = `POST ${name} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nTransfer-Encoding: chunked\r\nTrailer: x\r\n\r\n`;
-      const answer = await pico.raw(`${head}1\r\na\r\n0\r\nx: y\r\n\r\n`);
-      matches(answer, /^HTTP\/1.1 400 .*"bad_request".*Trailer/s, "answer");
+      const response = await pico.raw(`${head}1\r\na\r\n0\r\nx: y\r\n\r\n`);
+      matches(response, /^HTTP\/1.1 400 .*"bad_request".*Trailer/s, "response");
       equal((await pico.head(name)).headers.get("pico-next-seq"), "0", "tail");
     },
   },
   {
-    sections: ["2"],
-    name: "requests on one connection, each behind the answer before, are appended in order",
+    topics: ["errors and limits"],
+    name: "sequential requests on one connection are appended in order",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
@@ -122,23 +126,23 @@ export const edgeCases: CaseList = [
     },
   },
   {
-    sections: ["2"],
-    name: "pipelined requests are answered in order, or the connection ends: none is answered that was not taken",
+    topics: ["errors and limits"],
+    name: "pipelined appends are acknowledged in order until the connection closes, and only if they were stored",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
       const one = (body: string) => `POST ${name} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1\r\n\r\n${body}`;
       const text = await pico.raw(one("a") + one("b") + one("c"), /(pico-start-seq.*){3}/is, 1000);
-      const answered = [...text.matchAll(/pico-start-seq: (\d+)/gi)].map((match) => Number(match[1]));
-      const taken = (await pico.records(name)).map(({ body }) => body);
-      equal(answered, [0, 1, 2].slice(0, answered.length), "sequences that were answered");
-      equal(taken, ["a", "b", "c"].slice(0, taken.length), "records");
-      isTrue(taken.length >= answered.length, "what was answered is there");
+      const acked = [...text.matchAll(/pico-start-seq: (\d+)/gi)].map((match) => Number(match[1]));
+      const stored = (await pico.records(name)).map(({ body }) => body);
+      equal(acked, [0, 1, 2].slice(0, acked.length), "acknowledged sequences");
+      equal(stored, ["a", "b", "c"].slice(0, stored.length), "records");
+      isTrue(stored.length >= acked.length, "every acknowledged record is stored");
     },
   },
   {
-    sections: ["2"],
-    name: "features that are not there are refused by name, values that change nothing are accepted",
+    topics: ["errors and limits"],
+    name: "an unsupported feature is rejected by name, unless the value has no effect",
     async run({ pico, newName }) {
       const name = newName();
       for (const [header, value] of [
@@ -146,32 +150,32 @@ export const edgeCases: CaseList = [
         ["Pico-Kafka-Topic", "t"],
         ["Pico-Partitions", "4"],
       ] as const) {
-        const answer = await pico.put(name, { ...TEXT, [header]: value });
-        refused(answer, 400, "bad_request", header);
-        matches(answer.text, new RegExp(header, "i"), "message");
+        const response = await pico.put(name, { ...TEXT, [header]: value });
+        rejected(response, 400, "bad_request", header);
+        matches(response.text, new RegExp(header, "i"), "message");
       }
       status(await pico.put(name, { ...TEXT, "pico-partitions": "1", "pico-schema-validate": "false" }), 201, "Pico-Partitions: 1");
       status(await pico.get(`${name}?partition=0`), 200, "partition=0");
-      refused(await pico.get(`${name}?partition=1`), 400, "bad_request", "partition=1");
+      rejected(await pico.get(`${name}?partition=1`), 400, "bad_request", "partition=1");
     },
   },
   {
-    sections: ["14"],
-    name: "what the answering node owns, and unknown names, are served without a redirect",
+    topics: ["ownership"],
+    name: "the node's own streams and unknown names are served without a redirect",
     async run({ pico, newName }) {
       const name = newName();
       status(await pico.put(name, TEXT), 201, "PUT");
       for (const method of ["GET", "HEAD", "POST", "DELETE"]) {
-        const answer = await pico.request(method, name, {}, method === "POST" ? "x" : undefined);
-        isTrue(answer.status < 300, `${method} gave ${answer.status}`);
-        equal(answer.headers.get("location"), null, "Location");
+        const response = await pico.request(method, name, {}, method === "POST" ? "x" : undefined);
+        isTrue(response.status < 300, `${method} gave ${response.status}`);
+        equal(response.headers.get("location"), null, "Location");
       }
       status(await pico.get(newName()), 404, "unknown name");
     },
   },
   {
-    sections: ["14", "10"],
-    name: "the list is answered by any node",
+    topics: ["ownership", "head, delete and list"],
+    name: "any node serves the list",
     async run({ pico }) {
       status(await pico.get("/"), 200);
     },

@@ -1,5 +1,5 @@
-/** §8 and §9: long poll and server-sent events. */
-import { equal, isTrue, matches, refused, status } from "../expect.ts";
+/** Long polls and server-sent events. */
+import { equal, isTrue, matches, rejected, status } from "../expect.ts";
 import type { SseEvent } from "../pico-client.ts";
 import type { CaseList } from "../suite.ts";
 
@@ -13,163 +13,163 @@ function bodies(events: readonly SseEvent[]): unknown[] {
 
 export const liveCases: CaseList = [
   {
-    sections: ["8"],
-    name: "a long poll with data is answered at once, with a cursor and without a tag",
+    topics: ["long poll"],
+    name: "a long poll returns existing data immediately, with a cursor and without an ETag",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
-      const answer = await pico.get(`${name}?live=long-poll`);
-      status(answer, 200);
-      equal((answer.json() as { body: string }[])[0]?.body, "a", "record");
-      matches(answer.headers.get("pico-cursor"), /^\d+$/, "Pico-Cursor");
-      equal([answer.headers.get("etag"), answer.headers.get("cache-control")], [null, "no-store"], "headers");
+      const response = await pico.get(`${name}?live=long-poll`);
+      status(response, 200);
+      equal((response.json() as { body: string }[])[0]?.body, "a", "record");
+      matches(response.headers.get("pico-cursor"), /^\d+$/, "Pico-Cursor");
+      equal([response.headers.get("etag"), response.headers.get("cache-control")], [null, "no-store"], "headers");
     },
   },
   {
-    sections: ["8"],
-    name: "a waiting long poll gets the next record, in its format",
+    topics: ["long poll"],
+    name: "a waiting long poll gets the next record in the requested format",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
       for (const [index, query] of ["seq=now", "seq=2&format=raw", "seq=3&format=binary"].entries()) {
-        const [answer] = await Promise.all([pico.get(`${name}?live=long-poll&${query}`), appendSoon(pico, name, `r${index}`)]);
-        status(answer, 200, query);
-        isTrue(answer.text.includes(`r${index}`), `${query} has the record`);
-        equal([answer.headers.get("pico-next-seq"), answer.headers.get("pico-up-to-date")], [String(index + 2), "true"], query);
+        const [response] = await Promise.all([pico.get(`${name}?live=long-poll&${query}`), appendSoon(pico, name, `r${index}`)]);
+        status(response, 200, query);
+        isTrue(response.text.includes(`r${index}`), `${query} has the record`);
+        equal([response.headers.get("pico-next-seq"), response.headers.get("pico-up-to-date")], [String(index + 2), "true"], query);
       }
     },
   },
   {
-    sections: ["8"],
-    name: "without data it is 204 after the time-out, with position, cursor and no type",
+    topics: ["long poll"],
+    name: "a long poll that times out is 204, with a position and a cursor but no content type",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
-      const answer = await pico.get(`${name}?seq=1&live=long-poll&format=nonsense`);
-      status(answer, 204);
-      equal([answer.headers.get("pico-next-seq"), answer.headers.get("pico-up-to-date")], ["1", "true"], "headers");
-      matches(answer.headers.get("pico-cursor"), /^\d+$/, "Pico-Cursor");
-      equal([answer.headers.get("content-type"), answer.headers.get("cache-control")], [null, "no-store"], "type and caching");
+      const response = await pico.get(`${name}?seq=1&live=long-poll&format=nonsense`);
+      status(response, 204);
+      equal([response.headers.get("pico-next-seq"), response.headers.get("pico-up-to-date")], ["1", "true"], "headers");
+      matches(response.headers.get("pico-cursor"), /^\d+$/, "Pico-Cursor");
+      equal([response.headers.get("content-type"), response.headers.get("cache-control")], [null, "no-store"], "type and caching");
     },
   },
   {
-    sections: ["8"],
-    name: "at the end of a closed stream it is 204 at once; a close wakes a waiting one",
+    topics: ["long poll"],
+    name: "a long poll at the end of a closed stream is 204 immediately, and a close wakes a waiting one",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
       const [woken] = await Promise.all([pico.get(`${name}?seq=1&live=long-poll`), closeSoon(pico, name)]);
-      for (const answer of [woken, await pico.get(`${name}?seq=1&live=long-poll`)]) {
-        status(answer, 204);
-        equal([answer.headers.get("pico-closed"), answer.headers.get("pico-next-seq")], ["true", "1"], "headers");
+      for (const response of [woken, await pico.get(`${name}?seq=1&live=long-poll`)]) {
+        status(response, 204);
+        equal([response.headers.get("pico-closed"), response.headers.get("pico-next-seq")], ["true", "1"], "headers");
       }
     },
   },
   {
-    sections: ["8"],
-    name: "a delete wakes a waiting long poll with 404, also when the name is taken again at once",
+    topics: ["long poll"],
+    name: "a delete wakes a waiting long poll with 404, even if the stream is recreated immediately",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
-      const [answer] = await Promise.all([pico.get(`${name}?seq=1&live=long-poll`), soon(() => pico.delete(name))]);
-      refused(answer, 404, "not_found");
+      const [response] = await Promise.all([pico.get(`${name}?seq=1&live=long-poll`), soon(() => pico.delete(name))]);
+      rejected(response, 404, "not_found");
       const other = newName();
       await pico.fill(other, ["a"]);
       const recreate = async () => {
         await pico.delete(other);
-        await pico.fill(other, ["new", "life"]);
+        await pico.fill(other, ["new", "stream"]);
       };
       const [second] = await Promise.all([pico.get(`${other}?seq=1&live=long-poll`), soon(recreate)]);
-      refused(second, 404, "not_found", "recreated");
+      rejected(second, 404, "not_found", "recreated");
     },
   },
   {
-    sections: ["8"],
-    name: "a cursor at or above the present one gets a greater one; what is no number is ignored",
+    topics: ["long poll"],
+    name: "a cursor at or above the current one gets a greater one; a non-numeric cursor is ignored",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
       const cursorOf = async (sent: string) =>
         BigInt((await pico.get(`${name}?live=long-poll&cursor=${sent}`)).headers.get("pico-cursor") ?? "0");
-      const present = await cursorOf("nonsense");
-      const far = present + 1000n;
+      const current = await cursorOf("nonsense");
+      const far = current + 1000n;
       const next = await cursorOf(String(far));
       isTrue(next > far && next <= far + 60n, `${next} is 1 to 60 above ${far}`);
       isTrue((await cursorOf("1")) < far, "an old cursor is ignored");
     },
   },
   {
-    sections: ["8"],
-    name: "an append and close at once: the waiting poll gets the data with the end",
+    topics: ["long poll"],
+    name: "an append that also closes gives a waiting long poll both the data and Pico-Closed",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
-      const [answer] = await Promise.all([
+      const [response] = await Promise.all([
         pico.get(`${name}?live=long-poll`),
         soon(() => pico.post(name, "last", { "pico-closed": "true" })),
       ]);
-      status(answer, 200);
-      equal([(answer.json() as { body: string }[])[0]?.body, answer.headers.get("pico-closed")], ["last", "true"], "data and end");
+      status(response, 200);
+      equal([(response.json() as { body: string }[])[0]?.body, response.headers.get("pico-closed")], ["last", "true"], "data and end");
     },
   },
   {
-    sections: ["8"],
-    name: "many readers that wait for one record all get it",
+    topics: ["long poll"],
+    name: "all readers that wait for the same record get it",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
-      const [answers] = await Promise.all([
+      const [responses] = await Promise.all([
         Promise.all(Array.from({ length: 20 }, () => pico.get(`${name}?live=long-poll&format=raw`))),
         appendSoon(pico, name, "for all"),
       ]);
       equal(
-        answers.map(({ text }) => text),
+        responses.map(({ text }) => text),
         Array(20).fill("for all"),
         "bodies",
       );
     },
   },
   {
-    sections: ["9"],
-    name: "SSE: data and control events of the stream so far, ids are where to go on",
+    topics: ["SSE"],
+    name: "SSE sends existing records in data and control events whose ids are the next position",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b"]);
-      const answer = await pico.events(`${name}?live=sse`, (events) => events.length >= 2);
-      equal(answer.status, 200, "status");
+      const response = await pico.events(`${name}?live=sse`, (events) => events.length >= 2);
+      equal(response.status, 200, "status");
       equal(
-        [answer.headers.get("content-type"), answer.headers.get("cache-control")],
+        [response.headers.get("content-type"), response.headers.get("cache-control")],
         ["text/event-stream", "no-cache, no-transform"],
         "headers",
       );
-      equal(answer.headers.get("x-accel-buffering"), "no", "X-Accel-Buffering");
-      const [data, control] = answer.events;
+      equal(response.headers.get("x-accel-buffering"), "no", "X-Accel-Buffering");
+      const [data, control] = response.events;
       equal([data?.event, data?.id, control?.event, control?.id], ["data", "2", "control", "2"], "events");
-      equal(bodies(answer.events), ["a", "b"], "records");
+      equal(bodies(response.events), ["a", "b"], "records");
       equal(control?.data, '{"next_seq":2,"up_to_date":true}', "control");
-      matches(answer.text, /^event: data\nid: 2\ndata:\[/, "form");
+      matches(response.text, /^event: data\nid: 2\ndata:\[/, "form");
     },
   },
   {
-    sections: ["9"],
-    name: "SSE at the tail begins with a control event at once, then brings what is appended",
+    topics: ["SSE"],
+    name: "SSE at the tail starts with a control event, then delivers new records",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
-      const [answer] = await Promise.all([
+      const [response] = await Promise.all([
         pico.events(`${name}?seq=now&live=sse`, (events) => bodies(events).length >= 2),
         soon(async () => {
           await pico.post(name, "b");
           await pico.post(name, "c");
         }),
       ]);
-      equal(answer.events[0], { event: "control", id: "1", data: '{"next_seq":1,"up_to_date":true}' }, "first event");
-      equal(bodies(answer.events), ["b", "c"], "records");
+      equal(response.events[0], { event: "control", id: "1", data: '{"next_seq":1,"up_to_date":true}' }, "first event");
+      equal(bodies(response.events), ["b", "c"], "records");
     },
   },
   {
-    sections: ["9"],
-    name: "SSE reconnects by Last-Event-ID without a gap or a repeat",
+    topics: ["SSE"],
+    name: "SSE resumes from Last-Event-ID without gaps or duplicates",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b"]);
@@ -181,16 +181,16 @@ export const liveCases: CaseList = [
     },
   },
   {
-    sections: ["9"],
-    name: "SSE of a closed stream: the data, a control with closed, then the end",
+    topics: ["SSE"],
+    name: "SSE on a closed stream sends the data and a control event with closed, then ends",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
       await pico.post(name, "", { "pico-closed": "true" });
-      const answer = await pico.events(`${name}?live=sse`, () => false);
-      equal(answer.isEnded, true, "ended");
-      equal(bodies(answer.events), ["a"], "records");
-      equal(JSON.parse(answer.events.at(-1)?.data ?? "{}"), { next_seq: 1, up_to_date: true, closed: true }, "last control");
+      const response = await pico.events(`${name}?live=sse`, () => false);
+      equal(response.isEnded, true, "ended");
+      equal(bodies(response.events), ["a"], "records");
+      equal(JSON.parse(response.events.at(-1)?.data ?? "{}"), { next_seq: 1, up_to_date: true, closed: true }, "last control");
       const atEnd = await pico.events(`${name}?seq=1&live=sse`, () => false);
       equal(
         atEnd.events.map(({ data }) => JSON.parse(data) as unknown),
@@ -200,27 +200,27 @@ export const liveCases: CaseList = [
     },
   },
   {
-    sections: ["9"],
-    name: "a live reader gets the data of an append that closes, then closed, then the end",
+    topics: ["SSE"],
+    name: "SSE delivers an append that also closes, then a control event with closed, then ends",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
-      const [answer] = await Promise.all([
+      const [response] = await Promise.all([
         pico.events(`${name}?live=sse`, () => false),
         soon(() => pico.post(name, "last", { "pico-closed": "true" })),
       ]);
-      equal([answer.isEnded, bodies(answer.events)], [true, ["last"]], "data and end");
-      equal((JSON.parse(answer.events.at(-1)?.data ?? "{}") as { closed?: boolean }).closed, true, "closed in the last event");
+      equal([response.isEnded, bodies(response.events)], [true, ["last"]], "data and end");
+      equal((JSON.parse(response.events.at(-1)?.data ?? "{}") as { closed?: boolean }).closed, true, "closed in the last event");
     },
   },
   {
-    sections: ["9"],
-    name: "SSE ends by itself after its time; a delete ends it too",
+    topics: ["SSE"],
+    name: "SSE ends after its maximum duration, or when the stream is deleted",
     async run({ pico, target, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
       const startedMs = Date.now();
-      const [answer, deleted] = await Promise.all([
+      const [response, deleted] = await Promise.all([
         pico.events(`${name}?live=sse`, () => false),
         (async () => {
           const other = newName();
@@ -229,67 +229,67 @@ export const liveCases: CaseList = [
           return events;
         })(),
       ]);
-      equal([answer.isEnded, deleted.isEnded], [true, true], "ended");
+      equal([response.isEnded, deleted.isEnded], [true, true], "ended");
       isTrue(Date.now() - startedMs < target.sseSeconds * 1000 + 10_000, "in time");
     },
   },
   {
-    sections: ["9"],
-    name: "SSE above the tail ends behind its head",
+    topics: ["SSE"],
+    name: "SSE from beyond the tail ends after the response headers",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
-      const answer = await pico.events(`${name}?seq=9&live=sse`, () => false);
-      equal([answer.status, answer.isEnded, answer.events], [200, true, []], "answer");
+      const response = await pico.events(`${name}?seq=9&live=sse`, () => false);
+      equal([response.status, response.isEnded, response.events], [200, true, []], "response");
     },
   },
   {
-    sections: ["9"],
-    name: "SSE ignores format, count and bytes, and comes in chunks that each have a control event",
+    topics: ["SSE"],
+    name: "SSE ignores format, count and bytes, and sends a control event after each chunk",
     async run({ pico, target, newName }) {
       const name = newName();
       const body = "x".repeat(Math.ceil(target.pageBytes / 2));
       await pico.fill(name, [body, "\u00ff", body, "end"]);
       const isDone = (events: readonly SseEvent[]) => bodies(events).at(-1) === "end" && events.at(-1)?.event === "control";
-      const answer = await pico.events(`${name}?live=sse&format=raw&count=1&bytes=1`, isDone);
-      equal(bodies(answer.events), [body, "\u00ff", body, "end"], "records");
-      answer.events.forEach((one, index) => {
-        if (one.event === "data") equal(answer.events[index + 1]?.event, "control", "a control event behind each data event");
+      const response = await pico.events(`${name}?live=sse&format=raw&count=1&bytes=1`, isDone);
+      equal(bodies(response.events), [body, "\u00ff", body, "end"], "records");
+      response.events.forEach(({ event }, index) => {
+        if (event === "data") equal(response.events[index + 1]?.event, "control", "a control event after each data event");
       });
-      isTrue(answer.events.length >= 4, "more than one chunk");
+      isTrue(response.events.length >= 4, "more than one chunk");
     },
   },
   {
-    sections: ["9"],
+    topics: ["SSE"],
     name: "a payload with line breaks cannot forge an event",
     async run({ pico, newName }) {
       const name = newName();
       const attack = "x\r\n\r\nevent: control\r\ndata: {}\n\nevent: evil\ndata:1\r\r";
       await pico.fill(name, [attack]);
-      const answer = await pico.events(`${name}?live=sse`, (events) => events.length >= 2);
+      const response = await pico.events(`${name}?live=sse`, (events) => events.length >= 2);
       equal(
-        answer.events.map(({ event }) => event),
+        response.events.map(({ event }) => event),
         ["data", "control"],
         "events",
       );
-      equal(bodies(answer.events), [attack], "record");
+      equal(bodies(response.events), [attack], "record");
     },
   },
   {
-    sections: ["9", "3.3"],
+    topics: ["SSE", "expiry"],
     name: "waiting live readers keep a stream with a TTL alive",
     async run({ pico, target, newName }) {
       if (target.sseSeconds > 10) return;
       const name = newName();
       await pico.put(name, { ...TEXT, "pico-ttl": "1" });
-      const answer = await pico.events(`${name}?live=sse`, () => false);
-      equal(answer.isEnded, true, "ended by its time");
+      const response = await pico.events(`${name}?live=sse`, () => false);
+      equal(response.isEnded, true, "ended at its maximum duration");
       status(await pico.head(name), 200, "HEAD");
     },
   },
 ];
 
-/** Lets the other side begin to wait first; nothing depends on it, either order must end the same. */
+/** Gives the reader time to start waiting. No case depends on the delay: either order must have the same result. */
 async function soon<T>(run: () => Promise<T>): Promise<T> {
   await Bun.sleep(100);
   return run();

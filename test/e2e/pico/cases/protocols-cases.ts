@@ -1,5 +1,5 @@
-/** §13: one stream, two protocols. */
-import { equal, isTrue, refused, status } from "../expect.ts";
+/** One stream accessed over both protocols. */
+import { equal, isTrue, rejected, status } from "../expect.ts";
 import type { CaseList } from "../suite.ts";
 
 const JSON_TYPE = { "content-type": "application/json" };
@@ -7,8 +7,8 @@ const TEXT = { "content-type": "text/plain" };
 
 export const protocolsCases: CaseList = [
   {
-    sections: ["13.1"],
-    name: "the stored type is the creator's, verbatim",
+    topics: ["both protocols"],
+    name: "the content type is stored verbatim",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, { "content-type": 'Text/Plain; Charset="utf-8"' });
@@ -16,8 +16,8 @@ export const protocolsCases: CaseList = [
     },
   },
   {
-    sections: ["13.1"],
-    name: "a Durable Streams append is one Pico record; JSON arrays are one record an element, text kept",
+    topics: ["both protocols"],
+    name: "a Durable Streams append is one Pico record, or one per element of a JSON array, with values unchanged",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
       const text = newName();
@@ -45,8 +45,8 @@ export const protocolsCases: CaseList = [
     },
   },
   {
-    sections: ["13.1"],
-    name: "a Pico record is its body for Durable Streams: joined as JSON or one behind the other",
+    topics: ["both protocols"],
+    name: "Durable Streams returns the bodies of Pico records, as a JSON array or concatenated",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
       const json = newName();
@@ -60,7 +60,7 @@ export const protocolsCases: CaseList = [
     },
   },
   {
-    sections: ["13.1"],
+    topics: ["both protocols"],
     name: "offsets are sequences in 20 digits; -1 is the start and now the tail",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
@@ -78,8 +78,8 @@ export const protocolsCases: CaseList = [
     },
   },
   {
-    sections: ["13.1"],
-    name: "Durable Streams appends are compared with the stream's type, Pico's are not",
+    topics: ["both protocols"],
+    name: "a Durable Streams append must match the stream's content type; a Pico append need not",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
       const name = newName();
@@ -90,8 +90,8 @@ export const protocolsCases: CaseList = [
     },
   },
   {
-    sections: ["13.1"],
-    name: "closed flag, lifetime and producers are shared",
+    topics: ["both protocols"],
+    name: "both protocols share the closed flag, the TTL and the producers",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
       const name = newName();
@@ -103,14 +103,18 @@ export const protocolsCases: CaseList = [
       status(await durableStreams.post(name, "a", producer), 204, "its duplicate over the other protocol");
       status(await durableStreams.post(name, "b", { ...producer, "producer-seq": "1" }), 200, "the next one");
       status(await durableStreams.post(name, "", { "stream-closed": "true" }), 204, "close");
-      refused(await pico.post(name, "c"), 409, "closed");
-      const answer = await durableStreams.post(name, "c", TEXT);
-      status(answer, 409, "closed over Durable Streams");
-      equal([answer.headers.get("stream-closed"), answer.headers.get("stream-next-offset")], ["true", "00000000000000000002"], "headers");
+      rejected(await pico.post(name, "c"), 409, "closed");
+      const response = await durableStreams.post(name, "c", TEXT);
+      status(response, 409, "closed over Durable Streams");
+      equal(
+        [response.headers.get("stream-closed"), response.headers.get("stream-next-offset")],
+        ["true", "00000000000000000002"],
+        "headers",
+      );
     },
   },
   {
-    sections: ["13.1"],
+    topics: ["both protocols"],
     name: "a live reader of one protocol sees appends of the other",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
@@ -120,47 +124,47 @@ export const protocolsCases: CaseList = [
         await Bun.sleep(100);
         await durableStreams.post(name, "over the other", TEXT);
       };
-      const [answer] = await Promise.all([pico.get(`${name}?live=long-poll&format=raw`), append()]);
-      equal(answer.text, "over the other", "body");
+      const [response] = await Promise.all([pico.get(`${name}?live=long-poll&format=raw`), append()]);
+      equal(response.text, "over the other", "body");
     },
   },
   {
-    sections: ["13.1"],
-    name: "an empty JSON array is 400 on append and no record on create",
+    topics: ["both protocols"],
+    name: "an empty JSON array is 400 on append, and adds no record on create",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
       const name = newName();
       status(await durableStreams.put(name, JSON_TYPE, "[]"), 201, "create");
       equal((await pico.head(name)).headers.get("pico-next-seq"), "0", "tail");
       status(await durableStreams.post(name, "[]", JSON_TYPE), 400, "append");
-      status(await durableStreams.post(name, "{", JSON_TYPE), 400, "no JSON");
+      status(await durableStreams.post(name, "{", JSON_TYPE), 400, "invalid JSON");
     },
   },
   {
-    sections: ["13.1", "3.2"],
-    name: "a fork is found by a create with its settings, as any stream",
+    topics: ["both protocols", "create"],
+    name: "a create with a fork's settings is 200 over Pico, but 409 over Durable Streams unless it names the source",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
       const [source, fork] = [newName(), newName()];
       await pico.put(source, { ...TEXT, "pico-ttl": "100" });
       status(await durableStreams.put(fork, { "stream-forked-from": source }), 201, "fork");
       status(await pico.put(fork, { ...TEXT, "pico-ttl": "100" }), 200, "the same settings");
-      refused(await pico.put(fork, TEXT), 409, "conflict", "another TTL");
+      rejected(await pico.put(fork, TEXT), 409, "conflict", "another TTL");
       status(await durableStreams.put(fork, { ...TEXT, "stream-ttl": "100" }), 409, "no fork, over Durable Streams");
     },
   },
   {
-    sections: ["13.1", "2"],
-    name: "a deleted source of living forks is gone: 410 on access, 409 on creation, until the last fork goes",
+    topics: ["both protocols", "errors and limits"],
+    name: "a deleted stream that has forks is 410 on access and 409 on create, until its last fork is deleted",
     needsDurableStreams: true,
     async run({ pico, durableStreams, newName }) {
       const [source, fork] = [newName(), newName()];
       await pico.fill(source, ["a", "b"]);
       status(await durableStreams.put(fork, { ...TEXT, "stream-forked-from": source }), 201, "fork");
       status(await pico.delete(source), 204, "delete");
-      refused(await pico.get(source), 410, "gone", "GET");
-      refused(await pico.post(source, "x"), 410, "gone", "POST");
-      refused(await pico.put(source, TEXT), 409, "gone", "PUT");
+      rejected(await pico.get(source), 410, "gone", "GET");
+      rejected(await pico.post(source, "x"), 410, "gone", "POST");
+      rejected(await pico.put(source, TEXT), 409, "gone", "PUT");
       status(await pico.head(source), 410, "HEAD");
       status(await pico.delete(source), 410, "DELETE");
       equal(

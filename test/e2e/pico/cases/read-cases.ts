@@ -1,13 +1,13 @@
-/** §7: pages, formats, entity tags; §12.2: binary pages. */
-import { equal, isTrue, matches, refused, status } from "../expect.ts";
+/** Reads: pages, formats and ETags. */
+import { equal, isTrue, matches, rejected, status } from "../expect.ts";
 import type { CaseList } from "../suite.ts";
 
 const JSON_BATCH = { "content-type": "application/vnd.picomq.batch+json" };
 
 export const readCases: CaseList = [
   {
-    sections: ["7"],
-    name: "a page has its records, where to go on, and whether it reaches the tail",
+    topics: ["read"],
+    name: "a page has its records, the next position, and whether it reaches the tail",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b", "c"]);
@@ -25,8 +25,8 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
-    name: "at the tail the page is empty in every format, above it 400",
+    topics: ["read"],
+    name: "a read at the tail is an empty page in every format, and one beyond it is 400",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
@@ -40,12 +40,12 @@ export const readCases: CaseList = [
         equal(page.text, body, `${format} body`);
         equal([page.headers.get("pico-next-seq"), page.headers.get("pico-up-to-date")], ["1", "true"], `${format} headers`);
       }
-      refused(await pico.get(`${name}?seq=2`), 400, "bad_request", "above the tail");
+      rejected(await pico.get(`${name}?seq=2`), 400, "bad_request", "above the tail");
     },
   },
   {
-    sections: ["7"],
-    name: "now, in any letter case, is the tail",
+    topics: ["read"],
+    name: "seq=now, in any letter case, is the tail",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b"]);
@@ -56,8 +56,8 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
-    name: "Last-Event-ID is the position without seq, and is ignored with it",
+    topics: ["read"],
+    name: "Last-Event-ID sets the position unless seq is given",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b", "c"]);
@@ -65,12 +65,12 @@ export const readCases: CaseList = [
       equal((await read("", "2")).length, 1, "without seq");
       equal((await read("?seq=1", "2")).length, 2, "with seq");
       equal((await read("", "")).length, 3, "empty");
-      refused(await pico.get(name, { "last-event-id": "now" }), 400, "bad_request", "now");
+      rejected(await pico.get(name, { "last-event-id": "now" }), 400, "bad_request", "now");
     },
   },
   {
-    sections: ["7"],
-    name: "count and bytes bound a page, but at least one record comes",
+    topics: ["read"],
+    name: "count and bytes limit a page, but it has at least one record",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["x".repeat(100), "y".repeat(100), "z".repeat(100)]);
@@ -83,8 +83,8 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
-    name: "keys and headers count against bytes",
+    topics: ["read"],
+    name: "keys and headers count towards the bytes limit",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name);
@@ -95,7 +95,7 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
+    topics: ["read"],
     name: "without bytes a page is about the chunk size, with bytes=0 it reaches the tail, in every format",
     async run({ pico, target, newName }) {
       const name = newName();
@@ -127,8 +127,8 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
-    name: "bytes beyond 4 MiB are cut to that",
+    topics: ["read"],
+    name: "a bytes limit over 4 MiB is clamped to 4 MiB",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name);
@@ -139,8 +139,8 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
-    name: "formats: json, binary, raw, empty for json; others are 400",
+    topics: ["read"],
+    name: "format is json (the default), binary or raw; any other value is 400",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b"], { "content-type": "text/x-mine; v=1" });
@@ -149,12 +149,12 @@ export const readCases: CaseList = [
       );
       equal(types, ["application/json", "application/vnd.picomq.batch", "text/x-mine; v=1", "application/json"], "types");
       equal((await pico.get(`${name}?format=raw`)).text, "ab", "raw has no separator");
-      for (const format of ["JSON", "xml"]) refused(await pico.get(`${name}?format=${format}`), 400, "bad_request", format);
+      for (const format of ["JSON", "xml"]) rejected(await pico.get(`${name}?format=${format}`), 400, "bad_request", format);
     },
   },
   {
-    sections: ["7"],
-    name: "text that is not UTF-8 is base64 in JSON, also as key and header value",
+    topics: ["read"],
+    name: "a body, key or header value that is not UTF-8 is base64 in JSON",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name);
@@ -166,22 +166,22 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7", "12.2"],
+    topics: ["read", "binary batches"],
     name: "a binary page has sequence and timestamp before each record",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name);
-      const answer = await pico.post(name, "hi");
-      const timestamp = BigInt(answer.headers.get("pico-timestamp") ?? "0")
+      const response = await pico.post(name, "hi");
+      const timestamp = BigInt(response.headers.get("pico-timestamp") ?? "0")
         .toString(16)
         .padStart(16, "0");
       const page = await pico.get(`${name}?format=binary`);
       equal(page.bytes.toHex(), `01000000010000000000000000${timestamp}ffffffff00000000000000026869`, "bytes");
-      equal(page.bytes.length, 35, "length, as in §12.4");
+      equal(page.bytes.length, 35, "length");
     },
   },
   {
-    sections: ["12.2"],
+    topics: ["binary batches"],
     name: "null and empty bodies, keys and header values differ in a binary page",
     async run({ pico, newName }) {
       const name = newName();
@@ -204,8 +204,8 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
-    name: "a tag answers 304 with the page's headers, and another page has another tag",
+    topics: ["read"],
+    name: "a matching ETag gives 304 with the page's headers, and another page has a different ETag",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b"]);
@@ -223,8 +223,8 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7", "3.3"],
-    name: "a recreated name never matches a tag of its former life",
+    topics: ["read", "expiry"],
+    name: "a recreated stream never matches an ETag of the deleted one",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["old"]);
@@ -237,8 +237,8 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
-    name: "Pico-Closed is on pages that reach the end of a closed stream, and an empty one has :c in its tag",
+    topics: ["read"],
+    name: "a page that reaches the end of a closed stream has Pico-Closed, and an empty one has :c in its ETag",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b"]);
@@ -253,17 +253,17 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7", "6"],
-    name: "below the trim point is 410 offset_gone with the start, for every read",
+    topics: ["read", "match, close and trim"],
+    name: "every kind of read below the trim point is 410 offset_gone, with the start",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b", "c"]);
       await pico.post(name, "", { "pico-trim-seq": "2" });
       for (const query of ["", "?seq=1", "?seq=1&live=long-poll", "?seq=0&bytes=0"]) {
-        const answer = await pico.get(name + query);
-        refused(answer, 410, "offset_gone", query);
-        equal(answer.headers.get("pico-start-seq"), "2", "Pico-Start-Seq");
-        matches((answer.json() as { message: string }).message, /2.*3/, "the valid range");
+        const response = await pico.get(name + query);
+        rejected(response, 410, "offset_gone", query);
+        equal(response.headers.get("pico-start-seq"), "2", "Pico-Start-Seq");
+        matches((response.json() as { message: string }).message, /2.*3/, "the valid range");
       }
       equal(
         (await pico.records(`${name}?seq=2`)).map(({ body }) => body),
@@ -273,17 +273,17 @@ export const readCases: CaseList = [
     },
   },
   {
-    sections: ["7"],
-    name: "live with another value, empty included, is 400",
+    topics: ["read"],
+    name: "an unknown or empty value of live is 400",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
-      for (const live of ["", "true", "SSE", "longpoll"]) refused(await pico.get(`${name}?live=${live}`), 400, "bad_request", live);
+      for (const live of ["", "true", "SSE", "longpoll"]) rejected(await pico.get(`${name}?live=${live}`), 400, "bad_request", live);
     },
   },
   {
-    sections: ["7"],
-    name: "a record larger than a page comes whole",
+    topics: ["read"],
+    name: "a record larger than a page is returned whole",
     async run({ pico, target, newName }) {
       const name = newName();
       const body = "x".repeat(Math.min(target.requestBytesMax, 1024 * 1024));

@@ -1,5 +1,5 @@
-/** §10: HEAD, DELETE, list. */
-import { equal, isTrue, refused, status } from "../expect.ts";
+/** HEAD, DELETE and list. */
+import { equal, isTrue, rejected, status } from "../expect.ts";
 import type { CaseList } from "../suite.ts";
 
 interface List {
@@ -9,17 +9,25 @@ interface List {
 
 export const streamCases: CaseList = [
   {
-    sections: ["10"],
-    name: "HEAD tells type, start, tail, lifetime and closed, each only when set",
+    topics: ["head, delete and list"],
+    name: "HEAD returns the type, start and tail, and the expiry and closed flag only if set",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, { "content-type": "text/plain", "pico-expires-at": "2100-01-01T00:00:00Z" });
       await pico.post(name, "a");
       const open = await pico.head(name);
       status(open, 200);
-      const told = ["content-type", "pico-start-seq", "pico-next-seq", "pico-ttl", "pico-expires-at", "pico-closed", "cache-control"];
+      const headerNames = [
+        "content-type",
+        "pico-start-seq",
+        "pico-next-seq",
+        "pico-ttl",
+        "pico-expires-at",
+        "pico-closed",
+        "cache-control",
+      ];
       equal(
-        told.map((header) => open.headers.get(header)),
+        headerNames.map((header) => open.headers.get(header)),
         ["text/plain", "0", "1", null, "2100-01-01T00:00:00Z", null, "no-store"],
         "open",
       );
@@ -28,8 +36,8 @@ export const streamCases: CaseList = [
     },
   },
   {
-    sections: ["10"],
-    name: "DELETE is 204, then 404, both empty; the name is free at once and starts at 0",
+    topics: ["head, delete and list"],
+    name: "DELETE is 204 and then 404, both without a body; the name can be reused immediately and starts at 0",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["old"]);
@@ -45,9 +53,9 @@ export const streamCases: CaseList = [
     },
   },
   {
-    sections: ["10"],
-    name: "a list has names in byte order with what is set, and sequences of streams in use",
-    whyNotForeign: "a node knows the sequences of the streams that are in use on it",
+    topics: ["head, delete and list"],
+    name: "a list has names in byte order, their settings, and the sequences of streams in use",
+    ownerOnlyReason: "a node knows the sequences only of the streams in use on it",
     async run({ pico, newName }) {
       const base = newName();
       await pico.fill(`${base}/b`, ["x"]);
@@ -55,11 +63,11 @@ export const streamCases: CaseList = [
       await pico.put(`${base}/B`, { "content-type": "text/plain", "pico-expires-at": "2100-01-01T00:00:00Z", "pico-closed": "true" });
       await pico.put(`${base}/\u{1F600}`.replace("\u{1F600}", "%F0%9F%98%80"), {});
       await pico.put(`${base}/%EF%BF%BD`, {});
-      await pico.get(`${base}/a`); // From here on it is in use.
-      const answer = await pico.get(`/?prefix=${encodeURIComponent(`${base}/`)}`);
-      status(answer, 200);
-      equal([answer.headers.get("content-type"), answer.headers.get("cache-control")], ["application/json", "no-store"], "headers");
-      const { items, next } = answer.json() as List;
+      await pico.get(`${base}/a`); // The read puts the stream in use.
+      const response = await pico.get(`/?prefix=${encodeURIComponent(`${base}/`)}`);
+      status(response, 200);
+      equal([response.headers.get("content-type"), response.headers.get("cache-control")], ["application/json", "no-store"], "headers");
+      const { items, next } = response.json() as List;
       equal(next, undefined, "next");
       equal(
         items.map(({ name }) => name),
@@ -76,8 +84,8 @@ export const streamCases: CaseList = [
     },
   },
   {
-    sections: ["10"],
-    name: "a list comes in pages by limit and cursor, each name once",
+    topics: ["head, delete and list"],
+    name: "paging through a list with limit and cursor returns each name once",
     async run({ pico, newName }) {
       const base = newName();
       const names = Array.from({ length: 7 }, (_, i) => `${base}/${i}`);
@@ -97,8 +105,8 @@ export const streamCases: CaseList = [
     },
   },
   {
-    sections: ["10"],
-    name: "start_after is exclusive; limits are strict, 0 is the default, too much is cut",
+    topics: ["head, delete and list"],
+    name: "start_after is exclusive; limit is a strict number, 0 means the default, and a large one is clamped",
     async run({ pico, newName }) {
       const base = newName();
       for (const last of ["a", "b", "c"]) await pico.put(`${base}/${last}`);
@@ -107,17 +115,17 @@ export const streamCases: CaseList = [
       equal(
         after.items.map(({ name }) => name),
         [`${base}/b`, `${base}/c`],
-        "behind a",
+        "after a",
       );
       for (const limit of ["0", "", "18446744073709551615"]) {
         equal(((await pico.get(`/?prefix=${prefix}&limit=${limit}`)).json() as List).items.length, 3, `limit=${limit}`);
       }
-      for (const wrong of ["limit=-1", "limit=x", "cursor=%21%21", "cursor=bm9uc2Vuc2U"])
-        refused(await pico.get(`/?${wrong}`), 400, "bad_request", wrong);
+      for (const invalid of ["limit=-1", "limit=x", "cursor=%21%21", "cursor=bm9uc2Vuc2U"])
+        rejected(await pico.get(`/?${invalid}`), 400, "bad_request", invalid);
     },
   },
   {
-    sections: ["10"],
+    topics: ["head, delete and list"],
     name: "a prefix is plain text, not a path, and deleted streams are not listed",
     async run({ pico, newName }) {
       const base = newName();
