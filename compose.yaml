@@ -1,16 +1,16 @@
-# MinIO and a node on it, for trying things out on one machine (docs/minio.md).
+# MinIO and a node that stores its data there, for trying PicoMQ on one machine (docs/minio.md).
 #
 #   ./compile.sh && docker compose up
 #
-# That is for Linux with glibc. The node runs in Debian, so elsewhere it takes the executable for that:
+# That works on Linux with glibc. The node runs in a Debian container, so on other systems build a Linux executable for it:
 #
 #   ./compile.sh --all && PICO_EXECUTABLE=./dist/pico-linux-arm64 docker compose up
 #
-# Streams are at http://127.0.0.1:4437, the dashboard at http://127.0.0.1:9090. Nothing is reached from other machines.
+# Streams are at http://127.0.0.1:4437, the dashboard at http://127.0.0.1:9090. Neither is reachable from other machines.
 services:
   minio:
     image: minio/minio:RELEASE.2025-09-07T16-13-09Z
-    # A folder of the data is a bucket.
+    # MinIO treats each directory in /data as a bucket.
     entrypoint: ["sh", "-c", "mkdir -p /data/picomq && exec minio server --address :9000 /data"]
     environment:
       MINIO_ROOT_USER: pico
@@ -20,9 +20,9 @@ services:
 
   pico:
     image: debian:stable-slim
-    # So that it is stopped first: what it acknowledged goes into the bucket then.
+    # Makes the node stop before MinIO, so that it can finish its uploads.
     depends_on: [minio]
-    # Inside the container's network every address is another machine's; the ports below are bound to loopback only.
+    # In a container every client is remote, hence --insecure-allow-remote. The ports below are published on loopback only.
     command: >
       pico serve --storage s3://picomq --data-dir /data --insecure-allow-remote
       --listen 0.0.0.0:4437 --http-address http://127.0.0.1:4437

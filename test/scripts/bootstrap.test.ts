@@ -6,21 +6,21 @@ import { join } from "node:path";
 const bootstrap = join(import.meta.dir, "../../scripts/bootstrap.mjs");
 const runtime = Bun.which("node") ?? process.execPath;
 
-/** Starts a program through the bootstrap; the installed packages and Bun are found, so nothing is fetched. */
+/** Starts a program through the bootstrap; Bun and the packages are already installed, so nothing is downloaded. */
 async function withProgram(
   source: string,
-  words: readonly string[],
+  args: readonly string[],
   use: (child: Bun.Subprocess<"ignore", "pipe", "inherit">) => Promise<void>,
 ): Promise<void> {
-  const folder = mkdtempSync(join(tmpdir(), "pico-bootstrap-"));
-  const file = join(folder, "program.ts");
+  const directory = mkdtempSync(join(tmpdir(), "pico-bootstrap-"));
+  const file = join(directory, "program.ts");
   writeFileSync(file, source);
-  const child = Bun.spawn([runtime, bootstrap, file, ...words], { stdio: ["ignore", "pipe", "inherit"] });
+  const child = Bun.spawn([runtime, bootstrap, file, ...args], { stdio: ["ignore", "pipe", "inherit"] });
   try {
     await use(child);
   } finally {
     child.kill("SIGKILL");
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
@@ -32,7 +32,7 @@ test("arguments, stdout and the exit code pass through", async () => {
   });
 });
 
-test.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)("%s reaches the program, which decides how to end", async (signal) => {
+test.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)("%s reaches the program, which chooses its exit code", async (signal) => {
   const source = `
     process.on("${signal}", () => { console.log("stopping"); process.exit(3); });
     setInterval(() => {}, 1000);
@@ -49,7 +49,7 @@ test.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)("%s reaches the program, whi
   });
 });
 
-test("a program that dies of a signal is reported as a shell would", async () => {
+test("a program killed by a signal exits with 128 plus the signal number, as in a shell", async () => {
   await withProgram('process.kill(process.pid, "SIGKILL"); setInterval(() => {}, 1000);', [], async (child) => {
     expect(await child.exited).toBe(137);
   });

@@ -1,7 +1,6 @@
 /**
- * The compiled executable, as a user has it: `./compile.sh` makes it before this suite runs. It is started
- * without Bun or Node on the PATH, in folders that hold nothing it knows, and sees nothing of the sources: a program that reads a
- * file of theirs runs on the machine of its build alone.
+ * Tests the compiled executable as a user runs it; run `./compile.sh` first. It starts without Bun or Node on the PATH, in
+ * unrelated directories, and with the sources hidden: an executable that read a source file would work only on the build machine.
  */
 import { expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -16,43 +15,43 @@ import { parsePrometheusText } from "../../support/prometheus-text.ts";
 const root = join(import.meta.dir, "../../..");
 const executable = join(root, "dist/pico");
 
-/** Runs a command to which the folders of the sources are empty. */
+/** A command prefix that hides the source directories under empty mounts. */
 const WITHOUT_SOURCES = [
   "/usr/bin/unshare",
   "--map-root-user",
   "--mount",
   "/bin/sh",
   "-c",
-  'for folder in src public node_modules .cache; do mount -t tmpfs none "$0/$folder" || exit 1; done; exec "$@"',
+  'for directory in src public node_modules .cache; do mount -t tmpfs none "$0/$directory" || exit 1; done; exec "$@"',
   root,
 ];
 const isHidden = Bun.spawnSync([...WITHOUT_SOURCES, "/bin/true"]).exitCode === 0;
-if (!isHidden) console.log("the executable sees the sources: this system lets nobody hide folders from a process (unshare)");
+if (!isHidden) console.log("the executable can see the sources: this system does not allow hiding them with unshare");
 
-/** A folder that goes away with the test. */
-function temporaryFolder(): { readonly path: string; [Symbol.dispose](): void } {
+/** Creates a directory that is removed when the test ends. */
+function temporaryDirectory(): { readonly path: string; [Symbol.dispose](): void } {
   const path = mkdtempSync(join(tmpdir(), "pico-executable-"));
   return { path, [Symbol.dispose]: () => rmSync(path, { recursive: true, force: true }) };
 }
 
-function start(words: readonly string[], workingDirectory: string, environment: Record<string, string> = {}) {
-  return Bun.spawn([...(isHidden ? WITHOUT_SOURCES : []), executable, ...words], {
+function start(args: readonly string[], workingDirectory: string, environment: Record<string, string> = {}) {
+  return Bun.spawn([...(isHidden ? WITHOUT_SOURCES : []), executable, ...args], {
     cwd: workingDirectory,
     env: environment,
     stdio: ["ignore", "pipe", "pipe"],
   });
 }
 
-async function run(words: readonly string[], workingDirectory: string, environment: Record<string, string> = {}) {
-  const child = start(words, workingDirectory, environment);
+async function run(args: readonly string[], workingDirectory: string, environment: Record<string, string> = {}) {
+  const child = start(args, workingDirectory, environment);
   const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
   return { output, errors, exitCode };
 }
 
-/** A served node: its addresses by the word that its line begins with, once all are printed. */
-async function serve(words: readonly string[]) {
+/** Starts a node and waits until it has printed its addresses. */
+async function serve(args: readonly string[]) {
   const ports = ["--listen", "--ds-listen", "--admin-listen"].flatMap((flag) => [flag, "127.0.0.1:0"]);
-  const child = start(["serve", ...ports, ...words], "/");
+  const child = start(["serve", ...ports, ...args], "/");
   const errors = child.stderr.text();
   const reader = child.stdout.getReader();
   const decoder = new TextDecoder();
@@ -62,9 +61,9 @@ async function serve(words: readonly string[]) {
     if (value !== undefined) output += decoder.decode(value);
     return !done;
   };
-  const address = (word: string) => new RegExp(`^${word}.* on (http://\\S+)`, "m").exec(output)?.[1];
+  const address = (prefix: string) => new RegExp(`^${prefix}.* on (http://\\S+)`, "m").exec(output)?.[1];
   while (address("admin") === undefined) {
-    if (!(await readMore())) throw new Error(`the node ended with ${await child.exited}: ${await errors}`);
+    if (!(await readMore())) throw new Error(`the node exited with ${await child.exited}: ${await errors}`);
   }
   return {
     pico: address("serving"),
@@ -78,34 +77,34 @@ async function serve(words: readonly string[]) {
   };
 }
 
-test("the executable is there, and is tried without the sources where CI is set", () => {
+test("the executable exists, and the sources are hidden from it if CI is set", () => {
   expect({ path: executable, exists: existsSync(executable), remedy: "./compile.sh" }).toMatchObject({ exists: true });
   if (process.env.CI !== undefined) expect(isHidden).toBe(true);
 });
 
-test("started from / it says version and commit", async () => {
+test("--version prints the version and commit", async () => {
   const { output, errors, exitCode } = await run(["--version"], "/");
   expect({ errors, exitCode }).toEqual({ errors: "", exitCode: 0 });
   expect(output).toMatch(new RegExp(`^pico ${version.replaceAll(".", "\\.")} \\((unknown|[0-9a-f]{12}(-dirty)?)\\)\\n$`));
 });
 
-test("files of the folder that it is started from change nothing", async () => {
-  using folder = temporaryFolder();
-  writeFileSync(join(folder.path, ".env"), "PICO_NODE_ID=nonsense\n");
-  writeFileSync(join(folder.path, "bunfig.toml"), 'preload = ["./missing.ts"]\n');
-  writeFileSync(join(folder.path, "package.json"), "no JSON");
-  writeFileSync(join(folder.path, "tsconfig.json"), "no JSON");
-  const { errors, exitCode } = await run(["serve", "--backlog", "0"], folder.path);
+test("configuration files in the working directory are ignored", async () => {
+  using directory = temporaryDirectory();
+  writeFileSync(join(directory.path, ".env"), "PICO_NODE_ID=nonsense\n");
+  writeFileSync(join(directory.path, "bunfig.toml"), 'preload = ["./missing.ts"]\n');
+  writeFileSync(join(directory.path, "package.json"), "not JSON");
+  writeFileSync(join(directory.path, "tsconfig.json"), "not JSON");
+  const { errors, exitCode } = await run(["serve", "--backlog", "0"], directory.path);
   expect({ errors, exitCode }).toEqual({ errors: 'pico: --backlog "0" is not an integer from 1 to 65535\n', exitCode: 2 });
-  expect(readdirSync(folder.path)).toHaveLength(4);
+  expect(readdirSync(directory.path)).toHaveLength(4);
 });
 
-test("started from / it serves, stops on a signal with exit code 0, and finds its records again, also after kill -9", async () => {
-  using folder = temporaryFolder();
-  const words = ["--data-dir", join(folder.path, "data")];
+test("a node exits with 0 on a stop signal, and keeps its records across a restart and a kill -9", async () => {
+  using directory = temporaryDirectory();
+  const args = ["--data-dir", join(directory.path, "data")];
   const headers = { "content-type": "text/plain" };
 
-  const first = await serve(words);
+  const first = await serve(args);
   expect((await fetch(`${first.pico}/smoke`, { method: "PUT", headers })).status).toBe(201);
   expect((await fetch(`${first.pico}/smoke`, { method: "POST", headers, body: "one" })).ok).toBe(true);
   expect((await fetch(`${first.admin}/ready`)).status).toBe(200);
@@ -113,20 +112,20 @@ test("started from / it serves, stops on a signal with exit code 0, and finds it
   expect(ended.exitCode).toBe(0);
   expect(ended.output.trimEnd().split("\n").at(-1)).toBe("shutting down");
 
-  const second = await serve(words);
+  const second = await serve(args);
   expect((await fetch(`${second.pico}/smoke`, { method: "POST", headers, body: "two" })).ok).toBe(true);
   await second.stop("SIGKILL");
 
-  const third = await serve(words);
+  const third = await serve(args);
   expect((await fetch(`${third.pico}/smoke`, { method: "HEAD" })).headers.get("pico-next-seq")).toBe("2");
   expect(await (await fetch(`${third.durableStreams}/smoke?offset=-1`)).text()).toBe("onetwo");
   expect((await third.stop("SIGINT")).exitCode).toBe(0);
-  expect(readdirSync(join(folder.path, "data")).sort()).toEqual(expect.arrayContaining(["meta.db", "wal"]));
+  expect(readdirSync(join(directory.path, "data")).sort()).toEqual(expect.arrayContaining(["meta.db", "wal"]));
 });
 
-test("it tells its metrics and what it did lately, as the sources do", async () => {
-  using folder = temporaryFolder();
-  const node = await serve(["--data-dir", join(folder.path, "data")]);
+test("a node serves the metrics and the activity report that the sources define", async () => {
+  using directory = temporaryDirectory();
+  const node = await serve(["--data-dir", join(directory.path, "data")]);
   const stream = `${node.pico}/watched`;
   expect((await fetch(stream, { method: "PUT", headers: { "content-type": "text/plain" } })).status).toBe(201);
   expect((await fetch(stream, { method: "POST", headers: { "content-type": "text/plain" }, body: "one" })).ok).toBe(true);
@@ -138,33 +137,33 @@ test("it tells its metrics and what it did lately, as the sources do", async () 
   expect((await node.stop("SIGTERM")).exitCode).toBe(0);
 });
 
-test("a second process on one data directory is refused in one line with exit code 1", async () => {
-  using folder = temporaryFolder();
-  const words = ["--data-dir", join(folder.path, "data")];
-  const node = await serve(words);
+test("a second process on the same data directory exits with 1 and a one-line error", async () => {
+  using directory = temporaryDirectory();
+  const args = ["--data-dir", join(directory.path, "data")];
+  const node = await serve(args);
   const ports = ["--listen", "--ds-listen", "--admin-listen"].flatMap((flag) => [flag, "127.0.0.1:0"]);
-  const { errors, exitCode } = await run(["serve", "--log-level", "silent", ...ports, ...words], "/");
+  const { errors, exitCode } = await run(["serve", "--log-level", "silent", ...ports, ...args], "/");
   expect(exitCode).toBe(1);
   expect(errors).toMatch(/^pico: .+\n$/);
-  expect(errors).toContain(folder.path);
+  expect(errors).toContain(directory.path);
   expect((await node.stop("SIGTERM")).exitCode).toBe(0);
 });
 
-test("it holds every file below public/, and serves them on the admin listener", async () => {
-  using folder = temporaryFolder();
+test("the admin listener serves every file in public/ from the executable", async () => {
+  using directory = temporaryDirectory();
   const shipped = join(import.meta.dir, "../../../public");
-  const node = await serve(["--data-dir", join(folder.path, "data")]);
+  const node = await serve(["--data-dir", join(directory.path, "data")]);
   for (const entry of readdirSync(shipped, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile()) continue;
     const path = join(entry.parentPath, entry.name);
-    const answer = await fetch(`${node.admin}${path.slice(shipped.length)}`);
-    expect({ path, status: answer.status }).toEqual({ path, status: 200 });
-    expect(Buffer.from(await answer.arrayBuffer()).equals(readFileSync(path))).toBe(true);
+    const response = await fetch(`${node.admin}${path.slice(shipped.length)}`);
+    expect({ path, status: response.status }).toEqual({ path, status: 200 });
+    expect(Buffer.from(await response.arrayBuffer()).equals(readFileSync(path))).toBe(true);
   }
   for (const name of ["swagger-ui-bundle.js", "swagger-ui.css", "swagger-ui-bundle.js.LICENSE.txt", "LICENSE", "NOTICE"]) {
-    const answer = await fetch(`${node.admin}/docs/${name}`);
+    const response = await fetch(`${node.admin}/docs/${name}`);
     const original = readFileSync(join(import.meta.dir, "../../../node_modules/swagger-ui-dist", name));
-    expect({ name, same: Buffer.from(await answer.arrayBuffer()).equals(original) }).toEqual({ name, same: true });
+    expect({ name, same: Buffer.from(await response.arrayBuffer()).equals(original) }).toEqual({ name, same: true });
   }
   const page = await fetch(`${node.admin}/`);
   expect(page.headers.get("content-type")).toBe("text/html; charset=utf-8");

@@ -1,13 +1,12 @@
 /**
- * Runs the public conformance suite of the Durable Streams protocol against the real server process, or
- * against `CONFORMANCE_URL`. The suite needs vitest under Node, so it is a child process; its JSON report
- * is counted here. Its option `subscriptions` stays off, which leaves its 6 subscription tests out: that
- * group is not offered. All others must have run and passed.
+ * Runs the public Durable Streams conformance suite against a real server process, or against `CONFORMANCE_URL`.
+ * The suite needs vitest on Node, so it runs as a child process and its JSON report is counted here. PicoMQ has no
+ * subscriptions, so that option stays off and its 6 tests are skipped. All other tests must run and pass.
  *
  *   bun test/e2e/conformance/run.ts [--minio | --postgres]
  *   bun test/e2e/conformance/run.ts --through redirect|proxy     against a node that owns none of the streams
  *
- * `--minio`: storage and WAL of the server are in a bucket of a real MinIO; `--postgres`: metadata and WAL in a real Postgres.
+ * `--minio` puts the server's storage and WAL in a MinIO bucket; `--postgres` puts its metadata and WAL in Postgres.
  */
 
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -37,7 +36,7 @@ interface VitestReport {
   }[];
 }
 
-/** The suite waits for a long poll's end more often than not: a short one makes it quick. */
+/** The suite often waits for a long poll to time out, so a short timeout speeds it up. */
 const FLAGS = ["--long-poll-timeout-sec", "2"];
 
 process.exit(await main());
@@ -45,7 +44,7 @@ process.exit(await main());
 async function main(): Promise<number> {
   const routing = routingToTest(process.argv);
   if (routing !== null) return runThrough(routing);
-  const folder = mkdtempSync(join(tmpdir(), "pico-conformance-"));
+  const directory = mkdtempSync(join(tmpdir(), "pico-conformance-"));
   const givenUrl = process.env.CONFORMANCE_URL;
   let server: ServerProcess | null = null;
   let minio: MinioServer | null = null;
@@ -64,31 +63,31 @@ async function main(): Promise<number> {
     server = givenUrl === undefined ? await startServer([...FLAGS, ...storage, ...tables], minio?.environment) : null;
     const url = givenUrl ?? server?.durableStreamsUrl;
     if (url === undefined) throw new Error("there is no Durable Streams listener to test");
-    const report = await runSuite(url, join(folder, "report.json"));
+    const report = await runSuite(url, join(directory, "report.json"));
     return close(report);
   } finally {
     await server?.stop();
     await minio?.stop();
     await database?.stop();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
 async function runThrough(routing: "redirect" | "proxy"): Promise<number> {
-  const folder = mkdtempSync(join(tmpdir(), "pico-conformance-"));
+  const directory = mkdtempSync(join(tmpdir(), "pico-conformance-"));
   const cluster = await startSplitCluster(routing, FLAGS);
   try {
-    const report = await runSuite(cluster.durableStreamsUrl, join(folder, "report.json"), routing === "redirect");
+    const report = await runSuite(cluster.durableStreamsUrl, join(directory, "report.json"), routing === "redirect");
     const strayCount = await cluster.strayCount();
-    if (strayCount > 0) console.log(`failed: the node that was to own nothing owns ${strayCount} streams`);
+    if (strayCount > 0) console.log(`failed: the node that should own no streams owns ${strayCount} streams`);
     return close(report, strayCount === 0 ? 0 : 1);
   } finally {
     await cluster.stop();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
-/** A configuration of our own keeps vitest from looking for test files of the project. */
+/** Uses a separate configuration, so that vitest does not pick up this project's test files. */
 async function runSuite(url: string, reportPath: string, isRedirecting = false): Promise<VitestReport> {
   const suite = join(root, "node_modules/@durable-streams/server-conformance-tests/dist");
   const configPath = `${reportPath}.vitest.mjs`;
@@ -121,18 +120,18 @@ async function runSuite(url: string, reportPath: string, isRedirecting = false):
     { cwd: suite, env: { ...process.env, CONFORMANCE_TEST_URL: url, CI: "1" }, stdio: ["ignore", "inherit", "inherit"] },
   );
   await child.exited;
-  if (!existsSync(reportPath)) throw new Error("the suite left no report");
+  if (!existsSync(reportPath)) throw new Error("the suite wrote no report");
   return JSON.parse(readFileSync(reportPath, "utf8")) as VitestReport;
 }
 
-function close(report: VitestReport, failedBeside = 0): number {
+function close(report: VitestReport, otherFailures = 0): number {
   const cases = report.testResults.flatMap((file) => file.assertionResults);
   for (const failed of cases.filter(({ status }) => status === "failed")) {
     console.log(`failed: ${failed.fullName}\n  ${failed.failureMessages.join("\n").split("\n").slice(0, 4).join("\n  ")}`);
   }
   const { numPassedTests: passed } = report;
-  // One too few, or one too many, is a suite that is not the one we say we pass.
-  const failed = failedBeside + report.numFailedTests + (passed + report.numFailedTests === TESTS_EXPECTED ? 0 : 1);
-  if (passed !== TESTS_EXPECTED) console.log(`${passed} of ${TESTS_EXPECTED} tests passed, ${report.numPendingTests} left out`);
+  // A different number of tests means that this is not the suite that the docs say we pass.
+  const failed = otherFailures + report.numFailedTests + (passed + report.numFailedTests === TESTS_EXPECTED ? 0 : 1);
+  if (passed !== TESTS_EXPECTED) console.log(`${passed} of ${TESTS_EXPECTED} tests passed, ${report.numPendingTests} skipped`);
   return closeSuite(passed, failed);
 }

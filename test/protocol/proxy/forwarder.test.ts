@@ -1,4 +1,4 @@
-/** Two nodes' listeners over real sockets: one at the edge, and one that owns the stream, or what a broken one does. */
+/** Tests forwarding over real sockets, from an edge node to the stream's owner or to a stub that imitates a faulty owner. */
 import { afterEach, describe, expect, test } from "bun:test";
 import http from "node:http";
 import { connect } from "node:net";
@@ -35,14 +35,14 @@ const LISTENERS = [
   ["durableStreams", createDurableStreamsListener],
 ] as const;
 
-const closing: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
-  for (const close of closing.splice(0).reverse()) await close();
+  for (const close of cleanups.splice(0).reverse()) await close();
 });
 
 function listen(create: (context: ProtocolContext) => HttpListener, context: ProtocolContext): string {
   const listener = create(context);
-  closing.push(() => listener.stop(0));
+  cleanups.push(() => listener.stop(0));
   return listener.listen({ hostname: "127.0.0.1", port: 0 }).address;
 }
 
@@ -58,16 +58,16 @@ interface EdgeOptions {
   readonly idleSeconds?: number;
 }
 
-/** A node that owns nothing, before a node at `address`. */
+/** Starts a node that owns no streams and forwards requests to `address`. */
 function startEdge(create: (context: ProtocolContext) => HttpListener, address: string, options: EdgeOptions = {}) {
   const { service = new FakeStream("/none"), bodies = new RequestBodies(REQUEST_BYTES_DEFAULT), corsOrigins = [] } = options;
   const { stopping = new AbortController(), isLost = () => false, countMax, clock = systemClock, idleSeconds = IDLE_SECONDS } = options;
   const marks = new ForwardHeaders(() => SECRET);
   const router = { route: options.route ?? (() => ({ kind: "elsewhere", address, node: OWNER_NODE }) as const), isLost };
   const limits = { idleSeconds, ...(countMax === undefined ? {} : { countMax }) };
-  const parts = { marks, router, bodies, clock, log: silentLog, longPollSeconds: 25, stopping: stopping.signal, ...limits };
-  const forwarder = new RequestForwarder(parts);
-  closing.push(() => stopping.abort());
+  const deps = { marks, router, bodies, clock, log: silentLog, longPollSeconds: 25, stopping: stopping.signal, ...limits };
+  const forwarder = new RequestForwarder(deps);
+  cleanups.push(() => stopping.abort());
   const context = {
     ...testContext(service, stopping.signal, { bodies, settings: { corsOrigins }, idleSeconds }),
     router,
@@ -77,21 +77,21 @@ function startEdge(create: (context: ProtocolContext) => HttpListener, address: 
   return { address: listen(create, context), forwarder, bodies, stopping };
 }
 
-/** A node whose streams are really there. */
+/** Starts a node with real streams. */
 async function startOwner(create: (context: ProtocolContext) => HttpListener, changes: Partial<ProtocolContext> = {}) {
   const node = await new TestNode().start(1);
   const stopping = new AbortController();
   const context = { ...testContext(node.streams, stopping.signal), forwardHeaders: new ForwardHeaders(() => SECRET), ...changes };
   const address = listen(create, context);
-  closing.push(() => {
+  cleanups.push(() => {
     stopping.abort();
     node.kill();
   });
   return { address, node };
 }
 
-/** An owner of which only the bytes are real: `answer` is asked with all that a connection has sent so far. */
-function startRaw(answer: (socket: Socket<{ received: string }>, received: string) => void) {
+/** Starts a stub owner on a raw socket. `respond` is called with everything that the connection has received so far. */
+function startRaw(respond: (socket: Socket<{ received: string }>, received: string) => void) {
   const heads: string[] = [];
   let connectionCount = 0;
   const server = Bun.listen<{ received: string }>({
@@ -105,11 +105,11 @@ function startRaw(answer: (socket: Socket<{ received: string }>, received: strin
       data(socket, bytes) {
         if (socket.data.received === "") heads.push(bytes.toString("latin1"));
         socket.data.received += bytes.toString("latin1");
-        answer(socket, socket.data.received);
+        respond(socket, socket.data.received);
       },
     },
   });
-  closing.push(() => server.stop(true));
+  cleanups.push(() => server.stop(true));
   return {
     address: `http://127.0.0.1:${server.port}`,
     heads,
@@ -119,24 +119,24 @@ function startRaw(answer: (socket: Socket<{ received: string }>, received: strin
   };
 }
 
-function headersOf(answer: Response): Record<string, string> {
+function headersOf(response: Response): Record<string, string> {
   const {
     date: _date,
     "content-length": _length,
     "transfer-encoding": _coding,
     ...headers
-  } = answer.headers.toJSON() as Record<string, string>;
+  } = response.headers.toJSON() as Record<string, string>;
   return headers;
 }
 
 describe.each(LISTENERS)("over the %s listener", (kind, create) => {
-  test("answers are those of the owner, by every method", async () => {
+  test("a forwarded response equals the owner's, for every method", async () => {
     const owner = await startOwner(create);
     const edge = startEdge(create, owner.address);
-    const ask = (address: string, method: string, target: string, init: RequestInit = {}) =>
+    const send = (address: string, method: string, target: string, init: RequestInit = {}) =>
       fetch(address + target, { method, redirect: "manual", ...init });
-    expect((await ask(edge.address, "PUT", "/s%20a", { headers: TEXT })).status).toBe(201);
-    const appended = await ask(edge.address, "POST", "/s%20a", { headers: TEXT, body: "hello" });
+    expect((await send(edge.address, "PUT", "/s%20a", { headers: TEXT })).status).toBe(201);
+    const appended = await send(edge.address, "POST", "/s%20a", { headers: TEXT, body: "hello" });
     expect(appended.status).toBeLessThan(300);
     for (const [method, target] of [
       ["PUT", "/s%20a"],
@@ -147,7 +147,7 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
       ["DELETE", "/none"],
     ] as const) {
       const init = method === "PUT" ? { headers: TEXT } : {};
-      const [direct, forwarded] = [await ask(owner.address, method, target, init), await ask(edge.address, method, target, init)];
+      const [direct, forwarded] = [await send(owner.address, method, target, init), await send(edge.address, method, target, init)];
       expect([method, forwarded.status]).toEqual([method, direct.status]);
       expect(headersOf(forwarded)).toEqual(headersOf(direct));
       expect(await forwarded.text()).toBe(await direct.text());
@@ -155,36 +155,36 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     expect(edge.forwarder.count).toBe(0);
   });
 
-  test("a Location leads to the address by which the client came", async () => {
+  test("Location uses the address that the client connected to", async () => {
     const owner = await startOwner(create);
     const edge = startEdge(create, owner.address);
-    const answer = await fetch(`${edge.address}/s%20a`, { method: "PUT", headers: TEXT });
-    expect(answer.status).toBe(201);
-    expect(answer.headers.get("location")).toBe(kind === "pico" ? "/s%20a" : `${edge.address}/s%20a`);
+    const response = await fetch(`${edge.address}/s%20a`, { method: "PUT", headers: TEXT });
+    expect(response.status).toBe(201);
+    expect(response.headers.get("location")).toBe(kind === "pico" ? "/s%20a" : `${edge.address}/s%20a`);
   });
 
-  test("behind a proxy that ends TLS a Location is one of https", async () => {
+  test("Location uses https behind a proxy that terminates TLS", async () => {
     const owner = await startOwner(create);
     const edge = startEdge(create, owner.address);
     for (const { address } of [owner, edge]) {
       const name = address === edge.address ? "/forwarded" : "/direct";
       const headers = { ...TEXT, host: "streams.example", "x-forwarded-proto": "https" };
-      const answer = await fetch(address + name, { method: "PUT", headers });
-      expect(answer.headers.get("location")).toBe(kind === "pico" ? name : `https://streams.example${name}`);
+      const response = await fetch(address + name, { method: "PUT", headers });
+      expect(response.headers.get("location")).toBe(kind === "pico" ? name : `https://streams.example${name}`);
     }
   });
 
-  test("a page is judged at the edge, and may read the answer of the owner, which does not know it", async () => {
+  test("the edge applies its own CORS settings, even if the owner does not allow the origin", async () => {
     const owner = await startOwner(create);
     const edge = startEdge(create, owner.address, { corsOrigins: ["https://app.example"] });
     const good = await fetch(`${edge.address}/s`, { method: "PUT", headers: { ...TEXT, origin: "https://app.example" } });
     expect(good.status).toBe(201);
     expect(good.headers.get("access-control-allow-origin")).toBe("https://app.example");
-    const foreign = await fetch(`${edge.address}/s`, { method: "PUT", headers: { ...TEXT, origin: "https://evil.example" } });
-    expect(foreign.status).toBe(403);
+    const crossOrigin = await fetch(`${edge.address}/s`, { method: "PUT", headers: { ...TEXT, origin: "https://evil.example" } });
+    expect(crossOrigin.status).toBe(403);
   });
 
-  test("large bodies go through in both directions, with a length and without", async () => {
+  test("large bodies are forwarded in both directions, with or without Content-Length", async () => {
     const owner = await startOwner(create);
     const edge = startEdge(create, owner.address);
     const body = new Uint8Array(3 * MIB).map((_byte, at) => at % 251);
@@ -205,7 +205,7 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     expect(edge.bodies.bytesInFlight).toBe(0);
   }, 30_000);
 
-  test("a body over the limit is refused at the edge, whether or not it says its length", async () => {
+  test("the edge rejects a body over the limit, with or without Content-Length", async () => {
     const owner = await startOwner(create);
     const edge = startEdge(create, owner.address, { bodies: new RequestBodies(100_000) });
     await fetch(`${edge.address}/s`, { method: "PUT", headers: TEXT });
@@ -223,32 +223,32 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     expect(edge.bodies.bytesInFlight).toBe(0);
   });
 
-  test("an event comes through at once, and the owner hears that the client has gone before any time passes", async () => {
+  test("an SSE event and a client's disconnect are both forwarded without waiting for a timer", async () => {
     const stream = new FakeStream("/s");
     const clock = new ManualClock();
     const context = testContext(stream, new AbortController().signal, { clock });
     const address = listen(create, { ...context, forwardHeaders: new ForwardHeaders(() => SECRET) });
     const edge = startEdge(create, address, { clock });
-    const leaving = new AbortController();
+    const disconnect = new AbortController();
     const query = kind === "pico" ? "?live=sse" : "?offset=-1&live=sse";
-    const answer = await fetch(`${edge.address}/s${query}`, { signal: leaving.signal });
-    expect(answer.status).toBe(200);
-    const reader = answer.body?.getReader();
+    const response = await fetch(`${edge.address}/s${query}`, { signal: disconnect.signal });
+    expect(response.status).toBe(200);
+    const reader = response.body?.getReader();
     stream.push("hello");
     let text = "";
     while (!text.includes("hello")) text += Buffer.from((await reader?.read())?.value ?? []).toString();
     expect(edge.forwarder.count).toBe(1);
     await eventually("stream.parkedCount is 1", async () => stream.parkedCount === 1);
-    leaving.abort();
-    await eventually("nobody waits", async () => stream.parkedCount + edge.forwarder.count === 0);
+    disconnect.abort();
+    await eventually("no request is waiting", async () => stream.parkedCount + edge.forwarder.count === 0);
   });
 
-  test("a client that leaves a long poll is told on, and what it waits for comes through", async () => {
+  test("a client's disconnect ends its long poll on the owner, and a waiting long poll gets new records", async () => {
     const stream = new FakeStream("/s");
     let waiting = 0;
-    const wait: FakeStream["wait"] = async (...words) => {
+    const wait: FakeStream["wait"] = async (...args) => {
       waiting += 1;
-      const outcome = await FakeStream.prototype.wait.apply(stream, words);
+      const outcome = await FakeStream.prototype.wait.apply(stream, args);
       waiting -= 1;
       return outcome;
     };
@@ -259,19 +259,19 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     });
     const edge = startEdge(create, address);
     const query = kind === "pico" ? "?live=long-poll&seq=0" : "?offset=-1&live=long-poll";
-    const leaving = new AbortController();
-    const left = fetch(`${edge.address}/s${query}`, { signal: leaving.signal }).catch(() => "left");
+    const disconnect = new AbortController();
+    const left = fetch(`${edge.address}/s${query}`, { signal: disconnect.signal }).catch(() => "left");
     await eventually("waiting is 1", async () => waiting === 1);
-    leaving.abort();
+    disconnect.abort();
     expect(await left).toBe("left");
-    await eventually("nobody waits", async () => waiting + edge.forwarder.count === 0);
-    const answer = fetch(`${edge.address}/s${query}`);
+    await eventually("no request is waiting", async () => waiting + edge.forwarder.count === 0);
+    const response = fetch(`${edge.address}/s${query}`);
     await eventually("waiting is 1", async () => waiting === 1);
     stream.push("hello");
-    expect(await (await answer).text()).toContain("hello");
+    expect(await (await response).text()).toContain("hello");
   });
 
-  test("a stop of the edge ends event streams, and answers long polls with unavailable", async () => {
+  test("stopping the edge ends event streams, and fails long polls with 503", async () => {
     const stream = new FakeStream("/s");
     const address = listen(create, {
       ...testContext(stream, new AbortController().signal),
@@ -287,7 +287,7 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     expect((await poll).status).toBe(503);
   });
 
-  test("a stop of the edge ends no event stream between data and its control event, however slowly the client reads", async () => {
+  test("stopping the edge never ends an event stream between a data event and its control event, even for a slow client", async () => {
     const owner = await startOwner(create);
     const edge = startEdge(create, owner.address);
     await fetch(`${owner.address}/s`, { method: "PUT", headers: TEXT });
@@ -295,7 +295,7 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     for (let page = 0; page < 12; page++) await fetch(`${owner.address}/s`, { method: "POST", headers: TEXT, body });
     const from = kind === "pico" ? "&seq=0" : "&offset=-1";
     const events = await new Promise<http.IncomingMessage>((resolve) => http.get(`${edge.address}/s?live=sse${from}`, resolve));
-    // Long enough for all buffers on the way to be full, so that the edge has a part of a page.
+    // Let all buffers along the path fill up, so that the edge holds part of a page.
     await Bun.sleep(200);
     edge.stopping.abort();
     let text = "";
@@ -304,14 +304,17 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     expect(text.split("event: control\n").length).toBeLessThan(12);
   }, 30_000);
 
-  test("the mark of a client without the secret means nothing", async () => {
+  test("forwarding headers from a client without the cluster secret are ignored", async () => {
     const owner = await startOwner(create);
     const forged = { "pico-forwarded": "f".repeat(64), "pico-forwarded-base": "http://evil.example", "pico-forwarded-origin": "*" };
-    const foreign = await fetch(`${owner.address}/s`, { method: "PUT", headers: { ...TEXT, ...forged, origin: "https://evil.example" } });
-    expect(foreign.status).toBe(403);
+    const crossOrigin = await fetch(`${owner.address}/s`, {
+      method: "PUT",
+      headers: { ...TEXT, ...forged, origin: "https://evil.example" },
+    });
+    expect(crossOrigin.status).toBe(403);
     const plain = await fetch(`${owner.address}/s`, { method: "PUT", headers: { ...TEXT, ...forged } });
     expect(plain.headers.get("location")).not.toContain("evil");
-    // Nor does it go on from the edge, or the owner would take it for what the edge says.
+    // The edge must also strip them, or the owner would trust them as the edge's own.
     const edge = startEdge(create, owner.address);
     const viaEdge = await fetch(`${edge.address}/t`, { method: "PUT", headers: { ...TEXT, ...forged } });
     expect(viaEdge.status).toBe(201);
@@ -319,44 +322,44 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     expect(viaEdge.headers.get("location")).not.toContain("evil");
   });
 
-  test("what was forwarded once goes no further", async () => {
+  test("a forwarded request is not forwarded again", async () => {
     const last = await startOwner(create);
     const middle = startEdge(create, last.address);
     const edge = startEdge(create, middle.address);
-    const answer = await fetch(`${edge.address}/s`, { method: "PUT", headers: TEXT });
-    expect(answer.status).toBe(503);
-    expect(answer.headers.get("retry-after")).toBe("1");
+    const response = await fetch(`${edge.address}/s`, { method: "PUT", headers: TEXT });
+    expect(response.status).toBe(503);
+    expect(response.headers.get("retry-after")).toBe("1");
     expect((await fetch(`${last.address}/s`)).status).toBe(404);
   });
 
-  test("an owner that cannot be reached is a 503 with Retry-After, and so is one request too many", async () => {
+  test("the edge returns 503 with Retry-After if the owner is unreachable or the forwarding limit is reached", async () => {
     const gone = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
     const address = `http://127.0.0.1:${gone.port}`;
     gone.stop(true);
     for (const options of [{}, { countMax: 0 }]) {
       const edge = startEdge(create, address, options);
       for (const method of ["GET", "POST"]) {
-        const answer = await fetch(`${edge.address}/s`, { method, body: method === "POST" ? "x" : null });
-        expect(answer.status).toBe(503);
-        expect(answer.headers.get("retry-after")).toBe("1");
-        expect(await answer.json()).toMatchObject({ error: "unavailable" });
+        const response = await fetch(`${edge.address}/s`, { method, body: method === "POST" ? "x" : null });
+        expect(response.status).toBe(503);
+        expect(response.headers.get("retry-after")).toBe("1");
+        expect(await response.json()).toMatchObject({ error: "unavailable" });
       }
     }
   });
 });
 
-test("fields of one connection stay behind, and the owner is told the secret and where the client came in", async () => {
+test("hop-by-hop headers are dropped, and the owner receives the secret and the address that the client used", async () => {
   const raw = startRaw((socket) =>
     socket.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: keep-alive, x-hop\r\nX-Hop: 1\r\nX-End: 2\r\n\r\nok"),
   );
   const edge = startEdge(createPicoListener, raw.address);
-  const answer = await askRaw(
+  const response = await sendRaw(
     edge.address,
     "POST /a%2Fb//c?x=%2B&y HTTP/1.1\r\nHost: localhost:1\r\nConnection: x-mine\r\nX-Mine: 1\r\nTE: trailers\r\nX-Other: 2\r\nPico-Forwarded: 7\r\nContent-Length: 3\r\n\r\nabc",
   );
-  expect(answer).toStartWith("HTTP/1.1 200 OK\r\n");
-  expect(answer.toLowerCase()).not.toContain("x-hop");
-  expect(answer.toLowerCase()).toContain("x-end: 2");
+  expect(response).toStartWith("HTTP/1.1 200 OK\r\n");
+  expect(response.toLowerCase()).not.toContain("x-hop");
+  expect(response.toLowerCase()).toContain("x-end: 2");
   const [head = "", body] = (raw.heads[0] ?? "").split("\r\n\r\n");
   const [first, ...fields] = head.split("\r\n");
   expect(first).toBe("POST /a%2Fb//c?x=%2B&y HTTP/1.1");
@@ -369,30 +372,30 @@ test("fields of one connection stay behind, and the owner is told the secret and
     "x-other: 2",
   ]);
   expect(body).toBe("abc");
-  expect(answer).not.toContain(SECRET);
+  expect(response).not.toContain(SECRET);
 });
 
-test("what no request line takes reaches the owner escaped, also where the runtime leaves it as it came", async () => {
+test("characters that are invalid in a request line are escaped, even if the runtime leaves them unescaped", async () => {
   const raw = startRaw((socket) => socket.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"));
   const edge = startEdge(createPicoListener, raw.address);
   // The low bytes of these two characters are CR and LF.
   const breaking = "\u010d\u010a";
   const request = `GET /\u4e2d?a=${breaking}X:1${breaking} HTTP/1.1\r\nHost: h:99999\r\nX-Other: ${breaking}Y:1\r\n\r\n`;
-  await askRaw(edge.address, request);
+  await sendRaw(edge.address, request);
   const lines = (raw.heads[0] ?? "").split("\r\n");
   expect(lines[0]).toBe("GET /%E4%B8%AD?a=%C4%8D%C4%8AX:1%C4%8D%C4%8A HTTP/1.1");
   expect(lines.filter((line) => /^[XY]:/.test(line))).toEqual([]);
 });
 
-test("a GET with a body is passed on without it, and the next request over that connection is whole", async () => {
+test("a GET with a body is forwarded without it, and the next request on that connection is intact", async () => {
   const { address, node } = await startOwner(createPicoListener);
   await node.create("/s");
   const edge = startEdge(createPicoListener, address);
   const { port } = new URL(edge.address);
   for (let round = 0; round < 2; round++) {
     const status = await new Promise<number | undefined>((resolve, reject) => {
-      const request = http.request({ host: "127.0.0.1", port, path: "/s", method: "GET", headers: { "content-length": 2 } }, (answer) => {
-        answer.resume().on("end", () => resolve(answer.statusCode));
+      const request = http.request({ host: "127.0.0.1", port, path: "/s", method: "GET", headers: { "content-length": 2 } }, (response) => {
+        response.resume().on("end", () => resolve(response.statusCode));
       });
       request.on("error", reject).end("{}");
     });
@@ -401,22 +404,22 @@ test("a GET with a body is passed on without it, and the next request over that 
   }
 });
 
-test("an append whose answer is lost is sent once, and its outcome is told as unknown", async () => {
+test("an append whose response is lost is not retried, and fails with unknown_outcome", async () => {
   let requests = 0;
   const raw = startRaw((socket) => {
     requests += 1;
     socket.end();
   });
   const edge = startEdge(createPicoListener, raw.address);
-  const answer = await fetch(`${edge.address}/s`, { method: "POST", body: "x" });
-  expect(answer.status).toBe(500);
-  expect(await answer.json()).toMatchObject({ error: "unknown_outcome" });
+  const response = await fetch(`${edge.address}/s`, { method: "POST", body: "x" });
+  expect(response.status).toBe(500);
+  expect(await response.json()).toMatchObject({ error: "unknown_outcome" });
   const read = await fetch(`${edge.address}/s`);
   expect(read.status).toBe(503);
   expect(requests).toBe(2);
 });
 
-test("an owner that is lost before it had the whole body has done nothing, unless it needs none", async () => {
+test("if the owner disconnects during the body, an append is 503, but a delete, which needs no body, is 500", async () => {
   const raw = startRaw((socket, received) => {
     if (received.startsWith("DELETE") || received.length > 64 * 1024) socket.end();
   });
@@ -427,48 +430,48 @@ test("an owner that is lost before it had the whole body has done nothing, unles
     ["DELETE", 500],
   ] as const) {
     const socket = connect(Number(port), hostname);
-    closing.push(() => void socket.destroy());
-    const answer = new Promise<string>((resolve) => socket.once("data", (head) => resolve(head.toString("latin1"))));
+    cleanups.push(() => void socket.destroy());
+    const response = new Promise<string>((resolve) => socket.once("data", (head) => resolve(head.toString("latin1"))));
     socket.write(`${method} /s HTTP/1.1\r\nHost: ${hostname}:${port}\r\nContent-Length: 200000\r\n\r\n${"x".repeat(100_000)}`);
-    expect(await answer).toStartWith(`HTTP/1.1 ${status} `);
+    expect(await response).toStartWith(`HTTP/1.1 ${status} `);
   }
 });
 
-test("a small body that is passed on counts until the owner answers, or is lost", async () => {
-  const asked: Socket<{ received: string }>[] = [];
-  const raw = startRaw((socket) => void asked.push(socket));
+test("a small forwarded body counts as in flight until the owner responds or disconnects", async () => {
+  const ownerSockets: Socket<{ received: string }>[] = [];
+  const raw = startRaw((socket) => void ownerSockets.push(socket));
   const edge = startEdge(createPicoListener, raw.address);
-  const answers = Array.from({ length: 2 }, () => fetch(`${edge.address}/s`, { method: "POST", body: "x".repeat(1000) }));
-  await eventually("both are passed on", async () => asked.length === 2);
+  const responses = Array.from({ length: 2 }, () => fetch(`${edge.address}/s`, { method: "POST", body: "x".repeat(1000) }));
+  await eventually("both requests are forwarded", async () => ownerSockets.length === 2);
   expect(edge.bodies.bytesInFlight).toBe(2000);
-  asked[0]?.write("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
-  await Promise.race(answers);
+  ownerSockets[0]?.write("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
+  await Promise.race(responses);
   expect(edge.bodies.bytesInFlight).toBe(1000);
-  asked[1]?.end();
-  expect((await Promise.all(answers)).map(({ status }) => status).sort()).toEqual([200, 500]);
+  ownerSockets[1]?.end();
+  expect((await Promise.all(responses)).map(({ status }) => status).sort()).toEqual([200, 500]);
   expect(edge.bodies.bytesInFlight).toBe(0);
 });
 
-test("a kept connection that the owner closes costs a read nothing, and no append is sent twice over it", async () => {
+test("if the owner closes a keep-alive connection, a read is retried but an append is not", async () => {
   const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-  /** The second request over each connection is its last, unanswered. */
+  /** Closes each connection on its second request, without responding. */
   const raw = startRaw((socket, received) => {
     if (received.split("HTTP/1.1\r\n").length === 2) socket.write(ok);
     else socket.end();
   });
   const edge = startEdge(createPicoListener, raw.address);
-  const ask = async (method: string) => (await fetch(`${edge.address}/s`, { method, body: method === "POST" ? "x" : null })).status;
-  expect(await ask("GET")).toBe(200);
+  const send = async (method: string) => (await fetch(`${edge.address}/s`, { method, body: method === "POST" ? "x" : null })).status;
+  expect(await send("GET")).toBe(200);
   expect(raw.connectionCount).toBe(1);
-  expect(await ask("GET")).toBe(200);
+  expect(await send("GET")).toBe(200);
   expect(raw.connectionCount).toBe(2);
-  expect(await ask("POST")).toBe(500);
+  expect(await send("POST")).toBe(500);
   expect(raw.connectionCount).toBe(2);
-  expect(await ask("POST")).toBe(200);
+  expect(await send("POST")).toBe(200);
   expect(raw.connectionCount).toBe(3);
 });
 
-test("an event of which the edge has a part as it stops is completed, and is the last", async () => {
+test("a stopping edge finishes a partly received event, then ends the stream", async () => {
   const [first, rest] = ["event: data\ndata:a\ndata:b\n", 'data:c\n\nevent: control\ndata:{"streamNextOffset":"1"}\n\n'];
   const owner = Promise.withResolvers<Socket<{ received: string }>>();
   const raw = startRaw((socket) => {
@@ -484,7 +487,7 @@ test("an event of which the edge has a part as it stops is completed, and is the
   await eventually("edge.forwarder.count is 0", async () => edge.forwarder.count === 0);
 });
 
-test("an answer that ends early is cut for the client too", async () => {
+test("a truncated response from the owner also fails for the client", async () => {
   const owner = Promise.withResolvers<Socket<{ received: string }>>();
   const raw = startRaw((socket) => {
     socket.write("HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n");
@@ -492,38 +495,38 @@ test("an answer that ends early is cut for the client too", async () => {
     owner.resolve(socket);
   });
   const edge = startEdge(createPicoListener, raw.address);
-  const answer = await fetch(`${edge.address}/s`);
-  expect(answer.status).toBe(200);
+  const response = await fetch(`${edge.address}/s`);
+  expect(response.status).toBe(200);
   (await owner.promise).end();
-  await expect(answer.text()).rejects.toThrow();
+  await expect(response.text()).rejects.toThrow();
   await eventually("edge.forwarder.count is 0", async () => edge.forwarder.count === 0);
 });
 
-describe("to a proxy that speaks HTTP/1.0", () => {
+describe("when the client is an HTTP/1.0 proxy", () => {
   const request = "GET /s?format=raw&bytes=0 HTTP/1.0\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
-  test("an answer that comes in pieces says its length", async () => {
+  test("a response that arrives in several chunks is sent with Content-Length", async () => {
     const raw = startRaw((socket) => {
       socket.write("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nabc");
       setTimeout(() => socket.write("dok"), 50);
     });
     const edge = startEdge(createPicoListener, raw.address);
-    const [head = "", body] = (await askRaw(edge.address, request)).split("\r\n\r\n");
+    const [head = "", body] = (await sendRaw(edge.address, request)).split("\r\n\r\n");
     expect(head.toLowerCase()).toContain("content-length: 6");
     expect(body).toBe("abcdok");
   });
 
-  test("an answer that ends early is a 503", async () => {
+  test("a truncated response becomes a 503", async () => {
     const raw = startRaw((socket) => {
       socket.write("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nabc");
       setTimeout(() => socket.end(), 50);
     });
     const edge = startEdge(createPicoListener, raw.address);
-    expect(await askRaw(edge.address, request)).toStartWith("HTTP/1.1 503 ");
+    expect(await sendRaw(edge.address, request)).toStartWith("HTTP/1.1 503 ");
     expect(edge.forwarder.count).toBe(0);
   });
 
-  test("the request of a client that leaves while its answer is gathered ends", async () => {
+  test("the request ends if the client disconnects while the response is being buffered", async () => {
     const raw = startRaw((socket) => socket.write("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nabc"));
     const traffic = new RequestStats();
     const listeners: HttpListener[] = [];
@@ -534,29 +537,29 @@ describe("to a proxy that speaks HTTP/1.0", () => {
     };
     const edge = startEdge(create, raw.address);
     const client = await openSocket(Number(new URL(edge.address).port), request);
-    await eventually("the owner is asked", async () => raw.heads.length === 1);
-    // Long enough for the first piece to be there.
+    await eventually("the owner has received the request", async () => raw.heads.length === 1);
+    // Let the first chunk arrive.
     await Bun.sleep(50);
     client.destroy();
-    await eventually("it counts as answered", async () => traffic.operations.get("read")?.durations.count === 1);
-    await eventually("nothing is under way", async () => listeners[0]?.pendingRequests === 0);
+    await eventually("the request is counted as complete", async () => traffic.operations.get("read")?.durations.count === 1);
+    await eventually("no request is in flight", async () => listeners[0]?.pendingRequests === 0);
   });
 });
 
-test("what is no answer of HTTP is not passed on", async () => {
+test("a response that is not HTTP becomes a 503", async () => {
   const raw = startRaw((socket) => socket.write("220 mail.example ESMTP\r\n"));
   const edge = startEdge(createPicoListener, raw.address);
   expect((await fetch(`${edge.address}/s`)).status).toBe(503);
 });
 
-test("an owner is not read while the client does not take, and not written while the owner does not", async () => {
+test("the edge stops reading from the owner while the client is not reading", async () => {
   let sentBytes = 0;
-  const piece = new Uint8Array(64 * 1024);
+  const chunk = new Uint8Array(64 * 1024);
   const pump = (socket: Socket<{ received: string }>) => {
     for (;;) {
-      const count = socket.write(piece);
+      const count = socket.write(chunk);
       sentBytes += Math.max(0, count);
-      if (count < piece.length) return;
+      if (count < chunk.length) return;
     }
   };
   const server = Bun.listen<{ received: string }>({
@@ -570,14 +573,14 @@ test("an owner is not read while the client does not take, and not written while
       drain: pump,
     },
   });
-  closing.push(() => server.stop(true));
+  cleanups.push(() => server.stop(true));
   const edge = startEdge(createPicoListener, `http://127.0.0.1:${server.port}`);
   const socket = await Bun.connect({
     hostname: "127.0.0.1",
     port: Number(new URL(edge.address).port),
     socket: { data: (client) => client.pause() },
   });
-  closing.push(() => socket.terminate());
+  cleanups.push(() => socket.terminate());
   socket.write("GET /s HTTP/1.1\r\nHost: localhost\r\n\r\n");
   await eventually("the owner sends", async () => sentBytes > MIB / 4);
   let before = -1;
@@ -587,48 +590,48 @@ test("an owner is not read while the client does not take, and not written while
     await Bun.sleep(200);
     return sentBytes === last;
   });
-  // The buffers of two connections, and ours.
+  // Allows for the socket buffers of both connections and the edge's own buffer.
   expect(sentBytes).toBeLessThan(32 * MIB);
   socket.terminate();
   await eventually("edge.forwarder.count is 0", async () => edge.forwarder.count === 0);
 });
 
-describe("a client that holds a large answer up", () => {
+describe("a client that stalls on a large response", () => {
   const size = 32 * MIB;
   async function hold(options: EdgeOptions) {
     const server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response(new Uint8Array(size)) });
-    closing.push(() => server.stop(true));
+    cleanups.push(() => server.stop(true));
     const edge = startEdge(createPicoListener, `http://127.0.0.1:${server.port}`, options);
-    const answer = await new Promise<http.IncomingMessage>((resolve) => http.get(`${edge.address}/s`, resolve));
-    answer.on("error", () => undefined);
-    // Long enough for all buffers on the way to be full.
+    const response = await new Promise<http.IncomingMessage>((resolve) => http.get(`${edge.address}/s`, resolve));
+    response.on("error", () => undefined);
+    // Let all buffers along the path fill up.
     await Bun.sleep(300);
-    return { answer, forwarder: edge.forwarder };
+    return { response, forwarder: edge.forwarder };
   }
 
-  test("gets all of it, however long the owner cannot send meanwhile", async () => {
+  test("receives all of it, however long the owner is blocked", async () => {
     const clock = new ManualClock();
-    const { answer } = await hold({ clock });
+    const { response } = await hold({ clock });
     for (let second = 0; second < 100; second++) await clock.advance(1000);
-    let taken = 0;
-    let parts = 0;
-    for await (const part of answer) {
-      taken += part.length;
-      // The sockets run on real time: a hiccup of theirs must not add up to a silent owner.
-      if (++parts * FORWARD_CHECK_MS < FORWARD_SILENCE_MS) await clock.advance(FORWARD_CHECK_MS);
+    let receivedBytes = 0;
+    let chunkCount = 0;
+    for await (const part of response) {
+      receivedBytes += part.length;
+      // The sockets run in real time, so advance the clock too little for a short delay to trigger the silence timeout.
+      if (++chunkCount * FORWARD_CHECK_MS < FORWARD_SILENCE_MS) await clock.advance(FORWARD_CHECK_MS);
     }
-    expect(taken).toBe(size);
+    expect(receivedBytes).toBe(size);
   }, 30_000);
 
-  test("is cut by the idle timer when it takes nothing more", async () => {
-    // The runtime counts in steps of four seconds: a limit of one step may pass at any moment.
+  test("is disconnected by the idle timeout if it never resumes", async () => {
+    // The runtime's idle timer ticks every four seconds, so a timeout of one tick could fire at any moment.
     const { forwarder } = await hold({ idleSeconds: 5 });
     expect(forwarder.count).toBe(1);
     await eventually("the owner's connection is free", async () => forwarder.count === 0, 15_000);
   }, 30_000);
 });
 
-test("an owner that is lost is not waited for", async () => {
+test("pending requests fail as soon as the owner is considered lost", async () => {
   const raw = startRaw(() => undefined);
   let isLost = false;
   const edge = startEdge(createPicoListener, raw.address, { isLost: () => isLost });
@@ -641,7 +644,7 @@ test("an owner that is lost is not waited for", async () => {
   expect(edge.forwarder.count).toBe(0);
 });
 
-test("the request of a client that left while the owner was looked for is not sent", async () => {
+test("a request is not forwarded if its client disconnected during the owner lookup", async () => {
   const raw = startRaw((socket) => socket.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"));
   const { forwarder } = startEdge(createPicoListener, raw.address);
   for (const init of [{}, { method: "POST", body: "x" }]) {
@@ -652,8 +655,8 @@ test("the request of a client that left while the owner was looked for is not se
   expect([forwarder.count, raw.heads]).toEqual([0, []]);
 });
 
-test("a connection that does not come about in time is given up, and nothing was sent", async () => {
-  // It never answers the greeting of TLS.
+test("an append is 503 if connecting to the owner times out", async () => {
+  // The stub never responds to the TLS handshake.
   const raw = startRaw(() => undefined);
   const edge = startEdge(createPicoListener, raw.address.replace("http:", "https:"));
   const startedMs = performance.now();
@@ -661,19 +664,19 @@ test("a connection that does not come about in time is given up, and nothing was
   expect(performance.now() - startedMs).toBeLessThan(FORWARD_CONNECT_MS * 2);
 }, 20_000);
 
-test("a stream that turns out to be another node's is asked for there, with the body that was read", async () => {
+test("a request is forwarded with its already read body if the stream turns out to belong to another node", async () => {
   const owner = await startOwner(createPicoListener);
   const service = Object.assign(new FakeStream("/none"), {
     create: () => Promise.reject(new PicoError("unavailable", "not ours", { retryAfterSeconds: 1, ownedElsewhere: "/s" })),
   });
   const routes: Route[] = [{ kind: "here" }, { kind: "elsewhere", address: owner.address, node: OWNER_NODE }];
   const edge = startEdge(createPicoListener, "", { service, route: () => routes.shift() ?? { kind: "here" } });
-  const answer = await fetch(`${edge.address}/s`, { method: "PUT", headers: TEXT, body: "first" });
-  expect(answer.status).toBe(201);
+  const response = await fetch(`${edge.address}/s`, { method: "PUT", headers: TEXT, body: "first" });
+  expect(response.status).toBe(201);
   expect(await (await fetch(`${owner.address}/s?format=raw`)).text()).toBe("first");
 });
 
-async function askRaw(address: string, request: string): Promise<string> {
+async function sendRaw(address: string, request: string): Promise<string> {
   let received = "";
   const { promise, resolve } = Promise.withResolvers<void>();
   const socket = await Bun.connect({
