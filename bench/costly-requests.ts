@@ -13,7 +13,7 @@ import { sendAll } from "./lib/bulk.ts";
 import { BURSTS, type BurstTargets } from "./lib/bursts.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { renderTable } from "./lib/report.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./lib/server-process.ts";
+import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
 import { median, ratio } from "./lib/statistics.ts";
 import { ourServer } from "./lib/subjects.ts";
 
@@ -38,19 +38,19 @@ const subject = ourServer({ id: "pico", checkout: values.checkout, fromSource: v
 for (const line of describeMachine()) console.log(line);
 console.log(subject.description);
 
-const folder = makeFolder();
+const directory = makeTempDirectory();
 try {
   await run();
 } finally {
-  removeFolder(folder);
+  removeDirectory(directory);
 }
 
 async function run(): Promise<void> {
-  const prepared = await subject.prepare(join(folder, "data"));
+  const prepared = await subject.prepare(join(directory, "data"));
   const { pico, durableStreams } = prepared.endpoints;
   if (pico === null) throw new Error("the server has no Pico listener");
   const targets = { pico, durableStreams, admin: new URL(prepared.probe.url).origin };
-  const server = await ServerProcess.start(prepared, join(folder, "log"));
+  const server = await ServerProcess.start(prepared, join(directory, "log"));
   try {
     const create = (index: number) => `PUT /bench/${index} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n`;
     await sendAll(Number(new URL(pico).port), Number(values.streams), create);
@@ -92,8 +92,8 @@ async function measure(server: ServerProcess, targets: BurstTargets, name: strin
   return (["append", "health"] as const).map((probe) => {
     const at = (rounds: readonly Latencies[], share: number) => rounds.map((latencies) => quantile(latencies[probe], share));
     const cells = [0.5, 0.99].flatMap((share) => [median(at(busy, share)), ratio(at(busy, share), at(quiet, share))]);
-    const figures = [...cells, median(at(busy, 1))].map((value) => value.toFixed(2));
-    return [name, statuses, median(seconds).toFixed(1), probe, ...figures, (residentBytes / 2 ** 20).toFixed(0)];
+    const stats = [...cells, median(at(busy, 1))].map((value) => value.toFixed(2));
+    return [name, statuses, median(seconds).toFixed(1), probe, ...stats, (residentBytes / 2 ** 20).toFixed(0)];
   });
 }
 
@@ -104,7 +104,7 @@ async function probeUntil({ pico, admin }: BurstTargets, end: Promise<unknown>):
     const startedMs = performance.now();
     const response = await fetch(url, init);
     const text = await response.text();
-    if (response.status !== 200) throw new Error(`${url} answered ${response.status}: ${text}`);
+    if (response.status !== 200) throw new Error(`${url} returned ${response.status}: ${text}`);
     times.push(performance.now() - startedMs);
   };
   do {

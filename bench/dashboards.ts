@@ -1,18 +1,18 @@
 /**
- * What dashboards cost: the latency of appends with many pages open and with none, in turns, on a node with many
- * streams; and how long the admin listener takes to answer meanwhile.
+ * Measures the cost of dashboards on a node with many streams: append latency with many dashboards open and with none, in
+ * alternating rounds, and the admin listener's response times.
  *
  *   bun bench/dashboards.ts [--streams 200000] [--dashboards 20] [--rounds 7] [--seconds 8] [--rate 1000] [--source]
  *
- * A page asks what the dashboard asks, as often. Appends of 100 B come at an even rate over 32 connections, each at its
- * moment whatever became of the one before, so that a node that stands still is seen to.
+ * Each simulated dashboard makes the same requests as a real one, at the same rate. Appends of 100 B are scheduled at a fixed rate
+ * over 32 connections. Latency counts from the scheduled time, so a stall also counts against the appends that it delays.
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { sendAll } from "./lib/bulk.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { renderTable } from "./lib/report.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./lib/server-process.ts";
+import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
 import { median } from "./lib/statistics.ts";
 import { ourServer } from "./lib/subjects.ts";
 
@@ -37,40 +37,40 @@ const subject = ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), f
 for (const line of describeMachine()) console.log(line);
 console.log(subject.description);
 
-const folder = makeFolder();
+const directory = makeTempDirectory();
 try {
   await run();
 } finally {
-  removeFolder(folder);
+  removeDirectory(directory);
 }
 
 async function run(): Promise<void> {
-  const prepared = await subject.prepare(join(folder, "data"));
+  const prepared = await subject.prepare(join(directory, "data"));
   const { pico } = prepared.endpoints;
-  if (pico === null) throw new Error("our server speaks the Pico protocol");
-  const server = await ServerProcess.start(prepared, join(folder, "log"));
+  if (pico === null) throw new Error("the server has no Pico listener");
+  const server = await ServerProcess.start(prepared, join(directory, "log"));
   const admin = new URL(prepared.probe.url).origin;
   try {
     await sendAll(Number(new URL(pico).port), streams, (at) => `PUT /bench/${at} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n`);
     await appendFor(pico, Number(values.seconds));
     const without: number[][] = [];
-    const beside: number[][] = [];
-    const asked = new Map(PAGES.map((page) => [page, [] as number[]]));
+    const withDashboards: number[][] = [];
+    const pollTimes = new Map(PAGES.map((page) => [page, [] as number[]]));
     for (let round = 0; round < Number(values.rounds); round++) {
       without.push(await appendFor(pico, Number(values.seconds)));
       const isOver = { value: false };
-      const polls = Array.from({ length: Number(values.dashboards) }, (_, at) => poll(admin, at, asked, isOver));
-      beside.push(await appendFor(pico, Number(values.seconds)));
+      const polls = Array.from({ length: Number(values.dashboards) }, (_, at) => poll(admin, at, pollTimes, isOver));
+      withDashboards.push(await appendFor(pico, Number(values.seconds)));
       isOver.value = true;
       await Promise.all(polls);
     }
-    report(without, beside, asked);
+    report(without, withDashboards, pollTimes);
   } finally {
     await server.kill();
   }
 }
 
-/** Latencies in milliseconds, from the moment that an append was due. */
+/** Returns the latencies in milliseconds, measured from the time each append was due. */
 async function appendFor(url: string, seconds: number): Promise<number[]> {
   const latencies: number[] = [];
   const startedMs = performance.now();
@@ -80,9 +80,9 @@ async function appendFor(url: string, seconds: number): Promise<number[]> {
       const dueMs = startedMs + ((at * CONNECTIONS + number) * 1000) / rate;
       const waitMs = dueMs - performance.now();
       if (waitMs > 0) await Bun.sleep(waitMs);
-      const answer = await fetch(`${url}/bench/${(at * CONNECTIONS + number) % streams}`, { method: "POST", body: RECORD });
-      await answer.arrayBuffer();
-      if (answer.status !== 200) throw new Error(`an append was answered with ${answer.status}`);
+      const response = await fetch(`${url}/bench/${(at * CONNECTIONS + number) % streams}`, { method: "POST", body: RECORD });
+      await response.arrayBuffer();
+      if (response.status !== 200) throw new Error(`an append returned ${response.status}`);
       latencies.push(performance.now() - Math.max(dueMs, startedMs));
     }
   };
@@ -90,11 +90,11 @@ async function appendFor(url: string, seconds: number): Promise<number[]> {
   return latencies;
 }
 
-/** One page: the first look has all samples of the node's activity, later ones the new. */
+/** Simulates one dashboard. The first poll fetches all activity samples, and later polls only the new ones. */
 async function poll(
   admin: string,
   number: number,
-  asked: ReadonlyMap<string, number[]>,
+  pollTimes: ReadonlyMap<string, number[]>,
   isOver: { readonly value: boolean },
 ): Promise<void> {
   await Bun.sleep((number * POLL_MS) / Number(values.dashboards));
@@ -104,10 +104,10 @@ async function poll(
     await Promise.all(
       PAGES.map(async (page) => {
         const startedMs = performance.now();
-        const answer = await fetch(`${admin}${page}${page === "/admin/activity" ? `?since=${since}` : ""}`);
-        const body = (await answer.json()) as { nowMs?: number };
-        if (answer.status !== 200) throw new Error(`${page} was answered with ${answer.status}`);
-        asked.get(page)?.push(performance.now() - startedMs);
+        const response = await fetch(`${admin}${page}${page === "/admin/activity" ? `?since=${since}` : ""}`);
+        const body = (await response.json()) as { nowMs?: number };
+        if (response.status !== 200) throw new Error(`${page} returned ${response.status}`);
+        pollTimes.get(page)?.push(performance.now() - startedMs);
         since = body.nowMs ?? since;
       }),
     );
@@ -115,17 +115,21 @@ async function poll(
   }
 }
 
-function report(without: readonly number[][], beside: readonly number[][], asked: ReadonlyMap<string, readonly number[]>): void {
+function report(
+  without: readonly number[][],
+  withDashboards: readonly number[][],
+  pollTimes: ReadonlyMap<string, readonly number[]>,
+): void {
   const ofRounds = (rounds: readonly number[][], share: number) => median(rounds.map((latencies) => quantile(latencies, share)));
   const rows = [["what", "p50 ms", "p99 ms", "worst ms"]];
   const row = (what: string, rounds: readonly number[][]) =>
     rows.push([what, ...[0.5, 0.99, 1].map((share) => ofRounds(rounds, share).toFixed(2))]);
   row(`appends, ${rate} /s, no dashboard`, without);
-  row(`appends, ${rate} /s, ${values.dashboards} dashboards`, beside);
-  for (const [page, times] of asked) row(page, [[...times]]);
-  const ratios = beside.map((latencies, round) => quantile(latencies, 0.99) / quantile(without[round] ?? [], 0.99));
+  row(`appends, ${rate} /s, ${values.dashboards} dashboards`, withDashboards);
+  for (const [page, times] of pollTimes) row(page, [[...times]]);
+  const ratios = withDashboards.map((latencies, round) => quantile(latencies, 0.99) / quantile(without[round] ?? [], 0.99));
   console.log(`\n${streams} streams, medians of ${without.length} rounds\n\n${renderTable(rows)}`);
-  console.log(`\np99 of appends with dashboards to without, in each round: ${ratios.map((value) => value.toFixed(2)).join(" ")}`);
+  console.log(`\nratio of append p99 with dashboards to p99 without, per round: ${ratios.map((value) => value.toFixed(2)).join(" ")}`);
 }
 
 function quantile(values: readonly number[], share: number): number {

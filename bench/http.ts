@@ -1,24 +1,24 @@
 /**
- * The HTTP benchmark: our server and its peers on the same machine under the same load.
+ * The HTTP benchmark: PicoMQ and other Durable Streams servers on the same machine under the same load.
  *
  *   bun run bench [--rounds 5] [--seconds 3] [--only append-64,sse-500] [--without node]
  *                 [--source] [--baseline CHECKOUT] [--flags "--wal-cache-size 1000"]
  *
- * For each load all servers are up, each on a fresh folder, and take turns: one round is one measurement of
- * each, and a ratio is the median of the ratios within the rounds, so that a disk or a neighbour that
- * slows down for a while slows everybody. `--baseline` measures another checkout of ours in the same rounds.
+ * For each workload, all servers run on fresh directories and take turns: a round measures each server once. A reported ratio
+ * is the median of the per-round ratios, so a temporary slowdown of the disk or machine affects all servers alike.
+ * `--baseline` adds another checkout of PicoMQ to the same rounds.
  */
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { describeMachine } from "./lib/machine.ts";
 import { type MeasuredTarget, renderWorkload } from "./lib/report.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./lib/server-process.ts";
+import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
 import type { Protocol } from "./lib/stream-client.ts";
 import { nodePeer, ourServer, rustPeer, type Subject } from "./lib/subjects.ts";
 import { type LoadTarget, WORKLOADS, type Workload } from "./lib/workloads.ts";
 
-/** Runs before the rounds, not counted: compilers and caches get warm. */
+/** An unmeasured run before the rounds, to warm up JIT compilers and caches. */
 const WARM_UP_SECONDS = 2;
 
 interface Options {
@@ -28,7 +28,7 @@ interface Options {
   readonly subjects: readonly Subject[];
 }
 
-/** A started server with everything that a load needs of it. */
+/** A running server, prepared for a workload. */
 interface Runner {
   readonly measured: MeasuredTarget;
   readonly target: LoadTarget;
@@ -48,7 +48,7 @@ function readOptions(): Options {
       flags: { type: "string", default: "" },
     },
   });
-  const flags = values.flags.split(" ").filter((word) => word !== "");
+  const flags = values.flags.split(" ").filter((flag) => flag !== "");
   const subjects: (Subject | null)[] = [
     ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source, flags }),
     values.baseline === undefined ? null : ourServer({ id: "baseline", checkout: values.baseline, fromSource: values.source, flags }),
@@ -66,14 +66,14 @@ function readOptions(): Options {
 }
 
 async function runWorkload(workload: Workload, { subjects, rounds, seconds }: Options): Promise<readonly MeasuredTarget[]> {
-  const folders: string[] = [];
+  const directories: string[] = [];
   const processes = new Set<ServerProcess>();
   try {
     const runners: Runner[] = [];
     for (const subject of subjects) {
-      const folder = makeFolder();
-      folders.push(folder);
-      runners.push(...(await startSubject(subject, workload, folder, processes)));
+      const directory = makeTempDirectory();
+      directories.push(directory);
+      runners.push(...(await startSubject(subject, workload, directory, processes)));
     }
     for (const runner of runners) await measureOnce(workload, runner, WARM_UP_SECONDS);
     for (const { measured } of runners) measured.rounds.length = 0;
@@ -83,19 +83,19 @@ async function runWorkload(workload: Workload, { subjects, rounds, seconds }: Op
     return runners.map(({ measured }) => measured);
   } finally {
     await Promise.all([...processes].map((process) => process.kill()));
-    for (const folder of folders) removeFolder(folder);
+    for (const directory of directories) removeDirectory(directory);
   }
 }
 
-/** One runner for each protocol that is measured of the server. */
+/** Starts a server and returns one runner for each protocol to measure. */
 async function startSubject(
   subject: Subject,
   workload: Workload,
-  folder: string,
+  directory: string,
   processes: Set<ServerProcess>,
 ): Promise<readonly Runner[]> {
-  const prepared = await subject.prepare(join(folder, "data"));
-  const log = join(folder, "log");
+  const prepared = await subject.prepare(join(directory, "data"));
+  const log = join(directory, "log");
   let process = await ServerProcess.start(prepared, log);
   processes.add(process);
   const { endpoints } = prepared;
@@ -103,7 +103,7 @@ async function startSubject(
   const targets: { target: LoadTarget; paths: readonly string[] }[] = [];
   for (const protocol of protocols) {
     const url = protocol === "pico" ? (endpoints.pico ?? "") : endpoints.durableStreams;
-    const target = { url, protocol, folder };
+    const target = { url, protocol, directory };
     targets.push({ target, paths: await workload.prepare(target) });
   }
   if (workload.restarts) {
@@ -120,13 +120,13 @@ async function startSubject(
   }));
 }
 
-/** A server that fails under the load is not measured any further; the report says how it failed. */
+/** A server that fails under load is skipped from then on, and the report shows its error. */
 async function measureOnce(workload: Workload, { measured, target, process, paths }: Runner, seconds: number): Promise<void> {
   if (measured.failure !== null) return;
   const cpuBefore = process.cpuSeconds();
   try {
-    const { figures, operations } = await workload.measure(target, paths, seconds);
-    measured.rounds.push({ ...figures, cpu: ((process.cpuSeconds() - cpuBefore) * 1e6) / operations });
+    const { stats, operations } = await workload.measure(target, paths, seconds);
+    measured.rounds.push({ ...stats, cpu: ((process.cpuSeconds() - cpuBefore) * 1e6) / operations });
   } catch (error) {
     measured.failure = error instanceof Error ? error.message : String(error);
   }

@@ -1,12 +1,11 @@
 /**
- * The memory benchmark: many small streams on one node, how much memory it holds them in, and how long a
- * restart takes.
+ * The memory benchmark: how much memory one node needs for many small streams, and how long it takes to restart.
  *
  *   bun run bench:memory [--streams 100000] [--batch] [--source] [--flags "..."]
  *
- * Each stream is created and gets 10 records of 100 B, an append each (with `--batch` all in one). Then the
- * node is left alone until it has uploaded everything and again until it is idle; it is stopped gracefully
- * and started, and killed right after more appends and started.
+ * Each stream gets 10 records of 100 B, one per append (with `--batch`, all in one). The benchmark waits until the node has
+ * uploaded everything, and then until it is idle. It then restarts the node twice: after a graceful stop, and after a
+ * kill that follows more appends.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -14,16 +13,16 @@ import { parseArgs } from "node:util";
 import { sendAll } from "./lib/bulk.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { renderTable } from "./lib/report.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./lib/server-process.ts";
+import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
 import { ourServer } from "./lib/subjects.ts";
 
 const RECORDS = 10;
 const RECORD = "x".repeat(100);
-/** An upload begins at the latest when the oldest record is a minute old. */
+/** An upload starts within a minute of the oldest pending record. */
 const UPLOAD_MS_MAX = 180_000;
-/** Sessions are dropped when they were idle for a minute. */
+/** Sessions are dropped after a minute of inactivity. */
 const IDLE_MS = 90_000;
-/** Streams that get one more record before the node is killed: the backlog of the next start. */
+/** Streams that get one more record before the node is killed, so that the next start has a backlog to recover. */
 const BACKLOG_STREAMS = 20_000;
 
 const { values } = parseArgs({
@@ -36,29 +35,29 @@ const { values } = parseArgs({
 });
 
 const streams = Number(values.streams);
-const flags = values.flags.split(" ").filter((word) => word !== "");
+const flags = values.flags.split(" ").filter((flag) => flag !== "");
 const subject = ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source, flags });
 for (const line of describeMachine()) console.log(line);
 console.log(subject.description);
 
-const rows: string[][] = [["what", "figure"]];
-function note(what: string, figure: string): void {
-  rows.push([what, figure]);
-  console.error(`${what}: ${figure}`);
+const rows: string[][] = [["what", "result"]];
+function note(what: string, result: string): void {
+  rows.push([what, result]);
+  console.error(`${what}: ${result}`);
 }
 
-const folder = makeFolder();
-mkdirSync(folder, { recursive: true });
+const directory = makeTempDirectory();
+mkdirSync(directory, { recursive: true });
 try {
   await run();
 } finally {
-  removeFolder(folder);
+  removeDirectory(directory);
 }
 console.log(`\n${renderTable(rows)}`);
 
 async function run(): Promise<void> {
-  const prepared = await subject.prepare(join(folder, "data"));
-  const log = join(folder, "log");
+  const prepared = await subject.prepare(join(directory, "data"));
+  const log = join(directory, "log");
   const port = Number(new URL(prepared.endpoints.durableStreams).port);
   const admin = new URL(prepared.probe.url).origin;
   let server = await ServerProcess.start(prepared, log);
@@ -66,13 +65,13 @@ async function run(): Promise<void> {
   try {
     const seconds = await timed(() => sendAll(port, streams, (at) => requestOf("PUT", at, "")));
     note(`${streams} creates`, `${Math.round(streams / seconds)} /s`);
-    note("RSS behind them", mebibytes(server));
+    note("RSS after them", mebibytes(server));
     const appends = values.batch ? streams : streams * RECORDS;
     const appendSeconds = await timed(() =>
       sendAll(port, appends, (at) => requestOf("POST", at % streams, values.batch ? batchOf() : RECORD)),
     );
     note(`${appends} appends`, `${Math.round(appends / appendSeconds)} /s`);
-    note("RSS behind them", mebibytes(server));
+    note("RSS after them", mebibytes(server));
     const uploadSeconds = await timed(() => untilUploaded(admin));
     note("everything uploaded after", `${uploadSeconds.toFixed(0)} s`);
     note("RSS after upload", mebibytes(server));
@@ -98,21 +97,21 @@ function requestOf(method: string, at: number, body: string): string {
   return `${method} /memory/${at} HTTP/1.1\r\nHost: localhost\r\nContent-Type: ${type}\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
 }
 
-/** A JSON array: each member becomes a record. */
+/** A JSON array: each element becomes a record. */
 function batchOf(): string {
   return JSON.stringify(Array.from({ length: RECORDS }, () => RECORD));
 }
 
-/** Until the node's number of objects has been above zero and at rest, with nothing prepared, for a while. */
+/** Waits until the node's object count is above zero and stable, with no upload in progress. */
 async function untilUploaded(admin: string): Promise<void> {
   const startedMs = performance.now();
-  let atRestSinceMs = startedMs;
+  let stableSinceMs = startedMs;
   let objects = 0;
-  // Longer than the age at which what is left over starts an upload of its own.
-  while (performance.now() - atRestSinceMs < 65_000 || objects === 0) {
-    if (performance.now() - startedMs > UPLOAD_MS_MAX) throw new Error("the node does not come to rest");
+  // Wait longer than the upload interval, after which any remaining records start another upload.
+  while (performance.now() - stableSinceMs < 65_000 || objects === 0) {
+    if (performance.now() - startedMs > UPLOAD_MS_MAX) throw new Error("timed out waiting for the node to finish uploading");
     const cluster = (await (await fetch(`${admin}/admin/cluster`)).json()) as { objectCount: number; preparedObjectCount: number };
-    if (cluster.objectCount !== objects || cluster.preparedObjectCount > 0) atRestSinceMs = performance.now();
+    if (cluster.objectCount !== objects || cluster.preparedObjectCount > 0) stableSinceMs = performance.now();
     objects = cluster.objectCount;
     await Bun.sleep(250);
   }

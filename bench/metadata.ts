@@ -1,12 +1,12 @@
 /**
- * The metadata benchmark: a state with very many streams, what a snapshot behind a few commands costs beside them, and
- * how long a node takes to join.
+ * The metadata benchmark: with very many streams, the cost of a snapshot after a few commands, and the time that a node
+ * takes to join.
  *
  *   npm run bench:metadata [-- --streams 1000000] [--rounds 5] [--on sqlite,postgres]
  *
- * The streams are created by commands, 256 a row of the log, through the metadata log of one node; its own loops write the
- * snapshots. Then each round proposes 1,024 trims, creates and deletes and waits for the snapshot, and a process of its own
- * loads all of it. Postgres is a real one, from the package of the tests.
+ * One node's metadata log creates the streams, 256 commands per log row, and its background loops write the snapshots. Each
+ * round then proposes 1,024 trims, creates and deletes, and waits for the snapshot. Finally, a separate process loads the whole
+ * state. Postgres is the real server that the tests use.
  */
 import { chmodSync } from "node:fs";
 import { loadavg } from "node:os";
@@ -20,20 +20,20 @@ import type { MetadataLog } from "../src/metadata/metadata-log.ts";
 import type { SqlStore } from "../src/sql/sql-store.ts";
 import { LoopStalls, type Stall } from "./lib/loop-stalls.ts";
 import { describeMachine } from "./lib/machine.ts";
-import type { JoinFigures } from "./lib/metadata-join.ts";
-import { type MetadataPlace, openPlace } from "./lib/metadata-place.ts";
+import { type DatabaseLocation, openMetadata } from "./lib/metadata-database.ts";
+import type { JoinStats } from "./lib/metadata-join.ts";
 import { renderTable } from "./lib/report.ts";
-import { makeFolder, removeFolder } from "./lib/server-process.ts";
+import { makeTempDirectory, removeDirectory } from "./lib/server-process.ts";
 import { median } from "./lib/statistics.ts";
 
 const NODE = { nodeId: 1, nodeEpoch: 1 };
-/** Less than the proposals that may wait. */
-const PROPOSALS_AT_ONCE = 10_000;
+/** Below the limit on queued proposals. */
+const CONCURRENT_PROPOSALS = 10_000;
 const SNAPSHOT_MS_MAX = 120_000;
-/** Streams that are changed one after the other lie this far apart in the state. A prime. */
+/** The distance between the ids of consecutively trimmed streams. A prime. */
 const STRIDE = 7919;
 const COMMANDS_PER_CREATE = 8;
-/** The goal for a snapshot. */
+/** The target for the longest stall during a snapshot. */
 const STALL_MS_MAX = 20;
 
 const { values } = parseArgs({
@@ -49,15 +49,15 @@ const rounds = Number(values.rounds);
 for (const line of describeMachine()) console.log(line);
 for (const database of values.on.split(",")) {
   const rows = await measure(database);
-  console.log(`\n${streams} streams on ${database}, load of the machine ${loadOfMachine()}\n\n${renderTable(rows)}`);
+  console.log(`\n${streams} streams on ${database}, load average ${formatLoadAverage()}\n\n${renderTable(rows)}`);
 }
 
 async function measure(database: string): Promise<string[][]> {
-  const folder = makeFolder();
+  const directory = makeTempDirectory();
   try {
-    if (database === "sqlite") return await measureAt(join(folder, "metadata.db"));
+    if (database === "sqlite") return await measureAt(join(directory, "metadata.db"));
     if (database !== "postgres") throw new Error(`--on sqlite,postgres: unknown database ${database}`);
-    chmodSync(folder, 0o755);
+    chmodSync(directory, 0o755);
     const server = await startPostgres();
     try {
       return await measureAt(`postgres:${server.port}`);
@@ -65,17 +65,17 @@ async function measure(database: string): Promise<string[][]> {
       await server.stop();
     }
   } finally {
-    removeFolder(folder);
+    removeDirectory(directory);
   }
 }
 
-async function measureAt(place: MetadataPlace): Promise<string[][]> {
-  const rows: string[][] = [["what", "figure"]];
-  const note = (what: string, figure: string) => {
-    rows.push([what, figure]);
-    console.error(`${what}: ${figure}`);
+async function measureAt(location: DatabaseLocation): Promise<string[][]> {
+  const rows: string[][] = [["what", "result"]];
+  const note = (what: string, result: string) => {
+    rows.push([what, result]);
+    console.error(`${what}: ${result}`);
   };
-  const { log, store } = await openPlace(place);
+  const { log, store } = await openMetadata(location);
   const stalls = new LoopStalls();
   try {
     await begin(log);
@@ -92,7 +92,7 @@ async function measureAt(place: MetadataPlace): Promise<string[][]> {
     await store.close();
   }
   const { index, rowSum } = log.stateHash();
-  await measureJoin(place, `${index} ${rowSum.toString(16)}`, note);
+  await measureJoin(location, `${index} ${rowSum.toString(16)}`, note);
   return rows;
 }
 
@@ -124,16 +124,16 @@ function createCommand(at: number): Command {
   return { type: "create_stream", streamId: at + 1, name: nameOf(at), settings, isClosed: false, fork: null };
 }
 
-/** Names of some 30 characters that share beginnings and come in no order. */
+/** Returns names of about 30 characters that share prefixes and are not in sorted order. */
 function nameOf(at: number): string {
   return `tenants/${at % 997}/devices/${((at * 2_654_435_761) % 2 ** 32).toString(16)}/${at}`;
 }
 
 async function proposeAll(log: MetadataLog, count: number, commandOf: (at: number) => Command): Promise<void> {
-  for (let from = 0; from < count; from += PROPOSALS_AT_ONCE) {
-    const length = Math.min(PROPOSALS_AT_ONCE, count - from);
+  for (let from = 0; from < count; from += CONCURRENT_PROPOSALS) {
+    const length = Math.min(CONCURRENT_PROPOSALS, count - from);
     const outcomes = await Promise.all(Array.from({ length }, (_, at) => log.propose(commandOf(from + at)).outcome));
-    for (const outcome of outcomes) if (!outcome.applied) throw new Error(`a command was refused: ${outcome.code}`);
+    for (const outcome of outcomes) if (!outcome.applied) throw new Error(`a command was rejected: ${outcome.code}`);
   }
 }
 
@@ -141,7 +141,7 @@ async function measureSnapshots(
   log: MetadataLog,
   store: SqlStore,
   stalls: LoopStalls,
-  note: (what: string, figure: string) => void,
+  note: (what: string, result: string) => void,
 ): Promise<void> {
   const write = store.writeSnapshot.bind(store);
   const sizes: number[] = [];
@@ -160,14 +160,14 @@ async function measureSnapshots(
     bytes.push(lastBytes);
     durations.push(lastDurationMs);
   }
-  note(`rows of a snapshot behind ${SNAPSHOT_EVERY_COMMANDS} commands`, `${median(sizes)}`);
+  note(`rows in a snapshot after ${SNAPSHOT_EVERY_COMMANDS} commands`, `${median(sizes)}`);
   note("its bytes", `${median(bytes)}`);
   note("its time", `${median(durations).toFixed(0)} ms, at most ${Math.max(...durations).toFixed(0)} ms`);
   noteStalls("during the snapshot", phases.snapshots, note);
   noteStalls("by the commands before it", phases.commands, note);
 }
 
-/** Most trim a stream that lies anywhere; the others create a stream, or delete the one just created. */
+/** Most commands trim a stream anywhere in the state; the others create a stream, or delete the one just created. */
 function commandOfRound(round: number, at: number): Command {
   const number = round * SNAPSHOT_EVERY_COMMANDS + at;
   const added = streams + Math.floor(number / COMMANDS_PER_CREATE);
@@ -176,7 +176,7 @@ function commandOfRound(round: number, at: number): Command {
   return { type: "trim_stream", streamId: 1 + ((number * STRIDE) % streams), startOffset: round };
 }
 
-/** The longest stall from the beginning of each snapshot to its end, whatever caused it, and that since the last `take` before it. */
+/** Records the longest stall during each snapshot, whatever its cause, and the longest between the previous `take` and the snapshot. */
 function watchPhases(stalls: LoopStalls): Disposable & Readonly<Record<"commands" | "snapshots", readonly Stall[]>> {
   const commands: Stall[] = [];
   const snapshots: Stall[] = [];
@@ -188,39 +188,40 @@ function watchPhases(stalls: LoopStalls): Disposable & Readonly<Record<"commands
   return { commands, snapshots, [Symbol.dispose]: () => Object.assign(Snapshotter.prototype, { write }) };
 }
 
-function noteStalls(when: string, longest: readonly Stall[], note: (what: string, figure: string) => void): void {
+function noteStalls(when: string, longest: readonly Stall[], note: (what: string, result: string) => void): void {
   const [clockMs, threadMs] = [longest.map((stall) => stall.clockMs), longest.map((stall) => stall.threadMs)];
-  // A collection of garbage falls into one round of many, and decides the worst.
+  // A garbage collection hits only a few rounds, and determines the worst case.
   note(`longest stall ${when}, median round`, formatStall({ clockMs: median(clockMs), threadMs: median(threadMs) }));
   note("the same, worst round", formatStall({ clockMs: Math.max(...clockMs), threadMs: Math.max(...threadMs) }));
   note(`rounds above ${STALL_MS_MAX} ms`, `${clockMs.filter((ms) => ms > STALL_MS_MAX).length} of ${longest.length}`);
 }
 
-async function measureJoin(place: MetadataPlace, hash: string, note: (what: string, figure: string) => void): Promise<void> {
-  const joins: JoinFigures[] = [];
+async function measureJoin(location: DatabaseLocation, hash: string, note: (what: string, result: string) => void): Promise<void> {
+  const joins: JoinStats[] = [];
   for (let round = 0; round < Math.min(rounds, 3); round++) {
-    const child = Bun.spawn([process.execPath, join(import.meta.dir, "lib/metadata-join.ts"), place], {
+    const child = Bun.spawn([process.execPath, join(import.meta.dir, "lib/metadata-join.ts"), location], {
       env: process.env,
       stdio: ["ignore", "pipe", "inherit"],
     });
-    const answer = await child.stdout.text();
-    if ((await child.exited) !== 0) throw new Error("the node that joined failed");
-    const figures = JSON.parse(answer) as JoinFigures;
-    if (figures.streamCount !== streams || figures.hash !== hash) throw new Error(`it has another state: ${answer}, ${hash} here`);
-    joins.push(figures);
+    const output = await child.stdout.text();
+    if ((await child.exited) !== 0) throw new Error("the joining node failed");
+    const stats = JSON.parse(output) as JoinStats;
+    if (stats.streamCount !== streams || stats.hash !== hash)
+      throw new Error(`the joining node has a different state: ${output}, expected hash ${hash}`);
+    joins.push(stats);
   }
-  const middle = (what: (join: JoinFigures) => number) => median(joins.map(what));
+  const medianOf = (what: (join: JoinStats) => number) => median(joins.map(what));
   note(
     "a node joins in",
-    `${middle((join) => join.seconds).toFixed(1)} s, ${middle((join) => join.cpuSeconds).toFixed(1)} s of processor time`,
+    `${medianOf((join) => join.seconds).toFixed(1)} s, ${medianOf((join) => join.cpuSeconds).toFixed(1)} s of CPU time`,
   );
   note(
-    "its memory at most, and behind",
-    `${middle((join) => join.peakMib).toFixed(0)} MiB, ${middle((join) => join.settledMib).toFixed(0)} MiB`,
+    "its memory at peak, and after loading",
+    `${medianOf((join) => join.peakMib).toFixed(0)} MiB, ${medianOf((join) => join.settledMib).toFixed(0)} MiB`,
   );
   note(
     "its longest stall",
-    formatStall({ clockMs: middle(({ stall }) => stall.clockMs), threadMs: middle(({ stall }) => stall.threadMs) }),
+    formatStall({ clockMs: medianOf(({ stall }) => stall.clockMs), threadMs: medianOf(({ stall }) => stall.threadMs) }),
   );
 }
 
@@ -228,7 +229,7 @@ function isStored(log: MetadataLog): boolean {
   return log.snapshotIndex === log.view.appliedIndex;
 }
 
-/** Proposes single commands until the snapshot holds all: else each round would run into the snapshot of the one before. */
+/** Proposes single commands until the snapshot covers the whole log. Otherwise each round would overlap the previous round's snapshot. */
 async function storeAll(log: MetadataLog, stalls: LoopStalls): Promise<void> {
   using phases = watchPhases(stalls);
   while (!isStored(log)) {
@@ -238,19 +239,20 @@ async function storeAll(log: MetadataLog, stalls: LoopStalls): Promise<void> {
   }
 }
 
-async function until(holds: () => boolean, what: string): Promise<void> {
+async function until(condition: () => boolean, what: string): Promise<void> {
   const startedMs = performance.now();
-  while (!holds()) {
-    if (performance.now() - startedMs > SNAPSHOT_MS_MAX) throw new Error(`not within ${SNAPSHOT_MS_MAX / 1000} s: ${what}`);
+  while (!condition()) {
+    if (performance.now() - startedMs > SNAPSHOT_MS_MAX)
+      throw new Error(`timed out after ${SNAPSHOT_MS_MAX / 1000} s waiting until ${what}`);
     await Bun.sleep(5);
   }
 }
 
 function formatStall({ clockMs, threadMs }: { readonly clockMs: number; readonly threadMs: number }): string {
-  return `${clockMs.toFixed(0)} ms, ${threadMs.toFixed(0)} ms of them at work`;
+  return `${clockMs.toFixed(0)} ms, ${threadMs.toFixed(0)} ms of it CPU time`;
 }
 
-function loadOfMachine(): string {
+function formatLoadAverage(): string {
   return loadavg()
     .map((load) => load.toFixed(1))
     .join(" ");

@@ -1,17 +1,17 @@
 /**
- * The benchmark on an object store: a node with storage and WAL on a MinIO of the same machine, beside bare requests
+ * The benchmark on an object store: a node with its storage and WAL in a local MinIO, compared with bare requests
  * to that MinIO in the same run.
  *
  *   npm run bench:store -- [--rounds 5] [--seconds 5] [--mib 1024] [--streams 10000] [--only lone,load,steady,cost,catch-up,spread]
  *     [--put-ms 2.5] [--batch-bytes N] [--source]
  *
- *   lone      one append of 100 B at a time, and one conditional PUT of the same segment at a time, in turn
- *   load      appends of 100 B over 64 connections, and requests to a server that does nothing but write one object for all of them;
+ *   lone      sequential appends of 100 B, alternating with sequential conditional PUTs of the same size as their WAL segments
+ *   load      appends of 100 B over 64 connections, compared with a server that only writes one object per 64 requests;
  *             a `--batch-bytes` (`maxBytesInBatch`) of a few thousand divides the writers into groups that take turns
- *   steady    the same on a stand-in for the store that answers each PUT `--put-ms` late, on top of its own time
- *   cost      requests and bytes of the store a million appends, by linger and connections
- *   catch-up  a stream of `--mib` read from its start by a node that has nothing in memory, and the same objects by bare GETs of 1 MiB
- *   spread    `--streams` streams written in turn: requests that a full read of one takes, before and after compaction
+ *   steady    the same on an in-memory store that delays each PUT by `--put-ms`
+ *   cost      store requests and bytes per million appends, by linger and number of connections
+ *   catch-up  a node with cold caches reads a stream of `--mib` from its start, compared with bare 1 MiB GETs of the same objects
+ *   spread    `--streams` streams written in turn: the requests needed to read one in full, before and after compaction
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -24,7 +24,7 @@ import { sendAll } from "./lib/bulk.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { NodeMetrics, type StoreCounts, storeCountsBetween } from "./lib/node-metrics.ts";
 import { renderTable } from "./lib/report.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./lib/server-process.ts";
+import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
 import { median, ratio, spread } from "./lib/statistics.ts";
 import { SteadyStore } from "./lib/steady-store.ts";
 import { append, createStream, forEachParallel } from "./lib/stream-client.ts";
@@ -36,17 +36,17 @@ const RECORD = "x".repeat(100);
 const MIB = 1 << 20;
 const WARM_UP_SECONDS = 2;
 const LOAD_CONNECTIONS = 64;
-/** Until the runtime has compiled what a load keeps busy. */
+/** Long enough for the JIT compiler to optimize the hot paths. */
 const LOAD_WARM_UP_SECONDS = 6;
-/** Uploads and compactions are over within this. */
+/** The longest wait for uploads and compactions to finish. */
 const SETTLE_MS_MAX = 180_000;
-/** An upload every few seconds, so that its share is in what is counted. */
+/** Upload every few seconds, so that the counts include the cost of uploads. */
 const COST_FLAGS = ["--wal-upload-interval-ms", "5000"];
-/** Longer than two rounds of compaction are apart. */
+/** Longer than the interval between compaction rounds. */
 const MERGE_QUIET_MS = 3000;
-/** Of a stream that is read for the number of requests. */
+/** How many streams are read to count the requests. */
 const SPREAD_READS = 5;
-/** Bodies as they lie in the objects; each record in a frame; text. */
+/** In order: bodies as stored, framed records, and text. */
 const PAGE_FORMATS = ["raw", "binary", "json"] as const;
 const SPREAD_OBJECTS_MAX = 20;
 
@@ -65,7 +65,7 @@ const { values } = parseArgs({
 const rounds = Number(values.rounds);
 const seconds = Number(values.seconds);
 
-const PARTS: Readonly<Record<string, (minio: MinioServer) => Promise<void>>> = {
+const BENCHMARKS: Readonly<Record<string, (minio: MinioServer) => Promise<void>>> = {
   lone: measureLone,
   load: (minio) => measureLoad(minio, new BareStore(minio)),
   steady: measureSteady,
@@ -80,8 +80,8 @@ console.log(
   ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source, flags: ["--storage s3://"] }).description,
 );
 for (const name of values.only.split(",")) {
-  const measure = PARTS[name];
-  if (measure === undefined) throw new Error(`no part ${name}; there are ${Object.keys(PARTS).join(", ")}`);
+  const measure = BENCHMARKS[name];
+  if (measure === undefined) throw new Error(`unknown benchmark "${name}": expected one of ${Object.keys(BENCHMARKS).join(", ")}`);
   const minio = await startMinio();
   Object.assign(process.env, minio.environment);
   try {
@@ -91,7 +91,7 @@ for (const name of values.only.split(",")) {
   }
 }
 
-/** A node on a bucket, which can be started again with nothing in memory. */
+/** A node on a bucket, which can be restarted to empty its caches. */
 class StoreNode {
   readonly url: string;
   readonly adminUrl: string;
@@ -100,7 +100,7 @@ class StoreNode {
 
   private constructor(
     private readonly prepared: Awaited<ReturnType<ReturnType<typeof ourServer>["prepare"]>>,
-    readonly folder: string,
+    readonly directory: string,
   ) {
     this.url = prepared.endpoints.pico ?? "";
     this.port = Number(new URL(this.url).port);
@@ -108,16 +108,16 @@ class StoreNode {
   }
 
   static async start(minio: Pick<MinioServer, "uri">, cluster: string, parameters = "", flags: readonly string[] = []): Promise<StoreNode> {
-    const folder = makeFolder();
+    const directory = makeTempDirectory();
     const all = ["--cluster-id", cluster, "--storage", minio.uri("", parameters), ...flags];
     const subject = ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source, flags: all });
-    const node = new StoreNode(await subject.prepare(join(folder, "data")), folder);
+    const node = new StoreNode(await subject.prepare(join(directory, "data")), directory);
     await node.resume();
     return node;
   }
 
   async resume(): Promise<void> {
-    this.#process = await ServerProcess.start(this.prepared, join(this.folder, "log"));
+    this.#process = await ServerProcess.start(this.prepared, join(this.directory, "log"));
   }
 
   /** A graceful stop, which uploads everything. */
@@ -133,7 +133,7 @@ class StoreNode {
 
   async close(): Promise<void> {
     await this.#process?.kill();
-    removeFolder(this.folder);
+    removeDirectory(this.directory);
   }
 
   metrics(): Promise<NodeMetrics> {
@@ -169,7 +169,7 @@ async function measureLone(minio: MinioServer): Promise<void> {
     const grown = (name: string) => after.value(name) - before.value(name);
     const segmentBytes = Math.round(grown("pico_wal_written_bytes_total") / grown("pico_wal_segments_total"));
     const segment = new Uint8Array(segmentBytes).fill(120);
-    // As deep in folders as a segment: each level costs MinIO some time.
+    // Use a key as deeply nested as a WAL segment's, because each level adds latency in MinIO.
     const putOnce = () => bare.put(`bare/wal/1/1/${String(keys++).padStart(16, "0")}`, segment);
     await during(WARM_UP_SECONDS, putOnce);
     const appends: number[] = [];
@@ -199,14 +199,14 @@ async function measureSteady(): Promise<void> {
   }
 }
 
-/** Beside what the runtime and the store give to a server that does nothing else. */
+/** Compares a node's throughput with that of a minimal server on the same runtime and store. */
 async function measureLoad(store: Pick<MinioServer, "uri">, bare: Pick<BareStore, "put">): Promise<void> {
   const node = await StoreNode.start(store, "load", `&maxBytesInBatch=${values["batch-bytes"]}`);
-  const bareServer = await BareServer.start(store.uri(), LOAD_CONNECTIONS, join(node.folder, "bare-server.log"));
+  const bareServer = await BareServer.start(store.uri(), LOAD_CONNECTIONS, join(node.directory, "bare-server.log"));
   try {
     const paths = await createPaths(node, LOAD_CONNECTIONS);
     const load = (time: number) => loadAppends(node, paths, time);
-    const loadBare = (time: number) => loadAppends({ url: bareServer.url, folder: node.folder }, paths, time);
+    const loadBare = (time: number) => loadAppends({ url: bareServer.url, directory: node.directory }, paths, time);
     await load(LOAD_WARM_UP_SECONDS);
     await loadBare(LOAD_WARM_UP_SECONDS);
     const bareRates: number[] = [];
@@ -231,7 +231,7 @@ async function measureLoad(store: Pick<MinioServer, "uri">, bare: Pick<BareStore
       ["what", "median", "±"],
       [`appends of 100 B over ${LOAD_CONNECTIONS} connections, /s`, Math.round(median(rates)).toString(), percent(spread(rates))],
       [
-        "requests to a server that only waits for all, writes one object and answers, /s",
+        "requests to a server that only waits for all, writes one object and responds, /s",
         Math.round(median(bareRates)).toString(),
         percent(spread(bareRates)),
       ],
@@ -276,7 +276,7 @@ async function measureCost(minio: MinioServer): Promise<void> {
       }
     }
   }
-  report("cost: requests and bytes of the store a million appends of 100 B", rows);
+  report("cost: store requests and bytes per million appends of 100 B", rows);
 }
 
 async function measureCatchUp(minio: MinioServer): Promise<void> {
@@ -287,7 +287,7 @@ async function measureCatchUp(minio: MinioServer): Promise<void> {
     await node.create("/long");
     const body = new Uint8Array(MIB / 4).fill(120);
     for (let at = 0; at < mib * 4; at++) await append({ url: node.url, protocol: "pico" }, "/long", BINARY, body);
-    // What was written long ago is uploaded, merged, and all that it left is gone.
+    // Make the stream condition like old data: uploaded, merged, and with its WAL and replaced objects deleted.
     await node.restart();
     await untilMerged(node);
     await node.stop();
@@ -295,7 +295,7 @@ async function measureCatchUp(minio: MinioServer): Promise<void> {
     const ours = PAGE_FORMATS.map((format) => ({ format, rates: [] as number[], requests: [] as number[] }));
     const bares: number[] = [];
     for (let round = 0; round < rounds; round++) {
-      // A node that is up for long on a slow machine merges some of them.
+      // List again: on a slow machine, the node may have merged some objects in the last round.
       objects = await bare.list("catch-up/data/");
       bares.push(await rateOf(() => bare.readAll(objects)));
       for (const { format, rates, requests } of ours) {
@@ -306,7 +306,7 @@ async function measureCatchUp(minio: MinioServer): Promise<void> {
         await node.stop();
       }
     }
-    console.log(`\na stream of ${mib} MiB in ${objects.length} objects, by pages of 4 MiB, nothing in memory`);
+    console.log(`\na stream of ${mib} MiB in ${objects.length} objects, in pages of 4 MiB, cold caches`);
     report("catch-up", [
       ["what", "MiB/s", "±", "/ bare, within rounds", "store reads"],
       ["bare GETs of 1 MiB", median(bares).toFixed(1), percent(spread(bares)), "", ""],
@@ -323,7 +323,7 @@ async function measureCatchUp(minio: MinioServer): Promise<void> {
   }
 }
 
-/** Each stream gets a record an object, so that it is spread over as many objects as there are. */
+/** Each stream gets one record per object, so that it is spread over all objects. */
 async function measureSpread(minio: MinioServer): Promise<void> {
   const streams = Number(values.streams);
   const node = await StoreNode.start(minio, "spread");
@@ -334,7 +334,7 @@ async function measureSpread(minio: MinioServer): Promise<void> {
       streams,
       (at) => `POST /spread/${at} HTTP/1.1\r\nhost: x\r\ncontent-type: ${BINARY}\r\ncontent-length: ${body.length}\r\n\r\n${body}`,
     );
-    // A graceful stop uploads all that there is, as one object.
+    // A graceful stop uploads the whole backlog as one object.
     await node.restart();
   };
   try {
@@ -343,14 +343,14 @@ async function measureSpread(minio: MinioServer): Promise<void> {
       streams,
       (at) => `PUT /spread/${at} HTTP/1.1\r\nhost: x\r\ncontent-type: ${BINARY}\r\ncontent-length: 0\r\n\r\n`,
     );
-    // A merge is due at the next object of level 0.
+    // Stop when one more level 0 object would trigger a merge.
     for (let objects = 0; objects < SPREAD_OBJECTS_MAX && (await liveObjects(node)) < COMPACTION_DEPTH_MAX - 1; objects++) await writeAll();
     const before = await readCosts(node, streams);
     await writeAll();
     await untilMerged(node);
     const after = await readCosts(node, streams);
     report(`spread: ${streams} streams written in turn`, [
-      ["when", "live objects", "store reads for one stream, nothing in memory", "bytes read / bytes of the stream"],
+      ["when", "live objects", "store reads for one stream, cold caches", "bytes read / bytes of the stream"],
       ["before compaction", before.objects, before.reads, before.bytes],
       ["after", after.objects, after.reads, after.bytes],
     ]);
@@ -359,7 +359,7 @@ async function measureSpread(minio: MinioServer): Promise<void> {
   }
 }
 
-/** Of full reads of single streams, each by a node that has just started. */
+/** Measures full reads of single streams, restarting the node before each. */
 async function readCosts(node: StoreNode, streams: number): Promise<{ objects: string; reads: string; bytes: string }> {
   const reads: number[] = [];
   const shares: number[] = [];
@@ -376,14 +376,14 @@ async function readCosts(node: StoreNode, streams: number): Promise<{ objects: s
   return { objects: String(objects), reads: `${median(reads)} (at most ${Math.max(...reads)})`, bytes: median(shares).toFixed(1) };
 }
 
-/** Reads a stream from its start by pages; returns the bytes. */
+/** Reads a stream from its start page by page, and returns the number of bytes. */
 async function readStream(node: StoreNode, path: string, format: string): Promise<number> {
   let next = "0";
   let bytes = 0;
   for (;;) {
     const response = await fetch(`${node.url}${path}?seq=${next}&bytes=${4 * MIB}&format=${format}`);
     if (response.status !== 200 && response.status !== 204)
-      throw new Error(`GET ${path} answers ${response.status}: ${await response.text()}`);
+      throw new Error(`GET ${path} returned ${response.status}: ${await response.text()}`);
     bytes += (await response.arrayBuffer()).byteLength;
     next = response.headers.get("pico-next-seq") ?? "";
     if (response.headers.get("pico-up-to-date") === "true") return bytes;
@@ -397,14 +397,14 @@ async function createPaths(node: StoreNode, count: number): Promise<readonly str
 }
 
 function loadAppends(
-  { url, folder }: Pick<StoreNode, "url" | "folder">,
+  { url, directory }: Pick<StoreNode, "url" | "directory">,
   paths: readonly string[],
   time: number,
 ): ReturnType<typeof runWrk> {
-  return runWrk({ url, folder, method: "POST", paths, bodyBytes: 100, connections: paths.length, seconds: time });
+  return runWrk({ url, directory, method: "POST", paths, bodyBytes: 100, connections: paths.length, seconds: time });
 }
 
-/** What `work` returns, again and again for so long. */
+/** Calls `work` repeatedly for `time` seconds and returns its results. */
 async function during(time: number, work: () => Promise<number>): Promise<number[]> {
   const results: number[] = [];
   const endMs = performance.now() + time * 1000;
@@ -412,7 +412,7 @@ async function during(time: number, work: () => Promise<number>): Promise<number
   return results;
 }
 
-/** MiB a second, of the bytes that `work` returns. */
+/** Returns the throughput in MiB/s. `work` returns the number of bytes that it read. */
 async function rateOf(work: () => Promise<number>): Promise<number> {
   const startedMs = performance.now();
   const bytes = await work();
@@ -423,11 +423,11 @@ function untilUploaded(node: StoreNode): Promise<void> {
   return until("everything is uploaded", async () => (await node.metrics()).value("pico_wal_unuploaded_bytes") === 0);
 }
 
-/** The merges under way are over, and none followed. */
+/** Waits until running merges have finished and no new one has started. */
 async function untilMerged(node: StoreNode): Promise<void> {
   let last = -1;
   let sinceMs = performance.now();
-  await until("all is merged", async () => {
+  await until("compaction has finished", async () => {
     const metrics = await node.metrics();
     const now = metrics.value("pico_compaction_read_bytes_total") + metrics.value("pico_compactions_total");
     if (now !== last) sinceMs = performance.now();
@@ -440,10 +440,10 @@ async function liveObjects(node: StoreNode): Promise<number> {
   return (await node.metrics()).value('pico_objects{state="live"}');
 }
 
-async function until(what: string, look: () => Promise<boolean>): Promise<void> {
+async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
   const limitMs = performance.now() + SETTLE_MS_MAX;
-  while (!(await look())) {
-    if (performance.now() > limitMs) throw new Error(`not within ${SETTLE_MS_MAX / 1000} s: ${what}`);
+  while (!(await condition())) {
+    if (performance.now() > limitMs) throw new Error(`timed out after ${SETTLE_MS_MAX / 1000} s waiting until ${what}`);
     await Bun.sleep(100);
   }
 }

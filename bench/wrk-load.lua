@@ -1,9 +1,9 @@
--- The load of the HTTP benchmark, for wrk: one request after the other from a list of paths, prepared
--- before the clock starts so that the generator costs little.
+-- The wrk script of the HTTP benchmark. It cycles through a list of paths. Requests are built before the
+-- clock starts, so that the load generator uses little CPU.
 --
 --   wrk ... URL -- METHOD PATHS_FILE BODY_BYTES
 --
--- PATHS_FILE has a path a line. Prints one line of JSON at the end; latencies are in microseconds.
+-- PATHS_FILE has one path per line. Prints one line of JSON at the end; latencies are in microseconds.
 
 local requests = {}
 local count = 0
@@ -30,7 +30,7 @@ end
 function done(summary, latency)
   local errors = summary.errors
   io.write(string.format(
-    '{"requests":%d,"microseconds":%d,"bytes":%d,"refused":%d,"broken":%d,"late":%d,"p50":%d,"p99":%d}\n',
+    '{"requests":%d,"microseconds":%d,"bytes":%d,"rejected":%d,"broken":%d,"timedOut":%d,"p50":%d,"p99":%d}\n',
     summary.requests, summary.duration, summary.bytes,
     errors.status, errors.connect + errors.read + errors.write, errors.timeout,
     latency:percentile(50), latency:percentile(99)))

@@ -1,16 +1,16 @@
 /**
- * The least that a server on a bucket can do: it waits until each of its connections has sent a request, writes one object for all
- * of them, and answers. What a node reaches beside it is what its own work costs; what neither reaches is the runtime's or the store's.
+ * A minimal server on a bucket: it waits for a request on every connection, writes one object for all of them, and responds.
+ * It shows the limit set by the runtime and the store; the gap between it and a node is the node's own overhead.
  *
  *   bun bench/lib/bare-server.ts PORT CONNECTIONS BUCKET_ADDRESS
  *
- * Takes the keys of the store from the environment.
+ * Reads the store's credentials from the environment.
  */
 import { freePort } from "../../scripts/free-port.ts";
 import { BarePut } from "./bare-put.ts";
 import { ServerProcess } from "./server-process.ts";
 
-/** What a record takes in a segment, about. */
+/** The approximate size of a record in a WAL segment. */
 const RECORD_BYTES = 120;
 
 export class BareServer {
@@ -19,7 +19,7 @@ export class BareServer {
     private readonly process: ServerProcess,
   ) {}
 
-  /** `storeUri`: as a node gets it. */
+  /** `storeUri` has the same form as a node's `--storage`. */
   static async start(storeUri: string, connections: number, logFile: string): Promise<BareServer> {
     const { hostname, searchParams } = new URL(storeUri);
     const port = await freePort();
@@ -44,13 +44,13 @@ function serve(port: number, connections: number, bucket: string): void {
     const writers = waiting;
     waiting = [];
     await store.put(`bare-server/${process.pid}/${written++}`, segment);
-    for (const answer of writers) answer();
+    for (const respond of writers) respond();
   };
   Bun.serve({
     port,
     hostname: "127.0.0.1",
     async fetch(request) {
-      // The probe of the start.
+      // The readiness probe.
       if (request.method === "GET") return new Response(null, { status: 204 });
       await request.arrayBuffer();
       await new Promise<void>((resolve) => {

@@ -1,9 +1,9 @@
-/** Bare requests to a bucket, as little as they can be: a presigned address and `fetch`. What a server on top of them is compared with. */
+/** Minimal requests to a bucket, with a presigned URL and `fetch`: the baseline that a node is compared with. */
 import { ListObjectsV2Command } from "@aws-sdk/client-s3";
 import { MINIO_BUCKET, MINIO_CREDENTIALS, type MinioServer } from "../../scripts/minio.ts";
 
 const GET_BYTES = 1 << 20;
-const ADDRESS_SECONDS = 3600;
+const URL_EXPIRY_SECONDS = 3600;
 
 export interface StoredObject {
   readonly key: string;
@@ -19,25 +19,25 @@ export class BareStore {
     this.#client = new Bun.S3Client({ ...MINIO_CREDENTIALS, endpoint: minio.endpoint, bucket: MINIO_BUCKET, region: "us-east-1" });
   }
 
-  /** Milliseconds that one conditional create took. */
+  /** Creates an object conditionally and returns the latency in milliseconds. */
   async put(key: string, body: Uint8Array<ArrayBuffer>): Promise<number> {
-    const address = this.#client.presign(key, { method: "PUT", expiresIn: ADDRESS_SECONDS });
+    const url = this.#client.presign(key, { method: "PUT", expiresIn: URL_EXPIRY_SECONDS });
     const startedMs = performance.now();
-    const response = await fetch(address, { method: "PUT", headers: { "if-none-match": "*" }, body });
+    const response = await fetch(url, { method: "PUT", headers: { "if-none-match": "*" }, body });
     await response.arrayBuffer();
-    if (response.status !== 200) throw new Error(`PUT ${key} answers ${response.status}`);
+    if (response.status !== 200) throw new Error(`PUT ${key} returned ${response.status}`);
     return performance.now() - startedMs;
   }
 
-  /** Reads the objects one behind the other in ranges of 1 MiB; returns the bytes. */
+  /** Reads the objects sequentially in ranges of 1 MiB, and returns the number of bytes. */
   async readAll(objects: readonly StoredObject[]): Promise<number> {
     let read = 0;
     for (const { key, bytes } of objects) {
-      const address = this.#client.presign(key, { method: "GET", expiresIn: ADDRESS_SECONDS });
+      const url = this.#client.presign(key, { method: "GET", expiresIn: URL_EXPIRY_SECONDS });
       for (let from = 0; from < bytes; from += GET_BYTES) {
         const range = `bytes=${from}-${Math.min(from + GET_BYTES, bytes) - 1}`;
-        const response = await fetch(address, { headers: { range } });
-        if (response.status !== 206) throw new Error(`GET ${key} answers ${response.status}`);
+        const response = await fetch(url, { headers: { range } });
+        if (response.status !== 206) throw new Error(`GET ${key} returned ${response.status}`);
         read += (await response.arrayBuffer()).byteLength;
       }
     }

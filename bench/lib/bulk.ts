@@ -1,32 +1,32 @@
 /**
- * A large number of requests as fast as the server takes them, over bare sockets that each wait for an answer
- * before the next request. For preparing, not for measuring latency.
+ * Sends many requests as fast as the server accepts them, over raw sockets with one request in flight each.
+ * It is meant for setup, not for measuring latency.
  */
 
 const CONNECTIONS = 128;
 const STATUS_LINE = /^HTTP\/1\.1 (\d{3})/;
 const HEAD_END = "\r\n\r\n";
-/** No answer on any connection for this long, and the server hangs. */
+/** The server counts as hung if no connection gets a response for this long. */
 const SILENCE_MS_MAX = 30_000;
 
 interface Progress {
   sent: number;
-  answered: number;
+  completed: number;
   lastMs: number;
   failure: Error | null;
 }
 
 /**
- * Sends `requestOf(0)` to `requestOf(count - 1)`, whole HTTP requests that are answered without a body.
- * Rejects where one is answered by another status than 2xx.
+ * Sends `requestOf(0)` to `requestOf(count - 1)`. Each must be a complete HTTP request whose response has no body.
+ * Rejects if any status is not 2xx.
  */
 export async function sendAll(port: number, count: number, requestOf: (index: number) => string): Promise<void> {
-  const progress: Progress = { sent: 0, answered: 0, lastMs: performance.now(), failure: null };
+  const progress: Progress = { sent: 0, completed: 0, lastMs: performance.now(), failure: null };
   const sockets = await Promise.all(Array.from({ length: CONNECTIONS }, () => openConnection(port, count, requestOf, progress)));
   try {
-    while (progress.answered < count) {
+    while (progress.completed < count) {
       if (progress.failure !== null) throw progress.failure;
-      if (performance.now() - progress.lastMs > SILENCE_MS_MAX) throw new Error(`no answer for ${SILENCE_MS_MAX / 1000} s`);
+      if (performance.now() - progress.lastMs > SILENCE_MS_MAX) throw new Error(`no response for ${SILENCE_MS_MAX / 1000} s`);
       await Bun.sleep(5);
     }
   } finally {
@@ -51,14 +51,14 @@ function openConnection(port: number, count: number, requestOf: (index: number) 
         unread += chunk.toString("latin1");
         if (!unread.includes(HEAD_END)) return;
         if (STATUS_LINE.exec(unread)?.[1]?.startsWith("2") !== true)
-          progress.failure ??= new Error(`a request was answered: ${unread.slice(0, 300)}`);
+          progress.failure ??= new Error(`unexpected response: ${unread.slice(0, 300)}`);
         unread = "";
-        progress.answered += 1;
+        progress.completed += 1;
         progress.lastMs = performance.now();
         sendNext(socket);
       },
       close() {
-        if (progress.answered < count) progress.failure ??= new Error("the server closed a connection");
+        if (progress.completed < count) progress.failure ??= new Error("the server closed a connection");
       },
     },
   });

@@ -11,7 +11,7 @@ export interface BurstTargets {
 }
 
 interface Burst {
-  /** Requests sent at once. */
+  /** Requests sent concurrently. */
   readonly count: number;
   /** Sets the server up and returns the function that sends one request. */
   prepare(targets: BurstTargets): Promise<(index: number) => Promise<Response>>;

@@ -1,7 +1,6 @@
 /**
- * Fan-out over SSE: many readers follow one stream from its tail, a few writers append, and what counts is
- * how many records reach readers a second. Readers are bare sockets that look for the one byte that each
- * record ends with, so that the client costs as little as it can.
+ * Measures SSE fan-out: many readers follow one stream while a few writers append, and the result is records delivered per
+ * second. To keep the client cheap, readers are raw sockets that only count the byte that ends each record.
  */
 import { append, type StreamTarget } from "./stream-client.ts";
 
@@ -10,7 +9,7 @@ const MARK = 0x7e;
 const RECORD_BYTES = 100;
 const WRITERS = 4;
 const CONNECT_MS_MAX = 20_000;
-/** Behind the last append, for what is still on its way. */
+/** How long to wait after the last append for deliveries still in flight. */
 const DRAIN_MS_MAX = 20_000;
 
 export interface FanOutLoad {
@@ -26,7 +25,7 @@ export interface FanOutResult {
   readonly seconds: number;
 }
 
-/** Rejects where readers do not come up, or do not get every record. */
+/** Rejects if a reader fails to connect or misses a record. */
 export async function runFanOut({ target, path, readers, seconds }: FanOutLoad): Promise<FanOutResult> {
   const { hostname, port } = new URL(target.url);
   let headsSeen = 0;
@@ -57,9 +56,9 @@ export async function runFanOut({ target, path, readers, seconds }: FanOutLoad):
     await until(
       () => headsSeen === readers,
       CONNECT_MS_MAX,
-      () => `${headsSeen} of ${readers} readers came up`,
+      () => `${headsSeen} of ${readers} readers connected`,
     );
-    // The heads are out; the reads behind them begin to wait.
+    // The response headers have arrived; give the server's reads time to start waiting.
     await Bun.sleep(200);
     const body = new Uint8Array(RECORD_BYTES).fill(0x78);
     body[RECORD_BYTES - 1] = MARK;
@@ -72,8 +71,8 @@ export async function runFanOut({ target, path, readers, seconds }: FanOutLoad):
       }
     };
     await Promise.all(Array.from({ length: WRITERS }, write));
-    const isAllThere = () => deliveries >= records * readers;
-    await until(isAllThere, DRAIN_MS_MAX, () => `${deliveries} of ${records * readers} deliveries came`);
+    const isAllDelivered = () => deliveries >= records * readers;
+    await until(isAllDelivered, DRAIN_MS_MAX, () => `${deliveries} of ${records * readers} deliveries arrived`);
     return { records, deliveries, seconds: (lastMs - startedMs) / 1000 };
   } finally {
     for (const socket of sockets) socket.terminate();

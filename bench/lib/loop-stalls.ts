@@ -1,12 +1,12 @@
-/** How long the event loop of this process stands still at a time. */
+/** Measures the longest stalls of this process's event loop. */
 
-/** A turn that was late by less is no stall. */
+/** The sampling interval; shorter stalls are not detected. */
 const TICK_MS = 1;
 
 export interface Stall {
-  /** By the clock, which a busy machine makes longer. */
+  /** Wall-clock time, which is longer on a busy machine. */
   readonly clockMs: number;
-  /** Processor time of the event loop's thread meanwhile: what the program itself is to blame for. */
+  /** CPU time of the event loop's thread: the part of the stall that the program itself caused. */
   readonly threadMs: number;
 }
 
@@ -17,12 +17,12 @@ export class LoopStalls {
   #lastThreadMs = threadMs();
 
   constructor() {
-    this.#timer = setInterval(() => this.#look(), TICK_MS);
+    this.#timer = setInterval(() => this.#sample(), TICK_MS);
   }
 
-  /** The longest of either kind since the last call; they need not be one stall. */
+  /** Returns the maximum of each measure since the last call. The two may come from different stalls. */
   take(): Stall {
-    this.#look();
+    this.#sample();
     const worst = this.#worst;
     this.#worst = { clockMs: 0, threadMs: 0 };
     return worst;
@@ -32,7 +32,7 @@ export class LoopStalls {
     clearInterval(this.#timer);
   }
 
-  #look(): void {
+  #sample(): void {
     const nowMs = performance.now();
     const usedMs = threadMs();
     this.#worst = {

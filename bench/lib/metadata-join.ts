@@ -1,32 +1,32 @@
 /**
- * A node that joins, as a process of its own: opens the metadata log at the place that it is given, which loads and
- * verifies the snapshot and applies the log behind it, and prints what that took as JSON.
+ * Simulates a joining node in a separate process. It opens the metadata log in the given database, which loads and verifies
+ * the snapshot and applies the commands after it, and prints the time and memory used as JSON.
  */
 import { readFileSync } from "node:fs";
 import type { Stall } from "./loop-stalls.ts";
 import { LoopStalls } from "./loop-stalls.ts";
-import { openPlace } from "./metadata-place.ts";
+import { openMetadata } from "./metadata-database.ts";
 
-export interface JoinFigures {
+export interface JoinStats {
   readonly seconds: number;
-  /** Processor time of all threads. */
+  /** CPU time of all threads. */
   readonly cpuSeconds: number;
-  /** Most that was ever resident, and what is when all is loaded. */
+  /** Resident memory at its peak, and after loading. */
   readonly peakMib: number;
   readonly settledMib: number;
   readonly stall: Stall;
   readonly streamCount: number;
-  /** Of the state, with its index: that of every node there. */
+  /** The log index and the state's hash, which must be the same on every node at that index. */
   readonly hash: string;
 }
 
 if (import.meta.main) {
-  const place = process.argv[2];
-  if (place === undefined) throw new Error("metadata-join.ts PLACE");
+  const location = process.argv[2];
+  if (location === undefined) throw new Error("usage: metadata-join.ts LOCATION");
   const stalls = new LoopStalls();
   const startedMs = performance.now();
   const cpuBefore = process.cpuUsage();
-  const { log, store } = await openPlace(place);
+  const { log, store } = await openMetadata(location);
   const seconds = (performance.now() - startedMs) / 1000;
   const cpu = process.cpuUsage(cpuBefore);
   const stall = stalls.take();
@@ -34,7 +34,7 @@ if (import.meta.main) {
   const peakMib = residentMib("VmHWM");
   Bun.gc(true);
   const { index, rowSum } = log.stateHash();
-  const figures: JoinFigures = {
+  const stats: JoinStats = {
     seconds,
     cpuSeconds: (cpu.user + cpu.system) / 1e6,
     peakMib,
@@ -43,7 +43,7 @@ if (import.meta.main) {
     streamCount: log.view.streamCount,
     hash: `${index} ${rowSum.toString(16)}`,
   };
-  console.log(JSON.stringify(figures));
+  console.log(JSON.stringify(stats));
   await log.stop();
   await store.close();
 }

@@ -1,4 +1,4 @@
-/** Figures from a node's `/metrics`, by name and labels as they stand there. */
+/** Values from a node's `/metrics`, keyed by name and labels exactly as printed. */
 
 export class NodeMetrics {
   readonly #values: ReadonlyMap<string, number>;
@@ -17,14 +17,14 @@ export class NodeMetrics {
     return new NodeMetrics(values);
   }
 
-  /** Throws where the node does not say it: a bench must not take a name that is gone for a zero. */
+  /** Throws if the metric is missing, so that a renamed metric is not mistaken for zero. */
   value(name: string): number {
     const value = this.#values.get(name);
     if (value === undefined) throw new Error(`the node has no metric ${name}`);
     return value;
   }
 
-  /** Calls of the node to its store, so far, by operation, and bytes. */
+  /** Returns the node's object store requests and bytes so far, by operation. */
   store(): StoreCounts {
     const requests = (operation: string) => this.value(`pico_store_request_duration_seconds_count{operation="${operation}"}`);
     return {
@@ -40,7 +40,7 @@ export class NodeMetrics {
 export interface StoreCounts {
   readonly creates: number;
   readonly reads: number;
-  /** Lists, deletes and looks at sizes. */
+  /** Lists, deletes and size lookups. */
   readonly others: number;
   readonly createdBytes: number;
   readonly readBytes: number;

@@ -1,25 +1,25 @@
-/** A server under measurement: a child process on loopback, waited for, looked at through `/proc`, ended by its id. */
+/** A server under measurement: a child process that listens on loopback and is monitored through `/proc`. */
 import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** Answers within this, or the start has failed. */
+/** Startup fails if the server is not ready within this time. */
 const START_MS_MAX = 60_000;
-/** A graceful stop that takes longer is cut. */
+/** The server is killed if a graceful stop takes longer. */
 const STOP_MS_MAX = 60_000;
-const LOOK_MS = 2;
-/** Clock ticks a second in `/proc/PID/stat`. */
+const POLL_MS = 2;
+/** Clock ticks per second in `/proc/PID/stat`. */
 const TICKS_PER_SECOND = 100;
 
 export interface ServerCommand {
   readonly command: readonly string[];
-  /** Answers 200 (`ready`) or anything at all (`any`) once the server serves. */
+  /** The server is ready once this URL returns 200 (`ready`) or any response (`any`). */
   readonly probe: { readonly url: string; readonly expects: "ready" | "any" };
 }
 
 export class ServerProcess {
   readonly #child: Bun.Subprocess;
-  /** Milliseconds from the start of the process until it served. */
+  /** Milliseconds from the start of the process until it was ready. */
   readonly readyMs: number;
 
   private constructor(child: Bun.Subprocess, readyMs: number) {
@@ -27,19 +27,19 @@ export class ServerProcess {
     this.readyMs = readyMs;
   }
 
-  /** Output goes to `logFile`. Rejects, with the end of the log, where the server does not come up. */
+  /** Output goes to `logFile`. Rejects with the end of the log if the server does not start. */
   static async start({ command, probe }: ServerCommand, logFile: string): Promise<ServerProcess> {
     const log = openSync(logFile, "a");
     const startedMs = performance.now();
-    // Given, since what is not given is the environment of the start.
+    // Pass `env` explicitly: the default is the environment at startup, without later changes.
     const child = Bun.spawn([...command], { env: process.env, stdin: "ignore", stdout: log, stderr: log });
     while (performance.now() - startedMs < START_MS_MAX && child.exitCode === null) {
-      if (await answers(probe)) return new ServerProcess(child, performance.now() - startedMs);
-      await Bun.sleep(LOOK_MS);
+      if (await isReady(probe)) return new ServerProcess(child, performance.now() - startedMs);
+      await Bun.sleep(POLL_MS);
     }
     child.kill("SIGKILL");
     await child.exited;
-    throw new Error(`${command.join(" ")} did not come up:\n${readFileSync(logFile, "utf8").slice(-2000)}`);
+    throw new Error(`${command.join(" ")} did not start:\n${readFileSync(logFile, "utf8").slice(-2000)}`);
   }
 
   /** Resident memory in bytes. */
@@ -48,15 +48,15 @@ export class ServerProcess {
     return Number(match?.[1] ?? Number.NaN) * 1024;
   }
 
-  /** Processor time used so far by all of its threads, in seconds. */
+  /** CPU time used so far by all of its threads, in seconds. */
   cpuSeconds(): number {
     const stat = readFileSync(`/proc/${this.#child.pid}/stat`, "utf8");
-    // Fields behind the name, which may hold spaces: user and system time are the 12th and 13th of them.
+    // The process name may contain spaces. User and system time are the 12th and 13th fields after it.
     const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
     return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
   }
 
-  /** SIGTERM, and SIGKILL where that takes too long. */
+  /** Sends SIGTERM, then SIGKILL if the server does not exit in time. */
   async stop(): Promise<void> {
     this.#child.kill("SIGTERM");
     const timer = setTimeout(() => this.#child.kill("SIGKILL"), STOP_MS_MAX);
@@ -70,22 +70,22 @@ export class ServerProcess {
   }
 }
 
-/** A fresh folder under the temporary one, or under `PICO_BENCH_DIR`: the disk that is measured. */
-export function makeFolder(): string {
+/** Creates a temporary directory. Set `PICO_BENCH_DIR` to choose the disk to measure. */
+export function makeTempDirectory(): string {
   return mkdtempSync(join(process.env.PICO_BENCH_DIR ?? tmpdir(), "pico-bench-"));
 }
 
-export function removeFolder(folder: string): void {
-  rmSync(folder, { recursive: true, force: true });
+export function removeDirectory(directory: string): void {
+  rmSync(directory, { recursive: true, force: true });
 }
 
-async function answers({ url, expects }: ServerCommand["probe"]): Promise<boolean> {
+async function isReady({ url, expects }: ServerCommand["probe"]): Promise<boolean> {
   try {
     const response = await fetch(url);
     await response.arrayBuffer();
     return expects === "any" || response.status === 200;
   } catch {
-    // Nobody listens yet.
+    // The server is not listening yet.
     return false;
   }
 }

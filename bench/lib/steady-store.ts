@@ -1,6 +1,6 @@
 /**
- * A bucket whose PUTs take a given time, however many there are: a process of its own that keeps objects in memory and
- * answers late. It shows what a node does on a store that is not held up by the same disk and processors.
+ * An in-memory bucket, in a separate process, whose PUTs have a fixed latency at any concurrency. It shows how a node
+ * performs when the store does not compete with it for disk and CPU.
  */
 import { FAKE_BUCKET, FakeS3 } from "../../test/support/fake-s3.ts";
 import { BarePut } from "./bare-put.ts";
@@ -8,7 +8,7 @@ import { BarePut } from "./bare-put.ts";
 const CREDENTIALS = { accessKeyId: "bench", secretAccessKey: "bench" };
 
 export class SteadyStore {
-  /** For a node that is to use it. */
+  /** The environment variables that a node needs to use this store. */
   readonly environment = { AWS_ACCESS_KEY_ID: CREDENTIALS.accessKeyId, AWS_SECRET_ACCESS_KEY: CREDENTIALS.secretAccessKey };
   readonly #puts: BarePut;
 
@@ -22,14 +22,14 @@ export class SteadyStore {
   static async start(putMs: number): Promise<SteadyStore> {
     const child = Bun.spawn([process.execPath, import.meta.path, String(putMs)], { stdin: "ignore", stdout: "pipe", stderr: "inherit" });
     for await (const text of child.stdout.pipeThrough(new TextDecoderStream())) return new SteadyStore(child, text.trim());
-    throw new Error("the store did not come up");
+    throw new Error("the store did not start");
   }
 
   uri(path = "", parameters = ""): string {
     return `s3://${FAKE_BUCKET}${path}?endpoint=${this.endpoint}&region=us-east-1${parameters}`;
   }
 
-  /** Milliseconds that one conditional create took. */
+  /** Creates an object conditionally and returns the latency in milliseconds. */
   put(key: string, body: Uint8Array<ArrayBuffer>): Promise<number> {
     return this.#puts.put(key, body);
   }

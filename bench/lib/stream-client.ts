@@ -1,6 +1,6 @@
-/** As much of a client as preparing a benchmark takes: creates, appends, and where a read of the last record begins. */
+/** A minimal stream client for setting up benchmarks. */
 
-/** Requests under way at a time while streams are prepared. */
+/** Concurrent requests while streams are prepared. */
 const PARALLEL = 32;
 
 export type Protocol = "durableStreams" | "pico";
@@ -14,7 +14,7 @@ export async function createStream({ url }: StreamTarget, path: string, contentT
   await send(`${url}${path}`, { method: "PUT", headers: { "content-type": contentType } }, [200, 201]);
 }
 
-/** Returns the offset behind the record, as a read takes it. */
+/** Returns the offset after the record, in the form that a read accepts. */
 export async function append(
   { url, protocol }: StreamTarget,
   path: string,
@@ -23,14 +23,14 @@ export async function append(
 ): Promise<string> {
   const response = await send(`${url}${path}`, { method: "POST", headers: { "content-type": contentType }, body }, [200, 204]);
   const next = response.headers.get(protocol === "pico" ? "pico-next-seq" : "stream-next-offset");
-  if (next === null) throw new Error(`${url} does not say the next offset`);
+  if (next === null) throw new Error(`${url} did not return the next offset`);
   return next;
 }
 
-/** Bytes of the body that a GET answers with. */
+/** Returns the size of a GET response's body, in bytes. */
 export async function readSize({ url }: StreamTarget, path: string): Promise<number> {
   const response = await fetch(`${url}${path}`);
-  if (response.status !== 200) throw new Error(`GET ${url}${path} answers ${response.status}`);
+  if (response.status !== 200) throw new Error(`GET ${url}${path} returned ${response.status}`);
   return (await response.arrayBuffer()).byteLength;
 }
 
@@ -46,6 +46,6 @@ export async function forEachParallel(count: number, work: (index: number) => Pr
 async function send(url: string, init: RequestInit, expected: readonly number[]): Promise<Response> {
   const response = await fetch(url, init);
   const text = await response.text();
-  if (!expected.includes(response.status)) throw new Error(`${init.method} ${url} answers ${response.status}: ${text.slice(0, 200)}`);
+  if (!expected.includes(response.status)) throw new Error(`${init.method} ${url} returned ${response.status}: ${text.slice(0, 200)}`);
   return response;
 }

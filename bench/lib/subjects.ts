@@ -1,4 +1,4 @@
-/** What is measured: our server and its peers, how each is started with durable storage, and what is printed of it. */
+/** The servers to measure: how to start each with durable storage, and how the report describes it. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
@@ -6,15 +6,15 @@ import type { ServerCommand } from "./server-process.ts";
 
 const ROOT = join(import.meta.dir, "../..");
 /** Where `bench/peers/fetch.ts` puts the peers. */
-export const PEERS_FOLDER = join(ROOT, ".cache/peers");
+export const PEERS_DIRECTORY = join(ROOT, ".cache/peers");
 export const RUST_VERSION = "0.1.5";
 export const NODE_VERSION = "0.3.7";
-export const RUST_BINARY = join(PEERS_FOLDER, "rust/bin/durable-streams-server");
-export const NODE_PACKAGE = join(PEERS_FOLDER, "node/node_modules/@durable-streams/server");
+export const RUST_BINARY = join(PEERS_DIRECTORY, "rust/bin/durable-streams-server");
+export const NODE_PACKAGE = join(PEERS_DIRECTORY, "node/node_modules/@durable-streams/server");
 
 export type SubjectId = "pico" | "baseline" | "rust" | "node";
 
-/** Base URLs of a started server, without a trailing slash; null where it does not speak the protocol. */
+/** Base URLs of a started server, without a trailing slash; null if it does not speak the protocol. */
 export interface Endpoints {
   readonly durableStreams: string;
   readonly pico: string | null;
@@ -24,20 +24,20 @@ export interface Subject {
   readonly id: SubjectId;
   /** For the report: program, version, settings. */
   readonly description: string;
-  /** A command that serves `folder` on free ports, and where it will answer. */
-  prepare(folder: string): Promise<ServerCommand & { readonly endpoints: Endpoints }>;
+  /** Returns a command that serves `directory` on free ports, and the resulting URLs. */
+  prepare(directory: string): Promise<ServerCommand & { readonly endpoints: Endpoints }>;
 }
 
 export interface OurServerOptions {
   readonly id: "pico" | "baseline";
   /** Root of a checkout. */
   readonly checkout: string;
-  /** Do not look for a compiled program. */
+  /** Run the sources even if there is a compiled executable. */
   readonly fromSource: boolean;
   readonly flags: readonly string[];
 }
 
-/** Our server: the compiled program where it is that of the sources, else the sources. */
+/** Runs PicoMQ from the compiled executable if it is up to date, otherwise from the sources. */
 export function ourServer({ id, checkout, fromSource, flags }: OurServerOptions): Subject {
   const binary = join(checkout, "dist/pico");
   const useBinary = !fromSource && isCurrent(binary, checkout);
@@ -46,8 +46,8 @@ export function ourServer({ id, checkout, fromSource, flags }: OurServerOptions)
   const settings = flags.length === 0 ? "default settings" : flags.join(" ");
   return {
     id,
-    description: `PicoMQ ${commit}, ${useBinary ? "compiled" : `sources on Bun ${Bun.version}`}, ${flags.some((flag) => flag.includes("s3:")) ? "" : "local-disk WAL (fdatasync before each answer), "}${settings}`,
-    async prepare(folder) {
+    description: `PicoMQ ${commit}, ${useBinary ? "compiled" : `sources on Bun ${Bun.version}`}, ${flags.some((flag) => flag.includes("s3:")) ? "" : "local-disk WAL (fdatasync before each ack), "}${settings}`,
+    async prepare(directory) {
       const [pico, durableStreams, admin] = [await freePort(), await freePort(), await freePort()];
       const listeners = [
         "--listen",
@@ -58,7 +58,7 @@ export function ourServer({ id, checkout, fromSource, flags }: OurServerOptions)
         `127.0.0.1:${admin}`,
       ];
       return {
-        command: [...program, "serve", "--data-dir", folder, ...listeners, "--log-level", "warn", ...flags],
+        command: [...program, "serve", "--data-dir", directory, ...listeners, "--log-level", "warn", ...flags],
         probe: { url: `http://127.0.0.1:${admin}/ready`, expects: "ready" },
         endpoints: { durableStreams: `http://127.0.0.1:${durableStreams}`, pico: `http://127.0.0.1:${pico}` },
       };
@@ -66,16 +66,16 @@ export function ourServer({ id, checkout, fromSource, flags }: OurServerOptions)
   };
 }
 
-/** The peers that are there; null for one that `bench/peers/fetch.ts` has not brought. */
+/** Like `nodePeer`, returns null if `bench/peers/fetch.ts` has not installed the server. */
 export function rustPeer(): Subject | null {
   if (!existsSync(RUST_BINARY)) return null;
   return {
     id: "rust",
-    description: `crate durable-streams ${RUST_VERSION}, --durability wal (its default: fdatasync of a sharded WAL before each answer)`,
-    async prepare(folder) {
+    description: `crate durable-streams ${RUST_VERSION}, --durability wal (its default: fdatasync of a sharded WAL before each ack)`,
+    async prepare(directory) {
       const port = await freePort();
       const url = `http://127.0.0.1:${port}`;
-      const command = [RUST_BINARY, "--host", "127.0.0.1", "--port", String(port), "--data-dir", folder, "--durability", "wal"];
+      const command = [RUST_BINARY, "--host", "127.0.0.1", "--port", String(port), "--data-dir", directory, "--durability", "wal"];
       return { command, probe: { url: `${url}/ready`, expects: "any" }, endpoints: { durableStreams: url, pico: null } };
     },
   };
@@ -85,17 +85,17 @@ export function nodePeer(): Subject | null {
   if (!existsSync(NODE_PACKAGE)) return null;
   return {
     id: "node",
-    description: `npm @durable-streams/server ${NODE_VERSION} on Node ${runText(["node", "--version"])}, dataDir set (fdatasync of the stream's file before each answer)`,
-    async prepare(folder) {
+    description: `npm @durable-streams/server ${NODE_VERSION} on Node ${runText(["node", "--version"])}, dataDir set (fdatasync of the stream's file before each ack)`,
+    async prepare(directory) {
       const port = await freePort();
       const url = `http://127.0.0.1:${port}`;
-      const command = ["node", join(ROOT, "bench/peers/node-server.mjs"), NODE_PACKAGE, folder, String(port)];
+      const command = ["node", join(ROOT, "bench/peers/node-server.mjs"), NODE_PACKAGE, directory, String(port)];
       return { command, probe: { url: `${url}/ready`, expects: "any" }, endpoints: { durableStreams: url, pico: null } };
     },
   };
 }
 
-/** Whether the compiled program was built from the sources as they are now. */
+/** Returns true if the executable was built from the current sources. */
 function isCurrent(binary: string, checkout: string): boolean {
   if (!existsSync(binary)) return false;
   const built = /\(([0-9a-f]{12})\)/.exec(runText([binary, "--version"]))?.[1];

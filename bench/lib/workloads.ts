@@ -1,4 +1,4 @@
-/** The loads of the HTTP benchmark: what each prepares, does and counts. */
+/** The workloads of the HTTP benchmark: how each is set up and measured. */
 import { runFanOut } from "./fan-out.ts";
 import { append, createStream, forEachParallel, readSize, type StreamTarget } from "./stream-client.ts";
 import { runWrk } from "./wrk.ts";
@@ -6,31 +6,27 @@ import { runWrk } from "./wrk.ts";
 const BINARY = "application/octet-stream";
 const FAN_OUT_READERS = 500;
 
-/** Where a load is put: one server over one protocol. */
+/** The target of a workload: one server over one protocol. */
 export interface LoadTarget extends StreamTarget {
-  /** For files of the load generator. */
-  readonly folder: string;
+  /** Where the load generator keeps its files. */
+  readonly directory: string;
 }
 
-/** By name of the figure. */
-export type Figures = Readonly<Record<string, number>>;
+/** Measured values by name. */
+export type Stats = Readonly<Record<string, number>>;
 
 export interface Workload {
   readonly id: string;
   readonly title: string;
-  /** Figures in the order of the report; a ratio above 1 is good where higher is better. */
-  readonly figures: readonly { readonly name: string; readonly unit: string; readonly isHigherBetter: boolean }[];
-  /** Whether our own protocol is measured too. */
+  /** The stats in report order. A ratio above 1 is good if higher is better. */
+  readonly stats: readonly { readonly name: string; readonly unit: string; readonly isHigherBetter: boolean }[];
+  /** If true, the Pico protocol is measured too. */
   readonly overPico: boolean;
-  /** The server is stopped and started between preparing and measuring, so that nothing is in its memory. */
+  /** If true, the server restarts between setup and measurement, so that its caches are cold. */
   readonly restarts: boolean;
-  /** Once a server. Returns the paths for `measure`. */
+  /** Runs once per server and protocol. Returns the paths for `measure`. */
   prepare(target: LoadTarget): Promise<readonly string[]>;
-  measure(
-    target: LoadTarget,
-    paths: readonly string[],
-    seconds: number,
-  ): Promise<{ readonly figures: Figures; readonly operations: number }>;
+  measure(target: LoadTarget, paths: readonly string[], seconds: number): Promise<{ readonly stats: Stats; readonly operations: number }>;
 }
 
 const RATE = { name: "rate", unit: "/s", isHigherBetter: true };
@@ -40,14 +36,14 @@ const P99 = { name: "p99", unit: "ms", isHigherBetter: false };
 export const WORKLOADS: readonly Workload[] = [
   appends("append-64", "durable appends of 100 B, 64 connections", 64, [RATE, P99]),
   appends("append-256", "durable appends of 100 B, 256 connections", 256, [RATE, P99]),
-  appends("append-1", "lone durable append of 100 B, 1 connection", 1, [P50, P99]),
+  appends("append-1", "single durable append of 100 B, 1 connection", 1, [P50, P99]),
   reads("tail-64", "tail reads of 1 KiB, 64 connections", false, prepareTails),
   reads("page-64", "catch-up pages of 64 KiB, 64 connections", false, preparePages),
   reads("cold-page-64", "the same pages after a restart", true, preparePages),
   {
     id: "sse-500",
     title: `SSE fan-out, ${FAN_OUT_READERS} readers of one stream, records of 100 B`,
-    figures: [{ name: "deliveries", unit: "/s", isHigherBetter: true }],
+    stats: [{ name: "deliveries", unit: "/s", isHigherBetter: true }],
     overPico: false,
     restarts: false,
     async prepare(target) {
@@ -56,17 +52,17 @@ export const WORKLOADS: readonly Workload[] = [
     },
     async measure(target, paths, seconds) {
       const result = await runFanOut({ target, path: paths[0] ?? "", readers: FAN_OUT_READERS, seconds });
-      return { figures: { deliveries: result.deliveries / result.seconds }, operations: result.deliveries };
+      return { stats: { deliveries: result.deliveries / result.seconds }, operations: result.deliveries };
     },
   },
 ];
 
 /** Appends to as many streams as there are connections. */
-function appends(id: string, title: string, connections: number, figures: Workload["figures"]): Workload {
+function appends(id: string, title: string, connections: number, stats: Workload["stats"]): Workload {
   return {
     id,
     title,
-    figures,
+    stats,
     overPico: true,
     restarts: false,
     async prepare(target) {
@@ -74,8 +70,8 @@ function appends(id: string, title: string, connections: number, figures: Worklo
       await forEachParallel(connections, (at) => createStream(target, paths[at] ?? "", BINARY));
       return paths;
     },
-    async measure({ url, folder }, paths, seconds) {
-      return figuresOf(await runWrk({ url, folder, method: "POST", paths, bodyBytes: 100, connections, seconds }));
+    async measure({ url, directory }, paths, seconds) {
+      return statsOf(await runWrk({ url, directory, method: "POST", paths, bodyBytes: 100, connections, seconds }));
     },
   };
 }
@@ -84,12 +80,12 @@ function reads(id: string, title: string, restarts: boolean, prepare: Workload["
   return {
     id,
     title,
-    figures: [RATE, P99],
+    stats: [RATE, P99],
     overPico: false,
     restarts,
     prepare,
-    async measure({ url, folder }, paths, seconds) {
-      return figuresOf(await runWrk({ url, folder, method: "GET", paths, bodyBytes: 0, connections: 64, seconds }));
+    async measure({ url, directory }, paths, seconds) {
+      return statsOf(await runWrk({ url, directory, method: "GET", paths, bodyBytes: 0, connections: 64, seconds }));
     },
   };
 }
@@ -129,6 +125,6 @@ async function expectSize(target: LoadTarget, path: string, bytes: number): Prom
   if (size !== bytes) throw new Error(`GET ${path} of ${target.url} has ${size} bytes, not ${bytes}`);
 }
 
-function figuresOf(result: { requests: number; seconds: number; p50Ms: number; p99Ms: number }): { figures: Figures; operations: number } {
-  return { figures: { rate: result.requests / result.seconds, p50: result.p50Ms, p99: result.p99Ms }, operations: result.requests };
+function statsOf(result: { requests: number; seconds: number; p50Ms: number; p99Ms: number }): { stats: Stats; operations: number } {
+  return { stats: { rate: result.requests / result.seconds, p50: result.p50Ms, p99: result.p99Ms }, operations: result.requests };
 }

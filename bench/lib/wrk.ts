@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 const SCRIPT = join(import.meta.dir, "../wrk-load.lua");
-/** Beyond its own duration wrk takes a moment; much longer and something hangs. */
+/** How long wrk may run past its duration before it counts as hung. */
 const GRACE_MS = 20_000;
 
 export interface WrkLoad {
@@ -14,8 +14,8 @@ export interface WrkLoad {
   readonly bodyBytes: number;
   readonly connections: number;
   readonly seconds: number;
-  /** For the list of paths. */
-  readonly folder: string;
+  /** Where the list of paths is written. */
+  readonly directory: string;
 }
 
 export interface WrkResult {
@@ -25,9 +25,9 @@ export interface WrkResult {
   readonly p99Ms: number;
 }
 
-/** Rejects where wrk fails, and where any request did: a rate of refusals is no rate. */
+/** Rejects if wrk or any request fails, because failed requests would distort the rate. */
 export async function runWrk(load: WrkLoad): Promise<WrkResult> {
-  const pathsFile = join(load.folder, "paths.txt");
+  const pathsFile = join(load.directory, "paths.txt");
   writeFileSync(pathsFile, `${load.paths.join("\n")}\n`);
   const options = ["--threads", "1", "--connections", String(load.connections), "--duration", `${load.seconds}s`, "--timeout", "10s"];
   const child = Bun.spawn(["wrk", ...options, "--script", SCRIPT, load.url, "--", load.method, pathsFile, String(load.bodyBytes)], {
@@ -38,10 +38,10 @@ export async function runWrk(load: WrkLoad): Promise<WrkResult> {
   const output = await new Response(child.stdout).text();
   await child.exited;
   const line = output.split("\n").find((text) => text.startsWith("{"));
-  if (line === undefined) throw new Error(`wrk says no result:\n${output}\n${await new Response(child.stderr).text()}`);
-  const { requests, microseconds, refused, broken, late, p50, p99 } = parseResult(line);
-  if (refused + broken + late > 0) {
-    throw new Error(`of ${requests} requests ${refused} were refused, ${broken} connections broke, ${late} answers were late`);
+  if (line === undefined) throw new Error(`wrk printed no result:\n${output}\n${await new Response(child.stderr).text()}`);
+  const { requests, microseconds, rejected, broken, timedOut, p50, p99 } = parseResult(line);
+  if (rejected + broken + timedOut > 0) {
+    throw new Error(`${requests} requests had ${rejected} error responses, ${broken} socket errors and ${timedOut} timeouts`);
   }
   return { requests, seconds: microseconds / 1e6, p50Ms: p50 / 1000, p99Ms: p99 / 1000 };
 }
@@ -49,15 +49,15 @@ export async function runWrk(load: WrkLoad): Promise<WrkResult> {
 interface ScriptResult {
   readonly requests: number;
   readonly microseconds: number;
-  /** Answers of status 400 and above. */
-  readonly refused: number;
+  /** Responses with a status of 400 or above. */
+  readonly rejected: number;
   readonly broken: number;
-  readonly late: number;
+  readonly timedOut: number;
   readonly p50: number;
   readonly p99: number;
 }
 
-/** The line that `wrk-load.lua` prints. */
+/** Parses the line that `wrk-load.lua` prints. */
 function parseResult(line: string): ScriptResult {
   return JSON.parse(line) as ScriptResult;
 }

@@ -1,13 +1,13 @@
 /**
- * Starts the npm peer with its file storage, which syncs each append before it answers.
+ * Starts the npm peer with its file storage, which syncs each append before acknowledging it.
  *
- *   node node-server.mjs PACKAGE_FOLDER DATA_FOLDER PORT
+ *   node node-server.mjs PACKAGE_DIRECTORY DATA_DIRECTORY PORT
  */
 import { createRequire } from "node:module";
 import { join } from "node:path";
 
-const [packageFolder, dataDir, port] = process.argv.slice(2);
-const { DurableStreamTestServer } = createRequire(join(packageFolder, "package.json"))(packageFolder);
+const [packageDirectory, dataDir, port] = process.argv.slice(2);
+const { DurableStreamTestServer } = createRequire(join(packageDirectory, "package.json"))(packageDirectory);
 const server = new DurableStreamTestServer({ host: "127.0.0.1", port: Number(port), dataDir });
 await server.start();
 

@@ -1,4 +1,4 @@
-/** The database of the metadata benchmark, as one word, so that a child process finds the same one. */
+/** Opens the metadata benchmark's database. Its location is a single string, so that it can be passed to a child process. */
 import { POSTGRES_DATABASE, POSTGRES_PASSWORD, POSTGRES_USER } from "../../scripts/postgres.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
@@ -8,11 +8,11 @@ import { openPostgresStore } from "../../src/sql/postgres/open.ts";
 import type { SqlStore } from "../../src/sql/sql-store.ts";
 import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 
-/** `postgres:PORT` of a server of `scripts/postgres.ts`, or the path of an SQLite file. */
-export type MetadataPlace = string;
+/** `postgres:PORT` for a server started by `scripts/postgres.ts`, or the path of a SQLite file. */
+export type DatabaseLocation = string;
 
-export async function openPlace(place: MetadataPlace): Promise<{ readonly log: MetadataLog; readonly store: SqlStore }> {
-  const store = await storeAt(place);
+export async function openMetadata(location: DatabaseLocation): Promise<{ readonly log: MetadataLog; readonly store: SqlStore }> {
+  const store = await storeAt(location);
   const onFatal = (error: unknown) => {
     console.error(error);
     process.exit(1);
@@ -20,9 +20,9 @@ export async function openPlace(place: MetadataPlace): Promise<{ readonly log: M
   return { store, log: await MetadataLog.open({ store, clock: systemClock, random: systemRandom, logger: silentLogger, onFatal }) };
 }
 
-async function storeAt(place: MetadataPlace): Promise<SqlStore> {
-  const port = /^postgres:(\d+)$/.exec(place)?.[1];
-  if (port === undefined) return new SqliteStore({ path: place, clock: systemClock });
+async function storeAt(location: DatabaseLocation): Promise<SqlStore> {
+  const port = /^postgres:(\d+)$/.exec(location)?.[1];
+  if (port === undefined) return new SqliteStore({ path: location, clock: systemClock });
   return openPostgresStore({
     config: {
       hosts: [{ host: "127.0.0.1", port: Number(port) }],
