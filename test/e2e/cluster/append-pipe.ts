@@ -1,11 +1,11 @@
 /**
- * A pipe of many GiB into `pico append`, while the server is killed twice and started again:
+ * Pipes many GiB into `pico append` while the server is killed and restarted twice:
  *
  *   bun test/e2e/cluster/append-pipe.ts [--gib N] [--batch N] [--program PATH]
  *
- * Lines are numbered and of varying length. Afterwards every line is in the stream once and in order, with its bytes,
- * each acknowledgement on stderr was true, and the command never held more memory than it may. Lines are made again
- * from their number to be compared, so that this program holds none of them.
+ * Lines are numbered and vary in length. Afterwards every line must be in the stream once, in order and intact, every
+ * acknowledgement on stderr must be correct, and the command must have stayed within its memory limit. Each line is regenerated
+ * from its number for the comparison, so this program keeps none in memory.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -20,27 +20,27 @@ import { EXECUTABLE, freePorts, NodeProcess, type Program } from "./node-process
 const GIB = 1024 * MIB;
 const RESIDENT_BYTES_MAX = 200 * MIB;
 const NAME = "/pipe";
-/** Lines are made in pieces of about this size. */
-const PIECE_BYTES = 1 * MIB;
+/** Lines are generated in chunks of about this size. */
+const CHUNK_BYTES = 1 * MIB;
 const MEMORY_SAMPLE_MS = 20;
-/** For restarts on a machine that does much else. */
+/** Long enough for a restart on a busy machine. */
 const RETRY_SECONDS = 300;
-/** Part of the input at which the server is killed. */
+/** The fractions of the input at which the server is killed. */
 const KILLS_AT = [1 / 3, 2 / 3];
 
 const { values } = parseArgs({
   options: { gib: { type: "string", default: "1" }, batch: { type: "string", default: "10000" }, program: { type: "string" } },
 });
 
-/** Text that lines take their tails from. */
+/** The text from which each line takes its content. */
 const filler = Buffer.from(Array.from({ length: 8192 }, (_, index) => 33 + ((index * 7919 + (index >> 5) * 31) % 94)));
 
 process.exit(await main(Number(values.gib) * GIB));
 
 async function main(bytesMin: number): Promise<number> {
-  const folder = mkdtempSync(join(tmpdir(), "pico-append-pipe-"));
+  const directory = mkdtempSync(join(tmpdir(), "pico-append-pipe-"));
   const program: Program = values.program === undefined ? EXECUTABLE : [values.program];
-  const options = { program, ports: await freePorts(), dataDirectory: join(folder, "data"), logPath: join(folder, "log") };
+  const options = { program, ports: await freePorts(), dataDirectory: join(directory, "data"), logPath: join(directory, "log") };
   let node = await NodeProcess.start(options);
   const checks: [string, boolean][] = [];
   try {
@@ -52,7 +52,7 @@ async function main(bytesMin: number): Promise<number> {
     const lines = await feed(command.child, bytesMin, async (bytes) => {
       if (bytes < (kills[0] ?? Number.POSITIVE_INFINITY)) return;
       kills.shift();
-      console.log(`kill -9 of the server behind ${(bytes / GIB).toFixed(2)} GiB of input, ${command.ackedCount} lines acknowledged`);
+      console.log(`killing the server after ${(bytes / GIB).toFixed(2)} GiB of input, ${command.ackedCount} lines acknowledged`);
       await node.kill();
       node = NodeProcess.spawn(options);
     });
@@ -63,39 +63,39 @@ async function main(bytesMin: number): Promise<number> {
     );
     console.log(`peak memory of pico append: ${(command.peakBytes / MIB).toFixed(1)} MiB (${command.samples} samples)`);
     checks.push(
-      [`exit code ${exitCode} is 0: ${command.lastWords}`, exitCode === 0],
+      [`exit code ${exitCode} is 0: ${command.lastMessage}`, exitCode === 0],
       [`the server was killed ${KILLS_AT.length - kills.length} times`, kills.length === 0],
-      [`${command.ackedCount} lines are acknowledged, all ${lines.count}`, command.ackedCount === lines.count],
-      [`acknowledgements follow each other: ${command.wrongAck ?? "yes"}`, command.wrongAck === null],
+      [`${command.ackedCount} of ${lines.count} lines were acknowledged`, command.ackedCount === lines.count],
+      [`acknowledgements are in order: ${command.wrongAck ?? "yes"}`, command.wrongAck === null],
       [`memory stays below ${RESIDENT_BYTES_MAX / MIB} MiB`, command.samples > 0 && command.peakBytes < RESIDENT_BYTES_MAX],
       await checkStream(url, lines.count),
     );
   } finally {
     await node.kill();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
   for (const [what, isTrue] of checks) console.log(`${isTrue ? "ok" : "FAILED"}  ${what}`);
   const failed = checks.filter(([, isTrue]) => !isTrue).length;
   return closeSuite(checks.length - failed, failed);
 }
 
-/** `pico append` as a process, with what it says and holds. */
+/** A `pico append` process. Tracks its acknowledgements and peak memory. */
 class AppendCommand {
   readonly child: ChildProcess;
   readonly exited: Promise<number | null>;
   ackedCount = 0;
-  /** The first acknowledgement that does not follow the one before. */
+  /** The first acknowledgement that overlaps the previous one. */
   wrongAck: string | null = null;
   peakBytes = 0;
   samples = 0;
-  lastWords = "";
+  lastMessage = "";
   #unfinished = "";
 
   constructor(program: Program, url: string) {
-    const [file = "", ...words] = program;
+    const [file = "", ...args] = program;
     const flags = ["append", NAME, "--endpoint", url, "--batch", values.batch, "--retry-sec", String(RETRY_SECONDS)];
-    this.child = spawn(file, [...words, ...flags], { cwd: "/", env: {}, stdio: ["pipe", "inherit", "pipe"] });
-    this.child.stderr?.on("data", (chunk: Buffer) => this.#hear(chunk.toString("utf8")));
+    this.child = spawn(file, [...args, ...flags], { cwd: "/", env: {}, stdio: ["pipe", "inherit", "pipe"] });
+    this.child.stderr?.on("data", (chunk: Buffer) => this.#parseErrors(chunk.toString("utf8")));
     const timer = setInterval(() => this.#sample(), MEMORY_SAMPLE_MS);
     this.exited = new Promise((resolve) => {
       this.child.once("close", (code) => {
@@ -105,23 +105,23 @@ class AppendCommand {
     });
   }
 
-  #hear(text: string): void {
+  #parseErrors(text: string): void {
     const lines = (this.#unfinished + text).split("\n");
     this.#unfinished = lines.pop() ?? "";
     for (const line of lines) {
       const [, start, next] = /^start=(\d+) next=(\d+)$/.exec(line) ?? [];
       if (start !== undefined) {
-        // Behind a repeat that was recognised the start of the next request tells how far it went.
+        // A deduplicated retry reports no offsets, so gaps are allowed; overlaps are not.
         if (Number(start) < this.ackedCount) this.wrongAck ??= line;
         this.ackedCount = Number(next);
       } else if (line !== "start=- next=-") {
-        this.lastWords = line;
-        console.log(`pico append says: ${line}`);
+        this.lastMessage = line;
+        console.log(`pico append: ${line}`);
       }
     }
   }
 
-  /** The highest that the system has seen so far. */
+  /** Reads the peak resident memory that the kernel has recorded. */
   #sample(): void {
     try {
       const kib = /^VmHWM:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${this.child.pid}/status`, "utf8"))?.[1];
@@ -129,16 +129,16 @@ class AppendCommand {
       this.peakBytes = Math.max(this.peakBytes, Number(kib) * 1024);
       this.samples += 1;
     } catch {
-      // It has ended.
+      // The process has exited.
     }
   }
 }
 
-/** Writes lines until there are enough bytes, at the pace of the command. `onPiece` is told how many there are. */
+/** Writes at least `bytesMin` bytes of lines, with backpressure. Calls `onChunk` with the total so far. */
 async function feed(
   child: ChildProcess,
   bytesMin: number,
-  onPiece: (bytes: number) => Promise<void>,
+  onChunk: (bytes: number) => Promise<void>,
 ): Promise<{ count: number; bytes: number }> {
   const input = child.stdin;
   if (input === null) throw new Error("the command has no input");
@@ -146,7 +146,7 @@ async function feed(
   let wake = () => {};
   input.on("drain", () => wake());
   input.on("error", () => {});
-  // Also when the command ends before it reads on.
+  // Also wake up if the command exits without reading more.
   child.once("close", () => {
     isBroken = true;
     wake();
@@ -154,25 +154,25 @@ async function feed(
   let count = 0;
   let bytes = 0;
   while (bytes < bytesMin && !isBroken) {
-    const piece = Buffer.allocUnsafe(PIECE_BYTES + filler.length + 32);
+    const chunk = Buffer.allocUnsafe(CHUNK_BYTES + filler.length + 32);
     let size = 0;
-    while (size < PIECE_BYTES) {
-      size += writeLine(piece, size, count);
-      piece[size++] = 0x0a;
+    while (size < CHUNK_BYTES) {
+      size += writeLine(chunk, size, count);
+      chunk[size++] = 0x0a;
       count += 1;
     }
     bytes += size;
     const drained = new Promise<void>((resolve) => {
       wake = resolve;
     });
-    if (!input.write(piece.subarray(0, size))) await drained;
-    await onPiece(bytes);
+    if (!input.write(chunk.subarray(0, size))) await drained;
+    await onChunk(bytes);
   }
   input.end();
   return { count, bytes };
 }
 
-/** The line of a number, without its end; returns its length. Most are short, some are kilobytes. */
+/** Writes line `number` without its line feed and returns its length. Most lines are short; some are several kilobytes. */
 function writeLine(target: Buffer, at: number, number: number): number {
   const head = target.write(`${number} `, at);
   const length = number % 16 === 0 ? (number * 2_654_435) % 6000 : (number * 40_503) % 600;

@@ -1,4 +1,4 @@
-/** Clients that append to streams of one node without a pause worth the name: what they feel of things that happen to other nodes. */
+/** Clients that append continuously to one node, to measure how failures of other nodes affect them. */
 import { HttpConnection } from "./http-connection.ts";
 
 export const BYSTANDER_STREAMS = 8;
@@ -17,25 +17,25 @@ export class Bystander {
     this.#runs = Promise.all(this.#connections.map((connection, at) => this.#append(connection, `/bystander-${at}`))).then(() => undefined);
   }
 
-  /** The node must own what is created over it. */
+  /** The node must become the owner of the streams created through it. */
   static async start(port: number): Promise<Bystander> {
     const connection = new HttpConnection(port);
     for (let at = 0; at < BYSTANDER_STREAMS; at++) {
-      const answer = await connection.request({ method: "PUT", path: `/bystander-${at}`, headers: HEADERS });
-      if (answer?.status !== 201) throw new Error(`PUT /bystander-${at}: ${answer?.status} ${answer?.body}`);
+      const response = await connection.request({ method: "PUT", path: `/bystander-${at}`, headers: HEADERS });
+      if (response?.status !== 201) throw new Error(`PUT /bystander-${at}: ${response?.status} ${response?.body}`);
     }
     connection.close();
     return new Bystander(port);
   }
 
-  /** Times of the appends that were answered since the last call, in ms. */
+  /** Returns the append latencies since the last call, in milliseconds. */
   takeTimes(): readonly number[] {
     const times = this.#times;
     this.#times = [];
     return times;
   }
 
-  /** Returns what was not acknowledged. */
+  /** Returns a description of each append that was not acknowledged. */
   async stop(): Promise<readonly string[]> {
     this.#isStopped = true;
     await this.#runs;
@@ -46,9 +46,9 @@ export class Bystander {
   async #append(connection: HttpConnection, path: string): Promise<void> {
     while (!this.#isStopped) {
       const startedMs = performance.now();
-      const answer = await connection.request({ method: "POST", path, headers: HEADERS, body: "x".repeat(100) });
+      const response = await connection.request({ method: "POST", path, headers: HEADERS, body: "x".repeat(100) });
       this.#times.push(performance.now() - startedMs);
-      if (answer?.status !== 200) this.#problems.push(`POST ${path}: ${answer?.status} ${answer?.body}`);
+      if (response?.status !== 200) this.#problems.push(`POST ${path}: ${response?.status} ${response?.body}`);
       await Bun.sleep(PAUSE_MS);
     }
   }

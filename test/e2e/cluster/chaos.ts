@@ -1,16 +1,16 @@
 /**
- * Three real nodes on a real Postgres and a real MinIO under appends, reads and creates, while something goes wrong again and again.
+ * Runs three nodes on a real Postgres and MinIO under appends, reads and creates, and injects one kind of fault repeatedly.
  *
  *   bun test/e2e/cluster/chaos.ts --mode MODE [--seconds N] [--within SECONDS] [--seed N]
  *
- * - `kill`: `kill -9` of a random node every few seconds; it is started again at once.
- * - `pause`: a random node stands still for 20 s; when it goes on it must end by itself, and is started again.
- * - `database-restart`: the database is stopped or killed, for up to 12 s. Nobody may be fenced or end.
- * - `database-set-back`: the database becomes what it was 30 s ago, again and again. Every node must stop and say why; with the newer
- *   one in its place again everything is there.
+ * - `kill`: every few seconds a random node gets `kill -9` and is restarted immediately.
+ * - `pause`: a random node is paused for 20 s. Once resumed it must exit on its own, and is restarted.
+ * - `database-restart`: the database is stopped or killed for up to 12 s. No node may be fenced or exit.
+ * - `database-set-back`: the database is rolled back by 30 s. Every node must exit and log why. With the newer database back in
+ *   place, nothing may be missing.
  *
- * At the end every acknowledged record is there once and in order, whichever node is asked. For each owner that is lost it is measured how
- * long its streams took no append, and held to 10 s: `--within` is for a machine that does much else.
+ * At the end every acknowledged record must be readable through every node, once and in order. After each loss of an owner, its
+ * streams must accept appends again within 10 s; `--within` raises that limit for a busy machine.
  */
 import { renameSync, rmSync } from "node:fs";
 import { parseArgs } from "node:util";
@@ -25,13 +25,13 @@ import { OwnerLosses } from "./owner-losses.ts";
 import { PostgresCluster } from "./postgres-cluster.ts";
 
 const STREAMS = 24;
-/** Longer than any time-out of the nodes. */
+/** Longer than any timeout of the nodes. */
 const PAUSE_MS = 20_000;
-const SET_BACK_MS = 30_000;
+const ROLLBACK_MS = 30_000;
 const KILL_PAUSE_MS_MIN = 2000;
 const KILL_PAUSE_MS_MAX = 12_000;
-const DATABASE_AWAY_MS_MAX = 12_000;
-/** In which a node sees that the database is another one. */
+const DATABASE_DOWN_MS_MAX = 12_000;
+/** The time that a node has to detect a fence or a replaced database, and exit. */
 const STOP_MS_MAX = 30_000;
 const RESTART_MS_MAX = 60_000;
 
@@ -39,16 +39,16 @@ const MODES = {
   kill: killNodes,
   pause: pauseNodes,
   "database-restart": restartDatabase,
-  "database-set-back": setDatabaseBack,
+  "database-set-back": rollBackDatabase,
 } as const;
 
-interface Scene {
+interface Scenario {
   readonly cluster: PostgresCluster;
   readonly load: ClusterLoad;
   readonly losses: OwnerLosses;
   readonly database: PostgresServer;
   readonly random: SeededRandom;
-  /** By `performance.now()`. */
+  /** A `performance.now()` timestamp. */
   readonly endMs: number;
 }
 
@@ -65,7 +65,7 @@ process.exit(await main(values.mode, Number(values.seconds), Number(values.seed)
 
 async function main(mode: string, seconds: number, seed: number): Promise<number> {
   if (!isMode(mode) || !(seconds > 0)) {
-    console.error(`--mode is one of ${Object.keys(MODES).join(", ")}; --seconds is a number above 0`);
+    console.error(`--mode must be one of ${Object.keys(MODES).join(", ")}, and --seconds must be greater than 0`);
     return 2;
   }
   console.log(`chaos: --mode ${mode} --seconds ${seconds} --seed ${seed}`);
@@ -73,7 +73,7 @@ async function main(mode: string, seconds: number, seed: number): Promise<number
   if (!isPostgresThere()) return closeWithoutPostgres();
   const verdicts = new SuiteVerdicts();
   const minio = await startMinio();
-  // Nothing here cuts the power.
+  // This test does not simulate power loss.
   const database = await startPostgres(null, ["fsync=off"]);
   try {
     const { environment } = minio;
@@ -81,13 +81,13 @@ async function main(mode: string, seconds: number, seed: number): Promise<number
     const load = await ClusterLoad.start(cluster, STREAMS);
     const losses = new OwnerLosses(load.producers);
     const endMs = performance.now() + seconds * 1000;
-    const scene = { cluster, load, losses, database, random: new SeededRandom(seed), endMs };
-    verdicts.judge(mode, await problemsOf(() => MODES[mode](scene)));
-    verdicts.judge("time without an owner", await problemsOf(() => losses.judge(Number(values.within) * 1000)));
+    const scenario = { cluster, load, losses, database, random: new SeededRandom(seed), endMs };
+    verdicts.judge(mode, await problemsOf(() => MODES[mode](scenario)));
+    verdicts.judge("time without an owner", await problemsOf(() => losses.check(Number(values.within) * 1000)));
     await load.stop();
-    verdicts.judge("what clients saw meanwhile", load.problems);
+    verdicts.judge("clients saw only valid responses", load.problems);
     for (const at of cluster.nodes.keys()) {
-      verdicts.judge(`everything is there, node ${at + 1} asked first`, await problemsOf(() => load.verify(at + 1)));
+      verdicts.judge(`all records are readable through node ${at + 1}`, await problemsOf(() => load.verify(at + 1)));
     }
     console.log(`${load.recordCount} records and ${load.createdCount} new streams acknowledged, ${load.reads} reads`);
     if (verdicts.failed > 0) console.log(`logs of the nodes are kept in ${cluster.keepLogs()}`);
@@ -110,18 +110,18 @@ async function problemsOf(work: () => Promise<readonly string[]>): Promise<reado
   }
 }
 
-async function killNodes({ cluster, losses, random, endMs }: Scene): Promise<readonly string[]> {
+async function killNodes({ cluster, losses, random, endMs }: Scenario): Promise<readonly string[]> {
   const starts = new Map<number, Promise<unknown>>();
   const ready = new Set(cluster.nodes.keys().map((at) => at + 1));
   const problems: string[] = [];
   while (performance.now() < endMs) {
     await Bun.sleep(KILL_PAUSE_MS_MIN + random.below(KILL_PAUSE_MS_MAX - KILL_PAUSE_MS_MIN));
     const victim = 1 + random.below(cluster.nodes.length);
-    // Somebody is there to go on; who is killed may be starting yet.
+    // Keep at least one node ready. The victim may still be starting.
     if (ready.size === (ready.has(victim) ? 1 : 0)) continue;
     ready.delete(victim);
     const { process, ports } = cluster.node(victim);
-    if (process.hasExited) problems.push(`node ${victim} had ended by itself: ${process.lastWords()}`);
+    if (process.hasExited) problems.push(`node ${victim} exited unexpectedly: ${process.logTail()}`);
     await process.kill();
     losses.add(victim, ports.pico);
     const next = cluster.spawn(victim);
@@ -137,7 +137,7 @@ async function killNodes({ cluster, losses, random, endMs }: Scene): Promise<rea
   return problems;
 }
 
-async function pauseNodes({ cluster, losses, random, endMs }: Scene): Promise<readonly string[]> {
+async function pauseNodes({ cluster, losses, random, endMs }: Scenario): Promise<readonly string[]> {
   const problems: string[] = [];
   while (performance.now() < endMs) {
     await Bun.sleep(random.below(KILL_PAUSE_MS_MAX));
@@ -147,51 +147,51 @@ async function pauseNodes({ cluster, losses, random, endMs }: Scene): Promise<re
     losses.add(victim, ports.pico);
     await Bun.sleep(PAUSE_MS);
     process.signal("SIGCONT");
-    problems.push(...(await judgeEnd(cluster, victim, /fenced/)));
+    problems.push(...(await checkExit(cluster, victim, /fenced/)));
     await cluster.spawn(victim).ready(RESTART_MS_MAX);
   }
   return problems;
 }
 
-async function restartDatabase({ cluster, load, database, random, endMs }: Scene): Promise<readonly string[]> {
+async function restartDatabase({ cluster, load, database, random, endMs }: Scenario): Promise<readonly string[]> {
   for (const producer of load.producers) producer.worstMs = 0;
   while (performance.now() < endMs) {
     await Bun.sleep(1000 + random.below(5000));
     await database.halt(random.pick(["SIGINT", "SIGKILL"] as const));
-    await Bun.sleep(random.below(DATABASE_AWAY_MS_MAX));
+    await Bun.sleep(random.below(DATABASE_DOWN_MS_MAX));
     await database.resume();
   }
   const slowestMs = Math.max(...load.producers.map(({ worstMs }) => worstMs));
-  console.log(`the database went away and came back: the slowest acknowledgement took ${Math.round(slowestMs)} ms`);
+  console.log(`across the database restarts, the slowest acknowledgement took ${Math.round(slowestMs)} ms`);
   const problems: string[] = [];
   for (const [at, { process }] of cluster.nodes.entries()) {
-    if (process.hasExited || /fenced/.test(process.lastWords()))
-      problems.push(`node ${at + 1} did not live through it: ${process.lastWords()}`);
+    if (process.hasExited || /fenced/.test(process.logTail()))
+      problems.push(`node ${at + 1} did not survive the database restarts: ${process.logTail()}`);
   }
   return problems;
 }
 
-async function setDatabaseBack({ cluster, database, endMs }: Scene): Promise<readonly string[]> {
+async function rollBackDatabase({ cluster, database, endMs }: Scenario): Promise<readonly string[]> {
   const problems: string[] = [];
-  do problems.push(...(await setBackOnce(cluster, database)));
+  do problems.push(...(await rollBackOnce(cluster, database)));
   while (performance.now() < endMs);
   return problems;
 }
 
-async function setBackOnce(cluster: PostgresCluster, database: PostgresServer): Promise<readonly string[]> {
+async function rollBackOnce(cluster: PostgresCluster, database: PostgresServer): Promise<readonly string[]> {
   const { dataPath } = database;
   const [older, newer] = [`${dataPath}-older`, `${dataPath}-newer`];
   await database.halt("SIGINT");
-  // With the owner of the files, who alone may read them.
+  // `cp -a` preserves the files' owner, the only user who may read them.
   const { exitCode, stderr } = Bun.spawnSync(["cp", "-a", dataPath, older]);
-  if (exitCode !== 0) throw new Error(`the database cannot be copied: ${stderr}`);
+  if (exitCode !== 0) throw new Error(`failed to copy the database: ${stderr}`);
   await database.resume();
-  await Bun.sleep(SET_BACK_MS);
+  await Bun.sleep(ROLLBACK_MS);
   await database.halt("SIGINT");
   renameSync(dataPath, newer);
   renameSync(older, dataPath);
   await database.resume();
-  const ends = cluster.nodes.keys().map((at) => judgeEnd(cluster, at + 1, /rolled back or replaced/));
+  const ends = cluster.nodes.keys().map((at) => checkExit(cluster, at + 1, /rolled back or replaced/));
   const problems = (await Promise.all(ends)).flat();
   await database.halt("SIGINT");
   rmSync(dataPath, { recursive: true });
@@ -201,11 +201,11 @@ async function setBackOnce(cluster: PostgresCluster, database: PostgresServer): 
   return problems;
 }
 
-/** The node must end by itself soon, with this reason as its last words; else it is killed. */
-async function judgeEnd(cluster: PostgresCluster, nodeId: number, reason: RegExp): Promise<readonly string[]> {
+/** Checks that the node soon exits with code 1 and logs `reason`. Kills it if it keeps running. */
+async function checkExit(cluster: PostgresCluster, nodeId: number, reason: RegExp): Promise<readonly string[]> {
   const { process } = cluster.node(nodeId);
   const exit = await Promise.race([process.exited, Bun.sleep(STOP_MS_MAX)]);
   if (exit === undefined) await process.kill();
-  if (exit?.exitCode === 1 && reason.test(process.lastWords())) return [];
-  return [`node ${nodeId} ${exit === undefined ? "went on" : `ended with ${exit.exitCode ?? exit.signal}`}: ${process.lastWords()}`];
+  if (exit?.exitCode === 1 && reason.test(process.logTail())) return [];
+  return [`node ${nodeId} ${exit === undefined ? "kept running" : `exited with ${exit.exitCode ?? exit.signal}`}: ${process.logTail()}`];
 }

@@ -1,6 +1,6 @@
 /**
- * Three real nodes, a dump of their Postgres and a copy of their bucket, in either order: what was acknowledged before
- * both is there again, or the start is refused and says why. Nothing comes back shorter than it was without a word.
+ * Backs up three nodes with a Postgres dump and a bucket copy, in either order. After a restore, either everything acknowledged
+ * before both is present, or the nodes refuse to start and say why. No stream is silently truncated.
  */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
@@ -16,14 +16,14 @@ import { TestNode } from "./test-node.ts";
 const TEST_MS = 180_000;
 const NODES = 3;
 const TEXT = { "content-type": "text/plain" };
-/** Longer than two heartbeats, and than an upload with its trim. */
+/** Longer than two heartbeats, and than an upload with its WAL trim. */
 const SETTLED_MS = 2500;
-/** Never within a test. */
+/** No upload happens during a test. */
 const NO_UPLOADS = ["--wal-upload-interval-ms", "0"];
 const QUICK_UPLOADS = ["--wal-upload-interval-ms", "500"];
 
 class Cluster implements AsyncDisposable {
-  /** By stream, what was acknowledged. */
+  /** The acknowledged contents of each stream. */
   readonly acknowledged = new Map<string, string>();
 
   private constructor(
@@ -42,40 +42,40 @@ class Cluster implements AsyncDisposable {
     await Promise.all(this.nodes.map((node, at) => node.start("--node-id", String(at + 1), ...this.flags, ...flags)));
   }
 
-  /** The refusals of all nodes. */
-  async refused(): Promise<string[]> {
-    const ends = await Promise.all(this.nodes.map((node, at) => node.refused({ flags: ["--node-id", String(at + 1), ...this.flags] })));
+  /** Expects every node to refuse to start, and returns their error output. */
+  async failToStart(): Promise<string[]> {
+    const ends = await Promise.all(this.nodes.map((node, at) => node.failToStart({ flags: ["--node-id", String(at + 1), ...this.flags] })));
     expect(ends.map(({ exitCode }) => exitCode)).toEqual(ends.map(() => 1));
     return ends.map(({ errors }) => errors);
   }
 
-  /** Each node notices that the database lost what it had applied, and ends. */
-  async endedBySetBack(): Promise<void> {
+  /** Expects every node to detect that the database lost applied commands, and to exit. */
+  async expectRollbackExit(): Promise<void> {
     for (const node of this.nodes) {
       expect(await node.process.exited).toEqual({ exitCode: 1, signal: null });
-      expect(node.process.lastWords()).toContain("rolled back or replaced; nothing was deleted");
+      expect(node.process.logTail()).toContain("rolled back or replaced; nothing was deleted");
     }
   }
 
-  /** A new stream on each of the first `owners` nodes, and a record in every stream there is. */
+  /** Creates a stream on each of the first `owners` nodes, then appends a record to every stream. */
   async write(phase: string, owners = NODES): Promise<void> {
     for (const [at, node] of this.nodes.slice(0, owners).entries()) {
       await node.create(`/${phase}-${at + 1}`);
       this.acknowledged.set(`/${phase}-${at + 1}`, "");
     }
     for (const [stream, before] of this.acknowledged) {
-      const { status } = await this.client.ask({ method: "POST", path: stream, headers: TEXT, body: `${phase};` });
+      const { status } = await this.client.request({ method: "POST", path: stream, headers: TEXT, body: `${phase};` });
       expect([stream, status]).toEqual([stream, 200]);
       this.acknowledged.set(stream, `${before}${phase};`);
     }
     await Bun.sleep(SETTLED_MS);
   }
 
-  /** Status and body of each of the streams, from whichever node has it. */
+  /** Returns each stream's body, or the status code if the read fails. */
   async read(streams: Iterable<string>): Promise<Map<string, string>> {
     const found = new Map<string, string>();
     for (const stream of streams) {
-      const { status, body } = await this.client.ask({ method: "GET", path: `${stream}?format=raw` });
+      const { status, body } = await this.client.request({ method: "GET", path: `${stream}?format=raw` });
       found.set(stream, status === 200 ? body.toString() : String(status));
     }
     return found;
@@ -86,7 +86,7 @@ class Cluster implements AsyncDisposable {
     expect([exitCode, errors]).toEqual([0, ""]);
   }
 
-  /** What the store lacks, or has damaged, by the cluster's own word. */
+  /** Returns the output of a scrub, which counts missing and corrupt objects. */
   async scrub(): Promise<string> {
     return (await PicoCommand.run(["admin", "scrub", "--verify", "--admin-endpoint", this.#adminAddress])).output;
   }
@@ -111,7 +111,7 @@ function uriOf(minio: MinioServer, bucket: string): string {
 
 describeWithPostgresTools("a cluster on Postgres", (server, home) => {
   describeOnMinio("and a bucket", (minio) => {
-    /** A cluster in a bucket of its own, and another bucket for the copy. */
+    /** Starts a cluster in its own bucket, and creates a second bucket for the copy. */
     async function setUp(name: string, flags: readonly string[]) {
       const database = await server().makeDatabase();
       const [bucket, copy] = [`${name}-own`, `${name}-copy`];
@@ -126,9 +126,9 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         copy,
         dump,
         takeDump: () => dump.take(database),
-        setDatabaseBack: () => dump.setBack(database),
+        rollBackDatabase: () => dump.rollBack(database),
         copyBucket: () => syncBuckets(minio(), bucket, copy),
-        /** The wrong order, with writes before and between, and then the machines are gone. Returns all that was acknowledged. */
+        /** Backs up in the wrong order, with writes before and between, then kills the nodes. Returns what was acknowledged. */
         async copyThenDump(): Promise<Map<string, string>> {
           await cluster.hold();
           await cluster.write("before");
@@ -138,7 +138,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
           await cluster.kill();
           return cluster.acknowledged;
         },
-        /** The machines, the database and the bucket are gone; another cluster on the dump, and a bucket of the old name. */
+        /** Destroys the nodes and the bucket, then creates a cluster from the dump and the copy, under the old bucket name. */
         async loseAndRestore(): Promise<Cluster> {
           await cluster.kill();
           await emptyBucket(minio(), bucket);
@@ -153,7 +153,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     }
 
     test(
-      "dumped, then copied, under a hold: all is there that was acknowledged before the copy, except in streams created behind the dump",
+      "dump, then copy, under a GC hold: restores everything acknowledged before the copy, except streams created after the dump",
       async () => {
         await using backup = await setUp("dump-first", QUICK_UPLOADS);
         const { cluster } = backup;
@@ -176,13 +176,13 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     );
 
     test(
-      "copied, then dumped: every node refuses, for the bucket is older than the database; copied once more, all is there",
+      "copy, then dump: every node refuses to start until the bucket is copied again",
       async () => {
         await using backup = await setUp("copy-first", NO_UPLOADS);
         const expected = await backup.copyThenDump();
         await using restored = await Cluster.create(await backup.dump.restore(), uriOf(minio(), backup.copy), NO_UPLOADS);
-        for (const refusal of await restored.refused()) {
-          expect(refusal).toMatch(/^pico: WAL segment \d+ of .+ is missing, but its writer's last heartbeat .+ older than the database/);
+        for (const rejection of await restored.failToStart()) {
+          expect(rejection).toMatch(/^pico: WAL segment \d+ of .+ is missing, but its writer's last heartbeat .+ older than the database/);
         }
         await backup.copyBucket();
         await restored.start();
@@ -192,15 +192,15 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     );
 
     test(
-      "copied, then dumped, with uploads between: the starts wait for the data objects that came since, and go on when they are copied",
+      "copy, then dump, with uploads between: startup waits until the newer data objects are copied",
       async () => {
         await using backup = await setUp("copy-first-uploaded", QUICK_UPLOADS);
         const expected = await backup.copyThenDump();
         await using restored = await Cluster.create(await backup.dump.restore(), uriOf(minio(), backup.copy), QUICK_UPLOADS);
         const starting = restored.start();
         for (const node of restored.nodes) {
-          await eventually("it says what it waits for", async () =>
-            /is older than the database: .+ it lacks /.test(node.process.lastWords()),
+          await eventually("the node logs the missing objects", async () =>
+            /is older than the database: .+ it lacks /.test(node.process.logTail()),
           );
         }
         await backup.copyBucket();
@@ -211,11 +211,11 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     );
 
     test(
-      "copied, then dumped, and the bucket is gone: what the copy has is served once an operator gives up the rest",
+      "copy, then dump, and the bucket is lost: --accept-missing serves what the copy contains",
       async () => {
         await using backup = await setUp("copy-only", NO_UPLOADS);
         const { cluster } = backup;
-        // The third node owns nothing and has written nothing, so nothing in the copy is of it.
+        // The third node owns no stream and has written nothing, so the copy has no data of it.
         await cluster.write("before", 2);
         const copied = new Map(cluster.acknowledged);
         await backup.copyBucket();
@@ -224,7 +224,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         await cluster.kill();
         await emptyBucket(minio(), backup.bucket);
         await using restored = await Cluster.create(await backup.dump.restore(), uriOf(minio(), backup.copy), NO_UPLOADS);
-        for (const refusal of await restored.refused()) expect(refusal).toContain("--accept-missing");
+        for (const rejection of await restored.failToStart()) expect(rejection).toContain("--accept-missing");
         await restored.start("--accept-missing");
         expect(await restored.read(copied.keys())).toEqual(copied);
         await restored.write("later");
@@ -236,7 +236,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     );
 
     test(
-      "the database is set back to a dump under the running nodes: each stops, is refused from then on, and has all again with the newest one",
+      "a database rollback stops every node, and they refuse to start until the newest database is restored",
       async () => {
         await using backup = await setUp("set-back", NO_UPLOADS);
         const { cluster } = backup;
@@ -245,10 +245,10 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         await cluster.write("between");
         using newest = new DatabaseDump(server(), home);
         await newest.take(backup.database);
-        await backup.setDatabaseBack();
-        await cluster.endedBySetBack();
-        for (const refusal of await cluster.refused()) expect(refusal).toContain("the database is older than the stored data");
-        await newest.setBack(backup.database);
+        await backup.rollBackDatabase();
+        await cluster.expectRollbackExit();
+        for (const rejection of await cluster.failToStart()) expect(rejection).toContain("the database is older than the stored data");
+        await newest.rollBack(backup.database);
         await cluster.start();
         expect(await cluster.read(cluster.acknowledged.keys())).toEqual(cluster.acknowledged);
       },
@@ -256,7 +256,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     );
 
     test(
-      "it is set back and the newest one is gone: given up once, the streams since are missing, and nothing else",
+      "after a database rollback, one start with --accept-missing loses only the streams created since",
       async () => {
         await using backup = await setUp("set-back-for-good", NO_UPLOADS);
         const { cluster } = backup;
@@ -266,9 +266,9 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         await cluster.write("between");
         using newest = new DatabaseDump(server(), home);
         await newest.take(backup.database);
-        await backup.setDatabaseBack();
-        await cluster.endedBySetBack();
-        for (const refusal of await cluster.refused()) expect(refusal).toContain("--accept-missing");
+        await backup.rollBackDatabase();
+        await cluster.expectRollbackExit();
+        for (const rejection of await cluster.failToStart()) expect(rejection).toContain("--accept-missing");
         await cluster.start("--accept-missing");
         for (const stream of [...cluster.acknowledged.keys()].filter((name) => !known.includes(name))) {
           expect((await cluster.read([stream])).get(stream)).toBe("404");
@@ -279,16 +279,16 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         await cluster.kill();
         await cluster.start();
         expect(await cluster.read(cluster.acknowledged.keys())).toEqual(cluster.acknowledged);
-        // The one that was given up is refused from here on.
+        // The abandoned database is rejected from now on.
         await cluster.kill();
-        await newest.setBack(backup.database);
-        for (const refusal of await cluster.refused()) expect(refusal).toContain("the database is older than the stored data");
+        await newest.rollBack(backup.database);
+        for (const rejection of await cluster.failToStart()) expect(rejection).toContain("the database is older than the stored data");
       },
       TEST_MS,
     );
 
     test(
-      "the same where the nodes were restarted since, and uploaded and trimmed their logs: the records up to the dump are there, and every stream goes on",
+      "a database rollback across restarts, uploads and WAL trims keeps the records up to the dump, and every stream accepts appends",
       async () => {
         await using backup = await setUp("set-back-uploaded", QUICK_UPLOADS);
         const { cluster } = backup;
@@ -298,9 +298,9 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         await cluster.kill();
         await cluster.start();
         await cluster.write("between");
-        await backup.setDatabaseBack();
-        await cluster.endedBySetBack();
-        for (const refusal of await cluster.refused()) expect(refusal).toContain("--accept-missing");
+        await backup.rollBackDatabase();
+        await cluster.expectRollbackExit();
+        for (const rejection of await cluster.failToStart()) expect(rejection).toContain("--accept-missing");
         await cluster.start("--accept-missing");
         expect(await cluster.read(known.keys())).toEqual(known);
         cluster.acknowledged.clear();
@@ -314,21 +314,21 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     );
 
     test(
-      "the database is lost, and the bucket has the mirror of its log: one node goes on with all that the three had acknowledged",
+      "after the database is lost, one node restored from the mirror serves everything that three nodes acknowledged",
       async () => {
         await using backup = await setUp("mirrored", [...NO_UPLOADS, "--mirror", "on"]);
         const { cluster } = backup;
         await cluster.write("before");
         await cluster.kill();
         await using node = await TestNode.create();
-        const places = ["--meta-url", `sqlite:${join(node.folder, "meta.db")}`, "--storage", uriOf(minio(), backup.bucket)];
-        const { exitCode, errors } = await PicoCommand.run(["restore", ...places, "--json"], "", minio().environment);
+        const locations = ["--meta-url", `sqlite:${join(node.folder, "meta.db")}`, "--storage", uriOf(minio(), backup.bucket)];
+        const { exitCode, errors } = await PicoCommand.run(["restore", ...locations, "--json"], "", minio().environment);
         expect([exitCode, errors]).toEqual([0, ""]);
-        await node.start(...places);
+        await node.start(...locations);
         const client = new ClusterClient([node.ports.pico]);
         for (const [stream, body] of cluster.acknowledged) {
-          const answer = await client.ask({ method: "GET", path: `${stream}?format=raw` });
-          expect([stream, answer.status, answer.body.toString()]).toEqual([stream, 200, body]);
+          const response = await client.request({ method: "GET", path: `${stream}?format=raw` });
+          expect([stream, response.status, response.body.toString()]).toEqual([stream, 200, body]);
         }
         client.close();
       },
@@ -336,7 +336,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
     );
 
     test(
-      "dumped, then copied, without a hold: what was deleted between is missed by the dump, and every node refuses",
+      "dump, then copy, without a GC hold: every node refuses to start, because objects were deleted in between",
       async () => {
         await using backup = await setUp("no-hold", QUICK_UPLOADS);
         const { cluster } = backup;
@@ -345,7 +345,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         await cluster.write("between");
         await backup.copyBucket();
         await using restored = await backup.loseAndRestore();
-        for (const refusal of await restored.refused()) expect(refusal).toContain("the database is older than the stored data");
+        for (const rejection of await restored.failToStart()) expect(rejection).toContain("the database is older than the stored data");
       },
       TEST_MS,
     );

@@ -1,56 +1,56 @@
 /**
- * A client of several nodes, as an operator's would be: it follows redirects, repeats what was refused for now, left open or not
- * answered at all, and turns to another node then. What it appends is idempotent, so that a repeat is no second record.
+ * A client for several nodes. It follows redirects, and retries on the next node after a retryable error, an unknown outcome or
+ * no response. Its appends are idempotent, so a retry never duplicates a record.
  */
-import { type HttpAnswer, HttpConnection, type HttpRequest } from "./http-connection.ts";
-import { isOpenAnswer } from "./stream-requests.ts";
+import { HttpConnection, type HttpRequest, type HttpResponse } from "./http-connection.ts";
+import { isRetryable } from "./stream-requests.ts";
 
 const PAUSE_MS = 20;
 const HOPS_MAX = 5;
-/** Shorter than any pause of a node, so that a stopped one holds nobody up for long. */
+/** Shorter than any pause of a node, so that a paused node does not block a client for long. */
 const ATTEMPT_MS = 1500;
 
-/** Where an answer came from, and when it was asked for there. */
-export interface AnswerOrigin {
+/** The node that sent a response, and when the request was sent to it. */
+export interface ResponseOrigin {
   readonly port: number;
-  readonly askedMs: number;
+  readonly sentMs: number;
 }
 
 export class ClusterClient {
-  /** Of the last attempt. */
-  origin: AnswerOrigin = { port: 0, askedMs: 0 };
+  /** The origin of the last attempt. */
+  origin: ResponseOrigin = { port: 0, sentMs: 0 };
   readonly #connections: Map<number, HttpConnection>;
   readonly #ports: readonly number[];
   #at = 0;
 
-  /** Ports of the nodes' Pico listeners, the one that is asked first in front. */
+  /** `ports` are the nodes' Pico listeners, in the order in which they are tried. */
   constructor(ports: readonly number[]) {
     this.#ports = ports;
     this.#connections = new Map(ports.map((port) => [port, new HttpConnection(port)]));
   }
 
-  /** The first answer that is no redirect and leaves nothing open; `limitMs` bounds the wait for it. */
-  async ask(request: HttpRequest, limitMs = 60_000): Promise<HttpAnswer> {
+  /** Returns the first response that is neither a redirect nor retryable. Throws after `limitMs`. */
+  async request(request: HttpRequest, limitMs = 60_000): Promise<HttpResponse> {
     const startedMs = performance.now();
     while (performance.now() - startedMs < limitMs) {
-      const answer = await this.#attempt(request);
-      if (answer !== null && !isOpenAnswer("pico", answer)) return answer;
+      const response = await this.#attempt(request);
+      if (response !== null && !isRetryable("pico", response)) return response;
       this.#at = (this.#at + 1) % this.#ports.length;
       await Bun.sleep(PAUSE_MS);
     }
-    throw new Error(`${request.method} ${request.path}: no node answered for ${limitMs} ms`);
+    throw new Error(`${request.method} ${request.path}: no node responded for ${limitMs} ms`);
   }
 
-  /** Null: no answer. */
-  async #attempt(request: HttpRequest): Promise<HttpAnswer | null> {
+  /** Returns null if there is no response. */
+  async #attempt(request: HttpRequest): Promise<HttpResponse | null> {
     let port = this.#ports[this.#at] ?? 0;
     for (let hops = 0; hops < HOPS_MAX; hops++) {
       const connection = this.#connections.get(port);
-      if (connection === undefined) throw new Error(`port ${port} is none of the cluster's`);
-      this.origin = { port, askedMs: performance.now() };
-      const answer = await connection.request({ timeoutMs: ATTEMPT_MS, ...request });
-      if (answer?.status !== 307) return answer;
-      port = Number(new URL(answer.headers.get("location") ?? "").port);
+      if (connection === undefined) throw new Error(`port ${port} does not belong to the cluster`);
+      this.origin = { port, sentMs: performance.now() };
+      const response = await connection.request({ timeoutMs: ATTEMPT_MS, ...request });
+      if (response?.status !== 307) return response;
+      port = Number(new URL(response.headers.get("location") ?? "").port);
     }
     throw new Error(`${request.path}: redirected ${HOPS_MAX} times`);
   }
@@ -60,23 +60,23 @@ export class ClusterClient {
   }
 }
 
-/** The record that a `ClusterProducer` appends as number `seq`, where it then is. */
+/** Returns the body that a `ClusterProducer` appends at offset `seq`. */
 export function producedBody(stream: string, seq: number): string {
   return `${stream}.${seq};`;
 }
 
-/** Appends one record after the other to a stream of its own, each until it is acknowledged. */
+/** Appends to its own stream one record at a time, retrying each until it is acknowledged. */
 export class ClusterProducer {
-  /** Bodies, in order, each acknowledged. */
+  /** The acknowledged bodies, in order. */
   readonly acknowledged: string[] = [];
-  /** The longest wait for an acknowledgement since the last look. */
+  /** The longest wait for an acknowledgement since the test last reset this field. */
   worstMs = 0;
-  /** Of the last acknowledgement. */
-  origin: AnswerOrigin = { port: 0, askedMs: 0 };
+  /** The origin of the last acknowledgement. */
+  origin: ResponseOrigin = { port: 0, sentMs: 0 };
   readonly #client: ClusterClient;
   readonly #running: Promise<void>;
   #next = Promise.withResolvers<void>();
-  #isOver = false;
+  #isStopped = false;
 
   constructor(
     ports: readonly number[],
@@ -84,27 +84,27 @@ export class ClusterProducer {
   ) {
     this.#client = new ClusterClient(ports);
     this.#running = this.#run();
-    // Who waits for an acknowledgement waits no longer; `stop` tells why.
+    // On failure, reject the callers that wait for an acknowledgement. `stop` throws the error too.
     this.#running.catch((error: unknown) => {
       this.#next.promise.catch(() => {});
       this.#next.reject(error);
     });
   }
 
-  /** Resolves with the first acknowledgement that was asked for at this moment or later, by `performance.now()`. */
+  /** Resolves once a request sent at or after `ms`, a `performance.now()` timestamp, is acknowledged. */
   async acknowledgedSince(ms: number): Promise<void> {
-    while (this.origin.askedMs < ms) await this.#next.promise;
+    while (this.origin.sentMs < ms) await this.#next.promise;
   }
 
-  /** Resolves when the append under way is acknowledged. */
+  /** Resolves once the append in flight is acknowledged. */
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await this.#running;
     this.#client.close();
   }
 
   async #run(): Promise<void> {
-    for (let seq = 0; !this.#isOver; seq++) {
+    for (let seq = 0; !this.#isStopped; seq++) {
       const body = producedBody(this.stream, seq);
       const headers = {
         "content-type": "text/plain",
@@ -113,8 +113,8 @@ export class ClusterProducer {
         "pico-producer-seq": String(seq),
       };
       const startedMs = performance.now();
-      const answer = await this.#client.ask({ method: "POST", path: this.stream, headers, body });
-      if (answer.status !== 200) throw new Error(`append ${body}: ${answer.status} ${answer.body}`);
+      const response = await this.#client.request({ method: "POST", path: this.stream, headers, body });
+      if (response.status !== 200) throw new Error(`append ${body}: ${response.status} ${response.body}`);
       this.worstMs = Math.max(this.worstMs, performance.now() - startedMs);
       this.acknowledged.push(body);
       this.origin = this.#client.origin;

@@ -1,4 +1,4 @@
-/** Copies of a cluster as an operator makes them: a dump of its database, and its bucket key by key. */
+/** Backs up a cluster as an operator would: dumps its database and copies its bucket key by key. */
 import { chmodSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,45 +7,45 @@ import type { MinioServer } from "../../../scripts/minio.ts";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
 
 export class DatabaseDump implements Disposable {
-  readonly #folder = mkdtempSync(join(tmpdir(), "pico-dump-"));
-  readonly #path = join(this.#folder, "pico.dump");
+  readonly #directory = mkdtempSync(join(tmpdir(), "pico-dump-"));
+  readonly #path = join(this.#directory, "pico.dump");
 
-  /** `home`: of an installation with `pg_dump` and `pg_restore`. */
+  /** `home` is a Postgres installation that has `pg_dump` and `pg_restore`. */
   constructor(
     private readonly server: PostgresServer,
     private readonly home: string,
   ) {
-    chmodSync(this.#folder, 0o755);
+    chmodSync(this.#directory, 0o755);
   }
 
   async take(database: string): Promise<void> {
     await this.#run("pg_dump", ["--format=custom", "--schema=pico", `--file=${this.#path}`, this.server.url(database)]);
   }
 
-  /** Into a new database, whose URL it returns. */
+  /** Restores the dump into a new database and returns its URL. */
   async restore(): Promise<string> {
     const url = this.server.url(await this.server.makeDatabase());
     await this.#run("pg_restore", ["--exit-on-error", `--dbname=${url}`, this.#path]);
     return url;
   }
 
-  /** Puts a database that is in use back to the dump, at one moment. */
-  async setBack(database: string): Promise<void> {
+  /** Atomically rolls a live database back to the dump. */
+  async rollBack(database: string): Promise<void> {
     await this.#run("pg_restore", ["--clean", "--if-exists", "--single-transaction", `--dbname=${this.server.url(database)}`, this.#path]);
   }
 
   [Symbol.dispose](): void {
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  async #run(tool: string, words: readonly string[]): Promise<void> {
-    const child = Bun.spawn([join(this.home, "bin", tool), ...words], { env: { LC_ALL: "C" }, stdio: ["ignore", "ignore", "pipe"] });
+  async #run(tool: string, args: readonly string[]): Promise<void> {
+    const child = Bun.spawn([join(this.home, "bin", tool), ...args], { env: { LC_ALL: "C" }, stdio: ["ignore", "ignore", "pipe"] });
     const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
     if (exitCode !== 0) throw new Error(`${tool}: ${errors}`);
   }
 }
 
-/** Copies what `to` does not have, as `aws s3 sync` does; a key that goes meanwhile is passed over. */
+/** Copies the keys that `to` lacks, like `aws s3 sync`. Skips keys that are deleted meanwhile. */
 export async function syncBuckets(minio: MinioServer, from: string, to: string): Promise<void> {
   const client = minio.client();
   const there = new Set(await keysOf(client, to));

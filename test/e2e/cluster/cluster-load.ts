@@ -1,10 +1,10 @@
 /**
- * The load of a cluster whose nodes come and go: a producer for each stream, readers that follow some of them and look
- * into others, and clients that create streams with a first record. What each may see is known to the byte, since a
- * producer's record number *n* belongs at offset *n*.
+ * Load for a cluster whose nodes fail and restart: one producer per stream, readers that follow or sample the streams, and
+ * clients that create streams with a first record. Every read can be checked byte for byte, because a producer's record *n*
+ * belongs at offset *n*.
  */
 import { ClusterClient, ClusterProducer, producedBody } from "./cluster-client.ts";
-import type { HttpAnswer } from "./http-connection.ts";
+import type { HttpResponse } from "./http-connection.ts";
 import type { PostgresCluster } from "./postgres-cluster.ts";
 
 const TEXT = { "content-type": "text/plain" };
@@ -16,31 +16,31 @@ const VERIFIERS = 8;
 
 export class ClusterLoad {
   readonly producers: ClusterProducer[] = [];
-  /** What no client may see. */
+  /** Invalid responses that clients received. */
   readonly problems: string[] = [];
   reads = 0;
-  /** Names whose create was answered; each holds its name. */
+  /** The streams whose creation was acknowledged. Each contains its own name. */
   readonly #created: string[] = [];
   readonly #cluster: PostgresCluster;
   #clients: Promise<void>[] = [];
-  #isOver = false;
+  #isStopped = false;
 
   private constructor(cluster: PostgresCluster) {
     this.#cluster = cluster;
   }
 
-  /** With `streamCount` streams, owned by the nodes in turn. */
+  /** Creates `streamCount` streams on the nodes round-robin, and starts the clients. */
   static async start(cluster: PostgresCluster, streamCount: number): Promise<ClusterLoad> {
     const load = new ClusterLoad(cluster);
     const size = cluster.nodes.length;
     for (let stream = 0; stream < streamCount; stream++) {
       const name = `/load/${stream}`;
       await cluster.node(1 + (stream % size)).create(name);
-      // Asked through another node than the owner, too.
+      // Some producers start at a node other than the owner.
       load.producers.push(new ClusterProducer(cluster.portsFrom(1 + (Math.floor(stream / size) % size)), name));
     }
     for (let reader = 0; reader < READERS; reader++) load.#clients.push(load.#run((client) => load.#follow(client, reader)));
-    for (let reader = 0; reader < READERS; reader++) load.#clients.push(load.#run((client) => load.#look(client, reader)));
+    for (let reader = 0; reader < READERS; reader++) load.#clients.push(load.#run((client) => load.#sample(client, reader)));
     for (let creator = 0; creator < CREATORS; creator++) load.#clients.push(load.#run((client) => load.#create(client, creator)));
     return load;
   }
@@ -53,16 +53,16 @@ export class ClusterLoad {
     return this.#created.length;
   }
 
-  /** Resolves when every client has had its last answer. */
+  /** Resolves once every client has received its last response. */
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     const stopped = await Promise.allSettled(this.producers.map((producer) => producer.stop()));
     for (const result of stopped) if (result.status === "rejected") this.problems.push(String(result.reason));
     await Promise.all(this.#clients);
     this.#clients = [];
   }
 
-  /** Behind `stop`: reads everything, beginning at this node. Each acknowledged record must be there, once and in order, and nothing else. */
+  /** Reads everything, starting at this node, and expects exactly the acknowledged records in order. Call after `stop`. */
   async verify(nodeId: number): Promise<readonly string[]> {
     const problems: string[] = [];
     const checks = [
@@ -89,17 +89,17 @@ export class ClusterLoad {
     }
   }
 
-  /** Reads one stream from its first record on, and waits for those that come. */
+  /** Follows one stream from its first record with long polls. */
   async #follow(client: ClusterClient, reader: number): Promise<void> {
     const producer = this.producers[reader % this.producers.length];
     if (producer === undefined) return;
     let offset = 0;
-    while (!this.#isOver) offset = await this.#read(client, producer, offset, "&live=long-poll");
+    while (!this.#isStopped) offset = await this.#read(client, producer, offset, "&live=long-poll");
   }
 
-  /** Reads the newest records of one stream after the other. */
-  async #look(client: ClusterClient, reader: number): Promise<void> {
-    for (let at = reader; !this.#isOver; at++) {
+  /** Reads the newest records of each stream in turn. */
+  async #sample(client: ClusterClient, reader: number): Promise<void> {
+    for (let at = reader; !this.#isStopped; at++) {
       const producer = this.producers[at % this.producers.length];
       if (producer !== undefined) await this.#read(client, producer, Math.max(0, producer.acknowledged.length - 20), "");
     }
@@ -107,24 +107,24 @@ export class ClusterLoad {
 
   async #read(client: ClusterClient, { stream, acknowledged }: ClusterProducer, offset: number, live: string): Promise<number> {
     const known = acknowledged.length;
-    const answer = await client.ask({ method: "GET", path: `${stream}?format=raw&seq=${offset}&bytes=${PAGE_BYTES}${live}` });
-    // The stream moved while the read waited for more of it.
-    if (live !== "" && answer.status === 409) return offset;
-    const next = judgePage(stream, offset, answer, this.problems);
+    const response = await client.request({ method: "GET", path: `${stream}?format=raw&seq=${offset}&bytes=${PAGE_BYTES}${live}` });
+    // The stream moved to another node during the long poll.
+    if (live !== "" && response.status === 409) return offset;
+    const next = checkPage(stream, offset, response, this.problems);
     this.reads += 1;
-    if (next === null) throw new Error(`${stream} cannot be read on`);
-    if (answer.headers.get("pico-up-to-date") === "true" && next < known) {
-      this.problems.push(`${stream} was read up to ${next} as its tail, and ${known} had been acknowledged before`);
+    if (next === null) throw new Error(`cannot continue reading ${stream}`);
+    if (response.headers.get("pico-up-to-date") === "true" && next < known) {
+      this.problems.push(`${stream} reported the tail ${next}, but ${known} records were already acknowledged`);
     }
     return next;
   }
 
   async #create(client: ClusterClient, creator: number): Promise<void> {
-    for (let number = 0; !this.#isOver; number++) {
+    for (let number = 0; !this.#isStopped; number++) {
       const name = `/created/${creator}.${number}`;
-      const answer = await client.ask({ method: "PUT", path: name, headers: TEXT, body: name });
-      if (answer.status === 201 || answer.status === 200) this.#created.push(name);
-      else this.problems.push(`creating ${name}: ${describe(answer)}`);
+      const response = await client.request({ method: "PUT", path: name, headers: TEXT, body: name });
+      if (response.status === 201 || response.status === 200) this.#created.push(name);
+      else this.problems.push(`creating ${name}: ${describe(response)}`);
       await Bun.sleep(CREATE_PAUSE_MS);
     }
   }
@@ -133,31 +133,32 @@ export class ClusterLoad {
 async function verifyProduced(client: ClusterClient, { stream, acknowledged }: ClusterProducer, problems: string[]): Promise<void> {
   let offset = 0;
   for (let isAtTail = false; !isAtTail; ) {
-    const answer = await client.ask({ method: "GET", path: `${stream}?format=raw&seq=${offset}&bytes=${PAGE_BYTES}` });
-    const next = judgePage(stream, offset, answer, problems);
+    const response = await client.request({ method: "GET", path: `${stream}?format=raw&seq=${offset}&bytes=${PAGE_BYTES}` });
+    const next = checkPage(stream, offset, response, problems);
     if (next === null) return;
     offset = next;
-    isAtTail = answer.headers.get("pico-up-to-date") === "true";
+    isAtTail = response.headers.get("pico-up-to-date") === "true";
   }
-  if (offset !== acknowledged.length) problems.push(`${stream} ends at ${offset}, acknowledged were ${acknowledged.length}`);
+  if (offset !== acknowledged.length) problems.push(`${stream} ends at ${offset}, but ${acknowledged.length} records were acknowledged`);
 }
 
 async function verifyCreated(client: ClusterClient, name: string, problems: string[]): Promise<void> {
-  const answer = await client.ask({ method: "GET", path: `${name}?format=raw` });
-  if (answer.status !== 200 || answer.body.toString() !== name) problems.push(`${name} was created, and reads ${describe(answer)}`);
+  const response = await client.request({ method: "GET", path: `${name}?format=raw` });
+  if (response.status !== 200 || response.body.toString() !== name)
+    problems.push(`${name} was created, but reading it returned ${describe(response)}`);
 }
 
-/** Returns the offset behind the page; null where it is none, or holds what does not belong there. */
-function judgePage(stream: string, offset: number, answer: HttpAnswer, problems: string[]): number | null {
-  const next = Number(answer.headers.get("pico-next-seq"));
-  if (answer.status === 204 && next === offset) return next;
+/** Returns the offset after the page, or null if the response is an error or has the wrong records. */
+function checkPage(stream: string, offset: number, response: HttpResponse, problems: string[]): number | null {
+  const next = Number(response.headers.get("pico-next-seq"));
+  if (response.status === 204 && next === offset) return next;
   let expected = "";
   for (let seq = offset; seq < next; seq++) expected += producedBody(stream, seq);
-  if (answer.status === 200 && answer.body.toString() === expected) return next;
-  problems.push(`${stream} from ${offset} to ${next} reads ${describe(answer)}`);
+  if (response.status === 200 && response.body.toString() === expected) return next;
+  problems.push(`reading ${stream} from ${offset} to ${next} returned ${describe(response)}`);
   return null;
 }
 
-function describe({ status, body }: HttpAnswer): string {
+function describe({ status, body }: HttpResponse): string {
   return `${status} ${JSON.stringify(body.toString("utf8", 0, 120))}`;
 }

@@ -1,7 +1,7 @@
 /**
- * Damaged and foreign files under a real node (FAULTS W8, L2, U2): a named error, the rest served, and
- * never a shorter stream with 200. What cannot be trusted as a whole ends the start with one line and
- * exit code 1.
+ * Runs a real node on corrupt and incompatible files. An error names the affected file, other streams are served, and a
+ * truncated stream is never returned with 200. If the state as a whole cannot be trusted, startup fails with one line and exit
+ * code 1.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { closeSync, cpSync, openSync, readSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
@@ -17,8 +17,8 @@ const record = (number: number) => `${number};`.padEnd(100, ".");
 const WHOLE = Array.from({ length: RECORDS }, (_, number) => record(number)).join("");
 
 /**
- * Two streams, each in a data object of its own, then records of `/late` in the WAL alone: copied for each
- * test, since a start changes the files.
+ * Has two streams, each in its own data object, and `/late`, which is only in the WAL. Each test copies it, because startup
+ * changes the files.
  */
 let golden: TestNode;
 beforeAll(async () => {
@@ -58,78 +58,78 @@ function flipBit(path: string, at: number): void {
   changeBytes(path, at, (bytes) => bytes.writeUInt8(bytes.readUInt8(0) ^ 1));
 }
 
-/** Whole, or an error that names what is damaged; anything else is a lie. Returns the names of damaged streams. */
-async function damagedStreams(node: TestNode): Promise<string[]> {
-  const damaged: string[] = [];
+/** Returns the corrupt streams. Each stream must either be complete or fail with an error that names the data object. */
+async function corruptStreams(node: TestNode): Promise<string[]> {
+  const corrupt: string[] = [];
   for (const name of ["/one", "/two", "/late"]) {
-    const answer = await node.read(name);
+    const response = await node.read(name);
     const overDurableStreams = await node.readDurableStream(`${name}?offset=-1`);
-    expect(overDurableStreams.status).toBe(answer.status);
-    if (answer.status === 200) {
-      expect(answer.body.toString()).toBe(WHOLE);
+    expect(overDurableStreams.status).toBe(response.status);
+    if (response.status === 200) {
+      expect(response.body.toString()).toBe(WHOLE);
       expect(overDurableStreams.body.toString()).toBe(WHOLE);
     } else {
-      expect(answer.status).toBe(500);
-      expect(answer.body.toString()).toContain("picomq/data/");
-      damaged.push(name);
+      expect(response.status).toBe(500);
+      expect(response.body.toString()).toContain("picomq/data/");
+      corrupt.push(name);
     }
   }
-  return damaged;
+  return corrupt;
 }
 
-/** Places in a data object: magic, block, leaf or top index, filter, tail states, footer. */
-const OBJECT_PLACES = [0, 0.02, 0.3, 0.6, 0.9, 0.96, 0.98, 0.99, 0.999];
+/** Relative positions in a data object that hit the magic, a block, the leaf or top index, the filter, tail states and the footer. */
+const OBJECT_POSITIONS = [0, 0.02, 0.3, 0.6, 0.9, 0.96, 0.98, 0.99, 0.999];
 
-test.each(OBJECT_PLACES)(
-  "a flipped bit %f into a data object: its streams are whole or answer an error that names it, the others are served",
-  async (place) => {
+test.each(OBJECT_POSITIONS)(
+  "a bit flip at %f of a data object fails at most its own stream, with an error that names the object",
+  async (position) => {
     await using node = await copyOfGolden();
     const object = node.files("objects").sort()[0] ?? "";
-    flipBit(object, Math.floor(statSync(object).size * place));
+    flipBit(object, Math.floor(statSync(object).size * position));
     await node.start();
-    expect((await damagedStreams(node)).length).toBeLessThanOrEqual(1);
+    expect((await corruptStreams(node)).length).toBeLessThanOrEqual(1);
   },
   TEST_MS,
 );
 
-test.each(["cut by half", "empty", "missing"])(
-  "a data object that is %s: its stream answers an error that names it, takes no append from 0 and can be deleted, and the others are served",
-  async (damage) => {
+test.each(["truncated by half", "empty", "missing"])(
+  "if a data object is %s, its stream fails reads and appends but can be deleted, and other streams are served",
+  async (corruption) => {
     await using node = await copyOfGolden();
     const object = node.files("objects").sort()[0] ?? "";
-    if (damage === "missing") rmSync(object);
-    else truncateSync(object, damage === "empty" ? 0 : Math.floor(statSync(object).size / 2));
+    if (corruption === "missing") rmSync(object);
+    else truncateSync(object, corruption === "empty" ? 0 : Math.floor(statSync(object).size / 2));
     await node.start();
-    const damaged = await damagedStreams(node);
-    expect(damaged).toHaveLength(1);
-    const [name = ""] = damaged;
+    const corrupt = await corruptStreams(node);
+    expect(corrupt).toHaveLength(1);
+    const [name = ""] = corrupt;
     expect((await node.append(name, "more")).status).toBe(500);
     expect((await node.append("/late", "more")).status).toBe(200);
-    // Its name is free again once somebody gives it up.
+    // Deleting the stream frees its name.
     expect((await node.send({ method: "DELETE", path: name })).status).toBe(204);
     await node.create(name);
-    expect((await node.append(name, "anew")).status).toBe(200);
-    expect((await node.read(name)).body.toString()).toBe("anew");
+    expect((await node.append(name, "new")).status).toBe(200);
+    expect((await node.read(name)).body.toString()).toBe("new");
   },
   TEST_MS,
 );
 
-const WAL_DAMAGES: readonly [string, (path: string) => void][] = [
-  ["a flipped bit in the head of a frame", (path) => flipBit(path, 4096 + 20)],
+const WAL_CORRUPTIONS: readonly [string, (path: string) => void][] = [
+  ["a flipped bit in a frame header", (path) => flipBit(path, 4096 + 20)],
   ["a flipped bit in a segment", (path) => flipBit(path, 4096 * 3 + 100)],
-  ["a file cut short", (path) => truncateSync(path, 4096 * 4 + 50)],
+  ["a truncated file", (path) => truncateSync(path, 4096 * 4 + 50)],
   ["an empty file", (path) => truncateSync(path, 0)],
   ["a missing file", (path) => rmSync(path)],
 ];
 
-test.each(WAL_DAMAGES)(
-  "WAL, %s below what is known to be durable: the start is refused with the segment's name, and changes no WAL file",
-  async (_, damage) => {
+test.each(WAL_CORRUPTIONS)(
+  "with %s in the durable part of the WAL, startup fails, names the segment and changes no WAL file",
+  async (_, corruption) => {
     await using node = await copyOfGolden();
     const path = walFile(node);
-    damage(path);
+    corruption(path);
     const before = walSizes(node);
-    const { exitCode, errors } = await node.refused();
+    const { exitCode, errors } = await node.failToStart();
     expect(exitCode).toBe(1);
     expect(errors).toMatch(/^pico: WAL segment \d+ of 1@\d+ in .+\n$/);
     expect(errors).toContain(join(node.dataDirectory, "wal"));
@@ -138,8 +138,7 @@ test.each(WAL_DAMAGES)(
   TEST_MS,
 );
 
-/** The one of the two lanes that holds the first segment. */
-/** The first file of the last life, whatever those before it left. */
+/** Returns the first WAL file of the last incarnation, ignoring files that earlier ones left. */
 function walFile(node: TestNode): string {
   const paths = node.files("wal").filter((file) => file.endsWith("-1.wal"));
   const path = paths.sort((left, right) => epochOf(left) - epochOf(right)).at(-1);
@@ -147,7 +146,7 @@ function walFile(node: TestNode): string {
   return path;
 }
 
-/** Of `<node id>-<node epoch>-<file number>.wal`. */
+/** Parses the epoch from `<node id>-<node epoch>-<file number>.wal`. */
 function epochOf(path: string): number {
   return Number(basename(path).split("-")[1]);
 }
@@ -160,7 +159,7 @@ function walSizes(node: TestNode): string[] {
 }
 
 test(
-  "a WAL file of a later format: the start is refused with the versions' names",
+  "a WAL file in a newer format fails startup with its version",
   async () => {
     await using node = await copyOfGolden();
     const path = walFile(node);
@@ -175,7 +174,7 @@ test(
         48,
       );
     }
-    const { exitCode, errors } = await node.refused();
+    const { exitCode, errors } = await node.failToStart();
     expect(exitCode).toBe(1);
     expect(errors).toMatch(/^pico: .*format version 2.*\n$/);
     expect(errors).toContain(basename(path));
@@ -184,7 +183,7 @@ test(
 );
 
 test(
-  "a database of a later schema: the start is refused with the versions' names, before anything is written",
+  "a database with a newer schema fails startup with its version, before anything is written",
   async () => {
     await using node = await copyOfGolden();
     const { Database } = await import("bun:sqlite");
@@ -192,7 +191,7 @@ test(
     database.run("UPDATE pico_schema SET version = version + 1");
     database.close();
     const before = walSizes(node);
-    const { exitCode, errors } = await node.refused();
+    const { exitCode, errors } = await node.failToStart();
     expect(exitCode).toBe(1);
     expect(errors).toMatch(/^pico: .*version 2.*\n$/);
     expect(walSizes(node)).toEqual(before);
@@ -201,11 +200,11 @@ test(
 );
 
 test(
-  "a page of the database overwritten, each in turn: the start is refused with its path, or serves everything",
+  "with any one database page overwritten, the node either serves everything or refuses to start and names the file",
   async () => {
     const pages = statSync(join(golden.dataDirectory, "meta.db")).size / SQLITE_PAGE_BYTES;
     expect(pages).toBeGreaterThan(4);
-    let refusals = 0;
+    let rejections = 0;
     for (let page = 1; page < pages; page++) {
       await using node = await copyOfGolden();
       const path = join(node.dataDirectory, "meta.db");
@@ -219,24 +218,24 @@ test(
         ),
       ]);
       if (isReady) {
-        expect(await damagedStreams(node)).toEqual([]);
+        expect(await corruptStreams(node)).toEqual([]);
         continue;
       }
-      refusals++;
+      rejections++;
       expect(await process.exited).toMatchObject({ exitCode: 1 });
-      expect(process.lastWords()).toContain(path);
+      expect(process.logTail()).toContain(path);
     }
-    expect(refusals).toBeGreaterThan(0);
+    expect(rejections).toBeGreaterThan(0);
   },
   5 * TEST_MS,
 );
 
 test.each([5, 100])(
-  "a flipped bit at byte %d of the database: the start is refused with its path",
+  "a bit flip at byte %d of the database fails startup with its path",
   async (at) => {
     await using node = await copyOfGolden();
     flipBit(join(node.dataDirectory, "meta.db"), at);
-    const { exitCode, errors } = await node.refused();
+    const { exitCode, errors } = await node.failToStart();
     expect(exitCode).toBe(1);
     expect(errors).toMatch(/^pico: .+\n$/);
     expect(errors).toContain(join(node.dataDirectory, "meta.db"));
@@ -247,18 +246,18 @@ test.each([5, 100])(
 const DATABASE_LOSSES: readonly [string, (directory: string) => void][] = [
   ["emptied", (directory) => truncateSync(join(directory, "meta.db"), 0)],
   ["removed", (directory) => rmSync(join(directory, "meta.db"))],
-  ["without its last commits", () => {}],
+  ["stripped of its last commits", () => {}],
 ];
 
 test.each(DATABASE_LOSSES)(
-  "a database that was %s beside objects and a WAL: the start is refused, and deletes nothing",
-  async (_, damage) => {
+  "if the database was %s while objects and a WAL exist, startup fails and deletes nothing",
+  async (_, corruption) => {
     await using node = await copyOfGolden();
-    damage(node.dataDirectory);
-    // The log of commits since the last checkpoint belongs to the database.
+    corruption(node.dataDirectory);
+    // SQLite's log of commits since the last checkpoint is part of the database.
     for (const suffix of ["-wal", "-shm"]) rmSync(join(node.dataDirectory, `meta.db${suffix}`), { force: true });
     const before = [...walSizes(node), ...node.files("objects")];
-    const { exitCode, errors } = await node.refused();
+    const { exitCode, errors } = await node.failToStart();
     expect(exitCode).toBe(1);
     expect(errors).toMatch(/^pico: .+\n$/);
     expect(errors).toContain(node.dataDirectory);
@@ -268,15 +267,15 @@ test.each(DATABASE_LOSSES)(
 );
 
 test(
-  "damage that appears while the node runs is met by reads alone: what it never needs is never missed",
+  "corruption that appears while the node runs affects only the reads that need the object",
   async () => {
     await using node = await copyOfGolden();
     await node.start();
-    // From here on its tail state is in memory, whichever object is hit.
+    // This loads the stream's tail state, so appends work whichever object is corrupted.
     expect((await node.read("/late", "&seq=now")).status).toBe(200);
     const object = node.files("objects").sort()[0] ?? "";
     truncateSync(object, 0);
-    await eventually("every stream is whole or damaged", async () => (await damagedStreams(node)).length <= 1);
+    await eventually("at most one stream is corrupt", async () => (await corruptStreams(node)).length <= 1);
     expect((await node.append("/late", "more")).status).toBe(200);
     expect((await node.admin("/ready")).status).toBe(200);
   },

@@ -1,4 +1,4 @@
-/** `pico doctor` beside a node that runs, was killed, or has the ports of another. */
+/** Runs `pico doctor` while a node is running, after it was killed, and while another node holds the ports. */
 import { expect, test } from "bun:test";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -21,16 +21,16 @@ function doctor(node: TestNode, dataDirectory = node.dataDirectory, ...flags: re
   return PicoCommand.run(["doctor", "--data-dir", dataDirectory, ...listeners, ...flags]);
 }
 
-/** Owner and size of each file that the state is in. */
-function filesOf(folder: string): string[] {
-  const names = readdirSync(folder, { recursive: true, encoding: "utf8" }).sort();
+/** Returns the owner and modification time of each state file. */
+function filesOf(directory: string): string[] {
+  const names = readdirSync(directory, { recursive: true, encoding: "utf8" }).sort();
   return names
-    .map((name) => `${name} ${statSync(join(folder, name)).uid} ${statSync(join(folder, name)).mtimeMs}`)
+    .map((name) => `${name} ${statSync(join(directory, name)).uid} ${statSync(join(directory, name)).mtimeMs}`)
     .filter((line) => !line.startsWith("meta.db-shm"));
 }
 
 test(
-  "beside a running node all is well, and the node goes on; on other places its ports are taken",
+  "passes next to a running node without disturbing it, and reports its ports as in use for another data directory",
   async () => {
     await using node = await TestNode.create();
     await node.start();
@@ -52,7 +52,7 @@ test(
 );
 
 test(
-  "a node whose WAL is not in a folder is found by the lock of its id",
+  "detects a node whose WAL is not in a directory by the lock on its id",
   async () => {
     const flags = ["--storage", "1@mem://objects", "--wal", "2@mem://wal"];
     await using node = await TestNode.create();
@@ -66,9 +66,9 @@ test(
   TEST_MS,
 );
 
-describeOnPostgres("on Postgres, where no lock tells of a node,", (server) => {
+describeOnPostgres("on Postgres, where no lock file identifies a node,", (server) => {
   test(
-    "a node of which others hear no address is warned of, by the doctor and at its start",
+    "doctor and startup both warn about an advertised address that other nodes cannot reach",
     async () => {
       await using node = await TestNode.create();
       const flags = [
@@ -82,14 +82,14 @@ describeOnPostgres("on Postgres, where no lock tells of a node,", (server) => {
         "[::]:0",
       ];
       const url = server().url(await server().makeDatabase());
-      const looked = await PicoCommand.run(["doctor", ...flags, "--meta-url", url]);
-      expect(looked.output).toMatch(
+      const unadvertised = await PicoCommand.run(["doctor", ...flags, "--meta-url", url]);
+      expect(unadvertised.output).toMatch(
         /^warn +advertised address .*http:\/\/0\.0\.0\.0:0 \(--http-address\).*http:\/\/\[::\]:0 \(--ds-http-address\)/m,
       );
       const advertised = ["--http-address", "http://10.0.0.1:4437", "--ds-http-address", "http://10.0.0.1:4438"];
       const named = await PicoCommand.run(["doctor", ...flags, "--meta-url", url, ...advertised]);
       expect(named.output).not.toContain("advertised address");
-      // Refused before it listens.
+      // The database does not exist, so startup fails before the node listens.
       const started = await PicoCommand.run(["serve", ...flags, "--meta-url", server().url("none")]);
       expect([started.exitCode, started.errors]).toEqual([1, expect.stringContaining("(--ds-http-address)")]);
     },
@@ -97,15 +97,15 @@ describeOnPostgres("on Postgres, where no lock tells of a node,", (server) => {
   );
 
   test(
-    "the one that runs is known by its word, and another by its database or id; without an admin listener both may be",
+    "doctor identifies the running node by its database and id, and only warns if there is no admin listener to query",
     async () => {
-      const placesIn = (database: string) => [
+      const locationsIn = (database: string) => [
         "--meta-url",
         server().url(database),
         "--wal",
         `2@${server().url(database)}?allowUnsafe=true`,
       ];
-      const flags = placesIn(await server().makeDatabase());
+      const flags = locationsIn(await server().makeDatabase());
       await using node = await TestNode.create();
       await node.start(...flags);
       const { exitCode, output } = await doctor(node, node.dataDirectory, ...flags);
@@ -113,22 +113,22 @@ describeOnPostgres("on Postgres, where no lock tells of a node,", (server) => {
       expect(exitCode).toBe(0);
 
       await using other = await TestNode.create();
-      const otherFlags = placesIn(await server().makeDatabase());
+      const otherFlags = locationsIn(await server().makeDatabase());
       await other.start(...otherFlags);
-      for (const places of [[...flags, "--node-id", "2"], otherFlags, placesIn(await server().makeDatabase())]) {
-        const elsewhere = await doctor(node, node.dataDirectory, ...places);
+      for (const locations of [[...flags, "--node-id", "2"], otherFlags, locationsIn(await server().makeDatabase())]) {
+        const elsewhere = await doctor(node, node.dataDirectory, ...locations);
         expect(elsewhere.output.match(/^fail .*is in use by a pico node that runs on other data/gm)).toHaveLength(3);
       }
-      const untold = await doctor(node, node.dataDirectory, ...flags, "--no-admin");
-      expect(untold.output.match(/^warn .*is in use by a pico node, which may be this one/gm)).toHaveLength(2);
-      expect(untold.exitCode).toBe(0);
+      const withoutAdmin = await doctor(node, node.dataDirectory, ...flags, "--no-admin");
+      expect(withoutAdmin.output.match(/^warn .*is in use by a pico node, which may be this one/gm)).toHaveLength(2);
+      expect(withoutAdmin.exitCode).toBe(0);
     },
     TEST_MS,
   );
 });
 
 test(
-  "behind a kill it says that a start recovers, changes nothing, and the node starts",
+  "after a kill, reports that the next start recovers, and changes no file",
   async () => {
     await using node = await TestNode.create();
     await node.start();

@@ -1,4 +1,4 @@
-/** Three real nodes on a real Postgres and a real bucket: one is killed, one stands still, one is cut off, the database goes away. */
+/** Failover of three nodes on a real Postgres and bucket: a node is killed, paused or cut off, or the database goes down. */
 import { afterAll, expect, test } from "bun:test";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
 import type { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
@@ -15,9 +15,9 @@ const FAILOVER_MS_MAX = 10_000;
 const STREAMS = 12;
 const TEXT = { "content-type": "text/plain" };
 
-const figures: string[] = [];
+const timings: string[] = [];
 afterAll(() => {
-  for (const line of figures) console.log(line);
+  for (const line of timings) console.log(line);
 });
 
 describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
@@ -25,7 +25,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
     const start = async (path: string) =>
       PostgresCluster.start({ metadata: server().url(await server().makeDatabase()), storage: minio().uri(path) });
 
-    /** Streams of the node, a producer on each; asked through the others too. */
+    /** Creates streams on one node and starts a producer for each. Some producers start at other nodes. */
     async function load(cluster: PostgresCluster, ownerId: number): Promise<ClusterProducer[]> {
       const producers: ClusterProducer[] = [];
       for (let stream = 0; stream < STREAMS; stream++) {
@@ -36,18 +36,18 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
       return producers;
     }
 
-    /** Every stream holds what was acknowledged, once and in order, and nothing else. */
+    /** Checks that every stream contains exactly the acknowledged records, in order. */
     async function verify(cluster: PostgresCluster, producers: readonly ClusterProducer[]): Promise<void> {
       const client = new ClusterClient(cluster.portsFrom(3));
       for (const { stream, acknowledged } of producers) {
-        const answer = await client.ask({ method: "GET", path: `${stream}?format=raw&bytes=4000000` });
-        expect([stream, answer.status, answer.body.toString()]).toEqual([stream, 200, acknowledged.join("")]);
+        const response = await client.request({ method: "GET", path: `${stream}?format=raw&bytes=4000000` });
+        expect([stream, response.status, response.body.toString()]).toEqual([stream, 200, acknowledged.join("")]);
       }
       client.close();
     }
 
     test(
-      "an owner is killed under appends: all that was acknowledged is there once and in order, and goes on, within ten seconds",
+      "if an owner is killed under load, appends resume within ten seconds and no record is lost or duplicated",
       async () => {
         await using cluster = await start("/killed");
         const producers = await load(cluster, 2);
@@ -57,12 +57,12 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
         await Bun.sleep(FAILOVER_MS_MAX + 3000);
         await Promise.all(producers.map((producer) => producer.stop()));
         const worst = producers.map(({ worstMs }) => worstMs).sort((left, right) => left - right);
-        figures.push(
+        timings.push(
           `an owner of ${STREAMS} streams was killed: the next acknowledgement came after ${Math.round(worst[STREAMS / 2] ?? 0)} ms (median), ${Math.round(worst.at(-1) ?? 0)} ms (worst)`,
         );
         expect(worst.at(-1)).toBeLessThan(FAILOVER_MS_MAX);
         await verify(cluster, producers);
-        expect(cluster.node(1).process.lastWords()).toContain("recovered a fenced node");
+        expect(cluster.node(1).process.logTail()).toContain("recovered a fenced node");
         const { failovers } = JSON.parse(String((await cluster.node(3).admin("/admin/cluster")).body)) as typeof ClusterResponse.static;
         expect(failovers).toMatchObject([{ nodeId: 2, streamCount: STREAMS, recoveredAtMs: expect.any(Number), heirNode: 1 }]);
       },
@@ -70,44 +70,44 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
     );
 
     test(
-      "an owner stands still for twenty seconds: others go on, and when it wakes it answers nothing and ends",
+      "if an owner is paused for twenty seconds, other nodes take over, and it exits on resuming without serving a request",
       async () => {
         await using cluster = await start("/stopped");
         const producers = await load(cluster, 2);
         const late: string[] = [];
         let isTaken = false;
-        let isOver = false;
-        // Who asks the owner alone, and so has requests in its hands when it stops.
-        const ask = async (_: unknown, at: number) => {
+        let isStopped = false;
+        // These clients talk only to the owner, so it has requests in flight when it is paused.
+        const poll = async (_: unknown, at: number) => {
           const connection = new HttpConnection(cluster.node(2).ports.pico);
           const path = `/s${at % STREAMS}`;
-          while (!isOver) {
+          while (!isStopped) {
             const request = at % 2 === 0 ? ({ method: "GET", path: `${path}?seq=now` } as const) : ({ method: "HEAD", path } as const);
-            // A stop between the last look and the write holds back an answer that was true when it was asked for.
-            const isAskedLate = isTaken;
-            const answer = await connection.request(request);
-            if (answer === null) break;
-            if (isAskedLate && answer.status < 300) late.push(`${request.method} ${request.path}: ${answer.status}`);
+            // A pause between the ownership check and the socket write only delays a response that was correct for its request.
+            const isSentLate = isTaken;
+            const response = await connection.request(request);
+            if (response === null) break;
+            if (isSentLate && response.status < 300) late.push(`${request.method} ${request.path}: ${response.status}`);
           }
           connection.close();
         };
-        const asking = Array.from({ length: 16 }, ask);
+        const polling = Array.from({ length: 16 }, poll);
         await Bun.sleep(2000);
         cluster.node(2).process.signal("SIGSTOP");
         await Bun.sleep(19_000);
         isTaken = true;
-        // These wait in its sockets, and are among the first that it finds when it wakes.
-        asking.push(...Array.from({ length: 16 }, ask));
+        // These requests queue in its sockets, and are among the first that it sees on resuming.
+        polling.push(...Array.from({ length: 16 }, poll));
         await Bun.sleep(1000);
         cluster.node(2).process.signal("SIGCONT");
         expect(await cluster.node(2).process.exited).toEqual({ exitCode: 1, signal: null });
-        expect(cluster.node(2).process.lastWords()).toMatch(/fenced/);
-        isOver = true;
-        await Promise.all(asking);
+        expect(cluster.node(2).process.logTail()).toMatch(/fenced/);
+        isStopped = true;
+        await Promise.all(polling);
         expect(late).toEqual([]);
         await Promise.all(producers.map((producer) => producer.stop()));
         const worstMs = Math.max(...producers.map((producer) => producer.worstMs));
-        figures.push(`an owner stood still: the next acknowledgement came after ${Math.round(worstMs)} ms (worst)`);
+        timings.push(`an owner was paused: the next acknowledgement came after ${Math.round(worstMs)} ms (worst)`);
         expect(worstMs).toBeLessThan(FAILOVER_MS_MAX);
         await verify(cluster, producers);
       },
@@ -115,7 +115,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
     );
 
     test(
-      "a busy owner loses its way to the database and keeps the bucket: it is stopped under appends, and others go on",
+      "a busy owner that can reach the bucket but not the database is fenced, and other nodes take over",
       async () => {
         const metadata = server().url(await server().makeDatabase());
         const wire = await startLatencyProxy(server().port, 0);
@@ -126,10 +126,10 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
         wire.close();
         const cutMs = performance.now();
         await eventually("the owner has stopped", async () => cluster.node(2).process.hasExited);
-        expect(cluster.node(2).process.lastWords()).toMatch(/fenced/);
+        expect(cluster.node(2).process.logTail()).toMatch(/fenced/);
         const stoppedMs = performance.now();
         await Promise.all(producers.map((producer) => producer.acknowledgedSince(stoppedMs)));
-        figures.push(`a busy owner lost the database: other nodes took its appends after ${Math.round(performance.now() - cutMs)} ms`);
+        timings.push(`a busy owner lost the database: other nodes took its appends after ${Math.round(performance.now() - cutMs)} ms`);
         await Promise.all(producers.map((producer) => producer.stop()));
         await verify(cluster, producers);
       },
@@ -137,7 +137,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
     );
 
     test(
-      "the database goes away for ten seconds and comes back: nobody is fenced, reads and appends go on all the time",
+      "during a database outage of ten seconds no node is fenced, and reads and appends continue",
       async () => {
         await using cluster = await start("/database");
         const producers = await load(cluster, 2);
@@ -147,8 +147,8 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
         await server().halt("SIGINT");
         try {
           for (const startedMs = performance.now(); performance.now() - startedMs < 10_000; ) {
-            const answer = await reading.request({ method: "GET", path: "/s0?format=raw&count=1" });
-            expect(answer?.status).toBe(200);
+            const response = await reading.request({ method: "GET", path: "/s0?format=raw&count=1" });
+            expect(response?.status).toBe(200);
             await Bun.sleep(100);
           }
         } finally {
@@ -157,18 +157,18 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
         reading.close();
         const client = new ClusterClient(cluster.portsFrom(3));
         await eventually("a stream is created", async () => {
-          const { status } = await client.ask({ method: "PUT", path: "/after", headers: TEXT });
+          const { status } = await client.request({ method: "PUT", path: "/after", headers: TEXT });
           return status === 201 || status === 200;
         });
         client.close();
         await Bun.sleep(8000);
         await Promise.all(producers.map((producer) => producer.stop()));
-        figures.push(
-          `the database was away: the slowest acknowledgement took ${Math.round(Math.max(...producers.map(({ worstMs }) => worstMs)))} ms`,
+        timings.push(
+          `the database was down: the slowest acknowledgement took ${Math.round(Math.max(...producers.map(({ worstMs }) => worstMs)))} ms`,
         );
         for (const { process } of cluster.nodes) {
           expect(process.hasExited).toBe(false);
-          expect(process.lastWords()).not.toContain("fenced");
+          expect(process.logTail()).not.toContain("fenced");
         }
         await verify(cluster, producers);
         for (const node of cluster.nodes) expect(await node.process.stop()).toBe(0);

@@ -1,19 +1,19 @@
 /**
- * A full disk under the real process (FAULTS W10): appends are refused for now, reads go on, nothing
- * acknowledged is lost, and once there is room appends go on without a restart. A start on a full disk
- * serves reads and becomes ready when space returns.
+ * Runs a real node on a full disk. Appends get a retryable error, reads continue, nothing acknowledged is lost, and appends
+ * resume without a restart once space is freed. A node started on a full disk serves reads, and becomes ready once space is
+ * freed.
  */
 import { afterAll, expect, test } from "bun:test";
 import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { mountSmallDisk, type SmallDisk } from "../../support/small-disk.ts";
 import { eventually } from "./eventually.ts";
-import type { HttpAnswer } from "./http-connection.ts";
+import type { HttpResponse } from "./http-connection.ts";
 import { TestNode } from "./test-node.ts";
 
 const TEST_MS = 90_000;
 const MIB = 1024 * 1024;
-/** A disk for everything: room for the metadata, some objects, and the WAL with two full-size files. */
+/** Large enough for the metadata, some objects and two full-size WAL files. */
 const WHOLE_DISK_KIB = 200 * 1024;
 const SMALL_DISK_KIB = 16 * 1024;
 
@@ -30,7 +30,7 @@ async function mount(sizeKib: number): Promise<SmallDisk> {
   return disk;
 }
 
-/** Takes all the room that is left on the disk; `free` gives it back. */
+/** Uses up all free space on the disk. `free` releases it. */
 function fill(disk: SmallDisk): { free(): void } {
   const path = join(disk.path, "filler");
   const file = openSync(path, "w");
@@ -38,7 +38,7 @@ function fill(disk: SmallDisk): { free(): void } {
     try {
       for (;;) if (writeSync(file, Buffer.alloc(size)) < size) break;
     } catch {
-      // No room for this much; smaller pieces may fit.
+      // This size does not fit, but a smaller one may.
     }
   }
   closeSync(file);
@@ -47,11 +47,11 @@ function fill(disk: SmallDisk): { free(): void } {
 
 interface Entry {
   readonly body: string;
-  /** Answered that its outcome is open: it may be there. */
-  readonly isOpen: boolean;
+  /** The outcome of the append is unknown, so the record may or may not exist. */
+  readonly isUnknown: boolean;
 }
 
-/** A stream of one writer, and what it was told. */
+/** A stream with one writer that records the outcome of each append. */
 class Journal {
   readonly #node: TestNode;
   readonly #name: string;
@@ -63,39 +63,39 @@ class Journal {
     this.#name = name;
   }
 
-  async append(length: number): Promise<HttpAnswer> {
+  async append(length: number): Promise<HttpResponse> {
     const body = `${this.#number++}:`.padEnd(length, "x");
-    const answer = await this.#node.append(this.#name, body);
-    if (answer.status !== 503) this.#entries.push({ body, isOpen: answer.status !== 200 });
-    return answer;
+    const response = await this.#node.append(this.#name, body);
+    if (response.status !== 503) this.#entries.push({ body, isUnknown: response.status !== 200 });
+    return response;
   }
 
   /**
-   * Appends until one is refused for now. The append that meets the full disk first may be told instead
-   * that its outcome is open: the log keeps trying it.
+   * Appends until a request is rejected. The first append to hit the full disk may get an unknown outcome instead, because the
+   * WAL keeps retrying it.
    */
-  async appendUntilRefused(length: number, bytesMax: number): Promise<HttpAnswer> {
+  async appendUntilRejected(length: number, bytesMax: number): Promise<HttpResponse> {
     for (let appended = 0; appended < bytesMax; appended += length) {
-      const answer = await this.append(length);
-      if (answer.status === 500) expect(JSON.parse(answer.body.toString())).toMatchObject({ error: "durability" });
-      else if (answer.status !== 200) return answer;
+      const response = await this.append(length);
+      if (response.status === 500) expect(JSON.parse(response.body.toString())).toMatchObject({ error: "durability" });
+      else if (response.status !== 200) return response;
     }
-    throw new Error(`${bytesMax} bytes were appended without a refusal`);
+    throw new Error(`appended ${bytesMax} bytes without a rejection`);
   }
 
-  /** Appends again and again until one is taken. */
-  async appendUntilTaken(length: number): Promise<void> {
-    await eventually("an append is taken again", async () => (await this.append(length)).status === 200);
+  /** Retries until an append is accepted. */
+  async appendUntilAccepted(length: number): Promise<void> {
+    await eventually("an append is accepted again", async () => (await this.append(length)).status === 200);
   }
 
-  /** Everything acknowledged is read, once and in order, and nothing that was refused. */
+  /** Checks that the stream has every acknowledged record once and in order, and no rejected one. */
   async verify(): Promise<void> {
     const rest = [...this.#entries];
     for (const body of await this.#readAll()) {
-      while (rest[0]?.isOpen === true && rest[0].body !== body) rest.shift();
+      while (rest[0]?.isUnknown === true && rest[0].body !== body) rest.shift();
       expect(body.slice(0, 20)).toBe(rest.shift()?.body.slice(0, 20) ?? "nothing");
     }
-    expect(rest.filter(({ isOpen }) => !isOpen)).toHaveLength(0);
+    expect(rest.filter(({ isUnknown }) => !isUnknown)).toHaveLength(0);
   }
 
   async #readAll(): Promise<string[]> {
@@ -110,15 +110,15 @@ class Journal {
   }
 }
 
-function expectRefusedForNow(answer: HttpAnswer): void {
-  expect({ status: answer.status, hasRetryAfter: answer.headers.has("retry-after") }).toEqual({ status: 503, hasRetryAfter: true });
+function expectRetryable(response: HttpResponse): void {
+  expect({ status: response.status, hasRetryAfter: response.headers.has("retry-after") }).toEqual({ status: 503, hasRetryAfter: true });
 }
 
 test.skipIf(reasonToSkip !== null).each([
-  ["uploads are far", []],
+  ["no upload is due", []],
   ["an upload waits for the WAL", ["--wal-upload-interval-ms", "200"]],
 ] as const)(
-  title("everything on one full disk, %s: appends are refused for now, reads go on, and appends go on when there is room"),
+  title("with everything on one full disk (%s), appends get 503 until space is freed, and reads continue"),
   async (_, flags) => {
     await using disk = await mount(WHOLE_DISK_KIB);
     await using node = await TestNode.create(join(disk.path, "data"));
@@ -128,10 +128,10 @@ test.skipIf(reasonToSkip !== null).each([
     for (let i = 0; i < 5; i++) await journal.append(1000);
 
     const filler = fill(disk);
-    expectRefusedForNow(await journal.appendUntilRefused(256 * 1024, 150 * MIB));
+    expectRetryable(await journal.appendUntilRejected(256 * 1024, 150 * MIB));
     await journal.verify();
     filler.free();
-    await journal.appendUntilTaken(1000);
+    await journal.appendUntilAccepted(1000);
     await journal.verify();
     await node.restart();
     await journal.verify();
@@ -141,7 +141,7 @@ test.skipIf(reasonToSkip !== null).each([
 );
 
 test.skipIf(reasonToSkip !== null)(
-  title("a full disk under the WAL alone: appends go on in the room that the WAL has, as uploads free it"),
+  title("with only the WAL on a full disk, appends reuse the WAL space that uploads free"),
   async () => {
     await using disk = await mount(WHOLE_DISK_KIB);
     await using node = await TestNode.create();
@@ -149,21 +149,21 @@ test.skipIf(reasonToSkip !== null)(
     await node.create("/journal");
     const journal = new Journal(node, "/journal");
     fill(disk);
-    for (let appended = 0; appended < 32 * MIB; appended += 256 * 1024) await journal.appendUntilTaken(256 * 1024);
+    for (let appended = 0; appended < 32 * MIB; appended += 256 * 1024) await journal.appendUntilAccepted(256 * 1024);
     await journal.verify();
   },
   TEST_MS,
 );
 
 test.skipIf(reasonToSkip !== null).each([150, 48])(
-  title("a WAL alone on a disk of %d MiB takes many times that without a restart"),
+  title("a WAL on its own %d MiB disk accepts many times that size without a restart"),
   async (sizeMib) => {
     await using disk = await mount(sizeMib * 1024);
     await using node = await TestNode.create();
     await node.start(`--wal=-3@file://${join(disk.path, "wal")}`);
     await node.create("/journal");
     const journal = new Journal(node, "/journal");
-    for (let appended = 0; appended < 400 * MIB; appended += 256 * 1024) await journal.appendUntilTaken(256 * 1024);
+    for (let appended = 0; appended < 400 * MIB; appended += 256 * 1024) await journal.appendUntilAccepted(256 * 1024);
     await node.restart(`--wal=-3@file://${join(disk.path, "wal")}`);
     await journal.verify();
   },
@@ -171,7 +171,7 @@ test.skipIf(reasonToSkip !== null).each([150, 48])(
 );
 
 test.skipIf(reasonToSkip !== null)(
-  title("a full disk under the objects alone: appends go on until the backlog is full, and again after an upload"),
+  title("with only the objects on a full disk, appends continue until the backlog is full, and resume after an upload"),
   async () => {
     await using disk = await mount(SMALL_DISK_KIB);
     await using node = await TestNode.create();
@@ -181,17 +181,17 @@ test.skipIf(reasonToSkip !== null)(
     const journal = new Journal(node, "/journal");
     await journal.append(1000);
     const filler = fill(disk);
-    expectRefusedForNow(await journal.appendUntilRefused(64 * 1024, 16 * MIB));
+    expectRetryable(await journal.appendUntilRejected(64 * 1024, 16 * MIB));
     await journal.verify();
     filler.free();
-    await journal.appendUntilTaken(64 * 1024);
+    await journal.appendUntilAccepted(64 * 1024);
     await journal.verify();
   },
   TEST_MS,
 );
 
 test.skipIf(reasonToSkip !== null)(
-  title("a full disk under the metadata alone: appends go on, creates are refused for now and go on when there is room"),
+  title("with only the metadata on a full disk, appends continue, and creates get 503 until space is freed"),
   async () => {
     await using disk = await mount(SMALL_DISK_KIB);
     await using node = await TestNode.create();
@@ -201,13 +201,13 @@ test.skipIf(reasonToSkip !== null)(
     const filler = fill(disk);
     const create = (number: number) => node.send({ method: "PUT", path: `/more/${number}`.padEnd(900, "x") });
     let created = 0;
-    let refusal = await create(created);
-    for (; refusal.status === 201; refusal = await create(created)) created += 1;
-    expectRefusedForNow(refusal);
+    let rejection = await create(created);
+    for (; rejection.status === 201; rejection = await create(created)) created += 1;
+    expectRetryable(rejection);
     expect((await journal.append(1000)).status).toBe(200);
     await journal.verify();
     filler.free();
-    await eventually("a create is taken again", async () => (await create(created)).status === 201);
+    await eventually("a create is accepted again", async () => (await create(created)).status === 201);
     await journal.append(1000);
     await node.restart("--meta-url", `sqlite:${join(disk.path, "meta.db")}`);
     await journal.verify();
@@ -216,7 +216,7 @@ test.skipIf(reasonToSkip !== null)(
 );
 
 test.skipIf(reasonToSkip !== null)(
-  title("a start that waits for room on a full disk is ended by SIGTERM with exit code 0, long before the stop time-out"),
+  title("SIGTERM ends a startup that waits for disk space with exit code 0, long before the stop timeout"),
   async () => {
     await using disk = await mount(WHOLE_DISK_KIB);
     await using node = await TestNode.create(join(disk.path, "data"));
@@ -237,13 +237,13 @@ test.skipIf(reasonToSkip !== null)(
 );
 
 test.skipIf(reasonToSkip !== null).each(["everything", "the WAL alone", "the objects alone"])(
-  title("a start on a full disk under %s serves reads, is not ready, and becomes ready when there is room"),
+  title("a node started with %s on a full disk serves reads, and becomes ready once space is freed"),
   async (what) => {
     await using disk = await mount(WHOLE_DISK_KIB);
     const isAll = what === "everything";
     await using node = await TestNode.create(isAll ? join(disk.path, "data") : undefined);
-    const placeOf = (part: string) => `file://${join(what.includes(part) ? disk.path : node.folder, part)}`;
-    const flags = isAll ? [] : [`--wal=-3@${placeOf("WAL")}`, `--storage=-2@${placeOf("objects")}`];
+    const locationOf = (part: string) => `file://${join(what.includes(part) ? disk.path : node.folder, part)}`;
+    const flags = isAll ? [] : [`--wal=-3@${locationOf("WAL")}`, `--storage=-2@${locationOf("objects")}`];
     await node.start(...flags);
     await node.create("/journal");
     const journal = new Journal(node, "/journal");
@@ -254,12 +254,12 @@ test.skipIf(reasonToSkip !== null).each(["everything", "the WAL alone", "the obj
     const process = node.spawn(...flags);
     await eventually("reads are served", async () => (await node.tryRead("/journal"))?.status === 200);
     await journal.verify();
-    expectRefusedForNow(await journal.append(1000));
+    expectRetryable(await journal.append(1000));
     expect((await node.admin("/ready")).status).toBe(503);
     expect((await node.admin("/health")).status).toBe(200);
     filler.free();
     await process.ready();
-    await journal.appendUntilTaken(1000);
+    await journal.appendUntilAccepted(1000);
     await journal.verify();
     expect(await process.stop()).toBe(0);
   },

@@ -1,11 +1,10 @@
 /**
- * One HTTP/1.1 connection of a test client, one request in flight. It never sends a request twice by
- * itself, as the HTTP clients of run times may after a reset: whether a request was sent once or twice is
- * what these tests are about.
+ * An HTTP/1.1 connection with one request in flight. Unlike the runtime's HTTP client, it never resends a request after a
+ * reset, because these tests depend on knowing how often a request was sent.
  */
 import type { Socket } from "bun";
 
-export interface HttpAnswer {
+export interface HttpResponse {
   readonly status: number;
   readonly headers: Pick<Head, "get" | "has">;
   readonly body: Buffer;
@@ -16,7 +15,7 @@ export interface HttpRequest {
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
-  /** Without a whole answer by then the connection is given up. @default 60000 */
+  /** The connection is closed if the response is not complete by then. @default 60000 */
   readonly timeoutMs?: number;
 }
 
@@ -24,7 +23,7 @@ const STATUS_AT = "HTTP/1.1 ".length;
 const HEAD_END = Buffer.from("\r\n\r\n");
 const LINE_END = Buffer.from("\r\n");
 
-/** Few headers are ever asked for, and a client that shares its processors with the nodes is to take little of them. */
+/** Response headers, parsed lazily: tests read few of them, and the client shares its CPUs with the nodes. */
 class Head {
   readonly status: number;
   readonly bodyAt: number;
@@ -40,7 +39,7 @@ class Head {
     return this.get(name) !== undefined;
   }
 
-  /** By its name in lower case; of a repeated one the last. */
+  /** `name` must be lower case. Returns the last value of a repeated header. */
   get(name: string): string | undefined {
     const start = `\n${name}:`;
     const at = this.#lower.lastIndexOf(start);
@@ -56,17 +55,17 @@ export class HttpConnection {
   #head: Head | null = null;
   #method = "";
   #unsent: Uint8Array = new Uint8Array(0);
-  #settle: ((answer: HttpAnswer | null) => void) | null = null;
+  #settle: ((response: HttpResponse | null) => void) | null = null;
 
-  /** To a port of this machine; it connects when first used, and again after an end. */
+  /** Connects to this loopback port on first use, and reconnects after a close. */
   constructor(port: number) {
     this.#port = port;
   }
 
-  /** Null where no whole answer came: refused, reset, or too late. Whether the request took effect is then unknown. */
-  async request(request: HttpRequest): Promise<HttpAnswer | null> {
+  /** Returns null if the connection is refused or reset, or on a timeout. The request may then have taken effect. */
+  async request(request: HttpRequest): Promise<HttpResponse | null> {
     if (this.#settle !== null) throw new Error("one request at a time");
-    const { promise, resolve } = Promise.withResolvers<HttpAnswer | null>();
+    const { promise, resolve } = Promise.withResolvers<HttpResponse | null>();
     this.#settle = resolve;
     this.#method = request.method;
     const timer = setTimeout(() => this.close(), request.timeoutMs ?? 60_000);
@@ -74,12 +73,12 @@ export class HttpConnection {
       this.#socket ??= await this.#connect();
       this.#send(encodeRequest(request));
     } catch {
-      // Nothing listens there; its caller hears "no answer".
+      // Nothing is listening, so the caller gets null.
       this.close();
     }
-    const answer = await promise;
+    const response = await promise;
     clearTimeout(timer);
-    return answer;
+    return response;
   }
 
   close(): void {
@@ -131,14 +130,14 @@ export class HttpConnection {
     this.#finish({ status, headers, body });
   }
 
-  #finish(answer: HttpAnswer | null): void {
+  #finish(response: HttpResponse | null): void {
     this.#chunks = [];
     this.#size = 0;
     this.#head = null;
     this.#unsent = new Uint8Array(0);
     const settle = this.#settle;
     this.#settle = null;
-    settle?.(answer);
+    settle?.(response);
   }
 
   #joined(): Buffer {
@@ -155,7 +154,7 @@ export class HttpConnection {
     return new Head(bytes.toString("latin1", 0, end + LINE_END.length));
   }
 
-  /** Null while it is not whole. */
+  /** Returns null until the body is complete. */
   #readBody(headers: Head, bodyAt: number): Buffer | null {
     if (headers.get("transfer-encoding") === "chunked") return decodeChunked(this.#joined(), bodyAt);
     const isBodiless = this.#method === "HEAD" || this.#head?.status === 204 || this.#head?.status === 304;

@@ -1,19 +1,18 @@
 /**
- * Crash safety of the real thing: the compiled server under the load of many clients is killed at random
- * moments and started again, and everything that it ever acknowledged is looked for.
+ * Tests crash safety: kills the compiled server at random moments under load from many clients, restarts it, and checks
+ * everything that it ever acknowledged.
  *
  *   bun test/e2e/cluster/kill-rounds.ts [--rounds N] [--seed N] [--program PATH] [--minio | --postgres | --postgres-wal] [--keep]
  *
- * With `--minio` storage and WAL are in a bucket of a real MinIO, with `--postgres` the metadata in a real Postgres, with
- * `--postgres-wal` the WAL too; it lives through all rounds.
+ * `--minio` puts the objects and the WAL in a real MinIO. `--postgres` puts the metadata in a real Postgres, and
+ * `--postgres-wal` the WAL too. These servers keep running through all rounds.
  *
- * After each restart: every acknowledged record is there once, in order, at its offset, with its bytes;
- * one that was never acknowledged is there at most once; repeats of unanswered producer appends never
- * duplicate; deletions, trims and closes that were answered hold. Some rounds end with SIGTERM, some kill
- * the server again while it recovers, some have clients that do not wait until it is ready.
+ * After each restart, every acknowledged record must exist once, at its offset and intact. An unacknowledged record may exist
+ * at most once. Producer retries must never duplicate, and acknowledged deletes, trims and closes must persist. Some rounds end
+ * with SIGTERM, some kill the server again during recovery, and some start the clients before it is ready.
  *
- * The seed draws the schedule (settings, load, moments); the machine's timing is its own. The time from
- * the start of the process to `/ready` 200 is printed; its median is held to a second.
+ * The seed determines the settings, load and kill times, but not the machine's timing. The time from process start until
+ * `/ready` returns 200 is printed, and its median must be at most a second with local storage.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -28,33 +27,36 @@ import { SeededRandom } from "../../support/seeded-random.ts";
 import { SuiteVerdicts } from "../../support/test-report.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { EXECUTABLE, freePorts, type NodeOptions, NodeProcess, type Ports } from "./node-process.ts";
-import type { StreamFacts } from "./stream-facts.ts";
 import { describeCounts, type RoundLoad, StreamLoad } from "./stream-load.ts";
+import type { StreamModel } from "./stream-model.ts";
 import { listNames, verifyStreams } from "./stream-reading.ts";
 
-/** Then a fresh directory: nothing merges data objects, and facts stay few. */
+/** Switching to a fresh directory bounds the number of data objects and the size of the models. */
 const ROUNDS_PER_DIRECTORY = 20;
 const READY_MEDIAN_MS_MAX = 1000;
-/** A start on a bucket asks a store that others ask too some thirty times in turn. */
+/** Startup on a bucket makes about thirty sequential requests to a shared store. */
 const READY_MEDIAN_ON_MINIO_MS_MAX = 2000;
-/** For a machine that does much else. */
+/** Allows for a busy machine. */
 const READY_WORST_MS_MAX = 8000;
-/** Nothing proves the death of who held a WAL in a database: a start waits out the failover limit, and again behind a start that was killed. */
+/**
+ * With the WAL in Postgres no lock shows that the previous process is dead, so startup waits for the failover timeout, and
+ * waits again after a startup that was killed.
+ */
 const READY_ON_POSTGRES_WAL_MS_MAX = { median: 8000, worst: 20_000 };
 const STOP_MS_MAX = 30_000;
-/** Streams of earlier rounds that are looked at again in each round. */
+/** The number of older streams that each round verifies again. */
 const OLD_STREAMS_SAMPLED = 40;
-/** Looked at in each round: those under load, and what the last one created. */
+/** The number of newest streams that each round verifies: those under load, and those created in the last round. */
 const RECENT_STREAMS = 600;
 
 interface Round extends RoundLoad {
   readonly flags: readonly string[];
   readonly loadMs: number;
   readonly end: "kill" | "stop";
-  /** Kills of the next start, each so many milliseconds after it began. */
+  /** Each entry kills one startup attempt after this many milliseconds. */
   readonly startKillsMs: readonly number[];
-  /** Clients of the next round do not wait until the node is ready. */
-  readonly isImpatient: boolean;
+  /** Whether clients start before the node is ready. */
+  readonly startsEarly: boolean;
 }
 
 function drawRound(random: SeededRandom): Round {
@@ -72,7 +74,7 @@ function drawRound(random: SeededRandom): Round {
     loadMs: 50 + Math.floor(random.fraction() ** 2 * 1950),
     end: random.fraction() < 0.8 ? "kill" : "stop",
     startKillsMs: random.fraction() < 0.3 ? Array.from({ length: 1 + random.below(3) }, () => 20 + random.below(300)) : [],
-    isImpatient: random.fraction() < 0.25,
+    startsEarly: random.fraction() < 0.25,
   };
 }
 
@@ -98,8 +100,8 @@ let database: PostgresServer | null = null;
 process.exit(await main(Number(values.rounds), Number(values.seed)));
 
 async function main(rounds: number, seed: number): Promise<number> {
-  const words = `--rounds ${rounds} --seed ${seed}${services.map((service) => ` --${service}`).join("")}`;
-  console.log(`kill rounds: ${words}`);
+  const args = `--rounds ${rounds} --seed ${seed}${services.map((service) => ` --${service}`).join("")}`;
+  console.log(`kill rounds: ${args}`);
   if (values.minio && !isMinioThere()) return closeWithoutMinio();
   if (needsPostgres && !isPostgresThere()) return closeWithoutPostgres();
   minio = values.minio ? await startMinio() : null;
@@ -113,13 +115,13 @@ async function main(rounds: number, seed: number): Promise<number> {
     await minio?.stop();
     await database?.stop();
   }
-  judgeReadiness();
-  if (verdicts.failed > 0) console.log(`again with: bun test/e2e/cluster/kill-rounds.ts ${words}`);
+  checkReadiness();
+  if (verdicts.failed > 0) console.log(`to reproduce: bun test/e2e/cluster/kill-rounds.ts ${args}`);
   return verdicts.close();
 }
 
-/** Where a node with this directory keeps what is not in it. */
-async function placesOf(directory: number): Promise<Pick<NodeOptions, "flags" | "environment">> {
+/** Returns the options that locate the state kept outside the data directory. */
+async function locationsOf(directory: number): Promise<Pick<NodeOptions, "flags" | "environment">> {
   if (database !== null) {
     const url = database.url(await database.makeDatabase());
     return { flags: ["--meta-url", url, ...(values["postgres-wal"] ? ["--wal", url] : [])] };
@@ -127,7 +129,7 @@ async function placesOf(directory: number): Promise<Pick<NodeOptions, "flags" | 
   return minio === null ? {} : { flags: ["--storage", minio.uri(`/directory-${directory}`)], environment: minio.environment };
 }
 
-/** The life of one data directory. At its end everything is read again, from the first record. */
+/** Runs the rounds of one data directory, then reads everything again from the first record. */
 async function runDirectory(from: number, to: number, random: SeededRandom): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), "pico-kill-"));
   const program = values.program === undefined ? EXECUTABLE : [values.program];
@@ -136,7 +138,7 @@ async function runDirectory(from: number, to: number, random: SeededRandom): Pro
     ports: await freePorts(),
     dataDirectory: join(folder, "data"),
     logPath: join(folder, "log"),
-    ...(await placesOf(from)),
+    ...(await locationsOf(from)),
   };
   const load = new StreamLoad(options.ports, random);
   const failedBefore = verdicts.failed;
@@ -146,7 +148,7 @@ async function runDirectory(from: number, to: number, random: SeededRandom): Pro
   else rmSync(folder, { recursive: true, force: true });
 }
 
-/** Start, look for everything that was ever acknowledged, load, end. */
+/** Starts the node, verifies what was acknowledged earlier, applies load, and kills or stops the node. */
 async function runRound(options: NodeOptions, number: number, load: StreamLoad, random: SeededRandom): Promise<void> {
   const round = drawRound(random);
   let node: NodeProcess | null = null;
@@ -154,7 +156,7 @@ async function runRound(options: NodeOptions, number: number, load: StreamLoad, 
   try {
     node = await startAfterKills({ ...options, flags: [...(options.flags ?? []), ...round.flags] }, round.startKillsMs);
     const end = Promise.withResolvers<void>();
-    const early = round.isImpatient ? load.run(round, end.promise) : null;
+    const early = round.startsEarly ? load.run(round, end.promise) : null;
     const ready = await node.ready();
     readyMs.push(ready);
     if (early === null) await verifyStreams(options.ports, sampleStreams(load.streams, random), false);
@@ -170,7 +172,7 @@ async function runRound(options: NodeOptions, number: number, load: StreamLoad, 
       `${round.end} after ${round.loadMs} ms`,
     ];
     console.log(
-      `round ${number}: ${moments.join(", ")}${round.isImpatient ? ", impatient" : ""} ${round.flags.join(" ")}, ≤ ${round.lengthMax} bytes${round.hasChurn ? ", churn" : ""}; ${describeCounts(load.takeCounts())}`,
+      `round ${number}: ${moments.join(", ")}${round.startsEarly ? ", early clients" : ""} ${round.flags.join(" ")}, ≤ ${round.lengthMax} bytes${round.hasChurn ? ", churn" : ""}; ${describeCounts(load.takeCounts())}`,
     );
   } catch (error) {
     problems.push(error instanceof Error ? error.message : String(error));
@@ -183,7 +185,7 @@ async function startAfterKills(options: NodeOptions, killsMs: readonly number[])
   for (const ms of killsMs) {
     const node = NodeProcess.spawn(options);
     await Promise.race([Bun.sleep(ms), node.exited]);
-    if (node.hasExited) throw new Error(`the node ended by itself while it started: ${node.lastWords()}`);
+    if (node.hasExited) throw new Error(`the node exited during startup: ${node.logTail()}`);
     await node.kill();
   }
   return NodeProcess.spawn(options);
@@ -192,20 +194,20 @@ async function startAfterKills(options: NodeOptions, killsMs: readonly number[])
 async function stopGracefully(node: NodeProcess): Promise<readonly string[]> {
   const startedAtMs = performance.now();
   const exitCode = await node.stop();
-  const problems = exitCode === 0 ? [] : [`a graceful stop under load had the exit code ${exitCode}: ${node.lastWords()}`];
-  if (performance.now() - startedAtMs > STOP_MS_MAX) problems.push("the graceful stop took longer than its time-out");
+  const problems = exitCode === 0 ? [] : [`a graceful stop under load exited with code ${exitCode}: ${node.logTail()}`];
+  if (performance.now() - startedAtMs > STOP_MS_MAX) problems.push("the graceful stop exceeded its timeout");
   return problems;
 }
 
-/** Streams in use, and some of those that nobody has asked for since. */
-function sampleStreams(streams: readonly StreamFacts[], random: SeededRandom): readonly StreamFacts[] {
+/** Returns the recent streams and a random sample of the older ones. */
+function sampleStreams(streams: readonly StreamModel[], random: SeededRandom): readonly StreamModel[] {
   const recent = streams.slice(-RECENT_STREAMS);
   const old = streams.slice(0, -RECENT_STREAMS);
   const sampled = old.length <= OLD_STREAMS_SAMPLED ? old : Array.from({ length: OLD_STREAMS_SAMPLED }, () => random.pick(old));
   return [...new Set([...recent, ...sampled])];
 }
 
-/** After the last kill: every stream from its first record over both protocols, and the list of names. */
+/** After the last kill, verifies every stream from its first record over both protocols, and the stream listing. */
 async function closeDirectory(options: NodeOptions, load: StreamLoad): Promise<void> {
   const problems: string[] = [];
   let node: NodeProcess | null = null;
@@ -215,24 +217,24 @@ async function closeDirectory(options: NodeOptions, load: StreamLoad): Promise<v
     const listed = await listNames(options.ports);
     const expected = load.streams.filter(({ mayExist }) => mayExist).map(({ name }) => name);
     const missing = expected.filter((name) => !listed.has(name));
-    if (missing.length > 0) problems.push(`the list leaves out ${missing.slice(0, 5).join(" ")}`);
-    if (listed.size > expected.length) problems.push(`the list has ${listed.size} names, ${expected.length} exist`);
+    if (missing.length > 0) problems.push(`the listing omits ${missing.slice(0, 5).join(" ")}`);
+    if (listed.size > expected.length) problems.push(`the listing has ${listed.size} names, but ${expected.length} streams exist`);
     const commands = await describeLog(options.ports);
     problems.push(...(await stopGracefully(node)));
     const records = load.streams.reduce((sum, { tailMin }) => sum + tailMin, 0);
-    console.log(`all of ${load.streams.length} streams with ${records} records read again; ${commands}`);
+    console.log(`verified all ${load.streams.length} streams with ${records} records; ${commands}`);
   } catch (error) {
     problems.push(error instanceof Error ? error.message : String(error));
     await node?.kill();
   }
-  closeRound("the last look at the directory", load, problems);
+  closeRound("final verification of the directory", load, problems);
 }
 
 async function describeLog({ admin }: Ports): Promise<string> {
   const connection = new HttpConnection(admin);
-  const answer = await connection.request({ method: "GET", path: "/admin/cluster" });
+  const response = await connection.request({ method: "GET", path: "/admin/cluster" });
   connection.close();
-  const { appliedIndex, snapshot } = JSON.parse(answer?.body.toString() ?? "") as {
+  const { appliedIndex, snapshot } = JSON.parse(response?.body.toString() ?? "") as {
     appliedIndex: number;
     snapshot: { lastAppliedIndex: number };
   };
@@ -240,18 +242,16 @@ async function describeLog({ admin }: Ports): Promise<string> {
 }
 
 function closeRound(name: string, load: StreamLoad, problems: readonly string[]): void {
-  verdicts.judge(name, [...problems, ...load.streams.flatMap((facts) => facts.violations.splice(0))]);
+  verdicts.judge(name, [...problems, ...load.streams.flatMap((model) => model.violations.splice(0))]);
 }
 
-function judgeReadiness(): void {
+function checkReadiness(): void {
   const sorted = readyMs.toSorted((left, right) => left - right);
   const median = sorted[Math.floor(sorted.length / 2)] ?? Number.POSITIVE_INFINITY;
   const worst = sorted.at(-1) ?? Number.POSITIVE_INFINITY;
-  console.log(
-    `ready after the start of the process: median ${median.toFixed(0)} ms, worst ${worst.toFixed(0)} ms of ${sorted.length} starts`,
-  );
+  console.log(`time from process start to ready: median ${median.toFixed(0)} ms, worst ${worst.toFixed(0)} ms of ${sorted.length} starts`);
   const local = { median: values.minio ? READY_MEDIAN_ON_MINIO_MS_MAX : READY_MEDIAN_MS_MAX, worst: READY_WORST_MS_MAX };
   const max = values["postgres-wal"] ? READY_ON_POSTGRES_WAL_MS_MAX : local;
   const isQuick = median <= max.median && worst <= max.worst;
-  verdicts.judge("starts", isQuick ? [] : [`the median is held to ${max.median} ms, the worst to ${max.worst} ms`]);
+  verdicts.judge("starts", isQuick ? [] : [`the median must be at most ${max.median} ms, and the worst at most ${max.worst} ms`]);
 }

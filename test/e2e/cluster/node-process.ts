@@ -1,7 +1,4 @@
-/**
- * `pico serve` as a real process, on ports of this machine that stay the same over its restarts, as an
- * operator runs it. Whoever starts one ends it.
- */
+/** Runs `pico serve` as a real process, on loopback ports that stay the same across restarts. The caller must stop it. */
 import { closeSync, openSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../../scripts/free-port.ts";
@@ -9,11 +6,11 @@ import { HttpConnection } from "./http-connection.ts";
 
 const root = join(import.meta.dir, "../../..");
 
-/** Long enough for a crowded machine; a node that needs it is broken. */
+/** Long enough for a busy machine. A node that takes longer is broken. */
 const START_MS_MAX = 30_000;
 const READY_POLL_MS = 3;
 
-/** What runs the program: the executable of `./compile.sh`, or the sources. */
+/** The command that runs `pico`: the executable built by `./compile.sh`, or Bun with the sources. */
 export type Program = readonly string[];
 export const EXECUTABLE: Program = [join(root, "dist/pico")];
 export const SOURCES: Program = [process.execPath, join(root, "src/cli/main.ts")];
@@ -24,7 +21,7 @@ export interface Ports {
   readonly admin: number;
 }
 
-/** Three ports that nobody listens on. */
+/** Returns three unused ports. */
 export async function freePorts(): Promise<Ports> {
   const [pico, durableStreams, admin] = [await freePort(), await freePort(), await freePort()];
   return { pico, durableStreams, admin };
@@ -34,15 +31,15 @@ export interface NodeOptions {
   readonly program: Program;
   readonly dataDirectory: string;
   readonly ports: Ports;
-  /** Output and log are appended to it. */
+  /** The file to which stdout and stderr are appended. */
   readonly logPath: string;
   readonly flags?: readonly string[];
-  /** Variables beside those of this process. */
+  /** Variables added to the environment of this process. */
   readonly environment?: Readonly<Record<string, string>>;
 }
 
 export interface NodeExit {
-  /** Null where a signal ended it. */
+  /** Null if a signal ended the process. */
   readonly exitCode: number | null;
   readonly signal: string | null;
 }
@@ -65,15 +62,15 @@ export class NodeProcess {
     }));
   }
 
-  /** Starts the process and returns at once. */
+  /** Starts the process without waiting until it is ready. */
   static spawn(options: NodeOptions): NodeProcess {
     const { program, ports, dataDirectory, logPath, flags = [], environment = {} } = options;
-    const words = ["serve", "--data-dir", dataDirectory];
-    words.push("--listen", `127.0.0.1:${ports.pico}`, "--ds-listen", `127.0.0.1:${ports.durableStreams}`);
-    words.push("--admin-listen", `127.0.0.1:${ports.admin}`, "--log-format", "json", ...flags);
+    const args = ["serve", "--data-dir", dataDirectory];
+    args.push("--listen", `127.0.0.1:${ports.pico}`, "--ds-listen", `127.0.0.1:${ports.durableStreams}`);
+    args.push("--admin-listen", `127.0.0.1:${ports.admin}`, "--log-format", "json", ...flags);
     const log = openSync(logPath, "a");
     const startedMs = performance.now();
-    const child = Bun.spawn([...program, ...words], {
+    const child = Bun.spawn([...program, ...args], {
       cwd: "/",
       env: { ...cleanEnvironment(), ...environment },
       stdio: ["ignore", log, log],
@@ -108,12 +105,12 @@ export class NodeProcess {
     const connection = new HttpConnection(this.ports.admin);
     try {
       while (performance.now() - this.startedMs < limitMs) {
-        const answer = await connection.request({ method: "GET", path: "/ready", timeoutMs: limitMs });
-        if (answer?.status === 200) return performance.now() - this.startedMs;
-        if (this.hasExited) throw new Error(`the node ended before it was ready: ${this.lastWords()}`);
+        const response = await connection.request({ method: "GET", path: "/ready", timeoutMs: limitMs });
+        if (response?.status === 200) return performance.now() - this.startedMs;
+        if (this.hasExited) throw new Error(`the node exited before it was ready: ${this.logTail()}`);
         await Bun.sleep(READY_POLL_MS);
       }
-      throw new Error(`the node was not ready after ${limitMs} ms: ${this.lastWords()}`);
+      throw new Error(`the node was not ready after ${limitMs} ms: ${this.logTail()}`);
     } finally {
       connection.close();
     }
@@ -123,19 +120,19 @@ export class NodeProcess {
     this.#child.kill(signal);
   }
 
-  /** `kill -9`; resolves when the process is gone. */
+  /** Sends SIGKILL and resolves once the process has exited. */
   async kill(): Promise<void> {
     this.#child.kill("SIGKILL");
     await this.exited;
   }
 
-  /** SIGTERM; resolves with the exit code. */
+  /** Sends SIGTERM and resolves with the exit code. */
   async stop(): Promise<number | null> {
     this.#child.kill("SIGTERM");
     return (await this.exited).exitCode;
   }
 
-  lastWords(): string {
+  logTail(): string {
     return statSync(this.logPath, { throwIfNoEntry: false })?.isFile() === true ? readFileSync(this.logPath, "utf8").slice(-3000) : "";
   }
 }
@@ -145,20 +142,20 @@ export interface FailedStart {
   readonly errors: string;
 }
 
-/** Runs `pico serve` where it is expected to refuse; its log is off, so that stderr is the refusal. */
-export async function refusedStart(options: Omit<NodeOptions, "logPath">): Promise<FailedStart> {
+/** Runs a `pico serve` that is expected to refuse to start. Logging is off, so stderr contains only the error. */
+export async function failedStart(options: Omit<NodeOptions, "logPath">): Promise<FailedStart> {
   const { program, ports, dataDirectory, flags = [] } = options;
-  const words = ["serve", "--data-dir", dataDirectory, "--log-level", "silent"];
-  words.push("--listen", `127.0.0.1:${ports.pico}`, "--ds-listen", `127.0.0.1:${ports.durableStreams}`);
-  words.push("--admin-listen", `127.0.0.1:${ports.admin}`, ...flags);
-  const child = Bun.spawn([...program, ...words], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "ignore", "pipe"] });
+  const args = ["serve", "--data-dir", dataDirectory, "--log-level", "silent"];
+  args.push("--listen", `127.0.0.1:${ports.pico}`, "--ds-listen", `127.0.0.1:${ports.durableStreams}`);
+  args.push("--admin-listen", `127.0.0.1:${ports.admin}`, ...flags);
+  const child = Bun.spawn([...program, ...args], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "ignore", "pipe"] });
   const timer = setTimeout(() => child.kill("SIGKILL"), START_MS_MAX);
   const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
   clearTimeout(timer);
   return { exitCode, errors };
 }
 
-/** Variables of the person who runs the tests must not reach the node. */
+/** The developer's own `PICO_` variables must not reach the node. */
 function cleanEnvironment(): Record<string, string> {
   const entries = Object.entries(process.env).filter(([name, value]) => value !== undefined && !name.startsWith("PICO_"));
   return Object.fromEntries(entries) as Record<string, string>;

@@ -1,10 +1,10 @@
-/** Sockets of clients that do not behave: they stall while they send, or stop reading what they asked for. */
+/** Sockets of misbehaving clients, which stall while sending or stop reading the response. */
 import { connect, type Socket } from "node:net";
 
 /** Connects and sends these bytes; resolves once connected. */
 export async function openSocket(port: number, bytes: string): Promise<Socket> {
   const socket = connect(port, "127.0.0.1");
-  socket.on("error", () => {}); // The server may cut it at any time.
+  socket.on("error", () => {}); // The server may close the connection at any time.
   await new Promise<void>((resolve, reject) => {
     socket.once("connect", resolve);
     socket.once("error", reject);

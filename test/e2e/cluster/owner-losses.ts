@@ -1,12 +1,12 @@
 /**
- * How long streams take no append when their owner is lost: from that moment until the last of them had an acknowledgement
- * that was asked for behind it.
+ * Measures how long streams accept no appends after their owner is lost: until each has acknowledged a request sent after the
+ * loss.
  *
- * Another owner that is lost before that may be the one that was about to serve them: then they wait for one more failover, and the limit counts
- * anew from that loss. Never for more than twice the limit in all: nodes are lost all the time, which must not excuse any outage.
+ * A second node lost in that time may be the one that was taking them over. They then need another failover, so the limit
+ * restarts from that loss. The total may never exceed twice the limit, or frequent losses would excuse any outage.
  */
 import type { ClusterProducer } from "./cluster-client.ts";
-import { describeTimes } from "./time-figures.ts";
+import { describeTimes } from "./describe-times.ts";
 
 interface Loss {
   readonly nodeId: number;
@@ -23,20 +23,23 @@ export class OwnerLosses {
     this.#producers = producers;
   }
 
-  /** The node behind this port of the Pico listener has just been lost. */
+  /** Records that the node with this Pico port has just been lost. */
   add(nodeId: number, port: number): void {
     const atMs = performance.now();
-    // One that is lost again before it served anything has lost nothing.
+    // A node that is lost again before it has served an append causes no outage.
     const sinceMs = this.#losses.findLast((loss) => loss.nodeId === nodeId)?.atMs ?? 0;
-    const owned = this.#producers.filter(({ origin }) => origin.port === port && origin.askedMs > sinceMs);
+    const owned = this.#producers.filter(({ origin }) => origin.port === port && origin.sentMs > sinceMs);
     const unavailableMs = Promise.all(owned.map((producer) => producer.acknowledgedSince(atMs))).then(() => performance.now() - atMs);
-    // Looked at in the end.
+    // `check` reports the rejection.
     unavailableMs.catch(() => {});
     this.#losses.push({ nodeId, atMs, streamCount: owned.length, unavailableMs });
   }
 
-  /** Waits until all streams went on, prints the times, and returns the outages that lasted `limitMs` without a further loss, or twice that. */
-  async judge(limitMs: number): Promise<readonly string[]> {
+  /**
+   * Waits until all streams have resumed and prints the times. Returns the outages that exceeded `limitMs` with no further loss,
+   * or twice that in total.
+   */
+  async check(limitMs: number): Promise<readonly string[]> {
     const problems: string[] = [];
     const alone: number[] = [];
     const followed: number[] = [];
@@ -48,14 +51,14 @@ export class OwnerLosses {
       if (ms <= limitMs) continue;
       const others = meanwhile.map((other) => `; node ${other.nodeId} was lost after ${Math.round(other.atMs - atMs)} ms`);
       const since = new Date(performance.timeOrigin + atMs).toISOString();
-      const outage = `${streamCount} streams of node ${nodeId} took no append for ${Math.round(ms)} ms from ${since}${others.join("")}`;
+      const outage = `${streamCount} streams of node ${nodeId} accepted no append for ${Math.round(ms)} ms from ${since}${others.join("")}`;
       const lossTimes = [atMs, ...meanwhile.map((other) => other.atMs)];
       const isLate = ms > 2 * limitMs || lossTimes.some((lostMs, at) => (lossTimes[at + 1] ?? atMs + ms) - lostMs > limitMs);
       if (isLate) problems.push(outage);
       else console.log(outage);
     }
     console.log(
-      `streams of a lost owner went on after: ${describeTimes(alone)}; where another owner was lost meanwhile: ${describeTimes(followed)}`,
+      `streams of a lost owner resumed after: ${describeTimes(alone)}; if another owner was lost meanwhile: ${describeTimes(followed)}`,
     );
     return problems;
   }

@@ -1,9 +1,9 @@
-/** Commands of `pico` as real processes: what they are given, say, and end with. */
+/** Runs `pico` commands as real processes, and captures their output and exit code. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { program } from "./test-node.ts";
 
 export interface CommandEnd {
-  /** Null where a signal ended it. */
+  /** Null if a signal ended the process. */
   readonly exitCode: number | null;
   readonly output: string;
   readonly errors: string;
@@ -16,10 +16,10 @@ export class PicoCommand {
   errors = "";
   #wakers: (() => void)[] = [];
 
-  /** `variables`: all of the command's environment. */
-  constructor(words: readonly string[], variables: Readonly<Record<string, string>> = {}) {
+  /** `variables` is the command's entire environment. */
+  constructor(args: readonly string[], variables: Readonly<Record<string, string>> = {}) {
     const [file = "", ...first] = program;
-    this.child = spawn(file, [...first, ...words], { cwd: "/", env: { ...variables }, stdio: ["pipe", "pipe", "pipe"] });
+    this.child = spawn(file, [...first, ...args], { cwd: "/", env: { ...variables }, stdio: ["pipe", "pipe", "pipe"] });
     // A command that ends early does not read the rest.
     this.child.stdin?.on("error", () => {});
     this.child.stdout?.on("data", (chunk: Buffer) => {
@@ -38,22 +38,22 @@ export class PicoCommand {
     });
   }
 
-  /** Runs one to its end, with `input` as the whole of stdin. */
+  /** Runs a command to completion, with `input` as its stdin. */
   static async run(
-    words: readonly string[],
+    args: readonly string[],
     input: string | Uint8Array = "",
     variables: Readonly<Record<string, string>> = {},
   ): Promise<CommandEnd> {
-    const command = new PicoCommand(words, variables);
+    const command = new PicoCommand(args, variables);
     command.child.stdin?.end(input);
     return command.ended;
   }
 
-  /** Resolves once it has said what `isSaid` looks for; rejects if it ends before. */
-  async said(isSaid: (command: PicoCommand) => boolean): Promise<void> {
-    while (!isSaid(this)) {
+  /** Resolves once the command's output satisfies `matches`. Rejects if the command exits first. */
+  async waitFor(matches: (command: PicoCommand) => boolean): Promise<void> {
+    while (!matches(this)) {
       if (this.child.exitCode !== null || this.child.signalCode !== null)
-        throw new Error(`it ended with ${this.child.exitCode}: ${this.errors}`);
+        throw new Error(`the command exited with ${this.child.exitCode}: ${this.errors}`);
       await new Promise<void>((resolve) => this.#wakers.push(resolve));
     }
   }

@@ -1,20 +1,20 @@
-/** Nodes 1 to N as real processes on one database and one bucket, each with a folder and ports of its own. */
+/** Runs nodes 1 to N as real processes on one database and one bucket, each with its own directory and ports. */
 import { copyFileSync, mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { NodeProcess } from "./node-process.ts";
 import { TestNode } from "./test-node.ts";
 
-export interface ClusterPlaces {
+export interface ClusterOptions {
   /** URL of the database. */
   readonly metadata: string;
   /** URI of the bucket. */
   readonly storage: string;
-  /** Variables of the nodes beside those of this process. */
+  /** Variables added to the nodes' environment. */
   readonly environment?: Readonly<Record<string, string>>;
   /** @default 3 */
   readonly size?: number;
-  /** Of each node beside these places. */
+  /** Returns additional flags for a node. */
   readonly flagsOf?: (nodeId: number) => readonly string[];
 }
 
@@ -24,7 +24,7 @@ export class PostgresCluster implements AsyncDisposable {
     private readonly flagsOf: (nodeId: number) => readonly string[],
   ) {}
 
-  static async start({ metadata, storage, environment, size = 3, flagsOf = () => [] }: ClusterPlaces): Promise<PostgresCluster> {
+  static async start({ metadata, storage, environment, size = 3, flagsOf = () => [] }: ClusterOptions): Promise<PostgresCluster> {
     const nodes = await Promise.all(Array.from({ length: size }, () => TestNode.create(undefined, environment)));
     const cluster = new PostgresCluster(nodes, (nodeId) => ["--meta-url", metadata, "--storage", storage, ...flagsOf(nodeId)]);
     try {
@@ -42,22 +42,22 @@ export class PostgresCluster implements AsyncDisposable {
     return node;
   }
 
-  /** A life of the node; returns at once. */
+  /** Starts a new process for the node, without waiting until it is ready. */
   spawn(nodeId: number): NodeProcess {
     return this.node(nodeId).spawn("--node-id", String(nodeId), ...this.flagsOf(nodeId));
   }
 
-  /** Of the Pico listeners, beginning with this node's. */
+  /** Returns the ports of the Pico listeners, starting with this node's. */
   portsFrom(nodeId: number): number[] {
     const ports = this.nodes.map((node) => node.ports.pico);
     return [...ports.slice(nodeId - 1), ...ports.slice(0, nodeId - 1)];
   }
 
-  /** Copies the logs to a folder that outlives the cluster; returns it. */
+  /** Copies the logs to a directory that outlives the cluster, and returns its path. */
   keepLogs(): string {
-    const folder = mkdtempSync(join(tmpdir(), "pico-logs-"));
-    for (const [at, { logPath }] of this.nodes.entries()) copyFileSync(logPath, join(folder, `node-${at + 1}`));
-    return folder;
+    const directory = mkdtempSync(join(tmpdir(), "pico-logs-"));
+    for (const [at, { logPath }] of this.nodes.entries()) copyFileSync(logPath, join(directory, `node-${at + 1}`));
+    return directory;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,4 +1,4 @@
-/** Which nodes share a WAL in Postgres is told by their URLs and by the database. */
+/** Nodes share a WAL in Postgres only if both the URL and the database's identity match. */
 import { expect, test } from "bun:test";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
@@ -27,7 +27,7 @@ describeOnPostgres("a WAL in Postgres", (server) => {
   );
 
   test(
-    "is left alone by nodes that find another database at the same URL",
+    "is not taken over by a node that finds a different database at the same URL",
     async () => {
       await using objects = await makeTemporaryFolder();
       const metadata = server().url(await server().makeDatabase());
@@ -44,14 +44,16 @@ describeOnPostgres("a WAL in Postgres", (server) => {
       await admin.unsafe(`CREATE DATABASE ${name}`);
       await admin.end();
 
-      const places = ["--meta-url", metadata, "--storage", storage];
+      const locations = ["--meta-url", metadata, "--storage", storage];
       await using other = await TestNode.create();
-      await other.start("--node-id", "2", ...places, ...wal);
-      await eventually("the owner is missed", async () => /cannot take over the WAL|recover/.test(await Bun.file(other.logPath).text()));
+      await other.start("--node-id", "2", ...locations, ...wal);
+      await eventually("the owner's failure is detected", async () =>
+        /cannot take over the WAL|recover/.test(await Bun.file(other.logPath).text()),
+      );
       expect(await Bun.file(other.logPath).text()).toContain("cannot take over the WAL");
-      const refused = await owner.refused({ flags: [...places, ...wal] });
-      expect(refused.errors).toContain("may hold acknowledged records");
-      await owner.start(...places, "--wal", server().url("original", "allowUnsafe=true"));
+      const rejected = await owner.failToStart({ flags: [...locations, ...wal] });
+      expect(rejected.errors).toContain("may hold acknowledged records");
+      await owner.start(...locations, "--wal", server().url("original", "allowUnsafe=true"));
       expect((await owner.read("/s")).body.toString()).toBe("one;");
     },
     TEST_MS,

@@ -1,4 +1,4 @@
-/** A node whose metadata is in Postgres: it leaves nothing that matters on its machine but a local WAL, if it has one. */
+/** A node with its metadata in Postgres keeps no state on its machine, except for a local WAL if it has one. */
 import { expect, test } from "bun:test";
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -12,17 +12,17 @@ import { PicoCommand } from "./pico-command.ts";
 import { TestNode } from "./test-node.ts";
 
 const TEST_MS = 120_000;
-/** A heartbeat tells what is durable. */
-const TOLD_MS = 2000;
+/** Long enough for a heartbeat to report what is durable. */
+const HEARTBEAT_WAIT_MS = 2000;
 
-/** A database of its own, and the URL of it. */
+/** Creates a database and returns its URL. */
 async function makeUrl(server: PostgresServer): Promise<string> {
   return server.url(await server.makeDatabase());
 }
 
 describeOnPostgres("a node on Postgres", (server) => {
   test(
-    "and a directory has what it acknowledged behind a kill and behind a stop",
+    "with objects in a directory keeps acknowledged records across a kill and a stop",
     async () => {
       await using node = await TestNode.create();
       const flags = ["--meta-url", await makeUrl(server())];
@@ -43,7 +43,7 @@ describeOnPostgres("a node on Postgres", (server) => {
   );
 
   test(
-    "serves what it owns while the server is away, and creates again when it is back, after a crash of it too",
+    "serves its streams while Postgres is stopped or crashed, and creates streams again once it is back",
     async () => {
       await using node = await TestNode.create();
       await node.start("--meta-url", await makeUrl(server()));
@@ -52,15 +52,15 @@ describeOnPostgres("a node on Postgres", (server) => {
         await server().halt(signal);
         try {
           expect((await node.append("/s", `${signal};`)).status).toBe(200);
-          const refused = await node.send({ method: "PUT", path: `/${signal}`, headers: { "content-type": "text/plain" } });
-          // A command that went into a connection which was not yet known to be closed has an open outcome.
-          expect(`${refused.status} ${refused.body}`).toMatch(/^503 |^500 .*"unknown_outcome"/);
+          const rejected = await node.send({ method: "PUT", path: `/${signal}`, headers: { "content-type": "text/plain" } });
+          // A command sent on a connection not yet known to be closed has an unknown outcome.
+          expect(`${rejected.status} ${rejected.body}`).toMatch(/^503 |^500 .*"unknown_outcome"/);
         } finally {
           await server().resume();
         }
         await eventually("a stream is created", async () => {
-          const answer = await node.send({ method: "PUT", path: `/${signal}`, headers: { "content-type": "text/plain" } });
-          return answer.status === 201 || answer.status === 200;
+          const response = await node.send({ method: "PUT", path: `/${signal}`, headers: { "content-type": "text/plain" } });
+          return response.status === 201 || response.status === 200;
         });
       }
       expect((await node.read("/s")).body.toString()).toBe("SIGINT;SIGKILL;");
@@ -70,14 +70,14 @@ describeOnPostgres("a node on Postgres", (server) => {
   );
 
   test(
-    "waits at its start for a server that is away",
+    "waits at startup until Postgres is reachable",
     async () => {
       await using node = await TestNode.create();
       const url = await makeUrl(server());
       await server().halt("SIGINT");
       try {
         node.spawn("--meta-url", url);
-        await eventually("it says so", async () => node.process.lastWords().includes("cannot reach the database yet"));
+        await eventually("the node logs that it is waiting", async () => node.process.logTail().includes("cannot reach the database yet"));
         expect(node.process.hasExited).toBe(false);
       } finally {
         await server().resume();
@@ -89,33 +89,33 @@ describeOnPostgres("a node on Postgres", (server) => {
   );
 
   test(
-    "is refused by a wrong password or database, and beside a store that an empty database does not know",
+    "refuses to start with a wrong password or database, or with an empty database and a store that has data",
     async () => {
       await using node = await TestNode.create();
       const url = await makeUrl(server());
       for (const wrong of [url.replace(/:[^:@]*@/, ":wrong-secret@"), server().url("nowhere")]) {
-        const { exitCode, errors } = await node.refused({ flags: ["--meta-url", wrong] });
+        const { exitCode, errors } = await node.failToStart({ flags: ["--meta-url", wrong] });
         expect([exitCode, errors]).toEqual([
           1,
           expect.stringMatching(/^pico: connecting failed in postgres:\/\/127.0.0.1:\d+\/\w+: .+\n$/),
         ]);
         expect(errors).not.toContain("secret");
-        const ofWal = await node.refused({ flags: ["--meta-url", url, "--wal", wrong] });
+        const ofWal = await node.failToStart({ flags: ["--meta-url", url, "--wal", wrong] });
         expect([ofWal.exitCode, ofWal.errors]).toEqual([1, expect.stringContaining("connecting failed in ")]);
         expect(ofWal.errors).not.toContain("--meta-url");
       }
       await node.start("--meta-url", url);
       await node.create("/s");
       expect((await node.append("/s", "one")).status).toBe(200);
-      // With an object in the store, which a WAL elsewhere leaves where it is.
+      // Stopping uploads an object, so the store has data even if the WAL is moved elsewhere.
       expect(await node.process.stop()).toBe(0);
 
       const emptyName = await server().makeDatabase();
       const emptyUrl = server().url(emptyName);
       const client = server().client(emptyName);
       for (const flags of [[], ["--wal", `${emptyUrl}?allowUnsafe=true`]]) {
-        const empty = await node.refused({ flags: ["--meta-url", emptyUrl, ...flags] });
-        expect([empty.exitCode, empty.errors]).toEqual([1, expect.stringContaining("is empty, and ")]);
+        const empty = await node.failToStart({ flags: ["--meta-url", emptyUrl, ...flags] });
+        expect([empty.exitCode, empty.errors]).toEqual([1, expect.stringContaining("is empty, but ")]);
         expect(await client`SELECT to_regnamespace('pico') IS NULL AS is_untouched`).toMatchObject([{ is_untouched: true }]);
       }
       await client.end();
@@ -124,12 +124,12 @@ describeOnPostgres("a node on Postgres", (server) => {
   );
 
   test(
-    "whose disk is gone with its WAL is refused on another one, until an operator gives up what only that had",
+    "refuses to start after losing the disk with its WAL, until --accept-missing discards the records that were only there",
     async () => {
       await using node = await TestNode.create();
       await using objects = await makeTemporaryFolder();
-      const places = ["--meta-url", await makeUrl(server()), "--storage", `1@file://${objects.path}/objects`];
-      const flagsOf = ({ dataDirectory }: Pick<TestNode, "dataDirectory">) => [...places, "--wal", `2@file://${dataDirectory}/wal`];
+      const locations = ["--meta-url", await makeUrl(server()), "--storage", `1@file://${objects.path}/objects`];
+      const flagsOf = ({ dataDirectory }: Pick<TestNode, "dataDirectory">) => [...locations, "--wal", `2@file://${dataDirectory}/wal`];
       await node.start(...flagsOf(node));
       await node.create("/s");
       expect((await node.append("/s", "uploaded;")).status).toBe(200);
@@ -138,13 +138,13 @@ describeOnPostgres("a node on Postgres", (server) => {
       expect((await node.append("/s", "lost;")).status).toBe(200);
       await node.create("/late");
       expect((await node.append("/late", "lost;")).status).toBe(200);
-      await Bun.sleep(TOLD_MS);
+      await Bun.sleep(HEARTBEAT_WAIT_MS);
       await node.process.kill();
       await using other = await TestNode.create();
-      // Under the same path, and under another one.
+      // Try both the same path and a different one.
       rmSync(join(node.dataDirectory, "wal"), { recursive: true });
       for (const { dataDirectory } of [node, other]) {
-        const { exitCode, errors } = await other.refused({ flags: flagsOf({ dataDirectory }) });
+        const { exitCode, errors } = await other.failToStart({ flags: flagsOf({ dataDirectory }) });
         expect([exitCode, errors]).toEqual([1, expect.stringContaining("--accept-missing")]);
       }
       await other.start(...flagsOf(other), "--accept-missing");
@@ -159,7 +159,7 @@ describeOnPostgres("a node on Postgres", (server) => {
   );
 
   test(
-    "stops and says why when the database is set back under it",
+    "stops and logs why if the database is rolled back while it runs",
     async () => {
       await using node = await TestNode.create();
       const url = await makeUrl(server());
@@ -171,13 +171,13 @@ describeOnPostgres("a node on Postgres", (server) => {
       await client`DELETE FROM pico.log WHERE log_index > ${before?.head ?? ""}`;
       await client.end();
       expect(await node.process.exited).toEqual({ exitCode: 1, signal: null });
-      expect(node.process.lastWords()).toContain("rolled back or replaced; nothing was deleted");
+      expect(node.process.logTail()).toContain("rolled back or replaced; nothing was deleted");
     },
     TEST_MS,
   );
 
   test(
-    "is told by pico doctor of a database that answers, and of one that does not",
+    "is checked by pico doctor, which distinguishes a reachable database from a missing one",
     async () => {
       await using node = await TestNode.create();
       const { pico, durableStreams, admin } = await freePorts();
@@ -189,10 +189,10 @@ describeOnPostgres("a node on Postgres", (server) => {
         "--admin-listen",
         `127.0.0.1:${admin}`,
       ];
-      const words = ["doctor", "--data-dir", node.dataDirectory, ...listeners, "--meta-url"];
-      const fresh = await PicoCommand.run([...words, await makeUrl(server())]);
+      const args = ["doctor", "--data-dir", node.dataDirectory, ...listeners, "--meta-url"];
+      const fresh = await PicoCommand.run([...args, await makeUrl(server())]);
       expect(fresh.output).toMatch(/ok\s+database\s+postgres:\/\/127.0.0.1:\d+\/\w+ is reachable and has no cluster yet/);
-      const missing = await PicoCommand.run([...words, server().url("nowhere")]);
+      const missing = await PicoCommand.run([...args, server().url("nowhere")]);
       expect(missing.exitCode).toBe(1);
       expect(missing.output).toMatch(/fail\s+database\s+.*create the database/);
     },
@@ -200,14 +200,14 @@ describeOnPostgres("a node on Postgres", (server) => {
   );
 
   test(
-    "with its WAL there goes on behind a kill on another machine that shares the objects, and leaves no row behind a stop",
+    "with its WAL in Postgres resumes on another machine after a kill, and leaves no WAL rows after a stop",
     async () => {
       await using objects = await makeTemporaryFolder();
       await using first = await TestNode.create();
       await using second = await TestNode.create();
       const url = await makeUrl(server());
       const flags = ["--meta-url", url, "--storage", `1@file://${objects.path}/objects`, "--wal"];
-      const unsafe = await first.refused({ flags: [...flags, url] });
+      const unsafe = await first.failToStart({ flags: [...flags, url] });
       expect([unsafe.exitCode, unsafe.errors]).toEqual([1, expect.stringContaining("fsync = off")]);
       const wal = `${url}?allowUnsafe=true`;
       await first.start(...flags, wal);
@@ -230,7 +230,7 @@ describeOnPostgres("a node on Postgres", (server) => {
   );
 
   test(
-    "with its WAL there acknowledges nothing while the server is away, and goes on when it is back",
+    "with its WAL in Postgres acknowledges nothing during an outage, and resumes afterwards",
     async () => {
       await using node = await TestNode.create();
       const url = await makeUrl(server());
@@ -240,9 +240,9 @@ describeOnPostgres("a node on Postgres", (server) => {
       await server().halt("SIGKILL");
       const waiting = node.append("/s", "two;");
       await server().resume();
-      // It was held until the server was back, or refused before it was offered.
+      // The append was either held until Postgres was back, or rejected before it reached the WAL.
       const isTaken = (await waiting).status === 200;
-      await eventually("an append is taken", async () => (await node.append("/s", "three;")).status === 200);
+      await eventually("an append is accepted", async () => (await node.append("/s", "three;")).status === 200);
       expect((await node.read("/s")).body.toString()).toMatch(isTaken ? /^one;two;(three;)+$/ : /^one;(two;)?(three;)+$/);
       expect(await node.process.stop()).toBe(0);
     },
@@ -251,7 +251,7 @@ describeOnPostgres("a node on Postgres", (server) => {
 
   describeOnMinio("and a bucket", (minio) => {
     test(
-      "goes on behind a kill on another machine, which has nothing of it",
+      "resumes after a kill on another machine that has no local state",
       async () => {
         await using first = await TestNode.create();
         await using second = await TestNode.create();
@@ -270,7 +270,7 @@ describeOnPostgres("a node on Postgres", (server) => {
     );
 
     test(
-      "fences its twin that stood still on another machine, which ends when it goes on",
+      "fences a paused process with the same node id on another machine, which exits on resuming",
       async () => {
         await using first = await TestNode.create();
         await using second = await TestNode.create();
@@ -278,14 +278,14 @@ describeOnPostgres("a node on Postgres", (server) => {
         await first.start(...flags);
         await first.create("/s");
         expect((await first.append("/s", "one;")).status).toBe(200);
-        const alive = await second.refused({ flags });
+        const alive = await second.failToStart({ flags });
         expect([alive.exitCode, alive.errors]).toEqual([1, expect.stringContaining("is alive")]);
         first.process.signal("SIGSTOP");
         await second.start(...flags);
         expect((await second.append("/s", "two;")).status).toBe(200);
         first.process.signal("SIGCONT");
         expect(await first.process.exited).toEqual({ exitCode: 1, signal: null });
-        expect(first.process.lastWords()).toMatch(/fenced/);
+        expect(first.process.logTail()).toMatch(/fenced/);
         expect((await second.read("/s")).body.toString()).toBe("one;two;");
         expect(await second.process.stop()).toBe(0);
       },

@@ -1,4 +1,4 @@
-/** What meets a real process from outside: its twin, its ports, its folders, its signals, its clients' ends. */
+/** Tests a real process against its environment: a duplicate process, ports in use, unusable directories, signals and disconnects. */
 import { afterAll, expect, test } from "bun:test";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,10 +9,10 @@ import { freePorts } from "./node-process.ts";
 import { TestNode } from "./test-node.ts";
 
 const TEST_MS = 60_000;
-/** Longer than the failover limit and than a lease. */
+/** Longer than both the failover timeout and a lease. */
 const PAUSE_MS = 11_000;
-/** A heartbeat tells what is durable. */
-const TOLD_MS = 2000;
+/** Long enough for a heartbeat to report what is durable. */
+const HEARTBEAT_WAIT_MS = 2000;
 
 const probe = await mountSmallDisk(64);
 const readOnlyDisk = typeof probe === "string" ? null : probe;
@@ -23,14 +23,14 @@ afterAll(async () => {
 });
 
 test(
-  "a write-ahead log in memory is gone with its process, and the next start misses nothing",
+  "an in-memory WAL is lost with its process, and the next start does not report it as missing",
   async () => {
     await using node = await TestNode.create();
     const flags = ["--wal", "1@mem://gone"];
     await node.start(...flags);
     await node.create("/s");
     expect((await node.append("/s", "gone")).status).toBe(200);
-    await Bun.sleep(TOLD_MS);
+    await Bun.sleep(HEARTBEAT_WAIT_MS);
     await node.restart(...flags);
     expect((await node.read("/s")).body.toString()).toBe("");
   },
@@ -38,21 +38,21 @@ test(
 );
 
 test(
-  "a second process on one data directory is refused with the directory and the first one's id, which goes on",
+  "a second process on a data directory refuses to start, names the directory and the first process, and does not disturb it",
   async () => {
     await using node = await TestNode.create();
     await node.start();
     await node.create("/s");
-    const refusal = await node.refused({ ports: await freePorts() });
-    expect(refusal.exitCode).toBe(1);
-    expect(refusal.errors).toMatch(/^pico: .+\n$/);
-    expect(refusal.errors).toContain(node.dataDirectory);
-    expect(refusal.errors).toContain(`process ${node.process.pid} `);
+    const rejection = await node.failToStart({ ports: await freePorts() });
+    expect(rejection.exitCode).toBe(1);
+    expect(rejection.errors).toMatch(/^pico: .+\n$/);
+    expect(rejection.errors).toContain(node.dataDirectory);
+    expect(rejection.errors).toContain(`process ${node.process.pid} `);
     expect((await node.append("/s", "one")).status).toBe(200);
 
-    // A frozen process holds its directory as well.
+    // A paused process also keeps its lock on the directory.
     node.process.signal("SIGSTOP");
-    expect((await node.refused({ ports: await freePorts() })).exitCode).toBe(1);
+    expect((await node.failToStart({ ports: await freePorts() })).exitCode).toBe(1);
     node.process.signal("SIGCONT");
     expect((await node.append("/s", "two")).status).toBe(200);
     expect((await node.read("/s")).body.toString()).toBe("onetwo");
@@ -62,13 +62,13 @@ test(
 );
 
 test.each(["pico", "durableStreams", "admin"] as const)(
-  "a process whose %s port is in use is refused with the address, and takes nothing from the one that has it",
+  "a process whose %s port is in use refuses to start, names the address, and does not disturb the port's holder",
   async (listener) => {
     await using first = await TestNode.create();
     await using second = await TestNode.create();
     await first.start();
     await first.create("/s");
-    const { exitCode, errors } = await second.refused({ ports: { ...second.ports, [listener]: first.ports[listener] } });
+    const { exitCode, errors } = await second.failToStart({ ports: { ...second.ports, [listener]: first.ports[listener] } });
     expect(exitCode).toBe(1);
     expect(errors).toMatch(/^pico: .+\n$/);
     expect(errors).toContain(`127.0.0.1:${first.ports[listener]}`);
@@ -80,13 +80,13 @@ test.each(["pico", "durableStreams", "admin"] as const)(
 );
 
 test(
-  "a folder that cannot be made is refused with its path",
+  "a data directory that cannot be created fails startup with its path",
   async () => {
     await using node = await TestNode.create();
     mkdirSync(node.folder, { recursive: true });
     writeFileSync(join(node.folder, "file"), "");
     const dataDirectory = join(node.folder, "file", "data");
-    const { exitCode, errors } = await node.refused({ dataDirectory });
+    const { exitCode, errors } = await node.failToStart({ dataDirectory });
     expect(exitCode).toBe(1);
     expect(errors).toMatch(/^pico: .+\n$/);
     expect(errors).toContain(dataDirectory);
@@ -95,12 +95,12 @@ test(
 );
 
 test.skipIf(readOnlyDisk === null)(
-  `a disk that is mounted read-only is refused with its path${readOnlyDisk === null ? ` (skipped: ${probe})` : ""}`,
+  `a read-only disk fails startup with its path${readOnlyDisk === null ? ` (skipped: ${probe})` : ""}`,
   async () => {
     if (readOnlyDisk === null) return;
     expect(await Bun.spawn(["mount", "-o", "remount,ro", readOnlyDisk.path]).exited).toBe(0);
     await using node = await TestNode.create(join(readOnlyDisk.path, "data"));
-    const { exitCode, errors } = await node.refused();
+    const { exitCode, errors } = await node.failToStart();
     expect(exitCode).toBe(1);
     expect(errors).toMatch(/^pico: .+\n$/);
     expect(errors).toContain(readOnlyDisk.path);
@@ -109,7 +109,7 @@ test.skipIf(readOnlyDisk === null)(
 );
 
 test(
-  "a process that stands still for longer than a lease goes on as the same registration, and its clients get their answers",
+  "a process paused for longer than a lease resumes with the same registration and completes the waiting requests",
   async () => {
     await using node = await TestNode.create();
     await node.start();
@@ -137,9 +137,8 @@ async function nodeEpoch(node: TestNode): Promise<number> {
   return (JSON.parse((await node.admin("/admin/cluster")).body.toString()) as { nodeEpoch: number }).nodeEpoch;
 }
 
-/** FAULTS A1: each verb, killed right behind its answer. */
 test(
-  "create, append, trim, close and delete hold when the process is killed right behind the answer",
+  "create, append, trim, close and delete survive a kill right after the response",
   async () => {
     await using node = await TestNode.create();
     await node.start();
@@ -162,12 +161,11 @@ test(
   TEST_MS,
 );
 
-/** FAULTS E1: uploaded or not, the number lives on without its records. */
 test.each([
   ["kept in the WAL alone", []],
-  ["uploaded at once", ["--wal-upload-interval-ms", "20"]],
+  ["uploaded immediately", ["--wal-upload-interval-ms", "20"]],
 ] as const)(
-  "numbers and producers of a stream outlive all its records, %s",
+  "a stream's tail and producers survive trimming all its records, %s",
   async (_, flags) => {
     await using node = await TestNode.create();
     await node.start(...flags);
@@ -190,21 +188,20 @@ test.each([
   TEST_MS,
 );
 
-/** FAULTS E3. */
 test(
-  "a name that is deleted and created again and again, through uploads and kills, shows its present life alone",
+  "a stream that is repeatedly deleted and recreated, across uploads and kills, shows only its current records",
   async () => {
     await using node = await TestNode.create();
     const flags = ["--wal-upload-interval-ms", "20"];
     await node.start(...flags);
-    for (let life = 0; life < 120; life++) {
+    for (let incarnation = 0; incarnation < 120; incarnation++) {
       await node.create("/s");
-      for (let number = 0; number < life % 4; number++) {
-        const answer = await node.append("/s", `${life}.${number};`);
-        expect(answer.headers.get("pico-start-seq")).toBe(String(number));
+      for (let number = 0; number < incarnation % 4; number++) {
+        const response = await node.append("/s", `${incarnation}.${number};`);
+        expect(response.headers.get("pico-start-seq")).toBe(String(number));
       }
-      if (life % 20 === 19) await node.restart(...flags);
-      const expected = Array.from({ length: life % 4 }, (_, number) => `${life}.${number};`).join("");
+      if (incarnation % 20 === 19) await node.restart(...flags);
+      const expected = Array.from({ length: incarnation % 4 }, (_, number) => `${incarnation}.${number};`).join("");
       expect((await node.read("/s")).body.toString()).toBe(expected);
       expect((await node.send({ method: "DELETE", path: "/s" })).status).toBe(204);
       expect((await node.read("/s")).status).toBe(404);
@@ -213,9 +210,8 @@ test(
   TEST_MS,
 );
 
-/** FAULTS A6. */
 test(
-  "clients that hang up in the middle of appends leave whole records only, and one tail for all readers",
+  "clients that disconnect during appends leave only complete records, and all readers see the same tail",
   async () => {
     await using node = await TestNode.create();
     await node.start();
@@ -223,13 +219,13 @@ test(
     const body = "x".repeat(50_000);
     const clients = Array.from({ length: 60 }, async (_, number) => {
       const connection = new HttpConnection(node.ports.pico);
-      const answer = connection.request({ method: "POST", path: "/s", headers: { "content-type": "text/plain" }, body });
-      // Some leave before the request is out, some before its answer, some stay.
+      const response = connection.request({ method: "POST", path: "/s", headers: { "content-type": "text/plain" }, body });
+      // Some disconnect before the request is sent, some before the response, and some stay connected.
       if (number % 3 !== 2) {
         await Bun.sleep(number % 3 === 0 ? 0 : number / 10);
         connection.close();
       }
-      return (await answer)?.status === 200;
+      return (await response)?.status === 200;
     });
     const acknowledged = (await Promise.all(clients)).filter(Boolean).length;
     const tail = Number((await node.send({ method: "HEAD", path: "/s" })).headers.get("pico-next-seq"));
@@ -244,27 +240,27 @@ test(
   TEST_MS,
 );
 
-/** FAULTS A4: of a stop, where one node alone cannot be fenced. */
+/** A lone node cannot be fenced, so this tests the release of waiting readers with a stop. */
 test(
-  "a graceful stop answers long polls and ends SSE at once, and takes nothing more",
+  "a graceful stop completes long polls and ends SSE responses without waiting for their timeouts",
   async () => {
     await using node = await TestNode.create();
     await node.start();
     await node.create("/s");
     const polls = Array.from({ length: 50 }, async () => {
       const connection = new HttpConnection(node.ports.pico);
-      const answer = await connection.request({ method: "GET", path: "/s?seq=0&live=long-poll" });
+      const response = await connection.request({ method: "GET", path: "/s?seq=0&live=long-poll" });
       connection.close();
-      return answer;
+      return response;
     });
     const sse = await fetch(`http://127.0.0.1:${node.ports.pico}/s?live=sse`);
     const events = sse.text();
-    await eventually("the poll is under way", async () => (await node.admin("/ready")).status === 200);
+    await eventually("the polls are in flight", async () => (await node.admin("/ready")).status === 200);
     const startedMs = performance.now();
     expect(await node.process.stop()).toBe(0);
     expect((await events).startsWith("event: control")).toBe(true);
-    for (const answer of await Promise.all(polls)) expect([204, 503, undefined]).toContain(answer?.status);
-    // Far below the 25 s of a poll and the 30 s of a stop.
+    for (const response of await Promise.all(polls)) expect([204, 503, undefined]).toContain(response?.status);
+    // Far below the 25 s long-poll timeout and the 30 s stop timeout.
     expect(performance.now() - startedMs).toBeLessThan(15_000);
   },
   TEST_MS,

@@ -1,4 +1,4 @@
-/** Three real nodes that create the same names at once: whoever was answered finds the stream on every node (FAULTS A7). */
+/** Three real nodes create the same names concurrently. Once a create is acknowledged, every node must find the stream. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { ClusterClient } from "./cluster-client.ts";
@@ -7,23 +7,23 @@ import { TestNode } from "./test-node.ts";
 const NAMES = 64;
 const TEXT = { "content-type": "text/plain" };
 
-test("behind an answered create every node appends to the stream and reads it, whoever else created it", async () => {
+test("after racing creates, every node can append to and read the stream", async () => {
   const nodes = await Promise.all([1, 2, 3].map(() => TestNode.create()));
   await using stack = new AsyncDisposableStack();
   for (const node of nodes) stack.use(node);
   const shared = nodes[0]?.folder ?? "";
-  const places = ["--meta-url", `sqlite:${join(shared, "meta.db")}`, "--storage", `-2@file://${join(shared, "objects")}`];
+  const locations = ["--meta-url", `sqlite:${join(shared, "meta.db")}`, "--storage", `-2@file://${join(shared, "objects")}`];
   for (const [at, node] of nodes.entries()) {
-    await node.start("--node-id", String(at + 1), ...places, "--wal", `-3@file://${join(node.folder, "wal")}`);
+    await node.start("--node-id", String(at + 1), ...locations, "--wal", `-3@file://${join(node.folder, "wal")}`);
   }
   const ports = nodes.map((node) => node.ports.pico);
   const from = (at: number) => [...ports.slice(at % 3), ...ports.slice(0, at % 3)];
   const race = async (name: string, at: number) => {
     const clients = [0, 1, 2].map((more) => new ClusterClient(from(at + more)));
     const [creating, appending, reading] = clients;
-    const created = await creating?.ask({ method: "PUT", path: name, headers: TEXT });
-    const appended = await appending?.ask({ method: "POST", path: name, headers: TEXT, body: `${at};` });
-    const read = await reading?.ask({ method: "GET", path: `${name}?format=raw` });
+    const created = await creating?.request({ method: "PUT", path: name, headers: TEXT });
+    const appended = await appending?.request({ method: "POST", path: name, headers: TEXT, body: `${at};` });
+    const read = await reading?.request({ method: "GET", path: `${name}?format=raw` });
     for (const client of clients) client.close();
     expect([created?.status === 200 || created?.status === 201, appended?.status, read?.status]).toEqual([true, 200, 200]);
     expect(read?.body.toString()).toContain(`${at};`);
@@ -31,7 +31,7 @@ test("behind an answered create every node appends to the stream and reads it, w
   };
   const races = Array.from({ length: NAMES }, async (_, at) => {
     const statuses = await Promise.all([0, 1, 2].map((node) => race(`/race-${at}`, node)));
-    // None where an answer was late and the client asked again.
+    // No client sees 201 if the winner's response was late and it retried.
     expect(statuses.filter((status) => status === 201).length).toBeLessThanOrEqual(1);
   });
   await Promise.all(races);

@@ -1,4 +1,4 @@
-/** Real processes whose database is lost: `pico restore` makes another one of the bucket. */
+/** Real nodes lose their database, and `pico restore` rebuilds it from the bucket. */
 import { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
 import { existsSync, readdirSync, rmSync } from "node:fs";
@@ -10,11 +10,11 @@ import { type CommandEnd, PicoCommand } from "./pico-command.ts";
 import { TestNode } from "./test-node.ts";
 
 const TEST_MS = 180_000;
-/** The mirror is a second behind, and a little. */
+/** The mirror lags by a little over a second. */
 const MIRRORED_MS = 3000;
 const ROUNDS = 3;
 
-/** Runs the command until it ends or is killed after `killMs`; null: it is left alone. */
+/** Runs `pico restore`, and kills it after `killMs` unless that is null. */
 async function restore(flags: readonly string[], killMs: number | null): Promise<CommandEnd> {
   const aws = Object.entries(process.env).filter(([name]) => name.startsWith("AWS_"));
   const variables = Object.fromEntries(aws.map(([name, value]) => [name, value ?? ""]));
@@ -34,7 +34,7 @@ async function bodies(node: TestNode, name: string): Promise<string[]> {
   return (await node.read(name)).body.toString().split(";").slice(0, -1);
 }
 
-/** Copies what is below a prefix of the bucket to another bucket, as an operator would: the mirror first. */
+/** Copies a cluster's keys to another bucket as an operator would, with the mirror first. */
 async function copyCluster(client: S3Client, clusterId: string, bucket: string): Promise<void> {
   for (const isMirror of [true, false]) {
     for (let token: string | undefined; ; ) {
@@ -50,24 +50,24 @@ async function copyCluster(client: S3Client, clusterId: string, bucket: string):
   }
 }
 
-/** Appends until the node is killed; what was acknowledged. */
+/** Appends for `forMs`, kills the node, and returns the acknowledged bodies. */
 async function writeUntilKilled(node: TestNode, name: string, prefix: string, forMs: number): Promise<string[]> {
   const acknowledged: string[] = [];
-  let isOver = false;
+  let isStopped = false;
   const writing = (async () => {
-    for (let number = 0; !isOver; number++) {
-      const answer = await node.append(name, `${prefix}.${number};`).catch(() => null);
-      if (answer?.status === 200) acknowledged.push(`${prefix}.${number}`);
+    for (let number = 0; !isStopped; number++) {
+      const response = await node.append(name, `${prefix}.${number};`).catch(() => null);
+      if (response?.status === 200) acknowledged.push(`${prefix}.${number}`);
     }
   })();
   await Bun.sleep(forMs);
   await node.process.kill();
-  isOver = true;
+  isStopped = true;
   await writing;
   return acknowledged;
 }
 
-/** Of a whole database; throws on half of one. */
+/** Returns the head of the command log. Throws if the database is incomplete. */
 function commandsIn(path: string): number {
   const database = new Database(path, { readonly: true });
   try {
@@ -84,11 +84,11 @@ async function loseAndRestore(node: TestNode, serveFlags: readonly string[], res
   const acknowledged: string[] = [];
   for (let round = 0; round < ROUNDS; round++) {
     await Bun.sleep(MIRRORED_MS);
-    // A stream of the last moment, which may be lost as a whole.
+    // The sleep lets the mirror catch up, because a stream created at the last moment may be lost entirely.
     acknowledged.push(...(await writeUntilKilled(node, "/known", `r${round}`, 300 + 400 * round)));
     expect(acknowledged.length).toBeGreaterThan(0);
     loseDatabase(node);
-    // Killed on the way, a restore leaves no database and the next one begins again; behind its last step, a whole one.
+    // A killed restore leaves either no database, and the next one starts over, or a complete one.
     for (const killMs of [150, 300, 450]) {
       await restore(restoreFlags, killMs);
       const path = join(node.dataDirectory, "meta.db");
@@ -110,7 +110,7 @@ async function loseAndRestore(node: TestNode, serveFlags: readonly string[], res
 }
 
 test(
-  "a node with a mirrored directory and its WAL, and a new database each round",
+  "a node with a mirrored directory keeps its acknowledged records across repeated losses of the database",
   async () => {
     await using node = await TestNode.create();
     await loseAndRestore(node, ["--mirror", "on"], ["--data-dir", node.dataDirectory]);
@@ -119,7 +119,7 @@ test(
 );
 
 test(
-  "a lost database beside a full bucket: start and doctor refuse, make none, and name the way back, which is then free",
+  "if the database is lost, serve and doctor fail without creating one and suggest pico restore, which then succeeds",
   async () => {
     await using node = await TestNode.create();
     await node.start("--mirror", "on");
@@ -127,9 +127,9 @@ test(
     await Bun.sleep(MIRRORED_MS);
     await node.process.kill();
     loseDatabase(node);
-    const refused = await node.refused({ flags: ["--mirror", "on"] });
-    expect(refused.exitCode).toBe(1);
-    expect(refused.errors).toContain("pico restore");
+    const rejected = await node.failToStart({ flags: ["--mirror", "on"] });
+    expect(rejected.exitCode).toBe(1);
+    expect(rejected.errors).toContain("pico restore");
     expect(readdirSync(node.dataDirectory).filter((name) => name.startsWith("meta.db"))).toEqual([]);
     const doctor = await PicoCommand.run(["doctor", "--data-dir", node.dataDirectory, "--mirror", "on"]);
     expect([doctor.exitCode, doctor.output]).toEqual([1, expect.stringMatching(/^fail +database .+pico restore/m)]);
@@ -142,7 +142,7 @@ test(
 
 describeOnMinio("restore from a bucket", (minio) => {
   test(
-    "on an empty machine, over several losses",
+    "keeps acknowledged records across repeated losses of the database",
     async () => {
       await using node = await TestNode.create();
       const storage = ["--storage", minio().uri()];
@@ -152,7 +152,7 @@ describeOnMinio("restore from a bucket", (minio) => {
   );
 
   test(
-    "the old process, paused while another machine restores, acknowledges nothing more when it goes on",
+    "a process that was paused while another machine restored acknowledges nothing after it resumes",
     async () => {
       await using old = await TestNode.create();
       await using other = await TestNode.create();
@@ -169,7 +169,7 @@ describeOnMinio("restore from a bucket", (minio) => {
       old.process.signal("SIGCONT");
       const late = await old.append("/s", "late;").catch(() => null);
       expect(late?.status ?? 503).not.toBe(200);
-      // It finds its WAL closed, or that the mirrored log went on without it.
+      // It finds either that its WAL is fenced or that the mirrored log has advanced without it.
       const exit = await Promise.race([old.process.exited, Bun.sleep(20_000).then(() => null)]);
       expect(exit).toEqual({ exitCode: 1, signal: null });
       expect(await bodies(other, "/s")).toEqual(["old", "new"]);
@@ -180,10 +180,10 @@ describeOnMinio("restore from a bucket", (minio) => {
 
   for (const [what, isWalEmpty] of [
     ["with records in its WAL", false],
-    ["whose WAL is empty, only when told that it is one", true],
+    ["with an empty WAL, which requires --force", true],
   ] as const) {
     test(
-      `a node starts on what is restored from a copy of its bucket ${what}`,
+      `a node starts after a restore from a copy of its bucket ${what}`,
       async () => {
         await using node = await TestNode.create();
         await using other = await TestNode.create();

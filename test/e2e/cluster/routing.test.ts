@@ -1,4 +1,4 @@
-/** Two real nodes on one SQLite file, asked at either of them for streams of the other. */
+/** Two real nodes share one SQLite file, and each receives requests for the other's streams. */
 import { afterEach, describe, expect, test } from "bun:test";
 import { type SplitCluster, startSplitCluster } from "../../support/split-cluster.ts";
 import type { ServerProcess } from "../pico/server-process.ts";
@@ -6,7 +6,7 @@ import { eventually } from "./eventually.ts";
 
 const TEXT = { "content-type": "text/plain" };
 const JSON_TYPE = { "content-type": "application/json" };
-/** A crowded machine starts two nodes slowly. */
+/** Starting two nodes is slow on a busy machine. */
 const LIMIT_MS = 120_000;
 
 let cluster: SplitCluster | null = null;
@@ -20,15 +20,15 @@ async function start(routing: "redirect" | "proxy" | "local"): Promise<{ owner: 
   return cluster;
 }
 
-/** Whether the node answers for the stream by itself. */
+/** Whether the node serves the stream without a redirect. */
 async function isOwnedBy(node: ServerProcess, path: string): Promise<boolean> {
-  const answer = await fetch(node.durableStreamsUrl + path, { method: "HEAD", redirect: "manual" });
-  return answer.status === 200;
+  const response = await fetch(node.durableStreamsUrl + path, { method: "HEAD", redirect: "manual" });
+  return response.status === 200;
 }
 
 describe.each(["redirect", "proxy"] as const)("with --routing %s", (routing) => {
   test(
-    "of two nodes that create a name at once one does, and its owner answers for the other",
+    "if two nodes create a name concurrently, one succeeds and the other gets the owner's response",
     async () => {
       const { owner, other } = await start(routing);
       const put = (node: ServerProcess, name: string, headers: Record<string, string>) =>
@@ -47,7 +47,7 @@ describe.each(["redirect", "proxy"] as const)("with --routing %s", (routing) => 
   );
 
   test(
-    "a fork is its source's owner's, whichever node is asked",
+    "a fork is created on the owner of its source, whichever node receives the request",
     async () => {
       const { owner, other } = await start(routing);
       await fetch(`${owner.durableStreamsUrl}/source`, { method: "PUT", headers: JSON_TYPE, body: "[1,2]" });
@@ -64,21 +64,21 @@ describe.each(["redirect", "proxy"] as const)("with --routing %s", (routing) => 
   );
 
   test(
-    "a fork that has moved away from its source is found again, whichever node is asked",
+    "repeating the create of a fork that has moved to another node returns 200 on either node",
     async () => {
       const { owner, other } = await start(routing);
-      const order = (path: string, body: object) =>
+      const postAdmin = (path: string, body: object) =>
         fetch(owner.adminUrl + path, { method: "POST", headers: JSON_TYPE, body: JSON.stringify(body) }).then(({ ok }) => ok);
-      // Without slots it would be given back.
-      expect(await order("/admin/nodes/2", { slots: 1 })).toBe(true);
+      // Without slots, node 2 would hand the fork back.
+      expect(await postAdmin("/admin/nodes/2", { slots: 1 })).toBe(true);
       await fetch(`${owner.durableStreamsUrl}/source`, { method: "PUT", headers: JSON_TYPE, body: "[1]" });
-      // Bytes, to which no type is added on the way.
+      // The body is bytes, so that fetch adds no content type.
       const fork = { method: "PUT", headers: { "stream-forked-from": "/source" }, body: new TextEncoder().encode("[2]") };
       expect((await fetch(`${owner.durableStreamsUrl}/fork`, fork)).status).toBe(201);
-      expect(await order("/admin/transfer", { stream: "/fork", toNode: 2 })).toBe(true);
+      expect(await postAdmin("/admin/transfer", { stream: "/fork", toNode: 2 })).toBe(true);
       await eventually("the other node has the fork", async () => {
-        const answer = await fetch(`${other.adminUrl}/admin/streams/fork`);
-        const { nodeId, pendingTransfer } = (await answer.json()) as { nodeId: number | null; pendingTransfer: object | null };
+        const response = await fetch(`${other.adminUrl}/admin/streams/fork`);
+        const { nodeId, pendingTransfer } = (await response.json()) as { nodeId: number | null; pendingTransfer: object | null };
         return nodeId === 2 && pendingTransfer === null;
       });
       for (const node of [other, owner]) expect((await fetch(`${node.durableStreamsUrl}/fork`, fork)).status).toBe(200);
@@ -88,15 +88,15 @@ describe.each(["redirect", "proxy"] as const)("with --routing %s", (routing) => 
   );
 
   test(
-    "what an owner wrote is served by the other node once that one has stopped",
+    "after the owner stops, the other node serves its records",
     async () => {
       const { owner, other } = await start(routing);
       await fetch(`${owner.picoUrl}/s`, { method: "PUT", headers: TEXT, body: "kept" });
       expect(await (await fetch(`${other.picoUrl}/s?format=raw`)).text()).toBe("kept");
       const stopped = owner.stop();
       await eventually("the other node serves the stream", async () => {
-        const answer = await fetch(`${other.picoUrl}/s?format=raw`).catch(() => null);
-        return answer?.status === 200 && (await answer.text()) === "kept" && (await cluster?.strayCount()) === 1;
+        const response = await fetch(`${other.picoUrl}/s?format=raw`).catch(() => null);
+        return response?.status === 200 && (await response.text()) === "kept" && (await cluster?.strayCount()) === 1;
       });
       expect(await stopped).toBe(0);
     },
@@ -105,15 +105,20 @@ describe.each(["redirect", "proxy"] as const)("with --routing %s", (routing) => 
 });
 
 test(
-  "with --routing local a stream of another node is refused, by name of that node",
+  "with --routing local, a request for another node's stream gets a 503 that names the owner",
   async () => {
     const { owner, other } = await start("local");
     await fetch(`${owner.picoUrl}/s`, { method: "PUT", headers: TEXT });
     for (const method of ["GET", "POST", "PUT"]) {
-      const answer = await fetch(`${other.picoUrl}/s`, { method, headers: TEXT, body: method === "POST" ? "x" : null, redirect: "manual" });
-      expect(answer.status).toBe(503);
-      expect(answer.headers.get("retry-after")).toBe("1");
-      expect(await answer.json()).toEqual({ error: "unavailable", message: expect.stringContaining("node 1") });
+      const response = await fetch(`${other.picoUrl}/s`, {
+        method,
+        headers: TEXT,
+        body: method === "POST" ? "x" : null,
+        redirect: "manual",
+      });
+      expect(response.status).toBe(503);
+      expect(response.headers.get("retry-after")).toBe("1");
+      expect(await response.json()).toEqual({ error: "unavailable", message: expect.stringContaining("node 1") });
     }
   },
   LIMIT_MS,

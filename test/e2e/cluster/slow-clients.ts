@@ -1,4 +1,4 @@
-/** Scenarios of clients that are slow on purpose; the tiers run them in different sizes. */
+/** Scenarios with deliberately slow clients. The regular and the long test suites run them at different sizes. */
 import { expect } from "bun:test";
 import { eventually } from "./eventually.ts";
 import { openSocket, SseSocket } from "./open-sockets.ts";
@@ -6,15 +6,12 @@ import { TestNode } from "./test-node.ts";
 
 const MIB = 1024 * 1024;
 const RECORD_BYTES = 60_000;
-/** Well above what a node takes that keeps little for each, far below what all of them would make it keep. */
+/** Well above what a node needs if it buffers little per client, and far below what unbounded buffering would need. */
 const SOCKETS_RESIDENT_MAX = 256 * MIB;
 const READERS_RESIDENT_MAX = 1024 * MIB;
 
-/**
- * FAULTS X3: sockets that stopped in the middle of a head, and such that stopped in the middle of a body,
- * on each listener. `holdMs`: how long they are held, a byte of a head now and then.
- */
-export async function stalledSendersLeaveRoom(sockets: number, holdMs: number): Promise<void> {
+/** Opens sockets on every listener that stall in the headers or in the body. They are held for `holdMs`, and send a byte now and then. */
+export async function checkStalledSenders(sockets: number, holdMs: number): Promise<void> {
   await using node = await TestNode.create();
   await node.start();
   await node.create("/s");
@@ -42,17 +39,16 @@ export async function stalledSendersLeaveRoom(sockets: number, holdMs: number): 
   expect((await node.readDurableStream("/s?offset=-1")).body.toString()).toBe("one;".repeat(appended));
   expect(node.process.residentBytes - before).toBeLessThan(SOCKETS_RESIDENT_MAX);
   for (const socket of open) socket.destroy();
-  // What was cut off is no record.
+  // An incomplete request must not become a record.
   expect((await node.read("/s")).body.toString()).toBe("one;".repeat(appended));
   expect(await node.process.stop()).toBe(0);
 }
 
 /**
- * FAULTS R7: `readers` ask for what is there, take nothing of it, and more is appended; those that go on get
- * every record. Each begins at a record of its own, so that no two read the same pages: what is made for
- * them is not shared, and a queue of it would take `readers` times the memory.
+ * Opens `readers` SSE reads that consume nothing while more is appended. Those that resume must get every record. Each starts
+ * at a different offset, so they share no pages, and unbounded queues would take `readers` times the memory.
  */
-export async function stalledReadersCostLittle(readers: number, mebibytes: number, resumed: number): Promise<void> {
+export async function checkStalledReaders(readers: number, mebibytes: number, resumed: number): Promise<void> {
   await using node = await TestNode.create();
   const caches = ["--wal-cache-size", String(32 * MIB), "--block-cache-size", String(16 * MIB), "--wal-upload-threshold", String(8 * MIB)];
   await node.start("--sse-max-duration-sec", "3600", ...caches);
@@ -62,7 +58,7 @@ export async function stalledReadersCostLittle(readers: number, mebibytes: numbe
   const appendUpTo = async (end: number) => {
     for (; count < end; count++) {
       const append = () => node.append("/s", `${count};`.padEnd(RECORD_BYTES, "x"));
-      await eventually("the append is taken", async () => (await append()).status === 200);
+      await eventually("the append is accepted", async () => (await append()).status === 200);
       if (count % 50 === 0) residentMax = Math.max(residentMax, node.process.residentBytes);
     }
   };
@@ -75,7 +71,7 @@ export async function stalledReadersCostLittle(readers: number, mebibytes: numbe
   };
   const open = await Promise.all(Array.from({ length: readers }, (_, first) => openAndStop(first)));
   await appendUpTo(total);
-  console.log(`resident at most ${Math.round(residentMax / MIB)} MiB with ${readers} readers that stopped, ${mebibytes} MiB appended`);
+  console.log(`peak resident memory ${Math.round(residentMax / MIB)} MiB with ${readers} stalled readers, ${mebibytes} MiB appended`);
   expect(residentMax).toBeLessThan(READERS_RESIDENT_MAX);
 
   for (const reader of open.slice(resumed)) reader.close();

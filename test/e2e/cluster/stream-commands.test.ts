@@ -1,4 +1,4 @@
-/** The verbs of the command line as a user runs them: outputs, exit codes, and servers that are killed meanwhile. */
+/** Runs the stream commands as a user would, and checks their output, exit codes and behaviour when the server is killed. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -24,9 +24,9 @@ function end(exitCode: number, output: string, errors: string): CommandEnd {
 }
 
 test(
-  "over the Pico protocol each verb prints what the contract says, and ends with its exit code",
+  "over the Pico protocol, each command prints its documented output and exit code",
   async () => {
-    const run = (words: string, input = "") => PicoCommand.run(words.split(" "), input, pico());
+    const run = (args: string, input = "") => PicoCommand.run(args.split(" "), input, pico());
     expect(await run("create /v/a --content-type text/plain")).toEqual(end(0, "", "created=true\n"));
     expect(await run("create v/a --content-type text/plain")).toEqual(end(0, "", "created=false\n"));
     expect(await run("create /v/a")).toMatchObject({
@@ -67,9 +67,9 @@ test(
 );
 
 test(
-  "over Durable Streams likewise, and what the protocol lacks is refused by name",
+  "over Durable Streams, each command prints its documented output, and unsupported features are rejected by name",
   async () => {
-    const run = (words: string, input = "") => PicoCommand.run(words.split(" "), input, ds());
+    const run = (args: string, input = "") => PicoCommand.run(args.split(" "), input, ds());
     expect(await run("create /w/a --content-type text/plain")).toEqual(end(0, "", "created=true\n"));
     expect(await run("head /w/a")).toEqual(end(0, `start=-1 next=${NO_OFFSET} closed=false type=text/plain\n`, ""));
     expect(await run("append /w/a", "a\nb\n")).toEqual(end(0, "", `start=- next=${offset(1)}\nstart=- next=${offset(2)}\n`));
@@ -95,7 +95,7 @@ test(
     expect(await run("close /w/a")).toEqual(end(0, "", `closed next=${offset(3)}\n`));
     expect(await run("tail /w/a")).toEqual(end(0, "", ""));
     expect(await run("delete /w/a")).toEqual(end(0, "", "deleted=true\n"));
-    // A JSON stream takes a line as the body of a request: the elements of an array are records.
+    // On a JSON stream each line is a request body, so the elements of an array become separate records.
     await run("create /w/json --content-type application/json");
     expect(await run("append /w/json", '{"a":1}\n[1,2]\n')).toMatchObject({ exitCode: 0 });
     expect(await run("read /w/json")).toEqual(end(0, `${offset(3)}\t[{"a":1},1,2]\n`, ""));
@@ -104,22 +104,22 @@ test(
 );
 
 test(
-  "flags stand before the command or behind it, and win over the environment",
+  "flags may come before or after the command, and override the environment",
   async () => {
     const [url] = Object.values(pico());
     const nowhere = { PICO_ENDPOINT: "http://127.0.0.1:1", PICO_PROTOCOL: "ds" };
     await PicoCommand.run(["create", "/flags"], "", pico());
-    for (const words of [
+    for (const args of [
       ["--endpoint", url ?? "", "--protocol=pico", "head", "/flags"],
       ["head", "/flags", `--endpoint=${url}/`, "--protocol", "pico"],
     ]) {
-      expect(await PicoCommand.run(words, "", nowhere)).toMatchObject({
+      expect(await PicoCommand.run(args, "", nowhere)).toMatchObject({
         exitCode: 0,
         output: "start=0 next=0 closed=false type=application/octet-stream\n",
       });
     }
-    const refused = await PicoCommand.run(["head", "/flags"], "", nowhere);
-    expect(refused).toMatchObject({
+    const rejected = await PicoCommand.run(["head", "/flags"], "", nowhere);
+    expect(rejected).toMatchObject({
       exitCode: 1,
       errors: expect.stringMatching(/^pico: transport: .+connection refused; start a server .+\n$/),
     });
@@ -128,7 +128,7 @@ test(
 );
 
 test(
-  "records that are no text are shown by their size; input that is none is refused behind what is durable",
+  "read shows a binary record by its size, and append rejects binary input after storing the lines before it",
   async () => {
     await PicoCommand.run(["create", "/bytes"], "", pico());
     await shared.send({
@@ -139,8 +139,8 @@ test(
     });
     expect(await PicoCommand.run(["read", "/bytes"], "", pico())).toEqual(end(0, "0\t<3 bytes>\n", ""));
     const input = Buffer.concat([Buffer.from("fine\n"), Buffer.from([0xc3, 0x28, 0x0a]), Buffer.from("never\n")]);
-    const refused = await PicoCommand.run(["append", "/bytes"], input, pico());
-    expect(refused).toMatchObject({
+    const rejected = await PicoCommand.run(["append", "/bytes"], input, pico());
+    expect(rejected).toMatchObject({
       exitCode: 1,
       errors: expect.stringMatching(/^start=1 next=2\npico: line 2 is not UTF-8: .+; 1 line is durable; /),
     });
@@ -149,13 +149,13 @@ test(
 );
 
 test(
-  "a lone line is appended at once, also with a large batch, while the input stays open",
+  "a single line is appended immediately, even with a large --batch and the input still open",
   async () => {
     await PicoCommand.run(["create", "/lone"], "", pico());
     const command = new PicoCommand(["append", "/lone", "--batch", "1000"], pico());
     for (let seq = 0; seq < 3; seq++) {
       command.write(`line ${seq}\n`);
-      await command.said(({ errors }) => errors.endsWith(`start=${seq} next=${seq + 1}\n`));
+      await command.waitFor(({ errors }) => errors.endsWith(`start=${seq} next=${seq + 1}\n`));
     }
     command.child.stdin?.end();
     expect((await command.ended).exitCode).toBe(0);
@@ -164,12 +164,12 @@ test(
 );
 
 test(
-  "an interrupted append makes durable what it read, says how much that is, and ends with 130",
+  "an interrupted append stores the lines that it has read, reports their number, and exits with 130",
   async () => {
     await PicoCommand.run(["create", "/interrupted"], "", pico());
     const command = new PicoCommand(["append", "/interrupted"], pico());
     command.write("a\nb\nunfinished");
-    await command.said(({ errors }) => errors.endsWith("next=2\n"));
+    await command.waitFor(({ errors }) => errors.endsWith("next=2\n"));
     command.child.kill("SIGINT");
     const ended = await command.ended;
     expect(ended).toMatchObject({
@@ -182,12 +182,12 @@ test(
 );
 
 test(
-  "an append that waits for input ends when the stream is closed by another",
+  "an append fails on its next line if another client closes the stream",
   async () => {
     await PicoCommand.run(["create", "/ended"], "", pico());
     const command = new PicoCommand(["append", "/ended"], pico());
     command.write("a\n");
-    await command.said(({ errors }) => errors.endsWith("next=1\n"));
+    await command.waitFor(({ errors }) => errors.endsWith("next=1\n"));
     await PicoCommand.run(["close", "/ended"], "", pico());
     command.write("b\n");
     expect(await command.ended).toMatchObject({
@@ -199,7 +199,7 @@ test(
 );
 
 test(
-  "an append whose stream is deleted and made anew meanwhile does not call the lines durable that went with it",
+  "if the stream is deleted and recreated during an append, the deleted lines are not reported as durable",
   async () => {
     for (const [variables, name] of [
       [pico(), "/lost/pico"],
@@ -208,7 +208,7 @@ test(
       await PicoCommand.run(["create", name], "", variables);
       const command = new PicoCommand(["append", name], variables);
       command.write("a\n");
-      await command.said(({ errors }) => errors.includes("next="));
+      await command.waitFor(({ errors }) => errors.includes("next="));
       await PicoCommand.run(["delete", name], "", variables);
       await PicoCommand.run(["create", name], "", variables);
       command.write("b\n");
@@ -224,7 +224,7 @@ test(
 );
 
 test(
-  "a pipe into a server that takes small requests only is appended in such",
+  "append splits its input into smaller requests if the server limits the request size",
   async () => {
     await using node = await TestNode.create();
     await node.start("--max-request-size", "65536");
@@ -239,7 +239,7 @@ test(
 );
 
 test(
-  "a reader of the output that leaves ends the command quietly; an output that cannot be written does not",
+  "a closed output pipe ends the command quietly, but any other write error fails it",
   async () => {
     await PicoCommand.run(["create", "/long"], "", pico());
     await PicoCommand.run(
@@ -262,7 +262,7 @@ test(
 );
 
 test(
-  "a file as input is read as it is, and a long read comes whole, in order",
+  "a file on stdin is appended unchanged, and a long read returns it whole and in order",
   async () => {
     await PicoCommand.run(["create", "/file"], "", pico());
     const path = join(shared.folder, "lines");
@@ -279,20 +279,20 @@ test(
 );
 
 test(
-  "a read of a stream that is made anew while its output waits fails, and prints nothing of the new one",
+  "a read fails if the stream is recreated while its output is blocked, and prints nothing from the new stream",
   async () => {
     for (const [variables, name] of [
-      [pico(), "/anew/pico"],
-      [ds(), "/anew/ds"],
+      [pico(), "/recreated/pico"],
+      [ds(), "/recreated/ds"],
     ] as const) {
-      const run = (words: string, input = "") => PicoCommand.run(words.split(" "), input, variables);
+      const run = (args: string, input = "") => PicoCommand.run(args.split(" "), input, variables);
       const fill = async (letter: string) => {
         await run(`create ${name}`);
         await run(`append ${name}`, `${letter.repeat(4_000_000)}\n`.repeat(3));
       };
       await fill("a");
       const read = new PicoCommand(["read", name], variables);
-      await read.said(({ output }) => output !== "");
+      await read.waitFor(({ output }) => output !== "");
       read.child.stdout?.pause();
       await run(`delete ${name}`);
       await fill("b");
@@ -306,7 +306,7 @@ test(
 );
 
 test(
-  "tail without -f gives the first records that come, or ends with the server's wait; with -f it goes on to the end",
+  "tail without -f ends when the long poll times out, and with -f follows until the stream is closed",
   async () => {
     for (const [name, variables] of [
       ["/tail/pico", pico()],
@@ -315,7 +315,7 @@ test(
       await PicoCommand.run(["create", name, "--content-type", "text/plain"], "", variables);
       expect(await PicoCommand.run(["tail", name], "", variables)).toEqual(end(0, "", ""));
       const following = new PicoCommand(["tail", "-f", name], variables);
-      // It begins behind the last record, so it must have looked before there is one.
+      // It starts at the tail, so keep appending until it has connected and printed a record.
       while (following.output === "") await PicoCommand.run(["append", name], "again\n", variables);
       await PicoCommand.run(["append", name], "last\n", variables);
       await PicoCommand.run(["close", name], "", variables);
@@ -328,7 +328,7 @@ test(
 );
 
 test(
-  "append, read and tail -f go on over kills of the server: each line once and in order, told on stderr",
+  "append and tail -f continue across server kills, with each line once and in order",
   async () => {
     await using node = await TestNode.create();
     await node.start("--long-poll-timeout-sec", "2");
@@ -340,8 +340,8 @@ test(
       const following = new PicoCommand(["tail", "-f", name], variables);
       const appending = new PicoCommand(["append", name], variables);
       appending.write("0;\n");
-      await appending.said(({ errors }) => errors.includes("next="));
-      // The follower may begin behind the first lines; from its first one on it must have all.
+      await appending.waitFor(({ errors }) => errors.includes("next="));
+      // The follower may miss the first lines, but must see every line after the first one that it prints.
       let count = 1;
       while (following.output === "") {
         appending.write(`${count++};\n`);
@@ -368,13 +368,13 @@ test(
   TEST_MS,
 );
 
-/** The numbers in what was appended as `7;`, whatever lines they came in. */
+/** Extracts the numbers from records of the form `7;`, however they are split into lines. */
 function numbersOf(output: string): number[] {
   return [...output.replace(/^\d+\t/gm, "").matchAll(/(\d+);/g)].map(([, number]) => Number(number));
 }
 
 test(
-  "a long read goes on over a kill of the server, at the record behind the last one that it gave",
+  "a long read resumes at the next record after the server is killed",
   async () => {
     await using node = await TestNode.create();
     await node.start();
@@ -386,8 +386,8 @@ test(
       pico(node),
     );
     const reading = new PicoCommand(["read", "/big"], pico(node));
-    // Nothing is taken from its output beyond the first piece, so it stands in the middle while the server dies.
-    await reading.said(({ output }) => output !== "");
+    // Stop consuming its output after the first chunk, so that it is mid-read when the server dies.
+    await reading.waitFor(({ output }) => output !== "");
     reading.child.stdout?.pause();
     await node.process.kill();
     const starting = node.start();
@@ -401,26 +401,26 @@ test(
 );
 
 test(
-  "a server that stays away ends the command after the time that it was given, with what is durable and how to go on",
+  "if the server stays down, commands fail after --retry-sec, and append reports what is durable and how to resume",
   async () => {
     await using node = await TestNode.create();
     await node.start();
     await PicoCommand.run(["create", "/away"], "", pico(node));
     const appending = new PicoCommand(["append", "/away", "--retry-sec", "4"], pico(node));
     const following = new PicoCommand(["tail", "-f", "/away"], { ...pico(node), PICO_RETRY_SEC: "4" });
-    const impatient = new PicoCommand(["append", "/away", "--retry-sec", "0"], pico(node));
+    const noRetry = new PicoCommand(["append", "/away", "--retry-sec", "0"], pico(node));
     appending.write("a\n");
-    await appending.said(({ errors }) => errors === "start=0 next=1\n");
-    impatient.write("b\n");
-    await impatient.said(({ errors }) => errors === "start=1 next=2\n");
-    // So that it has begun to follow.
+    await appending.waitFor(({ errors }) => errors === "start=0 next=1\n");
+    noRetry.write("b\n");
+    await noRetry.waitFor(({ errors }) => errors === "start=1 next=2\n");
+    // Wait until the follower is connected.
     while (following.output === "") {
-      impatient.write("c\n");
+      noRetry.write("c\n");
       await Bun.sleep(5);
     }
     await node.process.kill();
     appending.write("d\n");
-    impatient.write("d\n");
+    noRetry.write("d\n");
     expect(await appending.ended).toMatchObject({
       exitCode: 1,
       errors: expect.stringMatching(
@@ -431,7 +431,7 @@ test(
       exitCode: 1,
       errors: expect.stringMatching(/retrying for up to 4 s\npico: transport: /),
     });
-    const gaveUp = await impatient.ended;
+    const gaveUp = await noRetry.ended;
     expect(gaveUp.exitCode).toBe(1);
     expect(gaveUp.errors).not.toContain("retrying");
     expect(await PicoCommand.run(["tail", "-f", "/away"], "", pico(node))).toMatchObject({
@@ -443,7 +443,7 @@ test(
 );
 
 test(
-  "many appends to one stream, at once and one behind the other, use few producer ids and lose nothing",
+  "twelve concurrent append commands on one stream lose and duplicate nothing",
   async () => {
     await PicoCommand.run(["create", "/many"], "", pico());
     const ends = await Promise.all(

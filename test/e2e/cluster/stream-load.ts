@@ -1,26 +1,25 @@
 /**
- * The load of one round: streams with writers of every sort, readers that hold what they see against the
- * facts, one that trims and one that deletes, and churn of short-lived streams. Everything is drawn from
- * one seed; only the timing is the machine's.
+ * The load of one round: writers of every kind, readers that check what they see against the model, clients that trim and
+ * delete, and a churn of short-lived streams. One seed determines everything except the timing.
  */
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { HttpConnection } from "./http-connection.ts";
 import type { Ports } from "./node-process.ts";
-import { StreamFacts } from "./stream-facts.ts";
+import { StreamModel } from "./stream-model.ts";
 import { readPage } from "./stream-reading.ts";
-import { createRequest, describe, isOpenAnswer, type Protocol } from "./stream-requests.ts";
+import { createRequest, describe, isRetryable, type Protocol } from "./stream-requests.ts";
 import { StreamWriter } from "./stream-writer.ts";
 
 type Role = "steady" | "trimmed" | "closing" | "deleted";
 
 interface LoadStream {
-  readonly facts: StreamFacts;
+  readonly model: StreamModel;
   readonly role: Role;
   readonly writers: readonly StreamWriter[];
 }
 
 export interface RoundLoad {
-  /** Length of a record's text at most. */
+  /** The maximum length of a record's text. */
   readonly lengthMax: number;
   readonly hasChurn: boolean;
 }
@@ -29,8 +28,8 @@ export interface LoadCounts {
   requests: number;
   records: number;
   repeats: number;
-  /** Appends that were answered "not now". */
-  refusals: number;
+  /** Appends that got a retryable error. */
+  rejections: number;
   creates: number;
   deletes: number;
   trims: number;
@@ -42,7 +41,7 @@ const NO_COUNTS: LoadCounts = {
   requests: 0,
   records: 0,
   repeats: 0,
-  refusals: 0,
+  rejections: 0,
   creates: 0,
   deletes: 0,
   trims: 0,
@@ -59,26 +58,26 @@ const PROTOCOLS = ["pico", "durable-streams"] as const;
 
 export class StreamLoad {
   counts: LoadCounts = { ...NO_COUNTS };
-  /** Every life of every stream that was ever asked for, by the order of their creates. */
-  readonly streams: StreamFacts[] = [];
+  /** Every stream whose creation was ever attempted, in order. */
+  readonly streams: StreamModel[] = [];
   readonly #ports: Ports;
   readonly #random: SeededRandom;
   #active: LoadStream[] = [];
   #created = 0;
-  #isOver = false;
+  #isStopped = false;
 
   constructor(ports: Ports, random: SeededRandom) {
     this.#ports = ports;
     this.#random = random;
   }
 
-  /** Loads the node until `end` resolves or it no longer answers; resolves when every client has its last answer. */
+  /** Applies load until `end` resolves. Resolves once every client's last request has finished. */
   async run(round: RoundLoad, end: Promise<unknown>): Promise<void> {
-    this.#isOver = false;
+    this.#isStopped = false;
     const ended = end.then(() => {
-      this.#isOver = true;
+      this.#isStopped = true;
     });
-    this.#active = this.#active.filter(({ facts, writers }) => facts.mayExist && writers.some(({ isDone }) => !isDone));
+    this.#active = this.#active.filter(({ model, writers }) => model.mayExist && writers.some(({ isDone }) => !isDone));
     const clients = this.#active.flatMap((stream) => this.#clientsOf(stream, round));
     for (let missing = STREAMS - this.#active.length; missing > 0; missing--) clients.push(this.#addStream(round, this.#fork()));
     for (let reader = 0; reader < READERS; reader++) clients.push(this.#readAlong(this.#fork()));
@@ -86,19 +85,19 @@ export class StreamLoad {
     await Promise.all([...clients, ended]);
   }
 
-  /** Records of all rounds that were acknowledged to writers. */
+  /** The number of records acknowledged to the writers of the active streams, over all rounds. */
   get acknowledged(): number {
     return this.#active.reduce((sum, { writers }) => sum + writers.reduce((own, { appended }) => own + appended, 0), 0);
   }
 
-  /** What happened since the last call. */
+  /** Returns the counts since the last call. */
   takeCounts(): LoadCounts {
     const { counts } = this;
     this.counts = { ...NO_COUNTS };
     return counts;
   }
 
-  /** Drawn in a fixed order, so that what one client meets changes nothing for the others. */
+  /** Gives each client its own generator, in a fixed order, so that one client's draws do not affect the others. */
   #fork(): SeededRandom {
     return new SeededRandom(this.#random.below(2 ** 31));
   }
@@ -109,140 +108,140 @@ export class StreamLoad {
 
   async #addStream(round: RoundLoad, random: SeededRandom): Promise<void> {
     const role = random.pick(["steady", "steady", "trimmed", "closing", "deleted"] as const);
-    const facts = await this.#create(random, random.fraction() < 0.4);
-    if (facts === null) return;
+    const model = await this.#create(random, random.fraction() < 0.4);
+    if (model === null) return;
     const writers = Array.from({ length: 1 + random.below(3) }, (_, at) => {
       const protocol = random.pick(PROTOCOLS);
       const options = { protocol, isProducer: random.fraction() < 0.6, batchMax: random.pick([1, 4, 20]) };
-      return new StreamWriter({ id: `w${this.streams.length}.${at}`, facts, ...options, random: new SeededRandom(random.below(2 ** 31)) });
+      return new StreamWriter({ id: `w${this.streams.length}.${at}`, model, ...options, random: new SeededRandom(random.below(2 ** 31)) });
     });
-    const stream = { facts, role, writers };
+    const stream = { model, role, writers };
     this.#active.push(stream);
     await Promise.all(this.#clientsOf(stream, round));
   }
 
-  /** Null where the answer says nothing of a stream, or did not come. */
-  async #create(random: SeededRandom, isJson: boolean): Promise<StreamFacts | null> {
+  /** Returns null unless the response confirms that the stream was created. */
+  async #create(random: SeededRandom, isJson: boolean): Promise<StreamModel | null> {
     const protocol = random.pick(PROTOCOLS);
-    const facts = new StreamFacts(`/load/${++this.#created}`, isJson);
-    this.streams.push(facts);
+    const model = new StreamModel(`/load/${++this.#created}`, isJson);
+    this.streams.push(model);
     const count = Math.min(random.below(4), protocol === "durable-streams" && isJson ? 3 : 1);
-    const first = facts.begin(
+    const first = model.begin(
       `c${this.#created}`,
       0,
       Array.from({ length: count }, () => 24 + random.below(200)),
     );
-    facts.mayExist = true;
+    model.mayExist = true;
     const connection = new HttpConnection(this.#ports[protocol === "pico" ? "pico" : "durableStreams"]);
-    const answer = await connection.request(createRequest(protocol, facts.name, isJson, facts.texts(first)));
+    const response = await connection.request(createRequest(protocol, model.name, isJson, model.texts(first)));
     connection.close();
-    if (answer === null || isOpenAnswer(protocol, answer)) return null;
-    if (answer.status !== 201) {
-      facts.report(`its create was answered ${describe(answer)}`);
+    if (response === null || isRetryable(protocol, response)) return null;
+    if (response.status !== 201) {
+      model.report(`create returned ${describe(response)}`);
       return null;
     }
     this.counts.creates += 1;
-    facts.mayBeMissing = false;
-    facts.taken(first, 0);
-    return facts;
+    model.mayBeMissing = false;
+    model.accepted(first, 0);
+    return model;
   }
 
   #clientsOf(stream: LoadStream, round: RoundLoad): Promise<void>[] {
     const clients = stream.writers
       .filter(({ isDone }) => !isDone)
       .map((writer, at) => this.#write(writer, round, stream.role === "closing" && at === 0));
-    if (stream.role === "trimmed") clients.push(this.#trim(stream.facts, this.#fork()));
-    if (stream.role === "deleted") clients.push(this.#deleteLater(stream.facts, this.#fork()));
+    if (stream.role === "trimmed") clients.push(this.#trim(stream.model, this.#fork()));
+    if (stream.role === "deleted") clients.push(this.#deleteLater(stream.model, this.#fork()));
     return clients;
   }
 
   async #write(writer: StreamWriter, { lengthMax }: RoundLoad, mayClose: boolean): Promise<void> {
     const connections = this.#connections();
     const { random } = writer.options;
-    while (!this.#isOver && !writer.isDone) {
+    while (!this.#isStopped && !writer.isDone) {
       const close = mayClose && random.fraction() < CLOSE_SHARE;
-      const { appended, repeated, refused } = writer;
+      const { appended, repeated, rejected } = writer;
       this.counts.requests += 1;
-      const isAnswered = await writer.step(connections, lengthMax, close);
+      const hasResponse = await writer.step(connections, lengthMax, close);
       this.counts.records += writer.appended - appended;
       this.counts.repeats += writer.repeated - repeated;
-      this.counts.refusals += writer.refused - refused;
-      if (!isAnswered && (await this.#isGone())) break;
+      this.counts.rejections += writer.rejected - rejected;
+      if (!hasResponse && (await this.#isGone())) break;
       if (close && writer.isDone) this.counts.closes += 1;
     }
     for (const connection of Object.values(connections)) connection.close();
   }
 
-  /** Clients that came before the node listens try again; a pause keeps them from spinning. */
+  /** Clients that start before the node listens retry. The pause keeps them from spinning. */
   async #isGone(): Promise<boolean> {
     await Bun.sleep(10);
-    return this.#isOver;
+    return this.#isStopped;
   }
 
-  async #trim(facts: StreamFacts, random: SeededRandom): Promise<void> {
+  async #trim(model: StreamModel, random: SeededRandom): Promise<void> {
     const connection = new HttpConnection(this.#ports.pico);
-    while (!this.#isOver && facts.mayExist) {
+    while (!this.#isStopped && model.mayExist) {
       await Bun.sleep(20 + random.below(100));
-      if (facts.tailMin === 0) continue;
-      const to = facts.startMin + random.below(facts.tailMin - facts.startMin + 1);
-      facts.startMax = Math.max(facts.startMax, to);
-      const answer = await connection.request({ method: "POST", path: facts.name, headers: { "pico-trim-seq": String(to) } });
-      if (answer?.status !== 200) {
-        if (answer !== null && answer.status !== 503) facts.report(`a trim to ${to} was answered ${describe(answer)}`);
+      if (model.tailMin === 0) continue;
+      const to = model.startMin + random.below(model.tailMin - model.startMin + 1);
+      model.startMax = Math.max(model.startMax, to);
+      const response = await connection.request({ method: "POST", path: model.name, headers: { "pico-trim-seq": String(to) } });
+      if (response?.status !== 200) {
+        if (response !== null && response.status !== 503) model.report(`a trim to ${to} returned ${describe(response)}`);
         continue;
       }
-      const start = Number(answer.headers.get("pico-start-seq"));
-      if (start < to || start > facts.startMax) facts.report(`a trim to ${to} was answered with the start ${start}`);
-      facts.startMin = Math.max(facts.startMin, start);
+      const start = Number(response.headers.get("pico-start-seq"));
+      if (start < to || start > model.startMax) model.report(`a trim to ${to} returned the start offset ${start}`);
+      model.startMin = Math.max(model.startMin, start);
       this.counts.trims += 1;
     }
     connection.close();
   }
 
-  async #deleteLater(facts: StreamFacts, random: SeededRandom): Promise<void> {
+  async #deleteLater(model: StreamModel, random: SeededRandom): Promise<void> {
     await Bun.sleep(random.below(1200));
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     const connection = new HttpConnection(this.#ports[random.pick(["pico", "durableStreams"] as const)]);
-    await this.#delete(connection, facts);
+    await this.#delete(connection, model);
     connection.close();
   }
 
-  async #delete(connection: HttpConnection, facts: StreamFacts): Promise<void> {
-    // An earlier deletion, whose answer a kill took away, may have been done.
-    const mayBeGone = facts.mayBeMissing;
-    facts.mayBeMissing = true;
-    const answer = await connection.request({ method: "DELETE", path: facts.name });
-    if (answer?.status === 204 || (answer?.status === 404 && mayBeGone)) {
-      facts.mayExist = false;
+  async #delete(connection: HttpConnection, model: StreamModel): Promise<void> {
+    // An earlier delete whose response was lost in a kill may have succeeded.
+    const mayBeGone = model.mayBeMissing;
+    model.mayBeMissing = true;
+    const response = await connection.request({ method: "DELETE", path: model.name });
+    if (response?.status === 204 || (response?.status === 404 && mayBeGone)) {
+      model.mayExist = false;
       this.counts.deletes += 1;
-    } else if (answer !== null && answer.status !== 503) {
-      facts.report(`its deletion was answered ${describe(answer)}`);
+    } else if (response !== null && response.status !== 503) {
+      model.report(`delete returned ${describe(response)}`);
     }
   }
 
-  /** Pages and long polls over streams under load: what was read once must stay. */
+  /** Reads and long-polls the streams under load. A record that was read once must remain. */
   async #readAlong(random: SeededRandom): Promise<void> {
     const connection = new HttpConnection(this.#ports.pico);
-    while (!this.#isOver) {
-      const known = this.#active.filter(({ facts }) => facts.tailMin > 0 && facts.mayExist);
+    while (!this.#isStopped) {
+      const known = this.#active.filter(({ model }) => model.tailMin > 0 && model.mayExist);
       if (known.length === 0 || random.fraction() < 0.2) await Bun.sleep(10);
       if (known.length === 0) continue;
-      const { facts } = random.pick(known);
-      const from = facts.startMin + random.below(facts.tailMin - facts.startMin + 1);
-      const page = await readPage(connection, facts, from, PAGE_BYTES, from === facts.tailMin ? "&live=long-poll" : "");
+      const { model } = random.pick(known);
+      const from = model.startMin + random.below(model.tailMin - model.startMin + 1);
+      const page = await readPage(connection, model, from, PAGE_BYTES, from === model.tailMin ? "&live=long-poll" : "");
       this.counts.reads += 1;
-      for (const { seq, body } of page?.records ?? []) facts.observe(seq, body);
+      for (const { seq, body } of page?.records ?? []) model.observe(seq, body);
     }
     connection.close();
   }
 
-  /** Streams that are created with a first record and mostly deleted at once: commands, hence snapshots. */
+  /** Creates streams with a first record and deletes most of them immediately, to generate commands and thus snapshots. */
   async #churn(random: SeededRandom): Promise<void> {
     const connection = new HttpConnection(this.#ports.pico);
-    while (!this.#isOver) {
-      const facts = await this.#create(random, false);
-      if (facts !== null && random.fraction() < 0.7) await this.#delete(connection, facts);
-      else if (facts === null) await Bun.sleep(10);
+    while (!this.#isStopped) {
+      const model = await this.#create(random, false);
+      if (model !== null && random.fraction() < 0.7) await this.#delete(connection, model);
+      else if (model === null) await Bun.sleep(10);
     }
     connection.close();
   }

@@ -1,5 +1,5 @@
-/** Requests of the two protocols, as the writers of the cluster tests make them, and what their answers mean. */
-import type { HttpAnswer, HttpRequest } from "./http-connection.ts";
+/** Builds the requests of both protocols for the cluster tests' writers, and interprets the responses. */
+import type { HttpRequest, HttpResponse } from "./http-connection.ts";
 
 export type Protocol = "pico" | "durable-streams";
 
@@ -12,21 +12,21 @@ export interface AppendForm {
   readonly protocol: Protocol;
   readonly name: string;
   readonly isJson: boolean;
-  /** Stored bodies; empty for a close alone. */
+  /** The bodies as stored. Empty if the request only closes the stream. */
   readonly bodies: readonly string[];
-  /** How several Pico records travel. */
+  /** The encoding of a Pico batch. */
   readonly batch: "json" | "binary";
   readonly close: boolean;
   readonly producer: ProducerPosition | null;
 }
 
-export type AppendMeaning =
-  /** `offset` of the first record; null where nothing was written: a repeat, or a close alone. */
-  | { readonly kind: "taken"; readonly offset: number | null; readonly tail: number; readonly isClosed: boolean }
+export type AppendResult =
+  /** `offset` is that of the first record, or null if nothing was written: a duplicate, or only a close. */
+  | { readonly kind: "accepted"; readonly offset: number | null; readonly tail: number; readonly isClosed: boolean }
   | { readonly kind: "closed" }
   | { readonly kind: "missing" }
-  /** Not now, or no answer: whether it took effect is not known. */
-  | { readonly kind: "open" }
+  /** A retryable error or no response, so the outcome is unknown. */
+  | { readonly kind: "unknown" }
   | { readonly kind: "wrong"; readonly what: string };
 
 const BATCH_TYPES = { json: "application/vnd.picomq.batch+json", binary: "application/vnd.picomq.batch" } as const;
@@ -76,7 +76,7 @@ function jsonBatch(bodies: readonly string[]): string {
   return JSON.stringify({ records: bodies.map((body) => ({ body })) });
 }
 
-/** Contract, Pico 12.1. */
+/** Encodes a Pico binary batch: a version byte and a count, then each record with no key and no headers. */
 function binaryBatch(bodies: readonly string[]): Buffer {
   const parts = [Buffer.alloc(5)];
   parts[0]?.writeUInt8(1, 0);
@@ -91,9 +91,9 @@ function binaryBatch(bodies: readonly string[]): Buffer {
   return Buffer.concat(parts);
 }
 
-export function readAppendAnswer(form: AppendForm, answer: HttpAnswer | null): AppendMeaning {
-  if (answer === null || isOpenAnswer(form.protocol, answer)) return { kind: "open" };
-  const { status, headers } = answer;
+export function parseAppendResponse(form: AppendForm, response: HttpResponse | null): AppendResult {
+  if (response === null || isRetryable(form.protocol, response)) return { kind: "unknown" };
+  const { status, headers } = response;
   const isPico = form.protocol === "pico";
   const isClosed = headers.get(isPico ? "pico-closed" : "stream-closed") === "true";
   switch (status) {
@@ -103,25 +103,25 @@ export function readAppendAnswer(form: AppendForm, answer: HttpAnswer | null): A
       const isRepeat = isPico ? !headers.has("pico-start-seq") : form.producer !== null && status === 204;
       const offset =
         isRepeat || form.bodies.length === 0 ? null : isPico ? Number(headers.get("pico-start-seq")) : tail - form.bodies.length;
-      return { kind: "taken", offset, tail, isClosed };
+      return { kind: "accepted", offset, tail, isClosed };
     }
     case 404:
       return { kind: "missing" };
     case 409:
-      return isClosed ? { kind: "closed" } : { kind: "wrong", what: describe(answer) };
+      return isClosed ? { kind: "closed" } : { kind: "wrong", what: describe(response) };
     case 503:
       return { kind: "wrong", what: "503 without Retry-After" };
     default:
-      return { kind: "wrong", what: describe(answer) };
+      return { kind: "wrong", what: describe(response) };
   }
 }
 
-/** The answer leaves open whether the change took effect: what stands in its way passes, or the node says that it does not know. */
-export function isOpenAnswer(protocol: Protocol, { status, headers, body }: HttpAnswer): boolean {
+/** Whether the request should be retried: the error is transient, or the node reports an unknown outcome. */
+export function isRetryable(protocol: Protocol, { status, headers, body }: HttpResponse): boolean {
   if (status === 503) return headers.has("retry-after");
   return status === 500 && (protocol !== "pico" || /"(unknown_outcome|durability)"/.test(body.toString()));
 }
 
-export function describe(answer: HttpAnswer | null): string {
-  return answer === null ? "no answer" : `${answer.status} ${answer.body.toString("utf8", 0, 200)}`;
+export function describe(response: HttpResponse | null): string {
+  return response === null ? "no response" : `${response.status} ${response.body.toString("utf8", 0, 200)}`;
 }

@@ -1,20 +1,19 @@
 /**
- * A client that appends to one stream, one request after the other, and keeps what it was told. It
- * outlives the server: a producer repeats an unanswered request until it is settled, other writers leave
- * it open and go on.
+ * A client that appends to one stream, one request at a time, and records the responses in the model. It outlives the server: a
+ * producer retries a request until its outcome is known, while other writers leave it unknown and continue.
  */
 import type { SeededRandom } from "../../support/seeded-random.ts";
 import type { HttpConnection } from "./http-connection.ts";
-import type { Attempt, StreamFacts } from "./stream-facts.ts";
-import { type AppendForm, appendRequest, type Protocol, readAppendAnswer } from "./stream-requests.ts";
+import type { Attempt, StreamModel } from "./stream-model.ts";
+import { type AppendForm, appendRequest, type Protocol, parseAppendResponse } from "./stream-requests.ts";
 
 export interface WriterOptions {
   /** Unique in the run. */
   readonly id: string;
-  readonly facts: StreamFacts;
+  readonly model: StreamModel;
   readonly protocol: Protocol;
   readonly isProducer: boolean;
-  /** Records of a request at most. */
+  /** The maximum number of records per request. */
   readonly batchMax: number;
   readonly random: SeededRandom;
 }
@@ -24,104 +23,104 @@ interface Unsettled {
   readonly form: AppendForm;
 }
 
-/** Share of settled producer requests that are sent once more. */
+/** The fraction of acknowledged producer requests that are sent again. */
 const REPEAT_SHARE = 0.05;
-/** A refusal for now is not answered by a storm. */
+/** The delay after a retryable error, to avoid a retry storm. */
 const PAUSE_MS = 5;
 
 export class StreamWriter {
   readonly options: WriterOptions;
   appended = 0;
   repeated = 0;
-  /** Answers that say "not now". */
-  refused = 0;
+  /** The number of retryable errors received. */
+  rejected = 0;
   #number = 0;
   #seq = 0;
   #unsettled: Unsettled | null = null;
-  /** The stream takes no more from this writer: closed or gone. */
+  /** True once the stream is closed or deleted, or has returned an invalid response. */
   isDone = false;
 
   constructor(options: WriterOptions) {
     this.options = options;
   }
 
-  /** Whether a request of it has no answer yet. */
+  /** Whether a request is waiting to be retried. */
   get isUnsettled(): boolean {
     return this.#unsettled !== null;
   }
 
   /**
-   * One request, or the repeat of the one that had no answer; resolves with false where the server gave none.
-   * `lengthMax`: of a record's text.
+   * Sends a new request, or retries the unsettled one. Returns false if there was no response. `lengthMax` limits the length of a
+   * record's text.
    */
   async step(connections: Readonly<Record<Protocol, HttpConnection>>, lengthMax: number, close: boolean): Promise<boolean> {
-    const { facts, protocol, random, isProducer } = this.options;
+    const { model, protocol, random, isProducer } = this.options;
     const { attempt, form } = this.#unsettled ?? this.#next(lengthMax, close);
-    if (form.close) facts.mayBeClosed = true;
-    const answer = await connections[protocol].request(appendRequest(form));
-    const meaning = readAppendAnswer(form, answer);
-    switch (meaning.kind) {
-      case "open":
+    if (form.close) model.mayBeClosed = true;
+    const response = await connections[protocol].request(appendRequest(form));
+    const result = parseAppendResponse(form, response);
+    switch (result.kind) {
+      case "unknown":
         this.#unsettled = isProducer ? { attempt, form } : null;
-        if (answer === null) return false;
-        this.refused += 1;
+        if (response === null) return false;
+        this.rejected += 1;
         await Bun.sleep(PAUSE_MS);
         return true;
       case "wrong":
-        facts.report(`attempt ${attempt.writer}:${attempt.number} was answered ${meaning.what}`);
+        model.report(`attempt ${attempt.writer}:${attempt.number} returned ${result.what}`);
         this.isDone = true;
         return true;
       case "closed":
-        facts.refused(attempt);
+        model.rejected(attempt);
         this.#unsettled = null;
         this.isDone = true;
-        if (!facts.mayBeClosed) facts.report("an append was refused as closed, and nobody closed it");
+        if (!model.mayBeClosed) model.report("an append was rejected as closed, but no client closed the stream");
         return true;
       case "missing":
         this.isDone = true;
-        if (!facts.mayBeMissing) facts.report("an append was answered 404, and nobody deleted the stream");
+        if (!model.mayBeMissing) model.report("an append returned 404, but no client deleted the stream");
         return true;
-      case "taken":
-        this.#taken(attempt, form, meaning.offset, meaning.tail);
+      case "accepted":
+        this.#accepted(attempt, form, result.offset, result.tail);
         if (isProducer && random.fraction() < REPEAT_SHARE) await this.#repeat(connections[protocol], attempt, form);
         return true;
     }
   }
 
   #next(lengthMax: number, close: boolean): Unsettled {
-    const { id, facts, protocol, isProducer, batchMax, random } = this.options;
-    const isSingle = protocol === "durable-streams" && !facts.isJson;
+    const { id, model, protocol, isProducer, batchMax, random } = this.options;
+    const isSingle = protocol === "durable-streams" && !model.isJson;
     const count = isSingle ? 1 : 1 + random.below(batchMax);
-    // Most records are small, some are as large as they may be.
+    // Most records are small, and a few approach the maximum.
     const lengths = Array.from({ length: count }, () => 24 + Math.floor(random.fraction() ** 4 * lengthMax));
-    const attempt = facts.begin(id, this.#number++, lengths);
+    const attempt = model.begin(id, this.#number++, lengths);
     const producer = isProducer ? { id, seq: this.#seq++ } : null;
     const batch = random.pick(["json", "binary"] as const);
-    return { attempt, form: { protocol, name: facts.name, isJson: facts.isJson, bodies: facts.texts(attempt), batch, close, producer } };
+    return { attempt, form: { protocol, name: model.name, isJson: model.isJson, bodies: model.texts(attempt), batch, close, producer } };
   }
 
-  #taken(attempt: Attempt, form: AppendForm, offset: number | null, tail: number): void {
-    const { facts } = this.options;
+  #accepted(attempt: Attempt, form: AppendForm, offset: number | null, tail: number): void {
+    const { model } = this.options;
     if (offset === null && (form.producer === null || this.#unsettled === null)) {
-      facts.report(`attempt ${attempt.writer}:${attempt.number} was sent once, and answered as a repeat`);
+      model.report(`attempt ${attempt.writer}:${attempt.number} was sent once, but acknowledged as a duplicate`);
     }
-    facts.taken(attempt, offset);
+    model.accepted(attempt, offset);
     this.#unsettled = null;
     this.appended += attempt.lengths.length;
     if (!form.close) return;
-    facts.mayBeOpen = false;
-    facts.tailMin = Math.max(facts.tailMin, tail);
+    model.mayBeOpen = false;
+    model.tailMin = Math.max(model.tailMin, tail);
     this.isDone = true;
   }
 
-  /** What was taken and answered is sent again: it must be recognised. */
+  /** Resends an acknowledged request, which the server must deduplicate. */
   async #repeat(connection: HttpConnection, attempt: Attempt, form: AppendForm): Promise<void> {
-    const { facts } = this.options;
-    const meaning = readAppendAnswer(form, await connection.request(appendRequest(form)));
+    const { model } = this.options;
+    const result = parseAppendResponse(form, await connection.request(appendRequest(form)));
     this.repeated += 1;
-    if (meaning.kind === "open") return;
-    if (meaning.kind === "taken" && meaning.offset === null) return;
-    if (meaning.kind === "missing" && facts.mayBeMissing) return;
-    facts.report(`a repeat of attempt ${attempt.writer}:${attempt.number} was ${meaning.kind === "wrong" ? meaning.what : meaning.kind}`);
+    if (result.kind === "unknown") return;
+    if (result.kind === "accepted" && result.offset === null) return;
+    if (result.kind === "missing" && model.mayBeMissing) return;
+    model.report(`a repeat of attempt ${attempt.writer}:${attempt.number} was ${result.kind === "wrong" ? result.what : result.kind}`);
   }
 }

@@ -1,10 +1,10 @@
-/** A server whose log nobody reads, though the pipe is open: a log shipper that is stuck, or Ctrl-S on a terminal. */
+/** Runs a server whose log pipe is open but not being read, as with a stuck log shipper or Ctrl-S on a terminal. */
 import { expect, test } from "bun:test";
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
 import { eventually } from "./eventually.ts";
 import { TestNode } from "./test-node.ts";
 
-/** A pipe that is full, with both ends open. */
+/** Creates a full pipe with both ends open. */
 function stuckPipe(path: string): { readNow(): string; close(): void } {
   const { exitCode } = Bun.spawnSync(["mkfifo", path]);
   if (exitCode !== 0) throw new Error(`mkfifo ${path} failed`);
@@ -13,7 +13,7 @@ function stuckPipe(path: string): { readNow(): string; close(): void } {
     try {
       for (;;) writeSync(pipe, Buffer.alloc(size, "."));
     } catch {
-      // No room for this much; less may fit.
+      // This size does not fit, but a smaller one may.
     }
   }
   return {
@@ -29,20 +29,20 @@ function stuckPipe(path: string): { readNow(): string; close(): void } {
   };
 }
 
-test("a server whose log nobody reads starts, serves and stops; what it had to say comes when it is read", async () => {
+test("a server whose log pipe is full starts, serves and stops, and writes the buffered lines once the pipe is read", async () => {
   await using node = await TestNode.create();
   const pipe = stuckPipe(node.logPath);
   try {
     const first = node.spawn("--log-level", "debug");
-    await eventually("it is ready", async () => (await node.admin("/ready").catch(() => null))?.status === 200);
+    await eventually("the node is ready", async () => (await node.admin("/ready").catch(() => null))?.status === 200);
     await node.create("/a");
     expect((await node.append("/a", "x")).status).toBe(200);
     expect(await first.stop()).toBe(0);
 
     const second = node.spawn();
-    await eventually("it is ready again", async () => (await node.admin("/ready").catch(() => null))?.status === 200);
+    await eventually("the node is ready again", async () => (await node.admin("/ready").catch(() => null))?.status === 200);
     let text = "";
-    await eventually("its lines are read", async () => {
+    await eventually("the buffered lines arrive", async () => {
       text += pipe.readNow();
       return text.includes("serving on");
     });

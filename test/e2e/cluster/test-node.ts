@@ -1,11 +1,11 @@
-/** A node of a test: a folder and ports of its own, and whatever process runs there ends with the test. */
+/** A node with its own directory and ports. Its process is killed when the test ends. */
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type HttpAnswer, HttpConnection, type HttpRequest } from "./http-connection.ts";
-import { EXECUTABLE, type FailedStart, freePorts, NodeProcess, type Ports, type Program, refusedStart } from "./node-process.ts";
+import { HttpConnection, type HttpRequest, type HttpResponse } from "./http-connection.ts";
+import { EXECUTABLE, type FailedStart, failedStart, freePorts, NodeProcess, type Ports, type Program } from "./node-process.ts";
 
-/** `PICO_TEST_PROGRAM` names another executable than `dist/pico`. */
+/** `PICO_TEST_PROGRAM` selects an executable other than `dist/pico`. */
 export const program: Program = process.env.PICO_TEST_PROGRAM === undefined ? EXECUTABLE : [process.env.PICO_TEST_PROGRAM];
 
 export class TestNode {
@@ -29,7 +29,7 @@ export class TestNode {
     this.#durableStreams = new HttpConnection(ports.durableStreams);
   }
 
-  /** Its folders and ports, no process yet. `environment`: variables beside those of this process. */
+  /** Allocates the directory and ports, but starts no process. `environment` is added to that of this process. */
   static async create(dataDirectory?: string, environment: Readonly<Record<string, string>> = {}): Promise<TestNode> {
     const folder = mkdtempSync(join(tmpdir(), "pico-cluster-"));
     return new TestNode(folder, dataDirectory ?? join(folder, "data"), await freePorts(), environment);
@@ -56,63 +56,63 @@ export class TestNode {
     return process;
   }
 
-  /** `kill -9` and a start. */
+  /** Kills the node with SIGKILL and starts it again. */
   async restart(...flags: readonly string[]): Promise<NodeProcess> {
     await this.process.kill();
     return this.start(...flags);
   }
 
-  /** A start that is to be refused, with its directory and ports unless told otherwise. */
-  refused({ dataDirectory = this.dataDirectory, ports = this.ports, flags = [] }: RefusedOptions = {}): Promise<FailedStart> {
-    return refusedStart({ program, dataDirectory, ports, flags });
+  /** Runs a startup that is expected to fail, by default with this node's directory and ports. */
+  failToStart({ dataDirectory = this.dataDirectory, ports = this.ports, flags = [] }: FailedStartOptions = {}): Promise<FailedStart> {
+    return failedStart({ program, dataDirectory, ports, flags });
   }
 
-  /** To the Pico listener. Rejects without an answer. */
-  async send(request: HttpRequest): Promise<HttpAnswer> {
-    const answer = await this.#connection.request(request);
-    if (answer === null) throw new Error(`no answer to ${request.method} ${request.path}: ${this.process.lastWords()}`);
-    return answer;
+  /** Sends a request to the Pico listener. Rejects if there is no response. */
+  async send(request: HttpRequest): Promise<HttpResponse> {
+    const response = await this.#connection.request(request);
+    if (response === null) throw new Error(`no response to ${request.method} ${request.path}: ${this.process.logTail()}`);
+    return response;
   }
 
   async create(name: string): Promise<void> {
-    const answer = await this.send({ method: "PUT", path: name, headers: { "content-type": "text/plain" } });
-    if (answer.status !== 201) throw new Error(`creating ${name}: ${answer.status} ${answer.body}`);
+    const response = await this.send({ method: "PUT", path: name, headers: { "content-type": "text/plain" } });
+    if (response.status !== 201) throw new Error(`creating ${name}: ${response.status} ${response.body}`);
   }
 
-  append(name: string, body: string): Promise<HttpAnswer> {
+  append(name: string, body: string): Promise<HttpResponse> {
     return this.send({ method: "POST", path: name, headers: { "content-type": "text/plain" }, body });
   }
 
-  read(name: string, query = ""): Promise<HttpAnswer> {
+  read(name: string, query = ""): Promise<HttpResponse> {
     return this.send({ method: "GET", path: `${name}?format=raw&bytes=4000000${query}` });
   }
 
-  /** Null without an answer. */
-  tryRead(name: string): Promise<HttpAnswer | null> {
+  /** Returns null if there is no response. */
+  tryRead(name: string): Promise<HttpResponse | null> {
     return this.#connection.request({ method: "GET", path: name });
   }
 
-  async admin(path: string): Promise<HttpAnswer> {
+  async admin(path: string): Promise<HttpResponse> {
     const connection = new HttpConnection(this.ports.admin);
-    const answer = await connection.request({ method: "GET", path });
+    const response = await connection.request({ method: "GET", path });
     connection.close();
-    if (answer === null) throw new Error(`no answer to GET ${path} on the admin listener`);
-    return answer;
+    if (response === null) throw new Error(`no response to GET ${path} on the admin listener`);
+    return response;
   }
 
-  async readDurableStream(path: string): Promise<HttpAnswer> {
-    const answer = await this.#durableStreams.request({ method: "GET", path });
-    if (answer === null) throw new Error(`no answer to GET ${path}`);
-    return answer;
+  async readDurableStream(path: string): Promise<HttpResponse> {
+    const response = await this.#durableStreams.request({ method: "GET", path });
+    if (response === null) throw new Error(`no response to GET ${path}`);
+    return response;
   }
 
-  /** Files below a folder of the data directory, the largest first. */
-  files(folder: string): string[] {
-    const root = join(this.dataDirectory, folder);
+  /** Returns the files under a subdirectory of the data directory, largest first. */
+  files(subdirectory: string): string[] {
+    const root = join(this.dataDirectory, subdirectory);
     if (!existsSync(root)) return [];
     const files = readdirSync(root, { recursive: true, withFileTypes: true }).flatMap((entry) => {
       const path = join(entry.parentPath, entry.name);
-      // One that was being written may have its name by now.
+      // A temporary file may have been renamed since the listing.
       const size = statSync(path, { throwIfNoEntry: false })?.size;
       return entry.isFile() && size !== undefined ? [{ path, size }] : [];
     });
@@ -127,7 +127,7 @@ export class TestNode {
   }
 }
 
-export interface RefusedOptions {
+export interface FailedStartOptions {
   readonly dataDirectory?: string;
   readonly ports?: Ports;
   readonly flags?: readonly string[];

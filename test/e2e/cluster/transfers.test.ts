@@ -1,4 +1,4 @@
-/** Three real nodes on one host: streams that move under appends, a drain, and a rolling restart. */
+/** Three real nodes on one host: transfers under appends, a drain and a rolling restart. */
 import { expect, test } from "bun:test";
 import type { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
 import { HttpConnection } from "./http-connection.ts";
@@ -7,7 +7,7 @@ import { TestNode } from "./test-node.ts";
 const TEST_MS = 240_000;
 const STREAMS = 2000;
 const PRODUCERS = 12;
-/** More than a few pages. */
+/** Large enough to span many pages. */
 const WHOLE_MIB = 24;
 const TEXT = { "content-type": "text/plain" };
 const NODES = [1, 2, 3];
@@ -15,10 +15,10 @@ const NODES = [1, 2, 3];
 class Cluster implements AsyncDisposable {
   private constructor(
     readonly nodes: readonly TestNode[],
-    readonly places: readonly string[],
+    readonly locations: readonly string[],
   ) {}
 
-  /** On one SQLite file, one directory of objects and one WAL store. */
+  /** Starts nodes that share one SQLite file and one object directory. Each has its own WAL directory. */
   static async start(): Promise<Cluster> {
     const nodes = await Promise.all(NODES.map(() => TestNode.create()));
     const [shared] = nodes;
@@ -36,7 +36,7 @@ class Cluster implements AsyncDisposable {
 
   startNode(nodeId: number): Promise<unknown> {
     const node = this.node(nodeId);
-    return node.start("--node-id", String(nodeId), ...this.places, "--wal", `2@file://${node.folder}/wal`);
+    return node.start("--node-id", String(nodeId), ...this.locations, "--wal", `2@file://${node.folder}/wal`);
   }
 
   node(nodeId: number): TestNode {
@@ -51,11 +51,11 @@ class Cluster implements AsyncDisposable {
 
   async admin(nodeId: number, method: "GET" | "POST" | "DELETE", path: string, body?: unknown): Promise<{ status: number; body: unknown }> {
     const content = body === undefined ? {} : { body: JSON.stringify(body), headers: { "content-type": "application/json" } };
-    const answer = await fetch(`http://127.0.0.1:${this.node(nodeId).ports.admin}${path}`, { method, ...content });
-    return { status: answer.status, body: await answer.json() };
+    const response = await fetch(`http://127.0.0.1:${this.node(nodeId).ports.admin}${path}`, { method, ...content });
+    return { status: response.status, body: await response.json() };
   }
 
-  /** Streams by node id, as the node sees it. */
+  /** Returns the number of streams per node id, as this node sees it. */
   async counts(nodeId: number): Promise<Record<number, number>> {
     const { body } = await this.admin(nodeId, "GET", "/admin/nodes");
     const { nodes } = body as { nodes: { nodeId: number; openingCount: number }[] };
@@ -67,7 +67,7 @@ class Cluster implements AsyncDisposable {
     for (;;) {
       const counts = await this.counts(nodeId);
       if (holds(counts)) return;
-      if (performance.now() - startedMs > 60_000) throw new Error(`in vain: ${what}; ${JSON.stringify(counts)}`);
+      if (performance.now() - startedMs > 60_000) throw new Error(`timed out waiting until ${what}; ${JSON.stringify(counts)}`);
       await Bun.sleep(50);
     }
   }
@@ -78,17 +78,17 @@ class Cluster implements AsyncDisposable {
 }
 
 /**
- * Follows redirects and repeats what was answered 503. A node that is not there is no failed request only where nobody was
- * sent to it: behind a redirect each connection must be taken. It turns to the next node then, as behind a load balancer.
+ * Follows redirects and retries after 503. If a node is unreachable it tries the next one, as a load balancer would. That
+ * counts as a failure only after a redirect, whose target must always accept the connection.
  */
 class Producer {
   readonly acknowledged: string[] = [];
-  /** Answers that are none of 200, 307 and 503, and redirects to where nobody listens. */
+  /** Responses other than 200, 307 and 503, and redirects to a node that is not listening. */
   readonly failures: string[] = [];
   readonly #connections: Map<number, HttpConnection>;
   readonly #running: Promise<void>;
   #at: number;
-  #isOver = false;
+  #isStopped = false;
 
   constructor(
     readonly stream: string,
@@ -101,13 +101,13 @@ class Producer {
   }
 
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await this.#running;
     for (const connection of this.#connections.values()) connection.close();
   }
 
   async #run(): Promise<void> {
-    for (let seq = 0; !this.#isOver; seq++) {
+    for (let seq = 0; !this.#isStopped; seq++) {
       const body = `${this.stream}.${seq};`;
       while (!(await this.#append(body, seq))) await Bun.sleep(20);
       this.acknowledged.push(body);
@@ -118,29 +118,29 @@ class Producer {
     const headers = { ...TEXT, "pico-producer-id": "p", "pico-producer-epoch": "0", "pico-producer-seq": String(seq) };
     let port = this.ports[this.#at % this.ports.length] ?? 0;
     for (let hops = 0; hops < 6; hops++) {
-      const answer = await this.#connections.get(port)?.request({ method: "POST", path: this.stream, headers, body, timeoutMs: 20_000 });
-      if (answer?.status === 200) return true;
-      if (answer?.status === 307) {
-        port = Number(new URL(answer.headers.get("location") ?? "").port);
+      const response = await this.#connections.get(port)?.request({ method: "POST", path: this.stream, headers, body, timeoutMs: 20_000 });
+      if (response?.status === 200) return true;
+      if (response?.status === 307) {
+        port = Number(new URL(response.headers.get("location") ?? "").port);
         continue;
       }
-      if (answer === null || answer === undefined) {
-        if (hops > 0) this.failures.push(`${body} was sent to a node that does not answer`);
-      } else if (answer.status !== 503) this.failures.push(`${body}: ${answer.status} ${answer.body}`);
+      if (response === null || response === undefined) {
+        if (hops > 0) this.failures.push(`${body} was redirected to a node that does not respond`);
+      } else if (response.status !== 503) this.failures.push(`${body}: ${response.status} ${response.body}`);
       this.#at += 1;
       return false;
     }
-    this.failures.push(`${body} was redirected for ever`);
+    this.failures.push(`${body} was redirected too many times`);
     return false;
   }
 }
 
-/** Reads a whole stream of several pages again and again, from each node in turn; a node that takes no connection is passed over. */
+/** Repeatedly reads a whole multi-page stream from each node in turn, skipping nodes that refuse the connection. */
 class WholeReader {
-  /** Answers that were cut off, or not whole. */
+  /** Responses that failed or were truncated. */
   readonly failures: string[] = [];
   count = 0;
-  #isOver = false;
+  #isStopped = false;
   readonly #running: Promise<void>;
 
   constructor(
@@ -152,23 +152,23 @@ class WholeReader {
   }
 
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await this.#running;
   }
 
   async #run(): Promise<void> {
-    for (let at = 0; !this.#isOver; at++) {
-      const answer = await fetch(`http://127.0.0.1:${this.ports[at % this.ports.length]}${this.stream}?format=raw&bytes=0`).catch(
+    for (let at = 0; !this.#isStopped; at++) {
+      const response = await fetch(`http://127.0.0.1:${this.ports[at % this.ports.length]}${this.stream}?format=raw&bytes=0`).catch(
         () => null,
       );
-      if (answer === null || answer.status === 503) {
-        await answer?.arrayBuffer();
+      if (response === null || response.status === 503) {
+        await response?.arrayBuffer();
         await Bun.sleep(20);
         continue;
       }
-      const size = await answer.arrayBuffer().then(({ byteLength }) => byteLength, String);
-      if (answer.status === 200 && size === this.sizeBytes) this.count += 1;
-      else this.failures.push(`${answer.url}: ${answer.status}, ${size} of ${this.sizeBytes} bytes`);
+      const size = await response.arrayBuffer().then(({ byteLength }) => byteLength, String);
+      if (response.status === 200 && size === this.sizeBytes) this.count += 1;
+      else this.failures.push(`${response.url}: ${response.status}, ${size} of ${this.sizeBytes} bytes`);
     }
   }
 }
@@ -182,19 +182,19 @@ async function startProducers(cluster: Cluster, ownerId: number): Promise<Produc
   return producers;
 }
 
-/** What was acknowledged is there once and in order, no request failed, and every producer got on. */
+/** Checks that every acknowledged record exists once and in order, no request failed, and every producer made progress. */
 async function verify(cluster: Cluster, producers: readonly Producer[]): Promise<void> {
   for (const producer of producers) await producer.stop();
   expect(producers.flatMap(({ failures }) => failures)).toEqual([]);
   for (const { stream, acknowledged } of producers) {
-    const answer = await fetch(`http://127.0.0.1:${cluster.ports()[0]}${stream}?format=raw&bytes=4000000`);
-    expect([stream, answer.status, await answer.text()]).toEqual([stream, 200, acknowledged.join("")]);
+    const response = await fetch(`http://127.0.0.1:${cluster.ports()[0]}${stream}?format=raw&bytes=4000000`);
+    expect([stream, response.status, await response.text()]).toEqual([stream, 200, acknowledged.join("")]);
     expect(acknowledged.length).toBeGreaterThan(10);
   }
 }
 
 test(
-  "2,000 streams leave a node that is drained, under appends; then it is stopped and removed",
+  "draining a node moves its 2,000 streams under appends, after which it can be stopped and removed",
   async () => {
     await using cluster = await Cluster.start();
     for (const nodeId of [2, 3]) await cluster.admin(1, "POST", `/admin/nodes/${nodeId}`, { slots: 0 });
@@ -206,11 +206,11 @@ test(
       );
     }
     const producers = await startProducers(cluster, 1);
-    await cluster.until("all are on the first", 1, (counts) => counts[1] === STREAMS + PRODUCERS);
+    await cluster.until("all streams are on node 1", 1, (counts) => counts[1] === STREAMS + PRODUCERS);
     for (const nodeId of [2, 3]) await cluster.admin(2, "POST", `/admin/nodes/${nodeId}`, { slots: 1 });
     const startedMs = performance.now();
     await cluster.admin(2, "POST", "/admin/nodes/1", { slots: 0 });
-    await cluster.until("all are on the others", 2, (counts) => (counts[2] ?? 0) + (counts[3] ?? 0) === STREAMS + PRODUCERS);
+    await cluster.until("all streams are on nodes 2 and 3", 2, (counts) => (counts[2] ?? 0) + (counts[3] ?? 0) === STREAMS + PRODUCERS);
     console.log(`drain of ${STREAMS + PRODUCERS} streams: ${Math.round(performance.now() - startedMs)} ms`);
     expect((await cluster.counts(2))[1]).toBe(0);
     const { moves } = (await cluster.admin(2, "GET", "/admin/cluster")).body as typeof ClusterResponse.static;
@@ -229,7 +229,7 @@ test(
 );
 
 test(
-  "a rolling restart fails no request of a client that follows redirects and repeats 503, and loses nothing",
+  "a rolling restart loses nothing, and fails no request of a client that follows redirects and retries after 503",
   async () => {
     await using cluster = await Cluster.start();
     const producers = await startProducers(cluster, 1);

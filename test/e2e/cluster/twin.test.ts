@@ -1,4 +1,4 @@
-/** Two processes of one node id, on one bucket and one SQLite file: one of them is paused, the other takes over. */
+/** Two processes with one node id share a bucket and a SQLite file. One is paused, and the other takes over. */
 import { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
@@ -10,18 +10,18 @@ import { freePorts } from "./node-process.ts";
 import { TestNode } from "./test-node.ts";
 
 const TEST_MS = 120_000;
-/** Those that hold a request each when the process is paused. */
+/** Each writer has a request in flight when the process is paused. */
 const WRITERS = 16;
-/** From the end of the pause until the process has noticed: a heartbeat, and what a segment takes. */
+/** The time that a resumed process has to detect the fence: one heartbeat plus one WAL write. */
 const NOTICE_MS_MAX = 15_000;
-/** Shorter than the store's client waits, so that the answers are there when the process goes on. */
+/** Shorter than the S3 client's timeout, so that the responses are waiting when the process resumes. */
 const STALL_MS = 4000;
 
-describeOnMinio("a twin on a bucket", (minio) => {
+describeOnMinio("two processes with one node id on a bucket", (minio) => {
   test(
-    "while the first is paused the second takes over; resumed, the first takes nothing more, says why, and ends",
+    "the second takes over while the first is paused; on resuming, the first acknowledges nothing, logs why and exits",
     async () => {
-      // Also what it had answered inwardly when it was paused does not leave it any more.
+      // Even acknowledgements that were already queued at the pause must not be sent.
       const { late } = await pauseAndReplace(minio().uri(), minio().uri());
       expect(late).toEqual([]);
     },
@@ -29,7 +29,7 @@ describeOnMinio("a twin on a bucket", (minio) => {
   );
 
   test(
-    "what the store had taken before the pause is not acknowledged behind it",
+    "writes that the store accepted before the pause are not acknowledged after it",
     async () => {
       const proxy = await FaultProxy.start(Number(new URL(minio().endpoint).port), STALL_MS);
       try {
@@ -49,13 +49,13 @@ describeOnMinio("a twin on a bucket", (minio) => {
 });
 
 interface Takeover {
-  /** Appends that the first acknowledged behind the takeover. */
+  /** Appends that the first process acknowledged after the takeover. */
   readonly late: readonly string[];
-  /** Records of the first that are in the stream without its acknowledgement. */
+  /** The number of the first process's records that are in the stream but were never acknowledged. */
   readonly inStream: number;
 }
 
-/** Whoever stands still in the middle of a transaction keeps everybody else out of an SQLite file for as long. */
+/** Pauses the node outside a transaction, because a process paused inside one would keep the SQLite file locked. */
 async function pauseWithoutLock({ process, dataDirectory }: TestNode): Promise<void> {
   using database = new Database(join(dataDirectory, "meta.db"), { readwrite: true });
   for (;;) {
@@ -72,7 +72,10 @@ async function pauseWithoutLock({ process, dataDirectory }: TestNode): Promise<v
   }
 }
 
-/** Pauses a loaded node behind `beforePause`, starts a twin of it, lets the first go on, and checks both but for what came late. */
+/**
+ * Pauses a loaded node after `beforePause`, starts a second process with its id, and resumes the first. Checks everything
+ * except late acknowledgements, which it returns.
+ */
 async function pauseAndReplace(firstStorage: string, secondStorage: string, beforePause = () => Bun.sleep(1500)): Promise<Takeover> {
   await using first = await TestNode.create();
   await using second = await TestNode.create(first.dataDirectory);
@@ -81,14 +84,14 @@ async function pauseAndReplace(firstStorage: string, secondStorage: string, befo
   const acknowledged: string[] = [];
   const late: string[] = [];
   let isTaken = false;
-  let isOver = false;
+  let isStopped = false;
   const writers = Array.from({ length: WRITERS }, async (_, writer) => {
     const connection = new HttpConnection(first.ports.pico);
-    for (let number = 0; !isOver; number++) {
+    for (let number = 0; !isStopped; number++) {
       const body = `${writer}.${number};`;
-      const answer = await connection.request({ method: "POST", path: "/s", headers: { "content-type": "text/plain" }, body });
-      if (answer === null) break;
-      if (answer.status === 200) (isTaken ? late : acknowledged).push(body);
+      const response = await connection.request({ method: "POST", path: "/s", headers: { "content-type": "text/plain" }, body });
+      if (response === null) break;
+      if (response.status === 200) (isTaken ? late : acknowledged).push(body);
     }
     connection.close();
   });
@@ -104,17 +107,17 @@ async function pauseAndReplace(firstStorage: string, secondStorage: string, befo
   first.process.signal("SIGCONT");
   const exit = await Promise.race([first.process.exited, Bun.sleep(NOTICE_MS_MAX).then(() => null)]);
   expect({ exit, afterMs: performance.now() - resumedMs }).toEqual({ exit: { exitCode: 1, signal: null }, afterMs: expect.any(Number) });
-  isOver = true;
+  isStopped = true;
   await Promise.all(writers);
-  expect(first.process.lastWords()).toMatch(/fenced/);
+  expect(first.process.logTail()).toMatch(/fenced/);
 
   const records = (await second.read("/s")).body.toString().split(";").slice(0, -1);
   expect(records.filter((body) => body === "second")).toHaveLength(1);
   expect(new Set(records).size).toBe(records.length);
   const missing = [...acknowledged, ...late].filter((body) => !records.includes(body.slice(0, -1)));
   expect(missing).toEqual([]);
-  // The second holds the lock now, and a third start is refused by its heartbeat or by its lock.
-  const third = await second.refused({ ports: await freePorts(), flags: ["--storage", secondStorage] });
+  // The second process now holds the lock, so its heartbeat or its lock makes a third refuse to start.
+  const third = await second.failToStart({ ports: await freePorts(), flags: ["--storage", secondStorage] });
   expect(third.exitCode).toBe(1);
   expect(third.errors).toContain("is alive");
   expect((await second.append("/s", "still;")).status).toBe(200);

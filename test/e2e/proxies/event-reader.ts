@@ -1,4 +1,4 @@
-/** An event stream as bytes, read as far as a test wants. */
+/** Reads a raw event stream incrementally. */
 const decoder = new TextDecoder();
 
 export class EventReader {
@@ -11,16 +11,16 @@ export class EventReader {
 
   static async open(url: string, headers: Readonly<Record<string, string>>): Promise<EventReader> {
     // `timeout: false`: Bun would end a fetch that is silent for five minutes.
-    const answer = await fetch(url, { headers, timeout: false } as RequestInit);
-    if (answer.status !== 200 || answer.body === null) throw new Error(`${url} answered ${answer.status}`);
-    return new EventReader(answer.body[Symbol.asyncIterator]());
+    const response = await fetch(url, { headers, timeout: false } as RequestInit);
+    if (response.status !== 200 || response.body === null) throw new Error(`${url} returned ${response.status}`);
+    return new EventReader(response.body[Symbol.asyncIterator]());
   }
 
-  /** Reads until the text has come. Throws if the stream ends before. */
+  /** Reads until `text` has arrived. Throws if the stream ends first. */
   async until(text: string): Promise<void> {
     while (!this.#text.includes(text)) {
       const { done, value } = await this.#chunks.next();
-      if (done) throw new Error(`the event stream ended before ${JSON.stringify(text)} came`);
+      if (done) throw new Error(`the event stream ended before ${JSON.stringify(text)} arrived`);
       this.#text += decoder.decode(value, { stream: true });
     }
   }

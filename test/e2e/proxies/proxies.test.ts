@@ -1,6 +1,6 @@
 /**
- * Live reads, caches and names behind real proxies (FAULTS H2, H3, H5, H7). Tests of a proxy that is not installed are
- * left out with the reason, except where `CI` is set.
+ * Tests live reads, caching and stream names behind real proxies. If a proxy is not installed, its tests are skipped with a
+ * message, unless `CI` is set.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -12,22 +12,22 @@ import { runCommand, type ServingNode, serveNode } from "../../support/command.t
 import { EventReader } from "./event-reader.ts";
 import { isInstalled, PROXY_KINDS, type ProxyKind, ReverseProxy } from "./reverse-proxy.ts";
 
-/** The proxies cut what is silent for this long: more than the 15 s between comments, less than the test is quiet. */
+/** The proxies' idle timeout: longer than the 15 s between keep-alive comments, and shorter than `QUIET_MS`. */
 const SILENCE_SECONDS_MAX = Number(process.env.PICO_TEST_PROXY_SILENCE ?? 20);
 const QUIET_MS = Number(process.env.PICO_TEST_PROXY_QUIET_MS ?? 25_000);
 const TEST_MS_MAX = QUIET_MS + 60_000;
 
-const folder = mkdtempSync(join(tmpdir(), "pico-proxies-"));
+const directory = mkdtempSync(join(tmpdir(), "pico-proxies-"));
 let node: ServingNode;
 let streams = 0;
 
 beforeAll(async () => {
-  node = await serveNode(join(folder, "data"), ["--sse-max-duration-sec", "3600", "--long-poll-timeout-sec", "5"]);
+  node = await serveNode(join(directory, "data"), ["--sse-max-duration-sec", "3600", "--long-poll-timeout-sec", "5"]);
 });
 
 afterAll(async () => {
   await node.stop();
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 async function newStream(): Promise<string> {
@@ -43,7 +43,7 @@ function targetOf(protocol: "pico" | "durable streams"): { readonly port: number
 
 for (const kind of PROXY_KINDS) {
   if (!isInstalled(kind) && process.env.CI === undefined) {
-    console.log(`${kind} is not installed: its tests are left out`);
+    console.log(`${kind} is not installed: skipping its tests`);
     continue;
   }
   describe(kind, () => {
@@ -54,9 +54,9 @@ for (const kind of PROXY_KINDS) {
 }
 
 function testEventStreams(kind: ProxyKind, protocol: "pico" | "durable streams"): void {
-  // Beside each other: they are quiet for long.
+  // These run concurrently because each is idle for a long time.
   test.concurrent(
-    `${protocol}: events come one by one, and a quiet event stream is not cut`,
+    `${protocol}: events are not buffered, and an idle event stream stays open`,
     async () => {
       const { port, query } = targetOf(protocol);
       const proxy = await ReverseProxy.start(kind, { targetPort: port, silenceSecondsMax: SILENCE_SECONDS_MAX });
@@ -64,14 +64,14 @@ function testEventStreams(kind: ProxyKind, protocol: "pico" | "durable streams")
         const name = await newStream();
         const stream = new PicoClient({ url: node.picoUrl }).stream(name);
         const events = await EventReader.open(`${proxy.url}${name}${query}`, { "accept-encoding": "gzip, br" });
-        // Each record is appended only after the one before has come through.
+        // Each record is appended only after the previous one has arrived.
         for (const record of ["first", "second", "third"]) {
           await stream.append(record);
           await events.until(record);
         }
         await Bun.sleep(QUIET_MS);
-        await stream.append("behind the silence", { close: true });
-        await events.until("behind the silence");
+        await stream.append("after the silence", { close: true });
+        await events.until("after the silence");
         await events.end();
       } finally {
         await proxy.close();
@@ -83,15 +83,15 @@ function testEventStreams(kind: ProxyKind, protocol: "pico" | "durable streams")
 
 function testLongPolls(kind: ProxyKind): void {
   test(
-    "a long poll is answered by the append, and by 204 after its time",
+    "a long poll returns the appended record, or 204 after its timeout",
     async () => {
       const proxy = await ReverseProxy.start(kind, { targetPort: targetOf("pico").port, silenceSecondsMax: SILENCE_SECONDS_MAX });
       try {
         const stream = new PicoClient({ url: proxy.url }).stream(await newStream());
         const poll = fetch(`${proxy.url}${stream.name}?seq=0&live=long-poll`);
         await stream.append("a");
-        const answer = await poll;
-        expect([answer.status, await answer.text()]).toEqual([200, expect.stringContaining("a")]);
+        const response = await poll;
+        expect([response.status, await response.text()]).toEqual([200, expect.stringContaining("a")]);
         expect((await fetch(`${proxy.url}${stream.name}?seq=1&live=long-poll`)).status).toBe(204);
       } finally {
         await proxy.close();
@@ -102,7 +102,7 @@ function testLongPolls(kind: ProxyKind): void {
 }
 
 function testNames(kind: ProxyKind): void {
-  test("the name that a client writes is the name that is stored", async () => {
+  test("stream names pass through the proxy unchanged", async () => {
     const proxy = await ReverseProxy.start(kind, { targetPort: targetOf("pico").port, silenceSecondsMax: SILENCE_SECONDS_MAX });
     try {
       const prefix = `/names-${kind}`;
@@ -134,8 +134,8 @@ test.skipIf(!isInstalled("nginx") && process.env.CI === undefined)(
       const name = await newStream();
       const stream = new PicoClient({ url: node.picoUrl }).stream(name);
       const read = async (query: string) => {
-        const answer = await fetch(`${proxy.url}${name}?${query}`);
-        return { status: answer.status, text: await answer.text() };
+        const response = await fetch(`${proxy.url}${name}?${query}`);
+        return { status: response.status, text: await response.text() };
       };
       await stream.append(["one", "two", "three"]);
       const full = "seq=0&count=2&format=raw";
@@ -158,7 +158,7 @@ test.skipIf(!isInstalled("nginx") && process.env.CI === undefined)(
 );
 
 test.skipIf(!isInstalled("nginx") && process.env.CI === undefined)(
-  "nginx with a cache: head() tells the stream's state, or that the cache asks for a page instead",
+  "nginx with a cache: head() returns the stream's state, or fails if the cache converts HEAD to GET",
   async () => {
     const name = await newStream();
     const stream = new PicoClient({ url: node.picoUrl }).stream(name);
@@ -175,15 +175,15 @@ test.skipIf(!isInstalled("nginx") && process.env.CI === undefined)(
       const direct = open(protocol === "pico" ? node.picoUrl : node.durableStreamsUrl);
       const proxies = [await start(false), await start(true)] as const;
       try {
-        const [asIs, asTold] = proxies.map(({ url }) => open(url));
-        await expect(asIs?.head()).rejects.toThrow(expect.objectContaining({ code: "malformed_answer" }));
-        // An append over Durable Streams asks for the type first, which a page has as well.
-        await asIs?.append("c");
-        const word = protocol === "pico" ? "pico" : "ds";
-        const appended = await runCommand(["append", name, "--endpoint", proxies[0].url, "--protocol", word], "line\n");
+        const [converting, preserving] = proxies.map(({ url }) => open(url));
+        await expect(converting?.head()).rejects.toThrow(expect.objectContaining({ code: "malformed_answer" }));
+        // An append over Durable Streams first requests the content type, which a GET response also has.
+        await converting?.append("c");
+        const protocolFlag = protocol === "pico" ? "pico" : "ds";
+        const appended = await runCommand(["append", name, "--endpoint", proxies[0].url, "--protocol", protocolFlag], "line\n");
         expect(appended.exitCode).toBe(0);
-        await asTold?.read();
-        expect(await asTold?.head()).toEqual(await direct.head());
+        await preserving?.read();
+        expect(await preserving?.head()).toEqual(await direct.head());
       } finally {
         for (const proxy of proxies) await proxy.close();
       }
@@ -192,21 +192,21 @@ test.skipIf(!isInstalled("nginx") && process.env.CI === undefined)(
   TEST_MS_MAX,
 );
 
-// Nginx speaks HTTP/1.0 here, as it does by itself before 1.29.7.
+// Here nginx uses HTTP/1.0 upstream, its default before 1.29.7.
 test.skipIf(!isInstalled("nginx") && process.env.CI === undefined)(
-  "nginx tells a record that was cut off with its node from a whole one",
+  "nginx does not pass off a response truncated by a node's death as complete",
   async () => {
     const bytes = 30 * MIB;
-    const doomed = await serveNode(join(folder, "doomed"));
+    const doomed = await serveNode(join(directory, "doomed"));
     const proxy = await ReverseProxy.start("nginx", {
       targetPort: Number(new URL(doomed.picoUrl).port),
       silenceSecondsMax: SILENCE_SECONDS_MAX,
     });
     try {
       await new PicoClient({ url: doomed.picoUrl }).stream("/a").create({ contentType: "text/plain", body: "x".repeat(bytes) });
-      const answer = await fetch(`${proxy.url}/a?format=raw`);
+      const response = await fetch(`${proxy.url}/a?format=raw`);
       await doomed.kill();
-      const size = await answer.bytes().then(
+      const size = await response.bytes().then(
         (body) => body.length,
         () => "cut",
       );

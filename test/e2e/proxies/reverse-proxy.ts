@@ -1,7 +1,4 @@
-/**
- * Real reverse proxies before a node, with the settings that their packages come with or their manuals begin with.
- * Whoever starts one ends it.
- */
+/** Runs a real reverse proxy in front of a node, with its package's default or introductory settings. The caller must close it. */
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
@@ -17,22 +14,22 @@ const PROGRAMS: Readonly<Record<ProxyKind, string>> = {
   haproxy: "/usr/sbin/haproxy",
   caddy: "/usr/bin/caddy",
 };
-/** Long enough for a crowded machine. */
+/** Long enough for a busy machine. */
 const START_MS_MAX = 30_000;
 
 export interface ProxyOptions {
   readonly targetPort: number;
-  /** The proxy cuts an answer that is silent for longer. Caddy has no such limit. */
+  /** The proxy closes a response that is idle for longer. Caddy has no such limit. */
   readonly silenceSecondsMax: number;
-  /** nginx only: answers are kept in a cache as their headers allow. */
+  /** nginx only: cache responses as their headers allow. */
   readonly hasCache?: boolean;
-  /** nginx only: its cache does not make GET of HEAD. */
+  /** nginx only: the cache does not convert HEAD to GET. */
   readonly keepsHead?: boolean;
 }
 
 interface ProxySetup extends ProxyOptions {
   readonly port: number;
-  readonly folder: string;
+  readonly directory: string;
 }
 
 export function isInstalled(kind: ProxyKind): boolean {
@@ -41,24 +38,24 @@ export function isInstalled(kind: ProxyKind): boolean {
 
 export class ReverseProxy {
   readonly url: string;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #child: Bun.Subprocess;
 
-  private constructor(url: string, folder: string, child: Bun.Subprocess) {
+  private constructor(url: string, directory: string, child: Bun.Subprocess) {
     this.url = url;
-    this.#folder = folder;
+    this.#directory = directory;
     this.#child = child;
   }
 
   static async start(kind: ProxyKind, options: ProxyOptions): Promise<ReverseProxy> {
-    const folder = mkdtempSync(join(tmpdir(), `pico-${kind}-`));
+    const directory = mkdtempSync(join(tmpdir(), `pico-${kind}-`));
     const port = await freePort();
-    const words = prepare(kind, { ...options, port, folder });
-    // Caddy keeps what it knows below the home directory.
-    const env = { ...process.env, HOME: folder, XDG_DATA_HOME: folder, XDG_CONFIG_HOME: folder };
-    const child = Bun.spawn([PROGRAMS[kind], ...words], { env, cwd: folder, stdio: ["ignore", "ignore", "pipe"] });
+    const args = prepare(kind, { ...options, port, directory });
+    // Caddy stores its state under the home directory.
+    const env = { ...process.env, HOME: directory, XDG_DATA_HOME: directory, XDG_CONFIG_HOME: directory };
+    const child = Bun.spawn([PROGRAMS[kind], ...args], { env, cwd: directory, stdio: ["ignore", "ignore", "pipe"] });
     const errors = child.stderr.text();
-    const proxy = new ReverseProxy(`http://127.0.0.1:${port}`, folder, child);
+    const proxy = new ReverseProxy(`http://127.0.0.1:${port}`, directory, child);
     if (await proxy.#listens(port)) return proxy;
     await proxy.close();
     throw new Error(`${kind} does not listen on ${port}: ${await errors}`);
@@ -67,7 +64,7 @@ export class ReverseProxy {
   async close(): Promise<void> {
     this.#child.kill("SIGTERM");
     await this.#child.exited;
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
   async #listens(port: number): Promise<boolean> {
@@ -91,34 +88,34 @@ function accepts(port: number): Promise<boolean> {
   });
 }
 
-/** Writes the configuration; the words that start the program with it, in the foreground. */
+/** Writes the configuration, and returns the arguments that run the proxy with it in the foreground. */
 function prepare(kind: ProxyKind, setup: ProxySetup): string[] {
-  const path = join(setup.folder, kind === "caddy" ? "Caddyfile" : `${kind}.conf`);
+  const path = join(setup.directory, kind === "caddy" ? "Caddyfile" : `${kind}.conf`);
   const texts = { nginx: nginxText, haproxy: haproxyText, caddy: caddyText };
   writeFileSync(path, texts[kind](setup));
-  if (kind === "nginx") mkdirSync(join(setup.folder, "temp"));
-  const words = {
-    nginx: ["-e", "stderr", "-p", setup.folder, "-c", path],
+  if (kind === "nginx") mkdirSync(join(setup.directory, "temp"));
+  const args = {
+    nginx: ["-e", "stderr", "-p", setup.directory, "-c", path],
     haproxy: ["-db", "-f", path],
     caddy: ["run", "--config", path, "--adapter", "caddyfile"],
   };
-  return words[kind];
+  return args[kind];
 }
 
-/** Compression is on, as in Debian's `nginx.conf`, for all types: an event stream must not be swallowed by it. */
-function nginxText({ port, targetPort, silenceSecondsMax, folder, hasCache, keepsHead }: ProxySetup): string {
-  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${folder}/temp/${name};`);
+/** Compression is on, as in Debian's `nginx.conf`, and for all types, to check that it does not buffer event streams. */
+function nginxText({ port, targetPort, silenceSecondsMax, directory, hasCache, keepsHead }: ProxySetup): string {
+  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${directory}/temp/${name};`);
   const head = keepsHead ? "proxy_cache_convert_head off; proxy_cache_key $scheme$proxy_host$request_uri$request_method;" : "";
   const cache = hasCache ? `proxy_cache streams; proxy_cache_revalidate on; ${head}` : "";
   return `
     daemon off;
     ${process.getuid?.() === 0 ? "user root;" : ""}
-    pid ${folder}/nginx.pid;
+    pid ${directory}/nginx.pid;
     events {}
     http {
       access_log off;
       ${temporary.join("\n")}
-      ${hasCache ? `proxy_cache_path ${folder}/cache keys_zone=streams:1m;` : ""}
+      ${hasCache ? `proxy_cache_path ${directory}/cache keys_zone=streams:1m;` : ""}
       gzip on;
       gzip_types *;
       gzip_proxied any;

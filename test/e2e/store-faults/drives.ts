@@ -1,33 +1,33 @@
-/** The drives of a MinIO, which fail and come back: a file in the place of a drive's folder, so that no path below it exists. */
+/** Fails and restores the drives of a MinIO. A failed drive's directory is replaced by a file, so no path under it exists. */
 import { renameSync, rmSync, writeFileSync } from "node:fs";
 import type { MinioServer } from "../../../scripts/minio.ts";
 
 export class Drives {
   readonly #paths: readonly string[];
-  readonly #away = new Set<string>();
+  readonly #down = new Set<string>();
 
   constructor({ drivePaths }: MinioServer) {
     this.#paths = drivePaths;
   }
 
-  /** From here on these fail, and the others work. */
+  /** Fails these drives and restores all others. */
   take(...indexes: readonly number[]): void {
-    this.giveBack();
+    this.restoreAll();
     for (const index of indexes) {
       const path = this.#paths[index];
       if (path === undefined) throw new Error(`there is no drive ${index}`);
       renameSync(path, `${path}-away`);
       writeFileSync(path, "");
-      this.#away.add(path);
+      this.#down.add(path);
     }
   }
 
-  /** All work again, those that were away with what they had then. */
-  giveBack(): void {
-    for (const path of this.#away) {
+  /** Restores all drives, with the contents that they had when they failed. */
+  restoreAll(): void {
+    for (const path of this.#down) {
       rmSync(path);
       renameSync(`${path}-away`, path);
     }
-    this.#away.clear();
+    this.#down.clear();
   }
 }

@@ -1,14 +1,14 @@
 /**
- * Stands between a node and its object store, passes every request on as it came (so that its signature
- * holds), and misbehaves when told to, as stores, networks and proxies do:
+ * A proxy between a node and its object store. It forwards requests unchanged, so that their signatures stay valid, and injects
+ * these faults on demand:
  *
  *   refused         connections are refused
- *   slow-down       503 SlowDown, nothing reaches the store
- *   internal-error  500 InternalError, nothing reaches the store
- *   stall           the store answers at once, its answer comes `STALL_MS` later, or as much later as `start` was told
- *   cut             the store applies a write, the connection breaks before its answer
- *   delete-errors   200 to a delete, with an error for each of its keys; nothing is deleted
- *   upload-errors   503 for data objects alone: the WAL goes on, uploads do not
+ *   slow-down       503 SlowDown; nothing reaches the store
+ *   internal-error  500 InternalError; nothing reaches the store
+ *   stall           the store's response is delayed by `stallMs`
+ *   cut             the store applies a write, but the connection breaks before the response
+ *   delete-errors   a delete returns 200 with an error for each key; nothing is deleted
+ *   upload-errors   503 for data objects only, so WAL writes succeed and uploads fail
  */
 import { createServer, type IncomingMessage, request, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -16,12 +16,12 @@ import type { AddressInfo } from "node:net";
 export const FAULTS = ["refused", "slow-down", "internal-error", "stall", "cut", "delete-errors", "upload-errors"] as const;
 export type Fault = (typeof FAULTS)[number];
 
-/** Longer than a client of a store should wait for a first answer, shorter than what ends a call for good. */
+/** Longer than a store client should wait on its first attempt, and shorter than the deadline of the whole call. */
 const STALL_MS = 10_000;
-/** Headers that belong to one connection. */
+/** Hop-by-hop headers. */
 const HOP_HEADERS = new Set(["connection", "keep-alive", "transfer-encoding"]);
 
-interface Answer {
+interface ProxyResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | string[]>>;
   readonly body: Buffer;
@@ -30,7 +30,7 @@ interface Answer {
 export class FaultProxy {
   readonly #storePort: number;
   readonly #server: Server;
-  /** Of the requests that the fault is for, this share meets it. */
+  /** The fraction of the matching requests that get the fault. */
   #share = 1;
   #fault: Fault | null = null;
   #port = 0;
@@ -57,7 +57,7 @@ export class FaultProxy {
     return `http://127.0.0.1:${this.#port}`;
   }
 
-  /** From here on; null: none. */
+  /** Sets the active fault, or clears it with null. */
   async set(fault: Fault | null, share = 1): Promise<void> {
     const before = this.#fault;
     this.#fault = fault;
@@ -67,7 +67,7 @@ export class FaultProxy {
     else if (before === "refused") await this.#listen();
   }
 
-  /** Requests that met a fault since the last call. */
+  /** Returns the number of faults injected since the last call. */
   takeHits(): number {
     const hits = this.#hits;
     this.#hits = 0;
@@ -99,19 +99,19 @@ export class FaultProxy {
     try {
       const body = await bodyOf(incoming);
       const fault = this.#faultFor(incoming);
-      const made = fault === null ? null : madeAnswer(fault, body);
-      if (made !== null) {
-        send(response, made);
+      const injected = fault === null ? null : injectedResponse(fault, body);
+      if (injected !== null) {
+        send(response, injected);
         return;
       }
-      const answer = await this.#pass(incoming, body);
+      const upstream = await this.#pass(incoming, body);
       if (fault === "cut") incoming.socket.destroy();
       else {
         if (fault === "stall") await Bun.sleep(this.stallMs);
-        send(response, answer);
+        send(response, upstream);
       }
     } catch {
-      // Whoever asked, or the store, has gone.
+      // The client or the store has disconnected.
       incoming.socket.destroy();
     }
   }
@@ -125,18 +125,18 @@ export class FaultProxy {
     return fault;
   }
 
-  #pass(incoming: IncomingMessage, body: Buffer): Promise<Answer> {
+  #pass(incoming: IncomingMessage, body: Buffer): Promise<ProxyResponse> {
     this.passedCount += 1;
     return new Promise((resolve, reject) => {
       const headers: Record<string, string | string[]> = {};
       for (const [name, value] of Object.entries(incoming.headers))
         if (value !== undefined && !HOP_HEADERS.has(name)) headers[name] = value;
       const options = { host: "127.0.0.1", port: this.#storePort, method: incoming.method, path: incoming.url, headers };
-      const outgoing = request(options, (answer) => {
-        bodyOf(answer).then((bytes) => {
-          const named = Object.entries(answer.headers).filter(([name, value]) => value !== undefined && !HOP_HEADERS.has(name));
+      const outgoing = request(options, (upstream) => {
+        bodyOf(upstream).then((bytes) => {
+          const named = Object.entries(upstream.headers).filter(([name, value]) => value !== undefined && !HOP_HEADERS.has(name));
           resolve({
-            status: answer.statusCode ?? 502,
+            status: upstream.statusCode ?? 502,
             headers: Object.fromEntries(named) as Record<string, string | string[]>,
             body: bytes,
           });
@@ -161,8 +161,8 @@ function concerns(fault: Fault, { method = "", url = "" }: IncomingMessage): boo
   }
 }
 
-/** What the proxy answers by itself; null where the store is asked. */
-function madeAnswer(fault: Fault, body: Buffer): Answer | null {
+/** Returns the proxy's own response for a fault, or null if the request goes to the store. */
+function injectedResponse(fault: Fault, body: Buffer): ProxyResponse | null {
   switch (fault) {
     case "slow-down":
     case "upload-errors":
@@ -184,11 +184,11 @@ function errorXml(code: string, message: string): string {
   return `<Error><Code>${code}</Code><Message>${message}</Message><RequestId>fault-proxy</RequestId></Error>`;
 }
 
-function xml(status: number, text: string): Answer {
+function xml(status: number, text: string): ProxyResponse {
   return { status, headers: { "content-type": "application/xml" }, body: Buffer.from(`<?xml version="1.0" encoding="UTF-8"?>\n${text}`) };
 }
 
-function send(response: ServerResponse, { status, headers, body }: Answer): void {
+function send(response: ServerResponse, { status, headers, body }: ProxyResponse): void {
   if (response.req.method === "HEAD") {
     response.writeHead(status, headers);
     response.end();

@@ -1,31 +1,31 @@
-/** A stretch of load over one fault of the store, and what was seen of the node meanwhile. */
+/** Applies load to a node across one store fault, and reports how the node behaved. */
 import type { NodeProcess } from "../cluster/node-process.ts";
 import type { LoadCounts, RoundLoad, StreamLoad } from "../cluster/stream-load.ts";
 import { verifyStreams } from "../cluster/stream-reading.ts";
 
 /**
- * Of the whole process, at its worst moment. Some 160 MiB of it live: the run time, the backlog, the caches, requests under way.
- * The rest is what was refused and not collected yet, up to 640 MiB on a quick machine; kept, the bodies of 10 s alone were 700 MiB more.
+ * The limit on peak resident memory. About 160 MiB is live: the runtime, backlog, caches and requests in flight. The rest is
+ * rejected bodies awaiting garbage collection, up to 640 MiB on a fast machine. Retaining them would add 700 MiB in 10 s.
  */
 const RESIDENT_BYTES_MAX = 850 << 20;
-/** From the end of a fault until an append is taken: a call that was under way may have to time out first. */
+/** The limit from the end of a fault to the next accepted append. A call in flight may have to time out first. */
 const RECOVERY_MS_MAX = 60_000;
 const HEALTHY_MS = 1500;
-const LOOK_MS = 100;
+const POLL_MS = 100;
 const LOAD: RoundLoad = { lengthMax: 60_000, hasChurn: false };
 
 export interface FaultStretch {
-  /** While the fault was there, and behind it. */
+  /** The counts during and after the fault. */
   readonly during: LoadCounts;
   readonly after: LoadCounts;
-  /** From the end of the fault until an append was acknowledged; for people. */
+  /** The formatted time from the end of the fault to the next acknowledged append. */
   readonly recovered: string;
   readonly residentBytes: number;
-  /** What holds under every fault, and did not. */
+  /** Violations of the invariants that apply under every fault. */
   readonly problems: readonly string[];
 }
 
-/** Loads the node, has `fault` happen under the load and pass, and reads what was acknowledged. */
+/** Applies load, runs `fault` to its end, and verifies what was acknowledged. */
 export async function runStretch(node: NodeProcess, load: StreamLoad, fault: () => Promise<void>): Promise<FaultStretch> {
   const end = Promise.withResolvers<void>();
   const loading = load.run(LOAD, end.promise);
@@ -48,14 +48,14 @@ export async function runStretch(node: NodeProcess, load: StreamLoad, fault: () 
   await verifyStreams(node.ports, load.streams, false);
 
   const problems: string[] = [];
-  if (node.hasExited) problems.push(`the node ended: ${node.lastWords()}`);
-  if (recoveredMs === null) problems.push(`no append was taken within ${RECOVERY_MS_MAX} ms of the end of the fault`);
-  if (residentBytes > RESIDENT_BYTES_MAX) problems.push(`the node took ${residentBytes >> 20} MiB of memory`);
+  if (node.hasExited) problems.push(`the node exited: ${node.logTail()}`);
+  if (recoveredMs === null) problems.push(`no append was accepted within ${RECOVERY_MS_MAX} ms of the end of the fault`);
+  if (residentBytes > RESIDENT_BYTES_MAX) problems.push(`the node used ${residentBytes >> 20} MiB of memory`);
   const recovered = recoveredMs === null ? "never" : `${(recoveredMs / 1000).toFixed(1)} s`;
   return { during, after, recovered, residentBytes, problems: [...problems, ...takeViolations(load)] };
 }
 
-/** Loads the node, has `fault` begin under the load, and kills the node in it: what was acknowledged in a fault must be in the store. */
+/** Applies load, starts `fault` and kills the node during it. Anything acknowledged during a fault must be in the store. */
 export async function killInFault(node: NodeProcess, load: StreamLoad, fault: () => Promise<void>): Promise<void> {
   const end = Promise.withResolvers<void>();
   const loading = load.run(LOAD, end.promise);
@@ -70,16 +70,16 @@ export async function killInFault(node: NodeProcess, load: StreamLoad, fault: ()
 }
 
 export function takeViolations(load: StreamLoad): string[] {
-  return load.streams.flatMap((facts) => facts.violations.splice(0));
+  return load.streams.flatMap((model) => model.violations.splice(0));
 }
 
-/** Milliseconds until an append was acknowledged; null where none was. */
+/** Returns the milliseconds until an append is acknowledged, or null on a timeout. */
 async function recovery(load: StreamLoad): Promise<number | null> {
   const startMs = performance.now();
   const before = load.acknowledged;
   while (performance.now() - startMs < RECOVERY_MS_MAX) {
     if (load.acknowledged > before) return performance.now() - startMs;
-    await Bun.sleep(LOOK_MS);
+    await Bun.sleep(POLL_MS);
   }
   return null;
 }
@@ -88,7 +88,7 @@ function watchMemory(node: NodeProcess): { stop(): number } {
   let most = 0;
   const timer = setInterval(() => {
     if (!node.hasExited) most = Math.max(most, node.residentBytes);
-  }, LOOK_MS);
+  }, POLL_MS);
   return {
     stop: () => {
       clearInterval(timer);

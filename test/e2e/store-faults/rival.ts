@@ -1,6 +1,6 @@
 /**
- * Somebody who creates keys that are taken, again and again, with other bytes: the store may refuse or fail, and never
- * say yes. Else no WAL could be fenced in it.
+ * A client that keeps trying to create existing keys with different contents. The store may reject the write or fail, but must
+ * never accept it, because WAL fencing depends on that.
  */
 import { GetObjectCommand, PutObjectCommand, type S3Client } from "@aws-sdk/client-s3";
 import { MINIO_BUCKET, type MinioServer } from "../../../scripts/minio.ts";
@@ -14,7 +14,7 @@ export class Rival {
   readonly #stopping = new AbortController();
   readonly #problems: string[] = [];
   #running: Promise<void> = Promise.resolve();
-  refusals = 0;
+  rejections = 0;
 
   private constructor(client: S3Client) {
     this.#client = client;
@@ -27,7 +27,7 @@ export class Rival {
     return rival;
   }
 
-  /** Returns what went wrong. */
+  /** Returns the problems found. */
   async stop(): Promise<readonly string[]> {
     if (this.#stopping.signal.aborted) return this.#problems;
     this.#stopping.abort();
@@ -37,7 +37,7 @@ export class Rival {
       const stored = await Body?.transformToString();
       if (stored !== "first") this.#problems.push(`${keyOf(at)} holds ${stored}`);
     }
-    if (this.refusals === 0) this.#problems.push("no create of a taken key was refused");
+    if (this.rejections === 0) this.#problems.push("no create of an existing key was rejected");
     this.#client.destroy();
     return this.#problems;
   }
@@ -49,8 +49,8 @@ export class Rival {
         await this.#create(at, `second ${round}`);
         this.#problems.push(`${keyOf(at)} was created twice`);
       } catch (error) {
-        // Anything else says nothing.
-        if (error instanceof Error && error.name === "PreconditionFailed") this.refusals += 1;
+        // Any other error is inconclusive.
+        if (error instanceof Error && error.name === "PreconditionFailed") this.rejections += 1;
       }
       await Bun.sleep(PAUSE_MS);
     }

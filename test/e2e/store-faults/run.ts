@@ -1,11 +1,11 @@
 /**
- * A real node under load, with storage and WAL on a real MinIO that misbehaves in every way of `fault-proxy.ts`.
+ * Runs a node under load, with its objects and WAL on a real MinIO, through every fault of `fault-proxy.ts`.
  *
  *   bun test/e2e/store-faults/run.ts [--seconds 15] [--seed N] [--only stall,cut] [--keep]
  *
- * During each fault: what the node answers is right, appends that cannot be taken get 503 with `Retry-After`, and
- * memory is bounded. Behind each: appends are taken again by themselves, and every acknowledged record is there
- * once and in order. At the end, after a `kill -9` in a fault and a start, everything is read from its first record.
+ * During each fault, responses must be correct, appends that cannot be accepted must get 503 with `Retry-After`, and memory
+ * must stay bounded. After it, appends must resume on their own, with every acknowledged record once and in order. Finally the
+ * node is killed during a fault and restarted, and every stream is read from its first record.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,16 +22,16 @@ import { verifyStreams } from "../cluster/stream-reading.ts";
 import { FAULTS, type Fault, FaultProxy } from "./fault-proxy.ts";
 import { killInFault, runStretch, takeViolations } from "./fault-stretch.ts";
 
-/** Small, so that what the writers have under way fills it. */
+/** Small enough for the writers' in-flight appends to fill it. */
 const BACKLOG_BYTES = 512 << 10;
-/** Each cache's, small as well: growth shows sooner. */
+/** The size of each cache. Small caches make a memory leak visible sooner. */
 const CACHE_BYTES = 16 << 20;
-/** From the begin of the last fault until the node is killed in it: long enough for a call to give up its tries. */
+/** The time from the start of the last fault to the kill: long enough for a store call to exhaust its retries. */
 const KILL_MS = 4000;
 
 const { values } = parseArgs({
   options: {
-    // Longer than an append is kept waiting: whoever waited when the fault began is answered within it, and refused anew.
+    // Longer than an append can wait, so one that was waiting when the fault began gets a response, and its retry is rejected.
     seconds: { type: "string", default: "15" },
     seed: { type: "string", default: String(Date.now() % 1_000_000) },
     only: { type: "string", default: FAULTS.join(",") },
@@ -49,15 +49,15 @@ async function main(): Promise<number> {
   console.log(`store faults: --seconds ${values.seconds} --seed ${values.seed}`);
   const minio = await startMinio();
   const proxy = await FaultProxy.start(Number(new URL(minio.endpoint).port));
-  const folder = mkdtempSync(join(tmpdir(), "pico-faults-"));
+  const directory = mkdtempSync(join(tmpdir(), "pico-faults-"));
   Object.assign(process.env, minio.environment);
   const storage = `s3://${MINIO_BUCKET}?endpoint=${proxy.url}&pathStyle=true&maxUnflushedBytes=${BACKLOG_BYTES}`;
   const caches = ["--wal-cache-size", String(CACHE_BYTES), "--block-cache-size", String(CACHE_BYTES)];
   const options: NodeOptions = {
     program: EXECUTABLE,
     ports: await freePorts(),
-    dataDirectory: join(folder, "data"),
-    logPath: join(folder, "log"),
+    dataDirectory: join(directory, "data"),
+    logPath: join(directory, "log"),
     flags: ["--storage", storage, "--wal-upload-threshold", "1000000", ...caches],
   };
   const load = new StreamLoad(options.ports, new SeededRandom(Number(values.seed)));
@@ -79,8 +79,8 @@ async function main(): Promise<number> {
     await proxy.close();
     await minio.stop();
   }
-  if (verdicts.failed > 0 || values.keep) console.log(`data directory and log are kept in ${folder}`);
-  else rmSync(folder, { recursive: true, force: true });
+  if (verdicts.failed > 0 || values.keep) console.log(`data directory and log are kept in ${directory}`);
+  else rmSync(directory, { recursive: true, force: true });
   return verdicts.close();
 }
 
@@ -91,16 +91,16 @@ async function runFault(fault: Fault, node: NodeProcess, proxy: FaultProxy, load
     await proxy.set(null);
   });
   const own: string[] = [];
-  if (proxy.takeHits() === 0) own.push("no request met the fault");
-  if (mustRefuse(fault) && during.refusals === 0) own.push("no append was answered 503 while the store took nothing");
+  if (proxy.takeHits() === 0) own.push("no request hit the fault");
+  if (mustReject(fault) && during.rejections === 0) own.push("no append got 503 while the store was rejecting writes");
   console.log(
-    `${fault}: ${describeCounts(during)}; taken again after ${recovered}; then ${describeCounts(after)}; at most ${residentBytes >> 20} MiB`,
+    `${fault}: ${describeCounts(during)}; recovered after ${recovered}; then ${describeCounts(after)}; at most ${residentBytes >> 20} MiB`,
   );
   verdicts.judge(fault, [...problems, ...own]);
 }
 
-/** Faults under which nothing, or no upload, gets through: the bounded buffer fills. */
-function mustRefuse(fault: Fault): boolean {
+/** Whether the fault blocks all writes or all uploads, so that the backlog fills up. */
+function mustReject(fault: Fault): boolean {
   return fault !== "delete-errors";
 }
 
@@ -109,15 +109,15 @@ async function closeRun(node: NodeProcess, load: StreamLoad): Promise<void> {
   const problems = takeViolations(load);
   const gc = await readGc(node);
   const exitCode = await node.stop();
-  if (exitCode !== 0) problems.push(`the graceful stop had the exit code ${exitCode}: ${node.lastWords()}`);
+  if (exitCode !== 0) problems.push(`the graceful stop exited with code ${exitCode}: ${node.logTail()}`);
   const records = load.streams.reduce((sum, { tailMin }) => sum + tailMin, 0);
-  console.log(`all of ${load.streams.length} streams with ${records} records read again after a kill; gc ${gc}`);
-  verdicts.judge("everything after a kill", problems);
+  console.log(`verified all ${load.streams.length} streams with ${records} records after a kill; gc ${gc}`);
+  verdicts.judge("all records after a kill", problems);
 }
 
 async function readGc({ ports }: NodeProcess): Promise<string> {
   const connection = new HttpConnection(ports.admin);
-  const answer = await connection.request({ method: "GET", path: "/admin/cluster" });
+  const response = await connection.request({ method: "GET", path: "/admin/cluster" });
   connection.close();
-  return JSON.stringify((JSON.parse(answer?.body.toString() ?? "{}") as { gc?: unknown }).gc);
+  return JSON.stringify((JSON.parse(response?.body.toString() ?? "{}") as { gc?: unknown }).gc);
 }

@@ -1,11 +1,11 @@
 /**
- * The size of the bucket follows what is live in it: a real node on a real MinIO is given streams, most of which are
- * then deleted and half of the rest trimmed.
+ * Checks that the bucket shrinks with its live data. Writes streams to a node on a real MinIO, deletes most of them and trims
+ * half of the rest.
  *
  *   bun test/e2e/store-faults/store-size.ts [--mib 2048] [--streams 10000]
  *
- * Compaction works by itself; it is over once the bucket has not changed for a while. Then the bucket holds at most
- * `SHARE_MAX` of the bytes that readers still get, and these are what was written.
+ * Compaction runs on its own, and counts as finished once the bucket has been unchanged for a while. The bucket must then hold
+ * at most `SHARE_MAX` times the live bytes, and every stream must read back correctly.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,10 +22,10 @@ const CLUSTER = "size";
 const SHARE_MAX = 1.3;
 const CLIENTS = 32;
 const DELETED_SHARE = 0.9;
-/** Destroyed objects stay a minute, and leave in rounds. */
+/** Destroyed objects are kept for a minute, then deleted in rounds. */
 const QUIET_MS = 100_000;
 const SETTLE_MS_MAX = 20 * 60_000;
-const LOOK_MS = 2000;
+const POLL_MS = 2000;
 const ROUNDS = 8;
 
 const { values } = parseArgs({ options: { mib: { type: "string", default: "2048" }, streams: { type: "string", default: "10000" } } });
@@ -37,10 +37,10 @@ process.exit(isMinioThere() ? await main() : closeWithoutMinio());
 async function main(): Promise<number> {
   const minio = await startMinio();
   Object.assign(process.env, minio.environment);
-  const folder = mkdtempSync(join(tmpdir(), "pico-size-"));
+  const directory = mkdtempSync(join(tmpdir(), "pico-size-"));
   const ports = await freePorts();
   const flags = ["--storage", minio.uri(), "--cluster-id", CLUSTER];
-  const options = { program: EXECUTABLE, ports, dataDirectory: join(folder, "data"), logPath: join(folder, "log"), flags };
+  const options = { program: EXECUTABLE, ports, dataDirectory: join(directory, "data"), logPath: join(directory, "log"), flags };
   const client = minio.client();
   let node: NodeProcess | null = null;
   const verdicts = new SuiteVerdicts();
@@ -61,21 +61,21 @@ async function main(): Promise<number> {
     const size = await settledBytes(client);
     const seconds = Math.round((performance.now() - startedMs - QUIET_MS) / 1000);
     console.log(`${mib(size)} MiB of data objects for ${mib(live)} MiB that are live: ${(size / live).toFixed(2)}, after ${seconds} s`);
-    verdicts.judge("the size of the data objects", size <= live * SHARE_MAX ? [] : [`more than ${SHARE_MAX} times what is live`]);
+    verdicts.judge("the size of the data objects", size <= live * SHARE_MAX ? [] : [`more than ${SHARE_MAX} times the live data`]);
     let wrong = 0;
     await each(node, streams, async (connection, at) => {
       if (!(await isWhole(connection, at))) wrong += 1;
     });
-    verdicts.judge("each stream reads as it should", wrong === 0 ? [] : [`except ${wrong} of ${streams}`]);
+    verdicts.judge("every stream reads back correctly", wrong === 0 ? [] : [`${wrong} of ${streams} streams are wrong`]);
     const exitCode = await node.stop();
-    verdicts.judge("a graceful stop", exitCode === 0 ? [] : [`the exit code was ${exitCode}: ${node.lastWords()}`]);
+    verdicts.judge("a graceful stop", exitCode === 0 ? [] : [`the exit code was ${exitCode}: ${node.logTail()}`]);
   } catch (error) {
     verdicts.judge("the run", [error instanceof Error ? error.message : String(error)]);
   } finally {
     await node?.kill();
     client.destroy();
     await minio.stop();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
   return verdicts.close();
 }
@@ -88,7 +88,7 @@ function isDeleted(at: number): boolean {
   return at % 10 < DELETED_SHARE * 10;
 }
 
-/** Of those that stay each second one loses its first half. */
+/** Every second remaining stream loses its first half. */
 function isTrimmed(at: number): boolean {
   return !isDeleted(at) && Math.floor(at / 10) % 2 === 0;
 }
@@ -97,29 +97,29 @@ function firstKept(at: number): number {
   return isDeleted(at) ? ROUNDS : isTrimmed(at) ? ROUNDS / 2 : 0;
 }
 
-/** Told from every other, and not to be compressed by anybody. */
+/** Returns a body that is unique to this stream and round. */
 function recordOf(at: number, round: number): string {
   return `${at}.${round};`.padEnd(recordBytes, `${(at * 7919 + round * 104_729) % 999_983}`);
 }
 
 async function trim(connection: HttpConnection, at: number): Promise<void> {
-  const answer = await connection.request({ method: "POST", path: path(at), headers: { "pico-trim-seq": String(ROUNDS / 2) } });
-  if (answer?.status !== 200) throw new Error(`trimming ${path(at)}: ${answer?.status}`);
+  const response = await connection.request({ method: "POST", path: path(at), headers: { "pico-trim-seq": String(ROUNDS / 2) } });
+  if (response?.status !== 200) throw new Error(`trimming ${path(at)}: ${response?.status}`);
 }
 
 async function isWhole(connection: HttpConnection, at: number): Promise<boolean> {
   const from = firstKept(at);
-  const answer = await connection.request({ method: "GET", path: `${path(at)}?seq=${from}&bytes=4000000&format=raw` });
-  if (isDeleted(at)) return answer?.status === 404;
+  const response = await connection.request({ method: "GET", path: `${path(at)}?seq=${from}&bytes=4000000&format=raw` });
+  if (isDeleted(at)) return response?.status === 404;
   const expected = Array.from({ length: ROUNDS - from }, (_, index) => recordOf(at, from + index)).join("");
-  return answer?.status === 200 && answer.body.toString() === expected;
+  return response?.status === 200 && response.body.toString() === expected;
 }
 
 async function send(connection: HttpConnection, method: "PUT" | "POST" | "DELETE", name: string, status: number, body = ""): Promise<void> {
   for (;;) {
-    const answer = await connection.request({ method, path: name, headers: { "content-type": "text/plain" }, body });
-    if (answer?.status === status) return;
-    if (answer?.status !== 503) throw new Error(`${method} ${name}: ${answer?.status} ${answer?.body}`);
+    const response = await connection.request({ method, path: name, headers: { "content-type": "text/plain" }, body });
+    if (response?.status === status) return;
+    if (response?.status !== 503) throw new Error(`${method} ${name}: ${response?.status} ${response?.body}`);
     await Bun.sleep(100);
   }
 }
@@ -135,14 +135,14 @@ async function each(node: NodeProcess, count: number, work: (connection: HttpCon
   );
 }
 
-/** Of the data objects, once they have not changed for a while. */
+/** Returns the total size of the data objects once it has stopped changing. */
 async function settledBytes(client: S3Client): Promise<number> {
   const limitMs = performance.now() + SETTLE_MS_MAX;
   let bytes = await bucketBytes(client);
   let sinceMs = performance.now();
   while (performance.now() - sinceMs < QUIET_MS) {
     if (performance.now() > limitMs) throw new Error(`the bucket still changes after ${SETTLE_MS_MAX} ms`);
-    await Bun.sleep(LOOK_MS);
+    await Bun.sleep(POLL_MS);
     const now = await bucketBytes(client);
     if (now !== bytes) sinceMs = performance.now();
     bytes = now;

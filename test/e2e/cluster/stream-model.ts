@@ -1,24 +1,24 @@
 /**
- * What a client knows for certain about one life of one stream, and the judgement of what it then sees.
+ * A model of what a client knows for certain about one incarnation of a stream, against which its reads are checked.
  *
- * Facts come from answers and from reads: a record that was once read is as binding as an acknowledged
- * one. A request without an answer leaves both outcomes open until a read settles it.
+ * Knowledge comes from responses and reads: a record that was read once is as binding as an acknowledged one. A request without
+ * a response allows both outcomes until a read settles it.
  *
- * Each record's text names who wrote it, in which attempt and where in the batch, and is otherwise
- * computed from that, so whatever is read can be traced and compared byte for byte.
+ * Each record's text names its writer, attempt and position in the batch, and the rest is derived from those. Any record that
+ * is read can therefore be traced and compared byte for byte.
  */
 
 export interface Attempt {
-  /** Unique in the run; a writer has one attempt under way. */
+  /** Unique in the run. A writer has one attempt in flight. */
   readonly writer: string;
-  /** Rises with each attempt of the writer. */
+  /** Increases with each attempt of the writer. */
   readonly number: number;
   /** Length of each record's text. */
   readonly lengths: readonly number[];
-  /** Durable tail that was known when it was first sent: it cannot lie below. */
+  /** The durable tail known when the attempt was first sent. Its records cannot be below this. */
   readonly notBelow: number;
-  outcome: "open" | "taken" | "refused";
-  /** Of its first record, once told or seen. */
+  outcome: "unknown" | "accepted" | "rejected";
+  /** The offset of its first record, once acknowledged or read. */
   offset: number | null;
 }
 
@@ -31,26 +31,26 @@ export interface StreamHead {
 const FILLER = "abcdefghijklmnopqrstuvwxyz0123456789".repeat(64);
 const SHOWN_LENGTH = 60;
 
-export class StreamFacts {
+export class StreamModel {
   readonly name: string;
   readonly isJson: boolean;
-  /** Both true: not known. */
+  /** If both flags of a pair are true, the state is unknown. */
   mayExist = false;
   mayBeMissing = true;
   mayBeOpen = true;
   mayBeClosed = false;
-  /** Durable tail at least. */
+  /** A lower bound on the durable tail. */
   tailMin = 0;
-  /** Trim point: what was answered, and the farthest that was ever asked for. */
+  /** Bounds on the trim point: the highest acknowledged and the highest requested. */
   startMin = 0;
   startMax = 0;
-  /** Everything below has been read in order and judged. */
+  /** All records below this offset have been read in order and checked. */
   scannedTo = 0;
   readonly violations: string[] = [];
   readonly #attempts = new Map<string, Attempt>();
-  /** Record key by offset, as told or seen. */
+  /** Record keys by offset, as acknowledged or read. */
   readonly #keys: string[] = [];
-  /** Attempts known to be taken whose place is not known. */
+  /** Attempts known to be accepted whose offset is unknown. */
   readonly #unplaced = new Set<Attempt>();
   /** Highest attempt of each writer below `scannedTo`. */
   #lastNumbers = new Map<string, number>();
@@ -66,7 +66,7 @@ export class StreamFacts {
 
   /** Call before an attempt is sent for the first time. */
   begin(writer: string, number: number, lengths: readonly number[]): Attempt {
-    const attempt: Attempt = { writer, number, lengths, notBelow: this.tailMin, outcome: "open", offset: null };
+    const attempt: Attempt = { writer, number, lengths, notBelow: this.tailMin, outcome: "unknown", offset: null };
     this.#attempts.set(`${writer}:${number}`, attempt);
     return attempt;
   }
@@ -76,10 +76,10 @@ export class StreamFacts {
     return attempt.lengths.map((length, index) => this.#text(`${attempt.writer}:${attempt.number}:${index}`, length));
   }
 
-  /** The attempt was answered with success; null for one that was recognised as taken before. */
-  taken(attempt: Attempt, offset: number | null): void {
-    if (attempt.outcome === "refused") this.#violate(`attempt ${attempt.writer}:${attempt.number} was refused, then taken`);
-    attempt.outcome = "taken";
+  /** Records that the attempt was acknowledged. `offset` is null for a deduplicated retry. */
+  accepted(attempt: Attempt, offset: number | null): void {
+    if (attempt.outcome === "rejected") this.#violate(`attempt ${attempt.writer}:${attempt.number} was rejected, then accepted`);
+    attempt.outcome = "accepted";
     if (offset === null) {
       if (attempt.offset === null && attempt.lengths.length > 0) this.#unplaced.add(attempt);
       return;
@@ -88,14 +88,14 @@ export class StreamFacts {
     this.tailMin = Math.max(this.tailMin, offset + attempt.lengths.length);
   }
 
-  refused(attempt: Attempt): void {
-    if (attempt.outcome === "taken" || attempt.offset !== null) {
-      this.#violate(`attempt ${attempt.writer}:${attempt.number} is in the stream, and was then refused`);
+  rejected(attempt: Attempt): void {
+    if (attempt.outcome === "accepted" || attempt.offset !== null) {
+      this.#violate(`attempt ${attempt.writer}:${attempt.number} is in the stream, but was later rejected`);
     }
-    attempt.outcome = "refused";
+    attempt.outcome = "rejected";
   }
 
-  /** A record was read. */
+  /** Checks a record that was read. */
   observe(offset: number, stored: string): void {
     const text = this.isJson ? stored.slice(1, -1) : stored;
     const [key = ""] = text.split("|", 1);
@@ -104,42 +104,45 @@ export class StreamFacts {
     const length = attempt?.lengths[Number(index)];
     if (attempt === undefined || length === undefined || stored !== this.#text(key, length)) {
       this.#violate(
-        `offset ${offset} holds ${stored.length} characters that nobody sent: ${JSON.stringify(stored.slice(0, SHOWN_LENGTH))}`,
+        `offset ${offset} holds ${stored.length} characters that were never sent: ${JSON.stringify(stored.slice(0, SHOWN_LENGTH))}`,
       );
       return;
     }
-    if (attempt.outcome === "refused") this.#violate(`offset ${offset} holds ${key}, which was refused`);
+    if (attempt.outcome === "rejected") this.#violate(`offset ${offset} holds ${key}, which was rejected`);
     this.#place(offset, attempt, Number(index), "read");
     this.tailMin = Math.max(this.tailMin, offset + 1);
   }
 
-  /** What a quiet stream says of itself; null where there is none. Settles what was open. */
+  /** Checks the HEAD response of an idle stream, or null if it does not exist, and settles unknown outcomes. */
   observeHead(head: StreamHead | null): void {
     if (head === null) {
-      if (!this.mayBeMissing) this.#violate(`it is missing, with ${this.tailMin} records`);
+      if (!this.mayBeMissing) this.#violate(`the stream is missing, but had ${this.tailMin} records`);
       this.mayExist = false;
       this.mayBeMissing = true;
       return;
     }
-    if (!this.mayExist) this.#violate("it exists, though its deletion was answered");
+    if (!this.mayExist) this.#violate("the stream exists, but its deletion was acknowledged");
     this.mayExist = true;
     this.mayBeMissing = false;
-    if (head.tail < this.tailMin) this.#violate(`its tail is ${head.tail}, acknowledged or read was up to ${this.tailMin}`);
-    if (!this.mayBeOpen && head.tail > this.tailMin) this.#violate(`it was closed at ${this.tailMin}, its tail is ${head.tail}`);
+    if (head.tail < this.tailMin) this.#violate(`the tail is ${head.tail}, but records up to ${this.tailMin} were acknowledged or read`);
+    if (!this.mayBeOpen && head.tail > this.tailMin)
+      this.#violate(`the stream was closed at ${this.tailMin}, but its tail is ${head.tail}`);
     this.tailMin = head.tail;
     if (head.isClosed ? !this.mayBeClosed : !this.mayBeOpen) {
-      this.#violate(head.isClosed ? "it is closed, and nobody closed it" : "it is open, though its closing was answered");
+      this.#violate(head.isClosed ? "the stream is closed, but no client closed it" : "the stream is open, but its close was acknowledged");
     }
     this.mayBeOpen = !head.isClosed;
     this.mayBeClosed = head.isClosed;
     if (head.startOffset < this.startMin || head.startOffset > this.startMax) {
-      this.#violate(`it starts at ${head.startOffset}; trims were answered to ${this.startMin} and asked for to ${this.startMax}`);
+      this.#violate(
+        `the stream starts at ${head.startOffset}, but trims were acknowledged up to ${this.startMin} and requested up to ${this.startMax}`,
+      );
     }
     this.startMin = head.startOffset;
     this.startMax = head.startOffset;
   }
 
-  /** Where the next scan in order begins; `all` judges everything again. */
+  /** Returns the offset at which the next sequential scan starts. `all` checks everything again. */
   beginScan(all: boolean): number {
     if (all || this.startMin > this.scannedTo) {
       this.scannedTo = this.startMin;
@@ -148,43 +151,43 @@ export class StreamFacts {
     return this.scannedTo;
   }
 
-  /** The next record of a scan. */
+  /** Checks the next record of a scan. */
   scan(offset: number, stored: string): void {
-    if (offset !== this.scannedTo) this.#violate(`offset ${offset} was read where ${this.scannedTo} was due`);
+    if (offset !== this.scannedTo) this.#violate(`read offset ${offset}, expected ${this.scannedTo}`);
     this.scannedTo = offset + 1;
     this.observe(offset, stored);
     const [writer = "", number] = this.#keys[offset]?.split(":") ?? [];
     const last = this.#lastNumbers.get(writer) ?? -1;
-    if (Number(number) < last) this.#violate(`offset ${offset} holds attempt ${number} of ${writer} behind its attempt ${last}`);
+    if (Number(number) < last) this.#violate(`offset ${offset} holds attempt ${number} of ${writer} after its attempt ${last}`);
     this.#lastNumbers.set(writer, Number(number));
   }
 
-  /** The scan has reached its end; the stream is quiet. */
+  /** Finishes a scan. The stream must be idle. */
   endScan(): void {
-    if (this.scannedTo !== this.tailMin) this.#violate(`reading it ended at ${this.scannedTo} of ${this.tailMin}`);
+    if (this.scannedTo !== this.tailMin) this.#violate(`the scan ended at ${this.scannedTo} of ${this.tailMin}`);
     for (const attempt of this.#unplaced) {
       if (attempt.offset === null && attempt.notBelow >= this.startMin) {
-        this.#violate(`attempt ${attempt.writer}:${attempt.number} was acknowledged as a repeat, and is not there`);
+        this.#violate(`attempt ${attempt.writer}:${attempt.number} was acknowledged as a duplicate, but is missing`);
       }
     }
     this.#unplaced.clear();
-    for (const attempt of this.#attempts.values()) this.#judgeWhole(attempt);
+    for (const attempt of this.#attempts.values()) this.#checkAtomic(attempt);
   }
 
   report(what: string): void {
     this.#violate(what);
   }
 
-  /** A batch is there as a whole, or not at all. */
-  #judgeWhole(attempt: Attempt): void {
+  /** Checks that a batch is either entirely present or absent. */
+  #checkAtomic(attempt: Attempt): void {
     if (attempt.offset === null) return;
     const end = attempt.offset + attempt.lengths.length;
-    if (end > this.tailMin) this.#violate(`attempt ${attempt.writer}:${attempt.number} reaches to ${end}, behind the tail ${this.tailMin}`);
+    if (end > this.tailMin) this.#violate(`attempt ${attempt.writer}:${attempt.number} extends to ${end}, past the tail ${this.tailMin}`);
   }
 
   #place(offset: number, attempt: Attempt, index: number, how: string): void {
     const first = offset - index;
-    // A batch is there as a whole or not at all: one record claims the places of the others.
+    // A batch is atomic, so one record determines the offsets of the others.
     for (const at of attempt.lengths.keys()) this.#placeOne(first + at, attempt, at, how);
   }
 
@@ -202,7 +205,7 @@ export class StreamFacts {
       );
     }
     attempt.offset = first;
-    attempt.outcome = attempt.outcome === "refused" ? "refused" : "taken";
+    attempt.outcome = attempt.outcome === "rejected" ? "rejected" : "accepted";
     this.#keys[offset] = key;
   }
 

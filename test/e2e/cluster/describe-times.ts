@@ -1,4 +1,4 @@
-/** Median, 99th percentile, worst and number of some durations, for what a program prints. */
+/** Formats the median, 99th percentile, maximum and count of some durations. */
 export function describeTimes(timesMs: readonly number[]): string {
   const sorted = timesMs.toSorted((left, right) => left - right);
   const at = (share: number) => Math.round(sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? 0);
