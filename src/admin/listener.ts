@@ -23,7 +23,7 @@ export function createAdminListener(context: AdminContext): HttpListener {
     preflight: preflightResponse,
     errorResponse: (exchange, error) => thrownErrorResponse(exchange, error, log),
     forbiddenOrigin: (exchange, reason) =>
-      (isLinkNavigation(exchange) ? files.handle(exchange) : null) ?? errorResponse(exchange, 403, `refused: the ${reason}`),
+      (isLinkNavigation(exchange) ? files.handle(exchange) : null) ?? errorResponse(exchange, 403, `forbidden: the ${reason}`),
   };
   const pipeline = new Pipeline(protocol, { policy, clock });
   // The Pico protocol has its own pipeline, with its own error format.

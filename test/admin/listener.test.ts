@@ -66,7 +66,7 @@ describe("the admin listener", () => {
   test("the 403 for a disallowed origin suggests the admin listener's own flag", async () => {
     for (const path of ["/admin/cluster", "/pico/a"]) {
       const response = await fetch(address + path, { headers: { origin: "https://evil.example" } });
-      expect(await response.text()).toContain("name it with --admin-cors-origin");
+      expect(await response.text()).toContain("add it with --admin-cors-origin");
     }
   });
 });

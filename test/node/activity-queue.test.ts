@@ -7,8 +7,8 @@ import { SteppedLoop } from "../support/stepped-loop.ts";
 test("handles one activity request per event loop turn, and sheds requests beyond the lane's limit", async () => {
   const loop = new SteppedLoop();
   const described: (number | null)[] = [];
-  const watch = { activity: (sinceMs: number | null) => described.push(sinceMs) };
-  const source = createAdminService({ watch, work: new WorkQueue(loop) } as unknown as AdminServiceDeps);
+  const collector = { activity: (sinceMs: number | null) => described.push(sinceMs) };
+  const source = createAdminService({ collector, work: new WorkQueue(loop) } as unknown as AdminServiceDeps);
   for (let index = 0; index < LANE_JOBS_MAX.admin; index++) void source.activity(index);
   expect(await source.activity(null).catch((error: unknown) => error)).toMatchObject({ code: "unavailable" });
   loop.turn();

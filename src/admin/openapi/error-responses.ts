@@ -13,7 +13,7 @@ export function failure(description: string, exampleMessage: string): typeof Adm
 export const COMMON_FAILURES = {
   403: failure(
     "The request comes from a web page whose origin or host is not allowed (`--admin-cors-origin`, `--allowed-host`)",
-    "refused: the origin is not allowed; add it with --admin-cors-origin",
+    "forbidden: the origin is not allowed; add it with --admin-cors-origin",
   ),
   500: failure("The node failed; its log has the cause", "the server failed; its log has the cause"),
 };

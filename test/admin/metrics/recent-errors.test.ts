@@ -40,7 +40,7 @@ describe("recent errors", () => {
     const [thrown, cut, named] = log.recentErrors;
     expect(named?.message).toBe("request failed: /a\\u001b[2J\\u202e\\u000a/b");
     expect(cut?.message.isWellFormed()).toBe(true);
-    expect(thrown?.message).toBe("thrown: something was thrown that has no text");
+    expect(thrown?.message).toBe("thrown: the thrown value cannot be converted to a string");
   });
 
   test("log lines are passed on unchanged", () => {
