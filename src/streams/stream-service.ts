@@ -14,6 +14,7 @@ import type { PageSlice } from "../engine/read/page-builder.ts";
 import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
 import type { ForkOrigin, StreamSettings } from "../metadata/commands/command.ts";
+import type { ReadPosition } from "./read-position.ts";
 
 export type MaybePromise<T> = T | Promise<T>;
 
@@ -94,8 +95,7 @@ export interface AppendResult {
 
 export interface ReadRequest {
   readonly name: string;
-  /** `start` is the trim point and `tail` the durable tail. Below the first throws `offset_gone`, above the second `bad_request`. */
-  readonly from: number | "start" | "tail";
+  readonly from: ReadPosition;
   /** The maximum number of records, or 0 for no limit. */
   readonly recordsMax: number;
   /** At most this many bytes (key + body + headers), but at least one record; 1 to `PAGE_BYTES_MAX`. */

@@ -31,7 +31,7 @@ export class StreamStats {
     this.appendBytes += bytes;
   }
 
-  countAppend(size: RecordsSize, durationMs: number): void {
+  countAppend(_name: string, size: RecordsSize, durationMs: number): void {
     this.appendCount += 1;
     this.countRecords(size);
     this.appends.record(durationMs);

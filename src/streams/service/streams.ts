@@ -232,10 +232,11 @@ export class Streams implements StreamService {
 
   append(request: AppendRequest): Promise<AppendResult> {
     const startedMs = this.#clock.monotonicMs();
+    const { name } = request;
     const size = measureRecords(request.records);
     // The callback must not share a scope with one that uses `request`, or the records would stay in memory.
     return this.#append(request).then((result) => {
-      if (result.kind === "appended") this.stats.countAppend(size, this.#clock.monotonicMs() - startedMs);
+      if (result.kind === "appended") this.stats.countAppend(name, size, this.#clock.monotonicMs() - startedMs);
       return result;
     });
   }
