@@ -31,9 +31,9 @@ export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = [
   [PICO.trimSeq, null],
 ];
 
-/** Throws `bad_request` if the query gives its position under another name than `right`. */
+/** Throws `bad_request` if the query gives its position under another name than `right`, `since` or `last`. */
 export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | "offset"): void {
-  if (query.get(right) !== undefined) return;
+  if ([right, "since", "last"].some((name) => query.get(name) !== undefined)) return;
   for (const name of query.names()) {
     if (!POSITION_NAME.test(name)) continue;
     const given = `${name}=${query.get(name)}`;
