@@ -26,6 +26,7 @@ import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { Addresses, Outcome } from "../metadata/commands/command.ts";
 import { isLostHistory } from "../metadata/log/tailer.ts";
 import type { NodeLoad } from "../metadata/membership/heartbeat-payload.ts";
+import type { TrafficReport } from "../metadata/membership/heartbeat-traffic.ts";
 import { MetadataLog } from "../metadata/metadata-log.ts";
 import type { Mirror } from "../mirror/mirror.ts";
 import { Balancer } from "../ownership/balancer.ts";
@@ -196,7 +197,20 @@ export class NodeCore {
       openStreams: this.streams.sessionCount,
       backlogBytes,
       durableNumber,
+      traffic: this.traffic,
     };
+  }
+
+  /** This node's recent append rates. */
+  get traffic(): TrafficReport {
+    const streamIdOf = (name: string) => this.metadata.view.streamByName(name)?.streamId ?? null;
+    return this.streams.stats.traffic.report(this.#context.clock.monotonicMs(), streamIdOf);
+  }
+
+  /** The recent append rates of a live node, or null if they are unknown or stale. */
+  trafficOf(name: RegistrationName): TrafficReport | null {
+    const { registration, heartbeatMonitor } = this.metadata;
+    return sameRegistration(name, registration) ? this.traffic : (heartbeatMonitor?.traffic(name) ?? null);
   }
 
   /** All background loops that run or have run. */

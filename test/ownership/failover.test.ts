@@ -4,6 +4,7 @@ import { formatRegistration, type RegistrationName, sameRegistration } from "../
 import { HEARTBEAT_POLL_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../src/lib/limits.ts";
 import type { Outcome } from "../../src/metadata/commands/command.ts";
 import type { RecoveryReport } from "../../src/metadata/membership/heartbeat-monitor.ts";
+import { decodeLoad } from "../../src/metadata/membership/heartbeat-payload.ts";
 import { Failover } from "../../src/ownership/failover.ts";
 import { RECOVERY_STUCK_MS } from "../../src/ownership/failover-plan.ts";
 import { RECOVERY_ATTEMPT_MS } from "../../src/ownership/limits.ts";
@@ -55,6 +56,7 @@ function setUp(self = SELF) {
           appliedIndex: 0,
           recovering: null,
           load: "",
+          reported: decodeLoad(""),
         };
       },
       recovery: () => state.report,

@@ -26,6 +26,8 @@ const NODE_EXAMPLE: typeof NodeResponse.static = {
   openStreams: 1,
   backlogBytes: 4096,
   recoveringNode: null,
+  appendRecordsPerSec: 1024,
+  appendBytesPerSec: 262_144,
 };
 
 const NodeParams = t.Object({ id: t.Integer({ minimum: NODE_ID_MIN, maximum: NODE_ID_MAX, description: "Node id.", examples: [2] }) });

@@ -1,12 +1,15 @@
 /** Response schemas for readiness, the cluster, nodes and streams. They type the node's results and describe them in OpenAPI. */
 import { type TSchema, type TUnsafe, Type as t } from "@sinclair/typebox";
 import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../../lib/limits.ts";
+import { TRAFFIC_WINDOW_MS } from "../../metadata/membership/heartbeat-traffic.ts";
 import { Count, NodeId, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
 import { HeldUntil } from "./gc.ts";
 import { ScrubOutcome } from "./scrub.ts";
 
 /** A name or id that a user chose. A page that shows it must treat it as text, never as markup. */
 const UserText = (description: string) => t.String({ description });
+
+const Rate = (what: string) => t.Number({ minimum: 0, description: `${what} per second, over the last ${TRAFFIC_WINDOW_MS / 1000} s` });
 
 const Registered = t.Boolean({ description: "The node is registered, and its previous incarnation has been recovered" });
 const RespondingNodeId = t.Integer({ description: "Id of the responding node" });
@@ -162,6 +165,7 @@ export const ClusterResponse = t.Object(
 );
 
 const NO_HEARTBEAT = "if no heartbeat is received from the node";
+const NO_TRAFFIC_REPORT = "if the node has sent no recent report, or its version sends none";
 
 export const NodeResponse = t.Object(
   {
@@ -188,6 +192,8 @@ export const NodeResponse = t.Object(
     openStreams: Nullable(Count("Streams in use on the node"), NO_HEARTBEAT),
     backlogBytes: Nullable(Count("Bytes in its WAL that are not yet uploaded, which another node would have to recover"), NO_HEARTBEAT),
     recoveringNode: Nullable(NodeId("Id of the fenced node that it is recovering"), `if there is none, or ${NO_HEARTBEAT}`),
+    appendRecordsPerSec: Nullable(Rate("Records appended on the node"), NO_TRAFFIC_REPORT),
+    appendBytesPerSec: Nullable(Rate("Bytes appended on the node"), NO_TRAFFIC_REPORT),
   },
   { $id: "Node" },
 );

@@ -5,7 +5,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { decodeLoad } from "../../metadata/membership/heartbeat-payload.ts";
+import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts";
 import type { NodeEntry, RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { NodeResponse, NodesResponse } from "../schemas/cluster.ts";
@@ -17,11 +17,19 @@ export interface NodeStatus {
   readonly appliedIndex: number | null;
   readonly openStreams: number | null;
   readonly backlogBytes: number | null;
+  readonly traffic: AppendRates | null;
   /** The registration that it is recovering. */
   readonly recovering: RegistrationName | null;
 }
 
-const UNKNOWN_STATUS: NodeStatus = { ageMs: null, appliedIndex: null, openStreams: null, backlogBytes: null, recovering: null };
+const UNKNOWN_STATUS: NodeStatus = {
+  ageMs: null,
+  appliedIndex: null,
+  openStreams: null,
+  backlogBytes: null,
+  traffic: null,
+  recovering: null,
+};
 
 export type StatusLookup = (name: RegistrationName) => NodeStatus;
 
@@ -37,13 +45,22 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
         ageMs: lastHeartbeat === null ? null : ageOf(lastHeartbeat.monotonicMs),
         appliedIndex: view.appliedIndex,
         ...core.load,
+        traffic: core.traffic,
         recovering: core.failover.recovering[0] ?? null,
       };
     }
     const seen = heartbeatMonitor?.node(name) ?? null;
     if (seen === null || seen.counter === 0) return UNKNOWN_STATUS;
-    const { openStreams, backlogBytes } = decodeLoad(seen.load);
-    return { ageMs: ageOf(seen.changedMs), appliedIndex: seen.appliedIndex, openStreams, backlogBytes, recovering: seen.recovering };
+    const { openStreams, backlogBytes } = seen.reported;
+    const traffic = core.trafficOf(name);
+    return {
+      ageMs: ageOf(seen.changedMs),
+      appliedIndex: seen.appliedIndex,
+      openStreams,
+      backlogBytes,
+      traffic,
+      recovering: seen.recovering,
+    };
   };
 }
 
@@ -111,5 +128,7 @@ function describe(
     openStreams: status.openStreams,
     backlogBytes: status.backlogBytes,
     recoveringNode: status.recovering?.nodeId ?? null,
+    appendRecordsPerSec: status.traffic?.recordsPerSec ?? null,
+    appendBytesPerSec: status.traffic?.bytesPerSec ?? null,
   };
 }

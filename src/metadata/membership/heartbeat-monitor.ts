@@ -12,8 +12,9 @@ import type { Heartbeat, SqlStore } from "../../sql/sql-store.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 import type { View } from "../state/view.ts";
 import { type HeartbeatObservation, type HeartbeatPoll, observe } from "./failure-detector.ts";
-import { decodeLoad } from "./heartbeat-payload.ts";
+import { decodeLoad, type ReportedLoad } from "./heartbeat-payload.ts";
 import type { HeartbeatSender } from "./heartbeat-sender.ts";
+import type { TrafficReport } from "./heartbeat-traffic.ts";
 
 /** A live registration of another node. */
 export interface ObservedNode extends HeartbeatObservation {
@@ -22,6 +23,8 @@ export interface ObservedNode extends HeartbeatObservation {
   readonly recovering: RegistrationName | null;
   /** The raw JSON payload. Empty before the first heartbeat. */
   readonly load: string;
+  /** The payload, decoded once, because routing consults it for every request. */
+  readonly reported: ReportedLoad;
 }
 
 /** A fresh heartbeat's report that its sender is recovering a fenced registration. */
@@ -44,6 +47,8 @@ export interface HeartbeatMonitorOptions {
 
 /** A poll's result is considered current for this many poll intervals. */
 const FRESH_POLL_INTERVALS = 4;
+/** A traffic report is stale once its heartbeat was first seen this long ago. */
+export const TRAFFIC_STALE_MS = 5000;
 
 type PollTiming = Omit<HeartbeatPoll, "counter" | "limitMs">;
 
@@ -86,12 +91,18 @@ export class HeartbeatMonitor {
   /** From the node's last heartbeat; false before the first. A build that does not report this is assumed to be serving. */
   isServing(name: RegistrationName): boolean {
     const seen = this.node(name);
-    return seen !== null && seen.counter > 0 && decodeLoad(seen.load).isServing !== false;
+    return seen !== null && seen.counter > 0 && seen.reported.isServing !== false;
   }
 
   /** From the node's last heartbeat. A build that does not report this is assumed to accept streams while it is serving. */
   takesStreams(name: RegistrationName): boolean {
-    return this.isServing(name) && decodeLoad(this.node(name)?.load ?? "").takesStreams !== false;
+    return this.isServing(name) && this.node(name)?.reported.takesStreams !== false;
+  }
+
+  /** From the node's last heartbeat. Returns null if that is stale, or comes from a build that does not report traffic. */
+  traffic(name: RegistrationName): TrafficReport | null {
+    const seen = this.node(name);
+    return seen !== null && this.#options.clock.monotonicMs() - seen.changedMs < TRAFFIC_STALE_MS ? seen.reported.traffic : null;
   }
 
   /** Returns the latest report that another node is recovering `victim`, or null if there is none. */
@@ -164,7 +175,8 @@ export class HeartbeatMonitor {
       const before = this.#seen.get(key) ?? null;
       const observation = observe(before, { ...timing, counter: beat?.counter ?? 0, limitMs: failoverTimeoutMs });
       const { appliedIndex = 0, recovering = null, load = "" } = beat ?? {};
-      seen.set(key, { ...observation, registration: name, appliedIndex, recovering, load });
+      const reported = before?.load === load ? before.reported : decodeLoad(load);
+      seen.set(key, { ...observation, registration: name, appliedIndex, recovering, load, reported });
     }
     this.#seen = seen;
     for (const { changedMs, recovering, registration } of seen.values()) {

@@ -5,6 +5,7 @@
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { SqlStore } from "../../sql/sql-store.ts";
 import type { StateMark } from "./divergence-check.ts";
+import { decodeTraffic, encodeTraffic, type TrafficReport } from "./heartbeat-traffic.ts";
 
 export interface NodeLoad {
   /** The node has finished starting and is not shutting down. */
@@ -17,6 +18,8 @@ export interface NodeLoad {
   readonly backlogBytes: number;
   /** Every WAL segment up to this number is durable. 0 if there is none yet. */
   readonly durableNumber: number;
+  /** Absent during startup. */
+  readonly traffic?: TrafficReport;
 }
 
 export interface ReportedLoad {
@@ -25,11 +28,13 @@ export interface ReportedLoad {
   readonly openStreams: number | null;
   readonly backlogBytes: number | null;
   readonly durableNumber: number | null;
+  /** Null means unknown, not idle. */
+  readonly traffic: TrafficReport | null;
   readonly state: StateMark | null;
 }
 
 export function encodeLoad(
-  { isServing, takesStreams, openStreams, backlogBytes, durableNumber }: NodeLoad,
+  { isServing, takesStreams, openStreams, backlogBytes, durableNumber, traffic }: NodeLoad,
   state: StateMark | null,
 ): string {
   return JSON.stringify({
@@ -39,6 +44,7 @@ export function encodeLoad(
     backlogBytes,
     durableNumber,
     ...(state === null ? {} : { stateIndex: state.index, stateHash: state.hash }),
+    ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic) }),
   });
 }
 
@@ -53,6 +59,7 @@ export function decodeLoad(text: string): ReportedLoad {
     openStreams: toCount(fields.openStreams),
     backlogBytes: toCount(fields.backlogBytes),
     durableNumber: toCount(fields.durableNumber),
+    traffic: decodeTraffic(fields.traffic),
     state: index === null || typeof hash !== "string" ? null : { index, hash },
   };
 }

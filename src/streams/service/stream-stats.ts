@@ -5,6 +5,7 @@
 import { type NewRecords, PackedRecords } from "../../engine/records/packed-records.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { ReadPage } from "../stream-service.ts";
+import { TrafficMeter } from "./traffic-meter.ts";
 
 /** Measured before a write, so that its records can be garbage collected while it waits. */
 export interface RecordsSize {
@@ -20,6 +21,8 @@ export class StreamStats {
   appendRecords = 0;
   appendBytes = 0;
   readonly appends = new DurationHistogram();
+  /** Recent appends by stream. It leaves out the first records of creates, which moving a stream would not move. */
+  readonly traffic = new TrafficMeter();
   /** Pages, including those of live reads. */
   readCount = 0;
   readRecords = 0;
@@ -31,9 +34,10 @@ export class StreamStats {
     this.appendBytes += bytes;
   }
 
-  countAppend(_name: string, size: RecordsSize, durationMs: number): void {
+  countAppend(name: string, size: RecordsSize, durationMs: number): void {
     this.appendCount += 1;
     this.countRecords(size);
+    this.traffic.count(name, size.count, size.bytes);
     this.appends.record(durationMs);
   }
 

@@ -81,9 +81,18 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
     openStreams: 3,
     backlogBytes: 7,
     durableNumber: 9,
+    traffic: null,
     state,
   });
-  const nothing = { isServing: null, takesStreams: null, openStreams: null, backlogBytes: null, durableNumber: null, state: null };
+  const nothing = {
+    isServing: null,
+    takesStreams: null,
+    openStreams: null,
+    backlogBytes: null,
+    durableNumber: null,
+    traffic: null,
+    state: null,
+  };
   for (const text of ["", "{}", "null", "7", '{"isServing":1}', '{"openStreams":-1,"stateIndex":3}', '{"stateHash":"a"}']) {
     expect(decodeLoad(text)).toEqual(nothing);
   }

@@ -1,0 +1,73 @@
+/**
+ * The traffic report in a heartbeat: a node's append rates, in total and for its busiest streams. Its JSON form is
+ * `{"total": [records, bytes], "streams": [[stream id, records, bytes], ...]}`, all per second.
+ */
+
+/** Rates are averages over this period. Every node uses the same one, so the rates of a stream that moved add up across reports. */
+export const TRAFFIC_WINDOW_MS = 10_000;
+/** Maximum number of streams in a report. */
+export const TRAFFIC_STREAMS_MAX = 100;
+/** Maximum size of the encoded streams. A heartbeat's whole payload must fit in 4 KiB. */
+const TRAFFIC_STREAMS_BYTES_MAX = 3500;
+/** This many appended bytes count as much as one record. */
+const BYTES_PER_RECORD = 1024;
+
+export interface AppendRates {
+  readonly recordsPerSec: number;
+  readonly bytesPerSec: number;
+}
+
+export interface StreamRates extends AppendRates {
+  readonly streamId: number;
+}
+
+/** The totals include the streams that are not listed. */
+export interface TrafficReport extends AppendRates {
+  /** Busiest first. A stream that moved or was deleted stays listed until its appends leave the window. */
+  readonly streams: readonly StreamRates[];
+}
+
+/** Combines records and bytes into one number, in records, by which streams and nodes are compared. */
+export function trafficWeight(records: number, bytes: number): number {
+  return records + bytes / BYTES_PER_RECORD;
+}
+
+export function weightOf({ recordsPerSec, bytesPerSec }: AppendRates): number {
+  return trafficWeight(recordsPerSec, bytesPerSec);
+}
+
+/** Returns a value for `JSON.stringify`. If the streams do not fit, the least busy ones are left out. */
+export function encodeTraffic(report: TrafficReport): object {
+  const streams: number[][] = [];
+  let bytes = 0;
+  for (const { streamId, recordsPerSec, bytesPerSec } of report.streams.slice(0, TRAFFIC_STREAMS_MAX)) {
+    const row = [streamId, recordsPerSec, bytesPerSec];
+    bytes += JSON.stringify(row).length + 1;
+    if (bytes > TRAFFIC_STREAMS_BYTES_MAX) break;
+    streams.push(row);
+  }
+  return { total: [report.recordsPerSec, report.bytesPerSec], streams };
+}
+
+/** Returns null if the report is missing or any part of it is malformed. Extra members and columns are ignored. */
+export function decodeTraffic(value: unknown): TrafficReport | null {
+  if (typeof value !== "object" || value === null || !("total" in value) || !("streams" in value)) return null;
+  if (!Array.isArray(value.total) || !Array.isArray(value.streams)) return null;
+  const total = toRates(value.total[0], value.total[1]);
+  if (total === null) return null;
+  const streams: StreamRates[] = [];
+  for (const row of value.streams.slice(0, TRAFFIC_STREAMS_MAX)) {
+    const rates = Array.isArray(row) && Number.isSafeInteger(row[0]) ? toRates(row[1], row[2]) : null;
+    if (rates === null) return null;
+    streams.push({ streamId: row[0], ...rates });
+  }
+  return { ...total, streams };
+}
+
+function toRates(recordsPerSec: unknown, bytesPerSec: unknown): AppendRates | null {
+  return isRate(recordsPerSec) && isRate(bytesPerSec) ? { recordsPerSec, bytesPerSec } : null;
+}
+
+function isRate(value: unknown): value is number {
+  return typeof value === "number" && value >= 0 && value <= Number.MAX_SAFE_INTEGER;
+}
