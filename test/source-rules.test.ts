@@ -42,6 +42,7 @@ const FOLDER_ORDER: readonly string[] = [
   "streams/sessions",
   "streams/service",
   "ownership",
+  "ownership/balance",
   "protocol/wire",
   "protocol/codec",
   "protocol/http",

@@ -29,7 +29,7 @@ import type { NodeLoad } from "../metadata/membership/heartbeat-payload.ts";
 import type { TrafficReport } from "../metadata/membership/heartbeat-traffic.ts";
 import { MetadataLog } from "../metadata/metadata-log.ts";
 import type { Mirror } from "../mirror/mirror.ts";
-import { Balancer } from "../ownership/balancer.ts";
+import { Balancer } from "../ownership/balance/balancer.ts";
 import { ClusterHistory } from "../ownership/cluster-history.ts";
 import type { Failover } from "../ownership/failover.ts";
 import type { OwnerLiveness } from "../ownership/owner-liveness.ts";

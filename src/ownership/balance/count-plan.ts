@@ -10,7 +10,7 @@
  * Each move lowers one node's load without raising another's to that level, so the process always terminates. Afterwards every
  * node is within its slack and the plan is empty.
  */
-import type { ListenerKind } from "./router.ts";
+import type { ListenerKind } from "../router.ts";
 
 /** The slack: a node is left alone if it is within this many streams of its share, or within this fraction of it. */
 export const BALANCE_SLACK_STREAMS = 2;

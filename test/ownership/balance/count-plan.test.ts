@@ -1,6 +1,12 @@
 import { expect, test } from "bun:test";
-import { BALANCE_SLACK_SHARE, BALANCE_SLACK_STREAMS, type BalanceNode, type Move, planMoves } from "../../src/ownership/balance-plan.ts";
-import { SeededRandom } from "../support/seeded-random.ts";
+import {
+  BALANCE_SLACK_SHARE,
+  BALANCE_SLACK_STREAMS,
+  type BalanceNode,
+  type Move,
+  planMoves,
+} from "../../../src/ownership/balance/count-plan.ts";
+import { SeededRandom } from "../../support/seeded-random.ts";
 
 const BOUNDS = { drainMax: 2048, moveMax: 256 };
 

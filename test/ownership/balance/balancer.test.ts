@@ -1,20 +1,20 @@
 import { expect, test } from "bun:test";
-import { requestTransfer } from "../../src/admin/service/operations.ts";
-import type { NodeCore } from "../../src/core/node-core.ts";
-import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
-import { PicoError } from "../../src/lib/errors.ts";
-import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
-import { encodeLoad } from "../../src/metadata/membership/heartbeat-payload.ts";
-import { MemoryWal } from "../engine/wal/wal-fixtures.ts";
-import { registerCommand } from "../metadata/state-fixture.ts";
-import { codeOf } from "../support/code-of.ts";
-import { NO_ADDRESSES } from "../support/core-settings.ts";
-import { FaultyStore, failure } from "../support/faulty-store.ts";
-import { GatedWal } from "../support/gated-wal.ts";
-import { holdUpload } from "../support/held-upload.ts";
-import { quiet, settled } from "../support/manual-clock.ts";
-import { record } from "../support/test-node.ts";
-import { append, bodies, create, entryOf, NodeGroup, nameOf, ownerOf, propose, startTransfer } from "./node-group.ts";
+import { requestTransfer } from "../../../src/admin/service/operations.ts";
+import type { NodeCore } from "../../../src/core/node-core.ts";
+import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
+import { PicoError } from "../../../src/lib/errors.ts";
+import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { encodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
+import { MemoryWal } from "../../engine/wal/wal-fixtures.ts";
+import { registerCommand } from "../../metadata/state-fixture.ts";
+import { codeOf } from "../../support/code-of.ts";
+import { NO_ADDRESSES } from "../../support/core-settings.ts";
+import { FaultyStore, failure } from "../../support/faulty-store.ts";
+import { GatedWal } from "../../support/gated-wal.ts";
+import { holdUpload } from "../../support/held-upload.ts";
+import { quiet, settled } from "../../support/manual-clock.ts";
+import { record } from "../../support/test-node.ts";
+import { append, bodies, create, entryOf, NodeGroup, nameOf, ownerOf, propose, startTransfer } from "../node-group.ts";
 
 const TEST_MS = 60_000;
 /** A WAL on a disk with no space for its first files. */

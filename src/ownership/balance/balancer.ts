@@ -7,20 +7,20 @@
  * since clients wait at the target for as long as a transfer is pending.
  */
 
-import { BackgroundLoop } from "../lib/async/background-loop.ts";
-import type { Clock } from "../lib/clock.ts";
-import type { RegistrationName } from "../lib/identity/registration.ts";
-import { TRANSFER_TIMEOUT_MS, TRANSFERS_PROPOSED_MAX } from "../lib/limits.ts";
-import type { Logger } from "../lib/telemetry/log.ts";
-import { isTransferPending } from "../metadata/apply/ownership.ts";
-import type { Command, Outcome } from "../metadata/commands/command.ts";
-import { isGcHeld } from "../metadata/log/gc-hold.ts";
-import type { Metadata } from "../metadata/log/metadata.ts";
-import type { RegistrationEntry, StreamEntry } from "../metadata/state/entries.ts";
-import { type BalanceBounds, type BalanceNode, type Move, planMoves } from "./balance-plan.ts";
-import { DRAIN_MOVES_MAX } from "./limits.ts";
-import type { OwnerLiveness } from "./owner-liveness.ts";
-import { LISTENER_KINDS } from "./router.ts";
+import { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+import { TRANSFER_TIMEOUT_MS, TRANSFERS_PROPOSED_MAX } from "../../lib/limits.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import { isTransferPending } from "../../metadata/apply/ownership.ts";
+import type { Command, Outcome } from "../../metadata/commands/command.ts";
+import { isGcHeld } from "../../metadata/log/gc-hold.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
+import { DRAIN_MOVES_MAX } from "../limits.ts";
+import type { OwnerLiveness } from "../owner-liveness.ts";
+import { LISTENER_KINDS } from "../router.ts";
+import { type BalanceBounds, type BalanceNode, type Move, planMoves } from "./count-plan.ts";
 
 /** Time between two rounds of the balancer. */
 const BALANCE_INTERVAL_MS = 1000;
