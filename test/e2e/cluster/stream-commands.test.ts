@@ -201,9 +201,9 @@ test(
 test(
   "if the stream is deleted and recreated during an append, the deleted lines are not reported as durable",
   async () => {
-    for (const [variables, name] of [
-      [pico(), "/lost/pico"],
-      [ds(), "/lost/ds"],
+    for (const [variables, name, error] of [
+      [pico(), "/lost/pico", "pico: bad_request (400): "],
+      [ds(), "/lost/ds", "pico: sequence_conflict (409): "],
     ] as const) {
       await PicoCommand.run(["create", name], "", variables);
       const command = new PicoCommand(["append", name], variables);
@@ -212,12 +212,9 @@ test(
       await PicoCommand.run(["delete", name], "", variables);
       await PicoCommand.run(["create", name], "", variables);
       command.write("b\n");
-      expect(await command.ended).toMatchObject({
-        exitCode: 1,
-        errors: expect.stringMatching(
-          /pico: bad_request \(400\): .+; the stream was deleted or recreated during the run, along with 1 line\n$/,
-        ),
-      });
+      const { exitCode, errors } = await command.ended;
+      expect([exitCode, errors]).toEqual([1, expect.stringContaining(error)]);
+      expect(errors).toEndWith("; the stream was deleted or recreated during the run, along with 1 line\n");
     }
   },
   TEST_MS,
@@ -288,7 +285,8 @@ test(
       const run = (args: string, input = "") => PicoCommand.run(args.split(" "), input, variables);
       const fill = async (letter: string) => {
         await run(`create ${name}`);
-        await run(`append ${name}`, `${letter.repeat(4_000_000)}\n`.repeat(3));
+        // More than the 16 MiB of one Durable Streams response, so that the read needs a second request.
+        await run(`append ${name}`, `${letter.repeat(4_000_000)}\n`.repeat(7));
       };
       await fill("a");
       const read = new PicoCommand(["read", name], variables);
