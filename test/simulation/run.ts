@@ -1,7 +1,7 @@
 /**
- * Runs seeds: `bun test/simulation/run.ts --seeds 200 --from 1`, or one of them, `--seed 17`, with
- * `--verbose` for every step; `--cluster` for runs of several nodes. Seeds are spread over processes, one a core. The last line says how many
- * passed and how many failed.
+ * Runs the simulator. `bun test/simulation/run.ts --seeds 200 --from 1` runs a range of seeds and `--seed 17` runs one.
+ * `--verbose` prints every step, and `--cluster` simulates several nodes. Seeds are spread over one process per core. The last
+ * line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
 import { availableParallelism } from "node:os";
@@ -14,13 +14,13 @@ import { describeOptions, drawOptions, type SimulationOptions } from "./scenario
 import { type RunResult, runSimulation } from "./simulation.ts";
 import { drawVariantOptions, findVariant } from "./variants/variants.ts";
 
-/** Real time that a seed may take: one that takes longer is in a loop that has no events. */
+/** The real-time limit for one seed. A seed that takes longer is stuck in a loop without events. */
 const SEED_REAL_MS_MAX = 180_000;
 
-/** A worker's time is spread over so much code that below this the runtime's last compiler costs more than what it makes faster. */
+/** With fewer seeds than this, the runtime's top JIT tier costs a worker more time than it saves. */
 const LAST_COMPILER_SEEDS_MIN = 500;
 
-/** A worker has one core, and memory to spare. Nothing that a seed does depends on these. */
+/** Tunes the runtime for one core and plenty of memory. These settings do not affect what a seed does. */
 const WORKER_ENVIRONMENT = {
   BUN_JSC_useConcurrentGC: "0",
   BUN_JSC_numberOfGCMarkers: "1",
@@ -30,13 +30,13 @@ const WORKER_ENVIRONMENT = {
   MIMALLOC_PURGE_DELAY: "-1",
 };
 
-/** All that a node has; with the default of 20 they are compiled again and again. */
-const STATEMENTS_KEPT = 100;
+/** Enough for all of a node's SQL statements. With the default of 20 they are recompiled constantly. */
+const STATEMENT_CACHE_SIZE = 100;
 
-/** A run of hours says how far it is. */
+/** Long runs print their progress at this interval. */
 const SEEDS_PER_NOTE = 500;
 
-/** Steps shown of a failed run. */
+/** How many of a failed run's last steps to print. */
 const RECENT_SHOWN = 60;
 
 interface Arguments {
@@ -45,15 +45,15 @@ interface Arguments {
   readonly seed: string | null;
   readonly operations: number | null;
   readonly variant: string | null;
-  /** Several nodes. */
+  /** Simulate several nodes. */
   readonly isCluster: boolean;
   readonly jobs: number;
   readonly isVerbose: boolean;
-  /** Runs every `jobs`th seed and prints one line of JSON a seed, for the process that started it. */
+  /** Set in a worker process, which runs every `jobs`th seed and prints one line of JSON per seed for its parent. */
   readonly worker: number | null;
 }
 
-/** What one seed came to, as a worker reports it. */
+/** The result of one seed, as a worker reports it. */
 interface SeedReport {
   readonly seed: string;
   readonly failure: string | null;
@@ -82,41 +82,41 @@ function readArguments(argv: readonly string[]): Arguments {
     },
   });
   return {
-    seeds: wholeNumber(values.seeds, "--seeds"),
-    from: wholeNumber(values.from, "--from"),
+    seeds: parseCount(values.seeds, "--seeds"),
+    from: parseCount(values.from, "--from"),
     seed: values.seed ?? null,
-    operations: values.operations === undefined ? null : wholeNumber(values.operations, "--operations"),
+    operations: values.operations === undefined ? null : parseCount(values.operations, "--operations"),
     variant: values.variant ?? null,
     isCluster: values.cluster || (values.variant !== undefined && findVariant(values.variant).cluster !== undefined),
-    jobs: Math.max(1, wholeNumber(values.jobs, "--jobs")),
+    jobs: Math.max(1, parseCount(values.jobs, "--jobs")),
     isVerbose: values.verbose,
-    worker: values.worker === undefined ? null : wholeNumber(values.worker, "--worker"),
+    worker: values.worker === undefined ? null : parseCount(values.worker, "--worker"),
   };
 }
 
-function wholeNumber(text: string, flag: string): number {
-  if (!/^\d+$/.test(text)) throw new Error(`${flag} takes a whole number, not ${JSON.stringify(text)}`);
+function parseCount(text: string, flag: string): number {
+  if (!/^\d+$/.test(text)) throw new Error(`invalid ${flag} ${JSON.stringify(text)}: expected a non-negative integer`);
   return Number(text);
 }
 
-async function main(given: Arguments): Promise<number> {
-  if (given.worker !== null) return work(given, given.worker);
-  if (given.seed !== null) return runOne(given, given.seed);
-  return runMany(given);
+async function main(args: Arguments): Promise<number> {
+  if (args.worker !== null) return work(args, args.worker);
+  if (args.seed !== null) return runOne(args, args.seed);
+  return runMany(args);
 }
 
-function optionsOf(seed: string, given: Arguments): SimulationOptions {
-  const fixed = given.operations === null ? {} : { operations: given.operations };
-  if (given.variant !== null) return drawVariantOptions(findVariant(given.variant), seed, fixed);
-  return given.isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
+function optionsOf(seed: string, args: Arguments): SimulationOptions {
+  const fixed = args.operations === null ? {} : { operations: args.operations };
+  if (args.variant !== null) return drawVariantOptions(findVariant(args.variant), seed, fixed);
+  return args.isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
 }
 
-async function runSeed(seed: string, given: Arguments): Promise<SeedReport> {
-  const variant = given.variant === null ? null : findVariant(given.variant);
-  const onLine = given.isVerbose ? (line: string) => process.stdout.write(`${line}\n`) : null;
-  const mend = variant?.install();
-  const result = await runSimulation(optionsOf(seed, given), variant?.factory ?? composeNodeFactory(), onLine);
-  mend?.();
+async function runSeed(seed: string, args: Arguments): Promise<SeedReport> {
+  const variant = args.variant === null ? null : findVariant(args.variant);
+  const onLine = args.isVerbose ? (line: string) => process.stdout.write(`${line}\n`) : null;
+  const uninstall = variant?.install();
+  const result = await runSimulation(optionsOf(seed, args), variant?.factory ?? composeNodeFactory(), onLine);
+  uninstall?.();
   return report(seed, result);
 }
 
@@ -133,67 +133,70 @@ function report(seed: string, { failure, hash, steps, endMs, counts, recent }: R
   };
 }
 
-async function runOne(given: Arguments, seed: string): Promise<number> {
-  console.log(`seed ${seed}\noptions ${describeOptions(optionsOf(seed, given))}`);
-  const result = await runSeed(seed, given);
+async function runOne(args: Arguments, seed: string): Promise<number> {
+  console.log(`seed ${seed}\noptions ${describeOptions(optionsOf(seed, args))}`);
+  const result = await runSeed(seed, args);
   printCounts(result.counts);
-  if (result.failure !== null) printFailure(result, given);
+  if (result.failure !== null) printFailure(result, args);
   console.log(`seed ${seed}: ${result.steps} steps, ${(result.endMs / 1000).toFixed(1)} s simulated, trace ${result.hash}`);
   return closing([result]);
 }
 
-async function work(given: Arguments, worker: number): Promise<number> {
-  Database.MAX_QUERY_CACHE_SIZE = STATEMENTS_KEPT;
-  for (let at = worker; at < given.seeds; at += given.jobs) {
-    process.stdout.write(`${JSON.stringify(await runSeed(String(given.from + at), given))}\n`);
+async function work(args: Arguments, worker: number): Promise<number> {
+  Database.MAX_QUERY_CACHE_SIZE = STATEMENT_CACHE_SIZE;
+  for (let at = worker; at < args.seeds; at += args.jobs) {
+    process.stdout.write(`${JSON.stringify(await runSeed(String(args.from + at), args))}\n`);
   }
   return 0;
 }
 
-async function runMany(given: Arguments): Promise<number> {
-  const last = given.from + given.seeds - 1;
-  console.log(`seeds ${given.from} to ${last}${given.variant === null ? "" : `, variant ${given.variant}`}, in ${given.jobs} processes`);
+async function runMany(args: Arguments): Promise<number> {
+  const last = args.from + args.seeds - 1;
+  console.log(`seeds ${args.from} to ${last}${args.variant === null ? "" : `, variant ${args.variant}`}, in ${args.jobs} processes`);
   const reports: SeedReport[] = [];
   const take = (result: SeedReport): void => {
     reports.push(result);
-    if (result.failure !== null) printFailure(result, given);
+    if (result.failure !== null) printFailure(result, args);
     if (reports.length % SEEDS_PER_NOTE === 0)
       console.log(`${reports.length} seeds, ${reports.filter(({ failure }) => failure !== null).length} failed`);
   };
-  await Promise.all(Array.from({ length: given.jobs }, (_, worker) => runWorker(given, worker, take)));
+  await Promise.all(Array.from({ length: args.jobs }, (_, worker) => runWorker(args, worker, take)));
   const totals: Record<string, number> = {};
   for (const { counts } of reports) for (const [kind, count] of Object.entries(counts)) totals[kind] = (totals[kind] ?? 0) + count;
   printCounts(totals);
   const missing =
-    given.seeds >= seedsForAllKinds(given.isCluster) ? requiredKinds(given.isCluster).filter((kind) => totals[kind] === undefined) : [];
+    args.seeds >= seedsForAllKinds(args.isCluster) ? requiredKinds(args.isCluster).filter((kind) => totals[kind] === undefined) : [];
   for (const kind of missing) console.log(`never happened: ${kind}`);
   const code = closing(reports);
   return missing.length > 0 ? 1 : code;
 }
 
-/** Runs a worker's seeds in a process of their own; a seed that kills or stops it has failed, and the next process goes on behind it. */
-async function runWorker(given: Arguments, worker: number, take: (result: SeedReport) => void): Promise<void> {
-  for (let at = worker; at < given.seeds; ) {
-    const rest = { ...given, from: given.from + at, seeds: given.seeds - at };
+/**
+ * Runs a worker's seeds in a child process. A seed that crashes or hangs the process fails, and a new process continues with
+ * the next seed.
+ */
+async function runWorker(args: Arguments, worker: number, take: (result: SeedReport) => void): Promise<void> {
+  for (let at = worker; at < args.seeds; ) {
+    const rest = { ...args, from: args.from + at, seeds: args.seeds - at };
     const reported = await runProcess(rest, take);
-    at += reported * given.jobs;
-    if (at >= given.seeds) return;
+    at += reported * args.jobs;
+    if (at >= args.seeds) return;
     take({
-      seed: String(given.from + at),
-      failure: "the process that ran it died or stopped",
+      seed: String(args.from + at),
+      failure: "the worker process crashed or hung",
       hash: "",
       steps: 0,
       endMs: 0,
       counts: {},
       recent: [],
     });
-    at += given.jobs;
+    at += args.jobs;
   }
 }
 
-/** Runs every `jobs`th seed from the first; returns how many reported. */
-async function runProcess(given: Arguments, take: (result: SeedReport) => void): Promise<number> {
-  const { seeds, from, operations, variant, isCluster, jobs } = given;
+/** Runs every `jobs`th seed in one child process. Returns how many seeds reported a result. */
+async function runProcess(args: Arguments, take: (result: SeedReport) => void): Promise<number> {
+  const { seeds, from, operations, variant, isCluster, jobs } = args;
   const flags = ["--seeds", String(seeds), "--from", String(from), "--jobs", String(jobs), "--worker", "0"];
   if (operations !== null) flags.push("--operations", String(operations));
   if (variant !== null) flags.push("--variant", variant);
@@ -222,9 +225,9 @@ async function runProcess(given: Arguments, take: (result: SeedReport) => void):
   return reported;
 }
 
-function printFailure(result: SeedReport, given: Arguments): void {
-  const flags = `${given.isCluster ? " --cluster" : ""}${given.operations === null ? "" : ` --operations ${given.operations}`}${given.variant === null ? "" : ` --variant ${given.variant}`}`;
-  console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, given))}`);
+function printFailure(result: SeedReport, args: Arguments): void {
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);
 }

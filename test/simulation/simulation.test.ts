@@ -4,14 +4,14 @@ import { drawClusterOptions } from "./scenario/cluster-options.ts";
 import { drawOptions } from "./scenario/options.ts";
 import { runSimulation } from "./simulation.ts";
 
-/** Real time for a run: it waits for nothing, but the machine may be busy. */
+/** The real-time limit for a test. A run never waits, but the machine may be busy. */
 const RUN_MS_MAX = 120_000;
 
 test.each([
-  ["a node", drawOptions("repeat")],
+  ["one node", drawOptions("repeat")],
   ["several nodes", drawClusterOptions("repeat")],
 ])(
-  "the same seed of %s run twice gives the identical trace",
+  "the same seed gives the same trace with %s",
   async (_what, options) => {
     const first = await runSimulation(options, composeNodeFactory());
     const second = await runSimulation(options, composeNodeFactory());
@@ -23,7 +23,7 @@ test.each([
 );
 
 test.each(["local", "object"] as const)(
-  "a node with its WAL of kind %s keeps its promises through crashes and faults",
+  "a node with a WAL of kind %s passes all checks under crashes and faults",
   async (walKind) => {
     for (const seed of ["a", "b", "c"]) {
       const { failure } = await runSimulation(drawOptions(`${walKind} ${seed}`, { walKind }), composeNodeFactory());
@@ -34,7 +34,7 @@ test.each(["local", "object"] as const)(
 );
 
 test(
-  "several nodes keep their promises through crashes, partitions and restarts of the database",
+  "a cluster passes all checks under crashes, partitions and database restarts",
   async () => {
     for (const seed of ["a", "b", "c"]) {
       const { failure, counts } = await runSimulation(drawClusterOptions(`cluster ${seed}`), composeNodeFactory());

@@ -1,11 +1,11 @@
 /**
- * One run, from a seed to a verdict. Three parts: load and faults until enough was done; then the faults
- * end and everything must settle; then everything is read back three times, through the node that lives,
- * through one that comes after a crash, and, its WAL gone, through the data objects alone.
+ * Runs one seed, in three phases. First, load and faults run until enough operations have completed. Then the faults end and
+ * the system must settle. Finally, all streams are read back three times: from the running nodes, after a crash, and from the
+ * data objects alone after the WAL has been wiped.
  */
 import { messageOf } from "../../src/lib/errors.ts";
 import { checkInvariants } from "../support/state-invariants.ts";
-import { Neighbour } from "./actors/neighbour.ts";
+import { LaggingPeer } from "./actors/lagging-peer.ts";
 import { LogChecker } from "./checkers/log-checker.ts";
 import { OwnershipChecker } from "./checkers/ownership-checker.ts";
 import { Client } from "./clients/client.ts";
@@ -13,19 +13,19 @@ import { Requests } from "./clients/requests.ts";
 import type { Stage } from "./clients/stage.ts";
 import { CLUSTER_ID, Cluster, type NodeFactory } from "./cluster/cluster.ts";
 import type { SimNode } from "./cluster/sim-node.ts";
-import type { LifeFacts } from "./model/life-facts.ts";
 import { Model } from "./model/model.ts";
-import { castActors, drawPlans } from "./scenario/cast.ts";
+import type { StreamIncarnation } from "./model/stream-history.ts";
+import { createActors, drawPlans } from "./scenario/cast.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
 import { forbidRealWorld } from "./world/forbidden.ts";
 import { World } from "./world/world.ts";
 
-/** True time that the main part, and each step of the end, may take. */
+/** Limits in true time for the main phase and for each later step. */
 const MAIN_LIMIT_MS = 4 * 3_600_000;
 const STEP_LIMIT_MS = 60 * 60_000;
-/** A page of hundreds of small objects, none of them cached, takes its time. */
-const PAGE_PATIENCE_MS = 5 * 60_000;
+/** Reading a page that spans hundreds of small, uncached objects is slow. */
+const PAGE_TIMEOUT_MS = 5 * 60_000;
 
 export interface RunResult {
   readonly failure: Error | null;
@@ -38,7 +38,7 @@ export interface RunResult {
   readonly recent: readonly string[];
 }
 
-/** Runs a seed. Synchronous but for rejections that nobody handled, which are gathered afterwards. */
+/** Runs a seed. The run is synchronous; only unhandled rejections are collected afterwards. */
 export async function runSimulation(
   options: SimulationOptions,
   makeNode: NodeFactory,
@@ -62,7 +62,7 @@ export async function runSimulation(
   }
   await new Promise((resolve) => setTimeout(resolve, 0));
   process.off("unhandledRejection", onUnhandled);
-  if (unhandled.length > 0) world.record(new Error(`a rejection that nobody handled: ${messageOf(unhandled[0])}`, { cause: unhandled[0] }));
+  if (unhandled.length > 0) world.record(new Error(`unhandled rejection: ${messageOf(unhandled[0])}`, { cause: unhandled[0] }));
   const { failure, trace, nowMs } = world;
   return {
     failure,
@@ -74,21 +74,21 @@ export async function runSimulation(
   };
 }
 
-/** Operations are counted every so many steps. */
+/** Operations are counted at this interval. */
 const STEPS_PER_COUNT = 32;
-/** And the nodes' states compared. */
+/** The nodes' states are compared with the reference at this interval. */
 const STEPS_PER_COMPARISON = 512;
-/** How far the view of a node may be behind the log where nothing is wrong, and nothing has been for a while. */
+/** How far a node's view may lag behind the log after a period without faults. */
 const LIST_LAG_MS = 5000;
-/** Calls of the time before may be waited for so long. */
-const CALM_MS = 15_000;
-/** Clients rest so long between two acts when they have done twice the operations of the run. */
+/** How long calls that began before the faults ended may still be pending. */
+const QUIET_PERIOD_MS = 15_000;
+/** The extra pause between a client's actions once twice the target number of operations has completed. */
 const REST_MS = 4000;
-/** Behind the last fault and the failover limit nodes have something to do for about so long. */
+/** Roughly how long nodes stay busy after the last fault and the failover timeout. */
 const HEALING_MS = 3000;
-/** Twice the longest sliding life, and time to look. */
+/** Twice the longest TTL, plus time for the expiry scan. */
 const EXPIRY_WAIT_MS = 150_000;
-/** Of those, one after the other, for streams that moved: what keeps moving must not live for ever. */
+/** How many times to repeat that wait for streams that moved. A stream that keeps moving must still expire. */
 const EXPIRY_WAITS_MAX = 3;
 
 class Run {
@@ -98,27 +98,27 @@ class Run {
   readonly #checker: LogChecker;
   readonly #model: Model;
   readonly #stage: Stage;
-  #neighbour: Neighbour | null = null;
+  #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
-  #calmSinceMs = Number.POSITIVE_INFINITY;
+  #faultsEndedMs = Number.POSITIVE_INFINITY;
 
   constructor(world: World, options: SimulationOptions, makeNode: NodeFactory) {
     this.#world = world;
     this.#options = options;
-    const cluster = new Cluster(world, options, (made) => (place) => makeNode(made, options, this.#checker, place));
+    const cluster = new Cluster(world, options, (made) => (environment) => makeNode(made, options, this.#checker, environment));
     this.#cluster = cluster;
     this.#checker = new LogChecker(world, cluster.database, cluster.bucket, CLUSTER_ID, cluster.databaseService);
-    // Any node lists what its view holds, and one that is cut off from the database may hold what is long over.
+    // Any node serves a list from its own view, which can be very stale if the node is cut off from the database.
     const listLagMs = (): number => {
       if (options.cluster === null) return 0;
-      return world.nowMs - this.#calmSinceMs > CALM_MS ? LIST_LAG_MS : Number.POSITIVE_INFINITY;
+      return world.nowMs - this.#faultsEndedMs > QUIET_PERIOD_MS ? LIST_LAG_MS : Number.POSITIVE_INFINITY;
     };
     this.#model = new Model(world, this.#checker, listLagMs);
     const ownership = new OwnershipChecker(world, this.#checker);
-    const client = new Client(world, cluster, (answer) => ownership.note(answer));
+    const client = new Client(world, cluster, (response) => ownership.note(response));
     const requests = new Requests(world, client, this.#model);
     const plans = drawPlans(options, world.prng.branch("plans"));
-    this.#stage = { world, model: this.#model, requests, plans, isOver: false, patience: 1, restMs: 0, rushAtMs: Number.NEGATIVE_INFINITY };
+    this.#stage = { world, model: this.#model, requests, plans, isOver: false, slowdown: 1, restMs: 0, rushAtMs: Number.NEGATIVE_INFINITY };
   }
 
   dispose(): void {
@@ -128,12 +128,12 @@ class Run {
   play(): void {
     const world = this.#world;
     const { trace } = world;
-    const { founders } = this.#cluster;
-    for (const node of founders) node.run();
-    this.#untilUp("the first start", founders);
+    const { initialNodes } = this.#cluster;
+    for (const node of initialNodes) node.run();
+    this.#untilUp("the first start", initialNodes);
     world.faultsOn = true;
-    const actors = castActors(this.#stage, this.#cluster, this.#checker, this.#options);
-    this.#beginNeighbour();
+    const actors = createActors(this.#stage, this.#cluster, this.#checker, this.#options);
+    this.#startLaggingPeer();
     let acting = actors.length;
     for (const actor of actors) {
       world.spawn(
@@ -144,34 +144,34 @@ class Run {
     }
     const operations = (): number => trace.sum("operation ");
     const crashes = (): number => trace.sum("crash ");
-    // Asked at each step, counted at some.
-    let asked = 0;
+    // Called at every step, but only counts operations periodically.
+    let calls = 0;
     const isEnough = (): boolean => {
-      if (++asked % STEPS_PER_COUNT !== 0) return false;
-      if (asked % STEPS_PER_COMPARISON === 0) this.#checkStates();
+      if (++calls % STEPS_PER_COUNT !== 0) return false;
+      if (calls % STEPS_PER_COMPARISON === 0) this.#checkStates();
       const surplus = operations() / this.#options.operations - 1;
-      if (!this.#options.isTireless) this.#stage.restMs = Math.max(0, surplus) * REST_MS;
-      // What a long pause does to the others shows only while they are under load.
+      if (!this.#options.keepsPace) this.#stage.restMs = Math.max(0, surplus) * REST_MS;
+      // Do not end the load during a pause: its effects on the other nodes only show under load.
       const isPaused = this.#options.cluster !== null && this.#cluster.nodes.some(({ process }) => process?.isPaused === true);
-      return !isPaused && this.#stage.patience === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
+      return !isPaused && this.#stage.slowdown === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
     };
-    world.runUntil(isEnough, MAIN_LIMIT_MS, "the main part");
+    world.runUntil(isEnough, MAIN_LIMIT_MS, "the main phase");
     this.#stage.isOver = true;
     world.faultsOn = false;
-    this.#calmSinceMs = world.nowMs;
+    this.#faultsEndedMs = world.nowMs;
     this.#cluster.heal();
     const healedMs = world.nowMs + (this.#options.cluster?.failoverTimeoutMs ?? 0) + HEALING_MS;
-    world.runUntil(() => acting === 0 || world.nowMs > healedMs, STEP_LIMIT_MS, "the healing");
-    this.#dozeUntil(() => acting === 0, "the actors' end");
+    world.runUntil(() => acting === 0 || world.nowMs > healedMs, STEP_LIMIT_MS, "recovery from the last faults");
+    this.#dozeUntil(() => acting === 0, "the actors to finish");
     this.#cluster.heal();
     if (this.#options.cluster !== null) this.#cluster.runAll();
     this.#untilUp("the end");
-    this.#readBack("through the node that lives");
+    this.#readBack("through the running nodes");
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
     this.#untilUp("a crash at the end");
     this.#readBack("after a crash");
     if (this.#options.settling === "early") this.#settleStore();
-    this.#endNeighbour();
+    this.#stopLaggingPeer();
     if (this.#options.isMirrored && world.failure === null) {
       loseDatabase({ stage: this.#stage, cluster: this.#cluster, checker: this.#checker, options: this.#options });
       for (const node of this.#cluster.nodes) node.run();
@@ -186,24 +186,24 @@ class Run {
   }
 
   #untilUp(after: string, nodes: readonly SimNode[] = this.#cluster.nodes): void {
-    // A start that waits for nothing yet is no event.
+    // A node that has only just been started may not have scheduled an event yet.
     if (this.#options.cluster !== null) this.#world.scheduler.schedule(0, "nodes start", () => {});
     this.#world.runUntil(() => nodes.every((node) => node.isUp), STEP_LIMIT_MS, `ready after ${after}`);
   }
 
-  /** For minutes without faults and clients, in which nearly every step would be a poll that finds nothing. */
+  /** Runs with delayed timers. For idle minutes without faults or clients, when almost every step would be an empty poll. */
   #dozeUntil(isDone: () => boolean, what: string): void {
     this.#world.scheduler.isDozing = true;
     this.#world.runUntil(isDone, STEP_LIMIT_MS, what);
     this.#world.scheduler.isDozing = false;
   }
 
-  /** All nodes' states are what the log makes, at whatever index each of them is. */
+  /** Checks each node's state against the reference state at that node's applied index. */
   #checkStates(): void {
     for (const node of this.#cluster.nodes) node.built?.checkState();
   }
 
-  /** Reads every stream whole and holds the result against everything known. */
+  /** Reads every stream in full and checks the result against the model. */
   #readBack(how: string): void {
     const world = this.#world;
     if (world.failure !== null) return;
@@ -225,51 +225,51 @@ class Run {
     world.runUntil(() => isDone, STEP_LIMIT_MS, `reading back ${how}`);
   }
 
-  /** Null: there is no such stream, which the model has checked. Anything else is tried again. */
+  /** Returns null if the stream does not exist, which the model verifies. Retries on any other failure. */
   async #readWhole(name: string) {
     for (let tries = 0; tries < 20; tries++) {
-      const page = await this.#stage.requests.readWhole(name, PAGE_PATIENCE_MS);
+      const page = await this.#stage.requests.readWhole(name, PAGE_TIMEOUT_MS);
       if (page !== null) return page;
       const head = await this.#stage.requests.head(name);
-      if (head.kind === "refused" && (head.error.code === "not_found" || head.error.code === "gone")) return null;
+      if (head.kind === "rejected" && (head.error.code === "not_found" || head.error.code === "gone")) return null;
       await this.#world.scheduler.sleep(500, "read back again");
     }
     throw this.#world.failed(`${name} cannot be read, though all faults have ended`);
   }
 
-  #beginNeighbour(): void {
-    if (!this.#options.hasNeighbour) return;
-    this.#neighbour = new Neighbour(this.#stage, this.#cluster.database, this.#cluster.bucket, this.#checker);
+  #startLaggingPeer(): void {
+    if (!this.#options.hasLaggingPeer) return;
+    this.#laggingPeer = new LaggingPeer(this.#stage, this.#cluster.database, this.#cluster.bucket, this.#checker);
     this.#world.spawn(
-      this.#neighbour.run().finally(() => {
-        this.#neighbour = null;
+      this.#laggingPeer.run().finally(() => {
+        this.#laggingPeer = null;
       }),
     );
   }
 
-  #endNeighbour(): void {
+  #stopLaggingPeer(): void {
     if (this.#world.failure !== null) return;
-    this.#neighbour?.leave();
-    this.#world.runUntil(() => this.#neighbour === null, STEP_LIMIT_MS, "the neighbour's end");
+    this.#laggingPeer?.leave();
+    this.#world.runUntil(() => this.#laggingPeer === null, STEP_LIMIT_MS, "the stand-in peer to leave");
   }
 
-  /** Left to themselves, the nodes clean up: then the store holds what is known, and nothing else. */
+  /** Waits for the nodes to finish cleaning up, then checks that the store contains exactly the expected keys. */
   #settleStore(): void {
     const world = this.#world;
     if (world.failure !== null) return;
     const { store } = this.#checker;
-    let asked = 0;
-    let left: string | null = "not looked at yet";
+    let calls = 0;
+    let left: string | null = "not checked yet";
     const isSettled = (): boolean => {
-      if (++asked % STEPS_PER_COUNT === 0) left = store.unsettled;
+      if (++calls % STEPS_PER_COUNT === 0) left = store.unsettled;
       return left === null;
     };
     this.#dozeUntil(isSettled, "the store to settle");
-    world.trace.note(`the store has settled, but for ${left}`);
+    world.trace.note(`stopped waiting for the store to settle; remaining: ${left}`);
     if (left === null) store.checkSettled();
   }
 
-  /** A graceful stop uploads everything; then the WAL is not needed any more. */
+  /** Stops all nodes gracefully, which uploads everything, then restarts them with their WALs wiped. */
   #restartWithoutWal(): void {
     const world = this.#world;
     let stopping = this.#cluster.nodes.length;
@@ -292,25 +292,26 @@ class Run {
     this.#untilUp("a graceful stop");
   }
 
-  /** Nobody touches anything any more: what can expire does. */
+  /** Checks that every stream with a TTL expires once clients stop using it. */
   #checkExpired(): void {
     const world = this.#world;
-    const isDying = [...this.#checker.lives()].some(({ settings, removedMs }) => settings.ttlSeconds !== null && removedMs === null);
+    const isDying = [...this.#checker.incarnations()].some(({ settings, removedMs }) => settings.ttlSeconds !== null && removedMs === null);
     if (world.failure !== null || !isDying) return;
-    const isLeft = ({ settings, removedMs }: LifeFacts) => removedMs === null && settings.ttlSeconds !== null && settings.ttlSeconds <= 60n;
-    const left = () => [...this.#checker.lives()].filter(isLeft);
-    const epochOf = ({ streamId }: LifeFacts) => this.#checker.state.streamById(streamId)?.streamEpoch;
-    // As streams go the balancer moves others, and a release gives each the time of its transfer and a whole TTL anew.
+    const isLeft = ({ settings, removedMs }: StreamIncarnation) =>
+      removedMs === null && settings.ttlSeconds !== null && settings.ttlSeconds <= 60n;
+    const left = () => [...this.#checker.incarnations()].filter(isLeft);
+    const epochOf = ({ streamId }: StreamIncarnation) => this.#checker.state.streamById(streamId)?.streamEpoch;
+    // As streams expire, the balancer moves others, and each release extends the deadline by the transfer time plus a full TTL.
     for (let waits = 0, haveMoved = true; haveMoved && waits < EXPIRY_WAITS_MAX; waits++) {
       const endMs = world.nowMs + EXPIRY_WAIT_MS;
-      const epochs = new Map(left().map((facts) => [facts.streamId, epochOf(facts)]));
-      let asked = 0;
-      this.#dozeUntil(() => world.nowMs >= endMs || (++asked % STEPS_PER_COUNT === 0 && left().length === 0), "idle time");
-      haveMoved = left().length > 0 && left().every((facts) => epochOf(facts) !== epochs.get(facts.streamId));
+      const epochs = new Map(left().map((incarnation) => [incarnation.streamId, epochOf(incarnation)]));
+      let calls = 0;
+      this.#dozeUntil(() => world.nowMs >= endMs || (++calls % STEPS_PER_COUNT === 0 && left().length === 0), "idle time");
+      haveMoved = left().length > 0 && left().every((incarnation) => epochOf(incarnation) !== epochs.get(incarnation.streamId));
     }
-    for (const facts of this.#checker.lives()) {
-      world.check(!isLeft(facts), () => `${facts.name} (id ${facts.streamId}) never expired`);
-      this.#model.checkExpiry(facts);
+    for (const incarnation of this.#checker.incarnations()) {
+      world.check(!isLeft(incarnation), () => `${incarnation.name} (id ${incarnation.streamId}) never expired`);
+      this.#model.checkExpiry(incarnation);
     }
   }
 }

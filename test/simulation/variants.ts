@@ -1,7 +1,6 @@
 /**
- * Shows that the checkers work: each broken variant must fail within 200 seeds.
- * `bun test/simulation/variants.ts`, or with names for some of them. The last line says how many were
- * caught (passed) and how many were not (failed).
+ * Tests the checkers: each broken variant must fail within 200 seeds. Run `bun test/simulation/variants.ts`, optionally with
+ * variant names. The last line reports how many were caught (passed) and how many were not (failed).
  */
 
 import { closeSuite } from "../support/test-report.ts";
@@ -10,9 +9,9 @@ import { drawVariantOptions, findVariant, VARIANTS, type Variant } from "./varia
 
 const SEEDS_MAX = 200;
 
-/** The seed that caught it, with how; null where none did. */
+/** Returns the first seed that catches the variant, and its failure, or null if no seed does. */
 async function catchVariant(variant: Variant): Promise<{ readonly seed: number; readonly failure: Error } | null> {
-  const mend = variant.install();
+  const uninstall = variant.install();
   try {
     for (let seed = 1; seed <= SEEDS_MAX; seed++) {
       const { failure } = await runSimulation(drawVariantOptions(variant, String(seed)), variant.factory);
@@ -20,7 +19,7 @@ async function catchVariant(variant: Variant): Promise<{ readonly seed: number; 
     }
     return null;
   } finally {
-    mend();
+    uninstall();
   }
 }
 

@@ -1,4 +1,4 @@
-/** Appends without a producer: single records, batches, closes, conditional appends, `Stream-Seq`; never repeats one. */
+/** Appends without a producer: single records, batches, closes, conditional appends and `Stream-Seq`. Never retries. */
 import { ClientActor, type StreamPlan } from "../clients/stage.ts";
 
 export class Appender extends ClientActor {
@@ -20,12 +20,12 @@ export class Appender extends ClientActor {
     await this.stage.requests.append(batch, {
       matchTail: this.prng.chance(0.1) ? await this.#guessTail(plan) : null,
       streamSeq: this.prng.chance(0.1) ? `${this.name} ${String(this.#streamSeq++).padStart(8, "0")}` : null,
-      patienceMs: this.prng.chance(0.1) ? 500 : 30_000,
+      timeoutMs: this.prng.chance(0.1) ? 500 : 30_000,
     });
   }
 
   async #guessTail(plan: StreamPlan): Promise<bigint | null> {
-    const answer = await this.stage.requests.head(plan.name);
-    return answer.kind === "value" ? BigInt(answer.value.nextOffset) : null;
+    const response = await this.stage.requests.head(plan.name);
+    return response.kind === "value" ? BigInt(response.value.nextOffset) : null;
   }
 }

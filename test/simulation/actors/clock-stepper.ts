@@ -1,8 +1,8 @@
-/** Steps wall clocks of hosts by seconds, an hour, a day and a year, both ways, and that of the database a little. */
+/** Steps host wall clocks in either direction by seconds, an hour, a day or a year, and the database clock by smaller amounts. */
 
+import type { SimDatabase } from "../backends/sim-database.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
-import type { SimDatabase } from "../seams/sim-database.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -13,7 +13,7 @@ export class ClockStepper extends Actor {
     thinkMs: number,
     private readonly nodes: readonly SimNode[],
     private readonly database: SimDatabase,
-    /** Whether the database's clock is stepped too, and by how much at most. */
+    /** The largest step of the database clock, or 0 to leave it alone. */
     private readonly databaseStepMsMax: number,
   ) {
     super(stage, name, thinkMs);

@@ -1,4 +1,4 @@
-/** Creates streams that are missing, now and then ones that are there: empty, with records, closed; two at once to race. */
+/** Creates new and existing streams: empty, with records, or closed. Sometimes races two creates. */
 import { ClientActor, type StreamPlan } from "../clients/stage.ts";
 
 export class Creator extends ClientActor {

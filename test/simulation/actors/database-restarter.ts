@@ -1,7 +1,7 @@
-/** Restarts the database: every connection is cut, with or without what was under way on it, and for a while it is not there. */
+/** Restarts the database: drops every connection, whose pending calls may or may not take effect, and stays down for a while. */
 
+import type { SimService } from "../backends/service-link.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
-import type { SimService } from "../seams/service-link.ts";
 
 export class DatabaseRestarter extends Actor {
   constructor(
@@ -17,7 +17,7 @@ export class DatabaseRestarter extends Actor {
     this.stage.world.trace.count("database restart");
     this.database.isDown = true;
     this.database.cutConnections();
-    // Short ones, and such that last longer than any failover limit.
+    // Ranges from brief restarts to ones longer than any failover timeout.
     await this.sleep(this.prng.magnitude(50, 30_000));
     this.database.isDown = false;
   }

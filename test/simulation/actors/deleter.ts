@@ -1,4 +1,4 @@
-/** Deletes streams, and often creates the name again at once, with other records. */
+/** Deletes streams, and often recreates the name immediately with different records. */
 
 import type { Stage } from "../clients/stage.ts";
 import { ClientActor } from "../clients/stage.ts";
@@ -17,8 +17,8 @@ export class Deleter extends ClientActor {
   protected async act(): Promise<void> {
     const plan = this.pickPlan();
     if (!plan.isDeletable) return;
-    const answer = await this.stage.requests.delete(plan.name);
-    if (answer.kind !== "value") return;
+    const response = await this.stage.requests.delete(plan.name);
+    if (response.kind !== "value") return;
     if (plan.sourceName === null && this.prng.chance(0.7)) await this.creator.create(plan);
     else await this.stage.requests.head(plan.name);
   }

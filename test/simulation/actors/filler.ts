@@ -1,8 +1,8 @@
-/** Fills the disks of the hosts, or the bucket, and frees them again. */
+/** Fills a host's disk or the bucket, then frees the space again. */
 
+import type { SimBucket } from "../backends/sim-bucket.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
-import type { SimBucket } from "../seams/sim-bucket.ts";
 
 export class Filler extends Actor {
   constructor(
@@ -16,9 +16,9 @@ export class Filler extends Actor {
   }
 
   protected async act(): Promise<void> {
-    const place = this.prng.chance(0.5) ? this.bucket : this.prng.pick(this.nodes).disk;
-    place.isFull = true;
+    const target = this.prng.chance(0.5) ? this.bucket : this.prng.pick(this.nodes).disk;
+    target.isFull = true;
     await this.sleep(this.prng.magnitude(100, 30_000));
-    place.isFull = false;
+    target.isFull = false;
   }
 }

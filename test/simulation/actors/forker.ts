@@ -1,4 +1,4 @@
-/** Forks streams at their tail, inside them, and inside a record; some forks begin with records of their own. */
+/** Forks streams at the tail, at an earlier offset, or inside a record. Some forks have initial records. */
 import { ClientActor } from "../clients/stage.ts";
 
 export class Forker extends ClientActor {

@@ -1,10 +1,10 @@
-/** Kills several nodes within a moment, as a rack that loses power does. */
+/** Kills several nodes at almost the same time, as when a rack loses power. */
 
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 import type { DeathKind } from "../world/process.ts";
 
-/** Within how long all of them are dead. */
+/** All the crashes happen within this time. */
 const SPREAD_MS_MAX = 3000;
 
 export class JointCrasher extends Actor {

@@ -1,4 +1,4 @@
-/** Follows one stream for a while: reads to its tail, waits there, reads on when woken. */
+/** Follows one stream for a while: reads to the tail, waits, and continues reading when woken. */
 import { ClientActor } from "../clients/stage.ts";
 
 export class LiveReader extends ClientActor {
@@ -19,10 +19,10 @@ export class LiveReader extends ClientActor {
     }
   }
 
-  /** A reader that was woken by data finds it. */
+  /** Checks that a reader that was woken for new data can read it. */
   async #expectMore(name: string, streamId: number, from: number): Promise<void> {
     const page = await this.stage.requests.read(name, from);
     if (page.kind !== "value" || page.value.info.streamId !== streamId) return;
-    this.stage.world.check(page.value.info.nextOffset > from, () => `wait on ${name} at ${from} was woken by data, and there is none`);
+    this.stage.world.check(page.value.info.nextOffset > from, () => `wait on ${name} at ${from} was woken for new data, but there is none`);
   }
 }

@@ -1,4 +1,4 @@
-/** Has streams moved to other nodes, one or some at once; some names are of no stream, and some nodes take none. */
+/** Requests transfers of one or several streams. Some name a stream that does not exist, or a node that accepts no streams. */
 import type { ClusterWatch } from "../checkers/cluster-watch.ts";
 import type { Operator } from "../clients/operator.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
@@ -21,8 +21,8 @@ export class Mover extends Actor {
     const names = Array.from({ length: prng.chance(0.7) ? 1 : prng.between(2, 5) }, () => this.pickPlan().name);
     await Promise.all(
       names.map((name) => {
-        this.watch.noteOrder(name, toNodeId);
-        return this.operator.order(`move ${name} to node ${toNodeId}`, (orders) => orders.transfer(name, toNodeId));
+        this.watch.noteTransferRequest(name, toNodeId);
+        return this.operator.request(`move ${name} to node ${toNodeId}`, (admin) => admin.transfer(name, toNodeId));
       }),
     );
   }

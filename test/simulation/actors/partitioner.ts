@@ -1,10 +1,10 @@
-/** Cuts some hosts off from the database, from the store, or from both, and leaves the others alone. */
+/** Cuts some hosts off from the database, the store, or both. */
 
+import type { SimService } from "../backends/service-link.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
-import type { SimService } from "../seams/service-link.ts";
 
-/** The store alone is cut less often: it is the database that decides who lives. */
+/** The database is cut off more often, because it determines which nodes are alive. */
 const CHOICES = ["database", "database", "store", "both"] as const;
 
 export class Partitioner extends Actor {

@@ -1,10 +1,10 @@
-/** Stops processes in the middle of something (SIGSTOP), for moments and for longer than every limit. */
+/** Pauses processes in the middle of an operation, like SIGSTOP, for anything from milliseconds to longer than every timeout. */
 
 import { FAILOVER_TIMEOUT_MS_MIN } from "../../../src/config/limits.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 
-/** No limit of the product is longer by which others judge a node. */
+/** At least as long as every timeout that nodes apply to their peers. */
 const LONG_PAUSE_MS = 60_000;
 
 export type PauseRange = readonly [min: number, max: number];
@@ -15,7 +15,7 @@ export class Pauser extends Actor {
     name: string,
     thinkMs: number,
     private readonly nodes: readonly SimNode[],
-    /** The shortest and the longest, in true time. */
+    /** The shortest and longest pause, in true time. */
     private readonly pauseMs: PauseRange,
   ) {
     super(stage, name, thinkMs);
@@ -28,7 +28,7 @@ export class Pauser extends Actor {
     let pausedMs = Number.POSITIVE_INFINITY;
     const lastsMs = this.prng.magnitude(...this.pauseMs);
     if (lastsMs >= FAILOVER_TIMEOUT_MS_MIN) this.stage.rushAtMs = world.nowMs + lastsMs;
-    const disarm = world.breakers.arm(process, Math.ceil(this.prng.magnitude(1, 200)), () => {
+    const disarm = world.breakpoints.arm(process, Math.ceil(this.prng.magnitude(1, 200)), () => {
       process.pause();
       pausedMs = world.nowMs;
       world.trace.count("pause");

@@ -1,20 +1,20 @@
 /**
- * An idempotent producer on one stream at a time: numbers its appends, sends one or two at once, and
- * repeats each with the same number until it hears of it. What it is told must be what it would be told
- * without any crash: the next number is accepted, a repeat is called a duplicate, and nothing is a gap.
+ * An idempotent producer that writes to one stream at a time. It numbers its appends, sends one or two concurrently, and
+ * retries each with the same number until it gets a response. Crashes must not change the responses: the next number is
+ * accepted, a repeat is a duplicate, and there is never a gap.
  */
 import type { ErrorCode } from "../../../src/lib/errors.ts";
 import type { AppendResult } from "../../../src/streams/stream-service.ts";
-import type { Answer } from "../clients/client.ts";
+import type { ClientResponse } from "../clients/client.ts";
 import { ClientActor, type StreamPlan } from "../clients/stage.ts";
 import type { Batch } from "../model/batch.ts";
 
-/** What became of one append in the end. `over`: the stream takes no more, or is gone. */
+/** The final outcome of an append. `over` means that the stream is closed or gone. */
 type Settled = "taken" | "over" | "given_up";
 
 const TRIES_MAX = 12;
 
-/** The same append may succeed later. */
+/** Errors after which a retry may succeed. */
 const TEMPORARY: ReadonlySet<ErrorCode> = new Set([
   "unavailable",
   "durability",
@@ -26,14 +26,14 @@ const TEMPORARY: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 export class Producer extends ClientActor {
-  #life = 0;
-  /** How many lives its stream had had when a batch was first sent. */
-  readonly #livesAtSend = new WeakMap<Batch, number>();
+  #sessionCount = 0;
+  /** How many incarnations the stream had when each batch was first sent. */
+  readonly #incarnationsAtSend = new WeakMap<Batch, number>();
 
-  /** One life of the producer: a fresh id, some appends in a row. */
+  /** Runs one producer session: a new producer id and a series of appends. */
   protected async act(): Promise<void> {
     const plan = this.pickPlan();
-    const producerId = `${this.name}-${this.#life++}`;
+    const producerId = `${this.name}-${this.#sessionCount++}`;
     const total = this.prng.between(1, 12);
     let producerEpoch = 0n;
     let seq = 0n;
@@ -44,7 +44,7 @@ export class Producer extends ClientActor {
       const settled = await this.#sendUntilSettled(batches);
       if (settled !== "taken") return;
       seq += BigInt(stamps.length);
-      // A repeat of what is long settled is a duplicate, however old it is.
+      // A repeat of an acknowledged append is a duplicate, however old it is.
       if (this.prng.chance(0.1)) await this.#repeat(batches[0]);
       if (this.prng.chance(0.05)) {
         producerEpoch += 1n;
@@ -66,7 +66,7 @@ export class Producer extends ClientActor {
     });
   }
 
-  /** Sends all at once, then each again in order until it is answered. */
+  /** Sends all batches concurrently, then retries each in order until it has a final outcome. */
   async #sendUntilSettled(batches: readonly Batch[]): Promise<Settled> {
     const first = await Promise.all(batches.map((batch) => this.#send(batch)));
     for (const [at, batch] of batches.entries()) {
@@ -76,52 +76,52 @@ export class Producer extends ClientActor {
     return "taken";
   }
 
-  async #settle(batch: Batch, first: Answer<AppendResult>, wasPaired: boolean): Promise<Settled> {
-    let answer = first;
+  async #settle(batch: Batch, first: ClientResponse<AppendResult>, wasPaired: boolean): Promise<Settled> {
+    let response = first;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      // A close of a closed stream takes no sequence (Pico 6): there is nothing to go on with.
-      if (answer.kind === "value") return answer.value.kind === "closed_before" ? "over" : "taken";
-      if (answer.kind === "refused") {
-        const { code } = answer.error;
+      // Closing a closed stream consumes no sequence number, so the session cannot continue.
+      if (response.kind === "value") return response.value.kind === "closed_before" ? "over" : "taken";
+      if (response.kind === "rejected") {
+        const { code } = response.error;
         if (code === "closed" || code === "not_found" || code === "gone") return "over";
         const isExpected = TEMPORARY.has(code);
-        // The second of a pair may overtake the first, on the way or in a node that died between them.
+        // The second of a pair may overtake the first, in the network or because a node died between them.
         const isOvertaken = wasPaired && (code === "sequence_gap" || code === "bad_request");
         if (!isExpected && !isOvertaken) return this.#explain(batch, code);
       }
       await this.sleep(this.prng.around(500) + 10);
-      answer = await this.#send(batch);
+      response = await this.#send(batch);
     }
     return "given_up";
   }
 
-  /** A refusal that only another life of the stream can explain: its producers begin anew. */
+  /** Checks that the stream was recreated, which resets its producers. Nothing else explains this rejection. */
   #explain(batch: Batch, code: string): Settled {
     const { world, model } = this.stage;
     const { name, producer } = batch.plan;
     world.check(
-      model.livesCount(name) > 1,
+      model.incarnationCount(name) > 1,
       () =>
-        `producer ${producer?.producerId} on ${name}: epoch ${producer?.producerEpoch}, sequence ${producer?.seq} was refused with ${code}`,
+        `producer ${producer?.producerId} on ${name}: epoch ${producer?.producerEpoch}, sequence ${producer?.seq} was rejected with ${code}`,
     );
     return "over";
   }
 
-  #send(batch: Batch): Promise<Answer<AppendResult>> {
-    if (!this.#livesAtSend.has(batch)) this.#livesAtSend.set(batch, this.stage.model.livesCount(batch.plan.name));
-    return this.stage.requests.append(batch, { patienceMs: this.prng.chance(0.2) ? this.prng.between(20, 2000) : 30_000 });
+  #send(batch: Batch): Promise<ClientResponse<AppendResult>> {
+    if (!this.#incarnationsAtSend.has(batch)) this.#incarnationsAtSend.set(batch, this.stage.model.incarnationCount(batch.plan.name));
+    return this.stage.requests.append(batch, { timeoutMs: this.prng.chance(0.2) ? this.prng.between(20, 2000) : 30_000 });
   }
 
   async #repeat(batch: Batch | undefined): Promise<void> {
     if (batch === undefined) return;
     const { model, world } = this.stage;
     const { name } = batch.plan;
-    // An answer that was long on its way may be of a life that is over.
-    const lives = this.#livesAtSend.get(batch);
-    const answer = await this.#send(batch);
-    if (answer.kind !== "value" || model.livesCount(name) !== lives) return;
+    // A delayed response may come from an earlier incarnation of the stream.
+    const incarnations = this.#incarnationsAtSend.get(batch);
+    const response = await this.#send(batch);
+    if (response.kind !== "value" || model.incarnationCount(name) !== incarnations) return;
     world.check(
-      answer.value.kind === "duplicate",
+      response.value.kind === "duplicate",
       () => `producer ${batch.plan.producer?.producerId} on ${name}: a repeat was written again`,
     );
     world.trace.count("producer repeat");

@@ -1,4 +1,4 @@
-/** Reads streams: whole, from known places, at the tail, in small and in large pages; heads and lists too. */
+/** Reads streams in full, from known offsets and at the tail, in small and large pages. Also sends head and list requests. */
 import { ClientActor } from "../clients/stage.ts";
 
 export class Reader extends ClientActor {
@@ -18,10 +18,10 @@ export class Reader extends ClientActor {
     const tail = stage.model.knownTail(name);
     let from: number | "start" | "tail" = prng.pick(["start", "tail", prng.between(0, tail)] as const);
     for (let pages = prng.between(1, 8); pages > 0; pages--) {
-      const answer = await stage.requests.read(name, from, bounds);
-      if (answer.kind !== "value") return;
-      if (answer.value.isUpToDate && prng.chance(0.8)) return;
-      from = answer.value.next;
+      const response = await stage.requests.read(name, from, bounds);
+      if (response.kind !== "value") return;
+      if (response.value.isUpToDate && prng.chance(0.8)) return;
+      from = response.value.next;
     }
   }
 }

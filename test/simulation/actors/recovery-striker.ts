@@ -1,9 +1,9 @@
-/** Strikes nodes while a registration is being recovered: whoever does it may die or freeze in the middle. */
+/** Crashes or pauses a node shortly after a fence, to interrupt the recovery that it may be running. */
 
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 
-const LOOK_MS = 200;
+const POLL_MS = 200;
 const STRIKE_MS_MAX = 15_000;
 
 export class RecoveryStriker extends Actor {
@@ -14,10 +14,10 @@ export class RecoveryStriker extends Actor {
     name: string,
     private readonly nodes: readonly SimNode[],
     private readonly chance: number,
-    /** How many fences the log holds. */
+    /** Returns the number of fence commands in the log. */
     private readonly fenceCount: () => number,
   ) {
-    super(stage, name, LOOK_MS);
+    super(stage, name, POLL_MS);
   }
 
   protected async act(): Promise<void> {
@@ -27,16 +27,16 @@ export class RecoveryStriker extends Actor {
     const { prng } = this;
     const { world } = this.stage;
     if (!prng.chance(this.chance)) return;
-    // The lowest id recovers, but for those that are down.
+    // Prefer low node ids, because the running node with the lowest id does the recovery.
     const node = this.nodes.find(({ process }) => process !== null && prng.chance(0.7));
     const process = node?.process ?? null;
     if (node === undefined || process === null) return;
     const isPause = prng.chance(0.3);
-    const disarm = world.breakers.arm(process, Math.ceil(prng.magnitude(1, 200)), (where) => {
+    const disarm = world.breakpoints.arm(process, Math.ceil(prng.magnitude(1, 200)), (where) => {
       if (node.process !== process) return;
-      world.trace.count(isPause ? "pause behind a fence" : "crash behind a fence");
+      world.trace.count(isPause ? "pause after a fence" : "crash after a fence");
       if (isPause) process.pause();
-      else node.crash("kill", `behind a fence, ${where}`);
+      else node.crash("kill", `after a fence, ${where}`);
     });
     await this.sleep(prng.magnitude(100, STRIKE_MS_MAX));
     disarm();

@@ -1,4 +1,4 @@
-/** Removes nodes that are dead, for good as far as anybody knows; some are started again all the same. */
+/** Removes dead nodes from the cluster. Some of them restart anyway. */
 import type { Operator } from "../clients/operator.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
@@ -16,10 +16,10 @@ export class Remover extends Actor {
 
   protected async act(): Promise<void> {
     const { prng } = this;
-    // One that lives is refused.
+    // Sometimes pick any node: removing a live one is rejected.
     const node = prng.chance(0.1) ? prng.pick(this.nodes) : this.nodes.find(({ process, hasRun }) => process === null && hasRun);
     if (node === undefined) return;
     const { nodeId } = node;
-    await this.operator.order(`remove node ${nodeId}`, (orders) => orders.removeNode(nodeId));
+    await this.operator.request(`remove node ${nodeId}`, (admin) => admin.removeNode(nodeId));
   }
 }

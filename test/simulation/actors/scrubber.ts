@@ -1,14 +1,14 @@
 /**
- * Has nodes compare store and metadata in the middle of everything: whatever is written, compacted, removed, refused
- * or lost meanwhile, nothing may be reported missing, damaged or unknown to the database. Orphans are deleted as soon
- * as they are seen, far sooner than an operator could ask for; the checker of the log judges each delete.
+ * Runs scrubs under load and faults. A scrub must never report an object as missing, corrupt or unknown to the database,
+ * whatever happens concurrently. Orphans are deleted immediately, much sooner than an operator could request, and the store
+ * checker verifies each delete.
  */
 import type { ScrubReport, ScrubRun } from "../../../src/engine/scrub/report.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 
-/** Between two looks whether the life that scrubs has ended. */
-const LOOK_MS = 500;
+/** How often to check whether the scrubbing process has ended. */
+const POLL_MS = 500;
 
 export class ScrubStarter extends Actor {
   constructor(
@@ -34,7 +34,7 @@ export class ScrubStarter extends Actor {
     const running = built?.scrub(request) ?? null;
     let run: ScrubRun | undefined;
     while (running !== null && run === undefined && node.built === built) {
-      run = (await Promise.race([running, this.sleep(LOOK_MS)])) ?? undefined;
+      run = (await Promise.race([running, this.sleep(POLL_MS)])) ?? undefined;
     }
     if (run === undefined) return;
     const { report, error } = run;
@@ -46,7 +46,7 @@ export class ScrubStarter extends Actor {
   }
 }
 
-/** What must never be found. */
+/** Returns the first finding that must never occur, or null. */
 function firstFinding({ missing, wrongSize, damaged, unexplained }: ScrubReport): string | null {
   const [lost] = [...missing.items, ...wrongSize.items, ...damaged.items, ...unexplained.items];
   return lost === undefined ? null : JSON.stringify(lost);

@@ -1,18 +1,18 @@
-/** Takes a service away for a while: for everybody, or for one host that is cut off from it. Or makes it slow. */
+/** Makes a service slow or unavailable for a while, for all hosts or for one. */
 
 import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
 import { PREPARED_OBJECT_GRACE_MS } from "../../../src/metadata/membership/limits.ts";
+import type { SimService } from "../backends/service-link.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
-import type { SimService } from "../seams/service-link.ts";
 
-/** Longer than an object may be prepared without a commit. */
+/** Longer than an object may stay prepared without being committed. */
 const LONG_MS_MIN = PREPARED_OBJECT_TTL_MS + PREPARED_OBJECT_GRACE_MS;
 const LONG_MS_MAX = 2 * LONG_MS_MIN;
-/** For so long at either end of it nodes poll at their own pace. */
+/** For this long at each end of a long outage, timers are not delayed. */
 const LONG_EDGE_MS = 15_000;
-/** Nobody needs to do much meanwhile. */
-const LONG_PATIENCE = 200;
+/** Slows the actors down by this factor during a long outage. */
+const LONG_SLOWDOWN = 200;
 
 export class ServiceOutage extends Actor {
   constructor(
@@ -51,11 +51,11 @@ export class ServiceOutage extends Actor {
     service.cutHosts.delete(nodeId);
   }
 
-  /** What was on its way when the service went away is on its way still when it is back. */
+  /** An outage so long that operations begun before it resume after their deadlines. */
   async #actLong(): Promise<void> {
     const { service, prng, stage } = this;
     stage.world.trace.count(`long outage ${service.name}`);
-    stage.patience = LONG_PATIENCE;
+    stage.slowdown = LONG_SLOWDOWN;
     service.isDown = true;
     await this.sleep(LONG_EDGE_MS);
     stage.world.scheduler.isDozing = true;
@@ -63,6 +63,6 @@ export class ServiceOutage extends Actor {
     stage.world.scheduler.isDozing = false;
     await this.sleep(LONG_EDGE_MS);
     service.isDown = false;
-    stage.patience = 1;
+    stage.slowdown = 1;
   }
 }

@@ -1,4 +1,4 @@
-/** Keeps one expiring stream alive for a while by reads, then looks at it from afar until it is gone. */
+/** Keeps an expiring stream alive with reads for a while, then polls it with head requests until it expires. */
 import { ClientActor } from "../clients/stage.ts";
 
 export class Toucher extends ClientActor {
@@ -11,10 +11,10 @@ export class Toucher extends ClientActor {
       await stage.requests.read(plan.name, prng.chance(0.5) ? "start" : "tail");
       await this.sleep(ttlMs * prng.fraction());
     }
-    for (let looks = 6; looks > 0 && !stage.isOver; looks--) {
+    for (let polls = 6; polls > 0 && !stage.isOver; polls--) {
       await this.sleep(ttlMs / 4);
-      const answer = await stage.requests.head(plan.name);
-      if (answer.kind === "refused") return;
+      const response = await stage.requests.head(plan.name);
+      if (response.kind === "rejected") return;
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Trims streams: to a known place, to the tail, beyond it, and backwards. */
+/** Trims streams to a known offset, to the tail, beyond the tail, and below the current trim point. */
 import { ClientActor } from "../clients/stage.ts";
 
 export class Trimmer extends ClientActor {

@@ -1,10 +1,9 @@
 /**
- * Follows the command log with the real `apply`, from its first row, beside all nodes: the reference
- * state that nodes and snapshots must agree with, and the record of which streams lived when.
+ * Applies the command log from its first row with the real `apply`, independently of the nodes. This gives the reference state
+ * that nodes and snapshots must match, and a record of when each stream existed.
  *
- * Checked at each row: the state's invariants, that what an applied commit names is in the store, that no
- * id comes back. Checked at each snapshot: its rows are the state at its index. What is created and deleted in the
- * store: `store-checker.ts`.
+ * At each row it checks the state's invariants, that committed objects are in the store, and that no id is reused. At each
+ * snapshot it checks that the rows equal the state at that index. `store-checker.ts` checks creates and deletes in the store.
  */
 
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
@@ -16,41 +15,42 @@ import { MetadataState } from "../../../src/metadata/state/state.ts";
 import { type HashedRows, RowSum } from "../../../src/metadata/state/state-hash.ts";
 import type { LogRow, SnapshotWrite } from "../../../src/sql/sql-store.ts";
 import { checkInvariants } from "../../support/state-invariants.ts";
-import type { DatabaseTime, LifeFacts, LifeLog } from "../model/life-facts.ts";
-import type { SimService } from "../seams/service-link.ts";
-import type { SimBucket } from "../seams/sim-bucket.ts";
-import type { SimDatabase } from "../seams/sim-database.ts";
+import type { SimService } from "../backends/service-link.ts";
+import type { SimBucket } from "../backends/sim-bucket.ts";
+import type { SimDatabase } from "../backends/sim-database.ts";
+import type { DatabaseTime, StreamHistory, StreamIncarnation } from "../model/stream-history.ts";
 import type { World } from "../world/world.ts";
 import { ClusterWatch } from "./cluster-watch.ts";
 import { FenceChecker } from "./fence-checker.ts";
 import { type Laggard, StoreChecker } from "./store-checker.ts";
 
 const INVARIANTS_EVERY_ROWS = 4;
-/** With each stretch of so many rows they are checked that much further apart. */
+/** The interval between invariant checks grows by `INVARIANTS_EVERY_ROWS` after each stretch of this many rows. */
 const INVARIANTS_STRETCH_ROWS = 32;
 
-export class LogChecker implements LifeLog {
+export class LogChecker implements StreamHistory {
   #state = new MetadataState();
   /** Every row from the first on. */
   #rows: LogRow[] = [];
-  /** The database was lost: the next row tells how far back the log was restored. */
+  /** The database was lost. The index of the next row shows how much of the log was restored. */
   #isLost = false;
   /**
-   * Rows since a restore began, by their ids. What one that was cut short had sent to the mirror may arrive when the next has read that,
-   * and made rows of its own: then the one behind it finds the former's, and goes on with them.
+   * The rows written since the first restore, by row id. An interrupted restore's writes to the mirror may arrive after the
+   * next restore has read the mirror and written its own rows. A third restore then finds the first one's rows and continues
+   * from them.
    */
   readonly #restoredRows = new Map<string, LogRow>();
   #wasRestored = false;
   readonly #hashes = new Map<number, HashedRows>();
-  readonly #lives = new Map<number, LifeFacts>();
-  readonly #livesOf = new Map<string, LifeFacts[]>();
+  readonly #incarnations = new Map<number, StreamIncarnation>();
+  readonly #incarnationsOf = new Map<string, StreamIncarnation[]>();
   readonly store: StoreChecker;
   readonly cluster: ClusterWatch;
   readonly #fences: FenceChecker;
-  /** Called when somebody has acquired a stream. */
+  /** Called when a node has acquired a stream. */
   onAcquired: (streamId: number, by: RegistrationName) => void = () => {};
-  /** Rows that created and removed each stream. */
-  readonly #lifeIndexes = new Map<number, { readonly created: number; readonly removed: number | null }>();
+  /** The indexes of the rows that created and removed each stream. */
+  readonly #incarnationIndexes = new Map<number, { readonly created: number; readonly removed: number | null }>();
 
   constructor(
     private readonly world: World,
@@ -59,13 +59,13 @@ export class LogChecker implements LifeLog {
     private readonly clusterId: string,
     service: SimService,
   ) {
-    database.onRow = (row, isOfDead) => this.#follow(row, isOfDead);
+    database.onRow = (row, isFromDeadProcess) => this.#follow(row, isFromDeadProcess);
     database.onLost = () => {
       this.#isLost = true;
     };
     database.onBeat = (beat) => {
       this.store.noteBeat(beat);
-      this.#fences.noteHeard(beat.registration, beat.counter);
+      this.#fences.noteHeartbeat(beat.registration, beat.counter);
       this.cluster.noteBeat(beat);
     };
     database.onFence = (victim) => this.#fences.checkFence(this.state, victim);
@@ -79,48 +79,48 @@ export class LogChecker implements LifeLog {
     return this.#state;
   }
 
-  life(streamId: number): LifeFacts | null {
-    return this.#lives.get(streamId) ?? null;
+  incarnation(streamId: number): StreamIncarnation | null {
+    return this.#incarnations.get(streamId) ?? null;
   }
 
-  livesOf(name: string): readonly LifeFacts[] {
-    return this.#livesOf.get(name) ?? [];
+  incarnationsOf(name: string): readonly StreamIncarnation[] {
+    return this.#incarnationsOf.get(name) ?? [];
   }
 
-  lives(): Iterable<LifeFacts> {
-    return this.#lives.values();
+  incarnations(): Iterable<StreamIncarnation> {
+    return this.#incarnations.values();
   }
 
   databaseNow(): DatabaseTime {
     return this.#databaseTime(this.database.nowMs());
   }
 
-  /** A node's state at `index`: equal to the reference's. */
+  /** Checks that a state at `index` equals the reference state. */
   checkHash(who: string, index: number, hash: HashedRows): void {
     const reference = this.#hashes.get(index);
     this.world.check(
       reference !== undefined && reference.rowSum === hash.rowSum && reference.rowCount === hash.rowCount,
-      () => `${who}: its state at index ${index} is not what the log makes`,
+      () => `${who}: the state at index ${index} differs from the reference state`,
     );
   }
 
-  /** A live node that lags, if there is one. */
+  /** Sets the live node that lags behind the log, if there is one. */
   set laggard(laggard: Laggard | null) {
     this.store.laggard = laggard;
   }
 
-  /** The same for the sum alone, 16 hex digits. */
+  /** Like `checkHash`, given only the row sum as 16 hex digits. */
   checkSum(who: string, index: number, sum: string): void {
     const reference = this.#hashes.get(index)?.rowSum.toString(16).padStart(16, "0");
     this.world.check(reference === sum, () => `${who} at index ${index} has the hash ${sum} instead of ${reference}`);
   }
 
-  /** Every live object is in the store. */
+  /** Checks that every live object is in the store. */
   checkLiveObjects(): void {
     for (const entry of this.state.objects()) if (entry.state === "live") this.#checkStored(entry.objectId);
   }
 
-  /** After graceful stops no registration has anything left to recover. */
+  /** Checks that graceful stops left no registration to recover. */
   checkAllEnded(): void {
     for (const entry of this.state.registrations()) {
       const { nodeId, nodeEpoch } = entry.name;
@@ -128,21 +128,21 @@ export class LogChecker implements LifeLog {
     }
   }
 
-  /** A restored log: the rows up to `index` are some that were there, and what came behind them never was. */
+  /** Rewinds to a restored log. The rows up to `index` must have existed before the loss, and all later rows are discarded. */
   #rewind(index: number): void {
     const { world } = this;
     const rows = this.#rows.slice(0, index);
     for (const { index: at, rowId } of this.database.statements.readLog(0, index).rows) {
       if (at > index) break;
       const known = this.#rows[at - 1]?.rowId === rowId ? this.#rows[at - 1] : this.#restoredRows.get(rowId);
-      if (known?.index !== at) throw world.failed(`log row ${at} was restored as another one`);
+      if (known?.index !== at) throw world.failed(`log row ${at} differs after the restore`);
       rows[at - 1] = known;
     }
-    world.check(rows.length === index, () => `the log was restored up to ${index}, and never went beyond ${rows.length}`);
-    world.trace.note(`the log goes on behind ${index}, ${this.#rows.length - index} rows are lost`);
+    world.check(rows.length === index, () => `the log was restored up to ${index}, but never went beyond ${rows.length}`);
+    world.trace.note(`the log continues after ${index}, ${this.#rows.length - index} rows are lost`);
     if (this.#rows.length > index) world.trace.count("restore lost rows");
     this.#wasRestored = true;
-    for (const facts of this.#lives.values()) this.#forgetBeyond(facts, index);
+    for (const incarnation of this.#incarnations.values()) this.#forgetBeyond(incarnation, index);
     this.#rows = rows;
     this.#state = new MetadataState();
     const gone: number[] = [];
@@ -159,16 +159,16 @@ export class LogChecker implements LifeLog {
     for (const at of [...this.#hashes.keys()]) if (at > index) this.#hashes.delete(at);
   }
 
-  #forgetBeyond(facts: LifeFacts, index: number): void {
-    const { created, removed } = this.#lifeIndexes.get(facts.streamId) ?? { created: 0, removed: null };
-    this.world.check(created <= index, () => `${facts.name} was created where commands were to be lost`);
+  #forgetBeyond(incarnation: StreamIncarnation, index: number): void {
+    const { created, removed } = this.#incarnationIndexes.get(incarnation.streamId) ?? { created: 0, removed: null };
+    this.world.check(created <= index, () => `${incarnation.name} was created by a command that the restore lost`);
     if (removed === null || removed <= index) return;
-    facts.removedMs = null;
-    facts.expiredAt = null;
-    this.#lifeIndexes.set(facts.streamId, { created, removed: null });
+    incarnation.removedMs = null;
+    incarnation.expiredAt = null;
+    this.#incarnationIndexes.set(incarnation.streamId, { created, removed: null });
   }
 
-  #follow(row: LogRow, isOfDead: boolean): void {
+  #follow(row: LogRow, isFromDeadProcess: boolean): void {
     if (this.#isLost) {
       this.#isLost = false;
       this.#rewind(row.index - 1);
@@ -181,18 +181,18 @@ export class LogChecker implements LifeLog {
     const outcomes = apply(state, { ...row, version, commands });
     this.#hashes.set(row.index, state.hash());
     this.store.noteRow(row.index, row.rowId);
-    // Hashes are compared at every index; this walks the whole state, which grows with the log.
+    // Hashes are compared at every index. The invariant check runs less often because it walks the whole state, which grows with the log.
     if (row.index % (INVARIANTS_EVERY_ROWS * Math.ceil(row.index / INVARIANTS_STRETCH_ROWS)) === 0) checkInvariants(state);
     commands.forEach((command, at) => {
       const outcome = outcomes[at];
       if (outcome === undefined) throw world.failed(`log row ${row.index} has no outcome for command ${at}`);
-      else this.#note(command, outcome, row, isOfDead);
+      else this.#note(command, outcome, row, isFromDeadProcess);
     });
   }
 
-  #note(command: Command, outcome: Outcome, row: LogRow, isOfDead: boolean): void {
+  #note(command: Command, outcome: Outcome, row: LogRow, isFromDeadProcess: boolean): void {
     const { trace } = this.world;
-    trace.count(outcome.applied ? `command ${command.type}` : `refused ${command.type} ${outcome.code}`);
+    trace.count(outcome.applied ? `command ${command.type}` : `rejected ${command.type} ${outcome.code}`);
     trace.note(
       `log ${row.index} ${command.type} ${"streamId" in command ? command.streamId : ""} ${outcome.applied ? "applied" : outcome.code}`,
     );
@@ -200,10 +200,11 @@ export class LogChecker implements LifeLog {
       this.#removed(command.streamId, this.#databaseTime(row.atMs));
     if (!outcome.applied) return;
     this.cluster.noteCommand(this.state, command, row.proposer);
-    if (command.type === "register" || command.type === "end") for (const facts of this.#lives.values()) facts.isRemovalUnseen = false;
+    if (command.type === "register" || command.type === "end")
+      for (const incarnation of this.#incarnations.values()) incarnation.isRemovalUnseen = false;
     switch (command.type) {
       case "register":
-        this.#fences.noteHeard(command.node, 0);
+        this.#fences.noteHeartbeat(command.node, 0);
         break;
       case "acquire_stream":
         this.onAcquired(command.streamId, row.proposer);
@@ -215,7 +216,7 @@ export class LogChecker implements LifeLog {
         this.#created(command, this.#databaseTime(row.atMs));
         break;
       case "delete_stream":
-        this.#removed(command.streamId, null, isOfDead);
+        this.#removed(command.streamId, null, isFromDeadProcess);
         break;
       case "expire_stream":
         this.#removed(command.streamId, this.#databaseTime(row.atMs));
@@ -239,11 +240,11 @@ export class LogChecker implements LifeLog {
 
   #created(command: Extract<Command, { type: "create_stream" }>, createdAt: DatabaseTime): void {
     const { streamId, name } = command;
-    this.world.check(!this.#lives.has(streamId), () => `stream id ${streamId} was created twice`);
-    const lives = this.#livesOf.get(name) ?? [];
-    const last = lives[lives.length - 1];
-    this.world.check(last === undefined || last.removedMs !== null, () => `${name} was created while it lives`);
-    const facts: LifeFacts = {
+    this.world.check(!this.#incarnations.has(streamId), () => `stream id ${streamId} was created twice`);
+    const incarnations = this.#incarnationsOf.get(name) ?? [];
+    const last = incarnations[incarnations.length - 1];
+    this.world.check(last === undefined || last.removedMs !== null, () => `${name} was created while it already exists`);
+    const incarnation: StreamIncarnation = {
       streamId,
       name,
       settings: command.settings,
@@ -255,9 +256,9 @@ export class LogChecker implements LifeLog {
       isRemovalUnseen: false,
       expiredAt: null,
     };
-    this.#lives.set(streamId, facts);
-    this.#lifeIndexes.set(streamId, { created: this.#rows.length, removed: null });
-    this.#livesOf.set(name, [...lives, facts]);
+    this.#incarnations.set(streamId, incarnation);
+    this.#incarnationIndexes.set(streamId, { created: this.#rows.length, removed: null });
+    this.#incarnationsOf.set(name, [...incarnations, incarnation]);
   }
 
   #databaseTime(atMs: number): DatabaseTime {
@@ -265,12 +266,13 @@ export class LogChecker implements LifeLog {
   }
 
   #removed(streamId: number, expiredAt: DatabaseTime | null, isUnseen = false): void {
-    const facts = this.#lives.get(streamId);
-    if (facts === undefined || facts.removedMs !== null) throw this.world.failed(`stream ${streamId} was removed, and is not alive`);
-    facts.removedMs = this.world.nowMs;
-    facts.isRemovalUnseen = isUnseen;
-    this.#lifeIndexes.set(streamId, { created: this.#lifeIndexes.get(streamId)?.created ?? 0, removed: this.#rows.length });
-    facts.expiredAt = expiredAt;
+    const incarnation = this.#incarnations.get(streamId);
+    if (incarnation === undefined || incarnation.removedMs !== null)
+      throw this.world.failed(`stream ${streamId} was removed, but does not exist`);
+    incarnation.removedMs = this.world.nowMs;
+    incarnation.isRemovalUnseen = isUnseen;
+    this.#incarnationIndexes.set(streamId, { created: this.#incarnationIndexes.get(streamId)?.created ?? 0, removed: this.#rows.length });
+    incarnation.expiredAt = expiredAt;
   }
 
   #checkStored(objectId: number): void {
@@ -278,7 +280,7 @@ export class LogChecker implements LifeLog {
     this.world.check(!this.store.isGone(objectId), () => `object ${objectId} was removed and is committed again`);
     this.world.check(
       entry !== null && this.bucket.peek(objectKey(this.clusterId, entry)) !== null,
-      () => `object ${objectId} is committed and not in the store`,
+      () => `object ${objectId} is committed but not in the store`,
     );
   }
 

@@ -1,17 +1,17 @@
 /**
- * Who answered for a stream, and when: no two registrations serve it at one time.
+ * Checks that no two registrations serve a stream at the same time.
  *
- * A registration that the log no longer names as the owner may go on answering until another one has acquired the
- * stream, or has begun to answer as the heir; not longer. What came in before may still be answered: an acknowledgement tells what is durable, whoever owns the stream by
- * now, and a read of many pages shows the stream as it was when it began, which the model holds against what its client knew
- * then. An answer to what came in only after another registration had begun is a second owner's.
+ * A previous owner may keep serving until another registration acquires the stream or starts to serve it as the successor. It
+ * may still respond to requests that arrived before then: an ack reports what is durable regardless of the current owner, and a
+ * multi-page read shows the stream as of its start, which the model checks against what the client knew at that time. A
+ * response to a request that arrived later means that the stream has two owners.
  */
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
 import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";
 import type { World } from "../world/world.ts";
 import type { LogChecker } from "./log-checker.ts";
 
-export interface ServedAnswer {
+export interface ServedResponse {
   readonly by: RegistrationName;
   readonly what: string;
   readonly name: string;
@@ -19,22 +19,22 @@ export interface ServedAnswer {
   readonly arrivedMs: number;
 }
 
-/** What needs no ownership. */
-const ANYBODY: ReadonlySet<string> = new Set(["list"]);
+/** Operations that need no ownership. */
+const OWNERLESS_OPERATIONS: ReadonlySet<string> = new Set(["list"]);
 
-/** A later life serves what an earlier one on the same disk left before that is ended: the lock proves the other's death. */
-function isHeirByLock({ name, wal }: RegistrationEntry, by: RegistrationName): boolean {
+/** A later incarnation on the same disk may serve its predecessor's streams before ending it, because the lock proves that it is dead. */
+function isSuccessorByLock({ name, wal }: RegistrationEntry, by: RegistrationName): boolean {
   return wal.kind === "local" && name.nodeId === by.nodeId && name.nodeEpoch < by.nodeEpoch;
 }
 
 interface Server {
   readonly name: RegistrationName;
-  /** True time at which it acquired the stream, or of its first answer. */
+  /** True time at which the registration acquired the stream or first served it. */
   readonly sinceMs: number;
 }
 
 export class OwnershipChecker {
-  /** Who began last, by stream id. */
+  /** The registration that most recently began to serve each stream, by stream id. */
   readonly #servers = new Map<number, Server>();
 
   constructor(
@@ -44,34 +44,38 @@ export class OwnershipChecker {
     checker.onAcquired = (streamId, by) => this.#begin(streamId, by);
   }
 
-  /** A process gives an answer that is no refusal. */
-  note({ by, what, name, arrivedMs }: ServedAnswer): void {
-    if (ANYBODY.has(what)) return;
-    const life = this.checker.livesOf(name).at(-1);
-    // Of which life the answer speaks must be certain.
-    if (life === undefined || life.removedMs !== null || life.createdMs >= arrivedMs) return;
-    const entry = this.checker.state.streamById(life.streamId);
+  /** Called for each successful response. */
+  note({ by, what, name, arrivedMs }: ServedResponse): void {
+    if (OWNERLESS_OPERATIONS.has(what)) return;
+    const incarnation = this.checker.incarnationsOf(name).at(-1);
+    // Skip the check unless it is certain which incarnation of the stream the response is about.
+    if (incarnation === undefined || incarnation.removedMs !== null || incarnation.createdMs >= arrivedMs) return;
+    const entry = this.checker.state.streamById(incarnation.streamId);
     const owner = entry === null ? null : this.checker.state.ownerOf(entry);
-    const server = this.#servers.get(life.streamId);
-    const isOwner = owner !== null && (sameRegistration(owner.owner.name, by) || isHeirByLock(owner.owner, by));
-    if (server === undefined || sameRegistration(server.name, by) || isOwner || this.#isHeirOf(server.name, by)) {
-      this.#begin(life.streamId, by);
+    const server = this.#servers.get(incarnation.streamId);
+    const isOwner = owner !== null && (sameRegistration(owner.owner.name, by) || isSuccessorByLock(owner.owner, by));
+    if (server === undefined || sameRegistration(server.name, by) || isOwner || this.#isSuccessorOf(server.name, by)) {
+      this.#begin(incarnation.streamId, by);
       return;
     }
     const isLate = arrivedMs <= server.sinceMs;
-    if (isLate) this.world.trace.count("late answer of a former owner");
+    if (isLate) this.world.trace.count("late response from a previous owner");
     this.world.check(
       isLate,
       () =>
-        `${what} of ${life.name} (id ${life.streamId}) was answered by ${formatRegistration(by)}, and ${formatRegistration(server.name)} has served it since ${server.sinceMs}`,
+        `${what} of ${incarnation.name} (id ${incarnation.streamId}) was served by ${formatRegistration(by)}, but ${formatRegistration(server.name)} has served it since ${server.sinceMs}`,
     );
   }
 
-  /** Also over lives between that never answered. It may have released what it inherited, or ended, before it answers for the first time. */
-  #isHeirOf(name: RegistrationName, by: RegistrationName): boolean {
-    let heir = this.checker.state.registration(name)?.successor ?? null;
-    while (heir !== null && !sameRegistration(heir, by)) heir = this.checker.state.registration(heir)?.successor ?? null;
-    return heir !== null;
+  /**
+   * Follows the whole chain of successors, including those that never served. A successor may release the stream, or end,
+   * before its first response leaves.
+   */
+  #isSuccessorOf(name: RegistrationName, by: RegistrationName): boolean {
+    let successor = this.checker.state.registration(name)?.successor ?? null;
+    while (successor !== null && !sameRegistration(successor, by))
+      successor = this.checker.state.registration(successor)?.successor ?? null;
+    return successor !== null;
   }
 
   #begin(streamId: number, name: RegistrationName): void {

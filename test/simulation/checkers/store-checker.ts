@@ -1,6 +1,6 @@
 /**
- * Holds the bucket against the reference state: each delete against the record that allows it and the marker
- * that protects it, each marker against the log, and, once everything has settled, each key against what is known.
+ * Checks the bucket against the reference state. Each delete needs a command that allows it and a marker that covers that
+ * command. Each marker must match the log. Once the store has settled, every key must be accounted for.
  */
 
 import { LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
@@ -10,26 +10,26 @@ import { formatRegistration, type RegistrationName } from "../../../src/lib/iden
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import type { MetadataState } from "../../../src/metadata/state/state.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";
-import type { SimBucket } from "../seams/sim-bucket.ts";
+import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { World } from "../world/world.ts";
 
-/** Of the node that only lags. */
-export const NEIGHBOUR_ID = 77;
+/** The node id of the stand-in peer in `actors/lagging-peer.ts`. */
+export const LAGGING_PEER_ID = 77;
 
-/** A live node as the others see it, with what it has said to have applied. */
+/** A live node, and the applied index that it has reported. */
 export interface Laggard {
   readonly name: string;
   readonly appliedIndex: number;
 }
 
-/** A node whose heartbeats came at least this often is one that removal waits for, whatever it saw of them when. */
+/** Garbage collection must wait for a node whose heartbeats are at most this far apart, regardless of when it polled them. */
 const BEATING_MS = 50_000;
-/** As many heartbeats as are sent in that time, at most. */
+/** A conservative count of the heartbeats that a node sends in that time. */
 const BEATS_MISSED_MAX = 45;
 
 /** The heartbeats of a registration. */
 interface Beats {
-  /** True time since which no two were further apart than `BEATING_MS`; null: it never fell silent. */
+  /** True time at which the last gap longer than `BEATING_MS` ended, or null if there was no such gap. */
   sinceMs: number | null;
   lastMs: number;
   counter: number;
@@ -42,7 +42,7 @@ interface CommitMark {
 }
 
 export class StoreChecker {
-  /** A live node whose view may still name what was destroyed since. */
+  /** A live node whose view may still refer to objects that have since been destroyed. */
   laggard: Laggard | null = null;
   readonly #beats = new Map<string, Beats>();
   readonly #rowIds = new Map<number, string>();
@@ -50,7 +50,7 @@ export class StoreChecker {
   readonly #ends = new Map<string, { readonly index: number; readonly trueMs: number }>();
   readonly #gone = new Set<number>();
   #highest: StoreMarker | null = null;
-  /** Objects of commands that a restore lost: in the store, and nobody's. */
+  /** Objects from commands that a restore lost. They remain in the store as orphans. */
   readonly #lost = new Set<number>();
   #state: MetadataState;
 
@@ -64,15 +64,15 @@ export class StoreChecker {
     bucket.onCreate = (key, bytes) => this.#checkCreate(key, bytes);
     bucket.onExists = (key, bytes, stored) => {
       const isSegment = key.startsWith(`${clusterId}/wal/`) && !isTombstone(bytes);
-      if (isSegment && isTombstone(stored)) world.trace.count("zombie refused by a tombstone");
+      if (isSegment && isTombstone(stored)) world.trace.count("zombie rejected by a tombstone");
     };
     bucket.onDelete = (key, bytes) => this.#checkDelete(key, bytes);
     bucket.onReuse = (key, bytes) => {
-      // A tombstone's create that was long on its way, where a void segment lay meanwhile.
+      // A delayed tombstone create, at a number where a void segment was written and deleted in the meantime.
       if (isTombstone(bytes)) return;
-      // A copy of log rows that was long on its way, below the snapshot that took its place: other rows of the same log.
+      // A delayed mirror chunk that a snapshot has since replaced. It holds a different range of the same log.
       if (key.startsWith(`${clusterId}/mirror/log/`)) return;
-      throw world.failed(`key ${key} was created, deleted, and created again with other bytes`);
+      throw world.failed(`key ${key} was created, deleted, and created again with different bytes`);
     };
   }
 
@@ -80,11 +80,11 @@ export class StoreChecker {
     return this.#state;
   }
 
-  /** The log goes on behind a restored state; `gone`: the objects that are removed there. */
+  /** Continues from a restored state. `gone` lists the objects that are already removed in that state. */
   rewind(state: MetadataState, gone: readonly number[]): void {
     const index = state.appliedIndex;
     const marked = this.#highest?.index ?? 0;
-    this.world.check(marked <= index, () => `the log was restored up to ${index}, and a marker in the store is at ${marked}`);
+    this.world.check(marked <= index, () => `the log was restored up to ${index}, but a marker in the store is at ${marked}`);
     for (const { objectId } of this.#state.objects()) if (state.object(objectId) === null) this.#lost.add(objectId);
     this.#state = state;
     for (const at of [...this.#rowIds.keys()]) if (at > index) this.#rowIds.delete(at);
@@ -103,12 +103,12 @@ export class StoreChecker {
     this.#rowIds.set(index, rowId);
   }
 
-  /** Those that overtake each other say less than was said before. */
+  /** Records a heartbeat. Heartbeats can arrive out of order, so the recorded values never decrease. */
   noteBeat({ registration, counter, appliedIndex }: Omit<Heartbeat, "isMarked">): void {
     const { nowMs } = this.world;
     const name = formatRegistration(registration);
     const beats = this.#beats.get(name) ?? { sinceMs: counter <= BEATS_MISSED_MAX ? null : nowMs, lastMs: nowMs, counter: 0, appliedIndex };
-    // One that a later one has passed does not move the counter, so that nobody sees it.
+    // An overtaken heartbeat does not advance the counter, so no node observes it.
     if (counter < beats.counter) return;
     beats.counter = counter;
     if (nowMs - beats.lastMs > BEATING_MS) beats.sinceMs = nowMs;
@@ -125,8 +125,8 @@ export class StoreChecker {
   }
 
   noteEnd(victim: RegistrationName, index: number): void {
-    // The neighbour writes nothing.
-    if (victim.nodeId === NEIGHBOUR_ID) return;
+    // The stand-in peer writes no WAL.
+    if (victim.nodeId === LAGGING_PEER_ID) return;
     this.#ends.set(formatRegistration(victim), { index, trueMs: this.world.nowMs });
   }
 
@@ -138,33 +138,33 @@ export class StoreChecker {
     return this.#gone.has(objectId);
   }
 
-  /** What is left to clean; null: every listed object is live, and of the ended only tombstones are there. */
+  /** Describes the remaining cleanup. Returns null once every listed object is live and ended registrations have only tombstones left. */
   get unsettled(): string | null {
     const lastEndMs = Math.max(0, ...[...this.#ends.values()].map(({ trueMs }) => trueMs));
-    if (this.world.nowMs < lastEndMs + LATE_WRITE_MS) return "a write of an ended registration may come late";
+    if (this.world.nowMs < lastEndMs + LATE_WRITE_MS) return "a write from an ended registration may still arrive";
     const { prepared, destroyed } = this.state.objectStats();
     if (prepared > 0 || destroyed > 0) return `${prepared} prepared and ${destroyed} destroyed objects are listed`;
     return this.#leftoverSegment();
   }
 
-  /** Once settled: every live object is there, and every key is known and has its place. */
+  /** Checks a settled store: every live object exists, and every key is accounted for. */
   checkSettled(): void {
     const { world, bucket, state } = this;
     for (const entry of state.objects()) {
       if (entry.state !== "live") continue;
       const key = objectKey(this.clusterId, entry);
-      world.check(bucket.peek(key) !== null, () => `${key} is live and not in the store`);
+      world.check(bucket.peek(key) !== null, () => `${key} is live but not in the store`);
     }
     for (const key of bucket.keys()) {
       const [, kind, , objectId] = key.split("/");
       if (kind === "data") {
         const entry = state.object(Number(objectId));
         const isKnown = (entry !== null && objectKey(this.clusterId, entry) === key) || this.#lost.has(Number(objectId));
-        world.check(isKnown, () => `${key} is in the store, and nothing that the metadata knows`);
+        world.check(isKnown, () => `${key} is in the store, but unknown to the metadata`);
       }
     }
     const leftover = this.#leftoverSegment();
-    world.check(leftover === null, () => `${leftover} is left of a registration that has ended`);
+    world.check(leftover === null, () => `${leftover} remains after its registration ended`);
     world.trace.count("store settled");
   }
 
@@ -185,32 +185,32 @@ export class StoreChecker {
     const marker = decodeMarker(bytes, this.clusterId, index);
     this.world.check(this.#rowIds.get(index) === marker.rowId, () => `${key} names row ${marker.rowId}, which the log does not hold there`);
     const identity = this.#highest?.clusterIdentity ?? marker.clusterIdentity;
-    this.world.check(identity === marker.clusterIdentity, () => `${key} is of another database`);
+    this.world.check(identity === marker.clusterIdentity, () => `${key} belongs to another database`);
     if (this.#highest === null || index > this.#highest.index) this.#highest = marker;
     this.world.trace.count("store marker");
   }
 
   #checkDelete(key: string, bytes: Uint8Array): void {
     const [cluster, kind, third, fourth, fifth] = key.split("/");
-    this.world.check(cluster === this.clusterId, () => `${key} was deleted, which is another cluster's`);
+    this.world.check(cluster === this.clusterId, () => `${key} was deleted, but belongs to another cluster`);
     this.world.trace.count(`deleted ${kind}`);
     if (kind === "wal") this.#checkTrim(key, { nodeId: Number(third), nodeEpoch: Number(fourth) }, Number(fifth), bytes);
     else if (kind === "data") this.#checkObjectDelete(key, Number(fourth));
     else if (kind === "marker") this.#checkMarkerDelete(key, Number(third));
-    else if (kind !== "mirror" && kind !== "probe") throw this.world.failed(`${key} was deleted, and is nothing known`);
+    else if (kind !== "mirror" && kind !== "probe") throw this.world.failed(`${key} was deleted, but is not a known kind of key`);
   }
 
   #checkTrim(key: string, registration: RegistrationName, number: number, bytes: Uint8Array): void {
     const entry = this.state.registration(registration);
-    this.world.check(entry !== null, () => `${key} was trimmed, and its registration is unknown`);
+    this.world.check(entry !== null, () => `${key} was trimmed, but its registration is unknown`);
     if (entry === null) return;
     this.world.check(!isTombstone(bytes), () => `the tombstone ${key} was deleted`);
-    // What lies above the tombstone of an ended registration is void for ever.
+    // Segments above the tombstone of an ended registration are permanently void.
     this.world.check(
       entry.state === "ended" || number <= entry.committedNumber,
       () => `${key} was trimmed above the committed position ${entry.committedNumber}`,
     );
-    // Recoverers replay from the position of the fence; a trim sent before it may arrive after it.
+    // Recovery replays from the position at the fence. A trim up to that position may have been sent before the fence and arrive after it.
     const isNeeded = entry.state === "fenced" && number > (entry.fencedNumber ?? 0);
     this.world.check(!isNeeded, () => `${key} was trimmed between the fence and the end of its registration`);
     const name = formatRegistration(registration);
@@ -221,39 +221,39 @@ export class StoreChecker {
   #checkObjectDelete(key: string, objectId: number): void {
     const entry = this.state.object(objectId);
     const isAllowed = entry === null ? this.#gone.has(objectId) : entry.state === "destroyed";
-    this.world.check(isAllowed, () => `${key} was deleted, and no command destroyed it`);
+    this.world.check(isAllowed, () => `${key} was deleted, but no command destroyed it`);
     const index = entry?.destroyedIndex ?? 0;
     this.#checkMarked(key, index);
     this.#checkAppliedByBeating(key, index);
     const { laggard } = this;
     this.world.check(
       laggard === null || laggard.appliedIndex >= index,
-      () => `${key}, destroyed at ${index}, was deleted, and ${laggard?.name} has applied no more than ${laggard?.appliedIndex}`,
+      () => `${key}, destroyed at ${index}, was deleted, but ${laggard?.name} has applied no more than ${laggard?.appliedIndex}`,
     );
   }
 
-  /** What a node has not applied the destruction of, it may still be reading. */
+  /** A node may still read an object until it has applied the command that destroyed it. */
   #checkAppliedByBeating(key: string, index: number): void {
     const { nowMs } = this.world;
     for (const { name, state } of this.state.registrations()) {
       const beats = this.#beats.get(formatRegistration(name));
-      // Removal may have looked while it was silent, long before its delete takes effect.
+      // Garbage collection may have polled during a heartbeat gap, long before its delete takes effect.
       const wasSilent = beats !== undefined && beats.sinceMs !== null && nowMs - beats.sinceMs < LATE_WRITE_MS * 2;
       const isBeating = beats !== undefined && nowMs - beats.lastMs < BEATING_MS && !wasSilent;
       this.world.check(
         state !== "live" || !isBeating || beats.appliedIndex >= index,
-        () => `${key}, destroyed at ${index}, was deleted, and ${formatRegistration(name)} has applied no more than ${beats?.appliedIndex}`,
+        () => `${key}, destroyed at ${index}, was deleted, but ${formatRegistration(name)} has applied no more than ${beats?.appliedIndex}`,
       );
     }
   }
 
   #checkMarkerDelete(key: string, index: number): void {
-    this.world.check(index < (this.#highest?.index ?? 0), () => `${key} was deleted, and no higher marker is in the store`);
+    this.world.check(index < (this.#highest?.index ?? 0), () => `${key} was deleted, but no higher marker is in the store`);
   }
 
-  /** The command that allows the delete is at `index`. */
+  /** Checks that a marker covers the command at `index`, which allows the delete. */
   #checkMarked(key: string, index: number): void {
     const marked = this.#highest?.index ?? 0;
-    this.world.check(marked >= index, () => `${key} was deleted by a command at ${index}, and the highest marker is ${marked}`);
+    this.world.check(marked >= index, () => `${key} was deleted by a command at ${index}, but the highest marker is ${marked}`);
   }
 }

@@ -1,74 +1,74 @@
 /**
- * A client of the cluster, as actors use it: the network between it and a node delays requests and
- * answers and loses some, and a node that dies takes the requests it holds with it.
+ * The client that actors use. Its network delays requests and responses and loses some responses, and requests are lost when
+ * the node that holds them dies.
  *
- * With several nodes a request enters at any of them and follows what that one's router says: it is served there, or
- * sent on to the owner's address; where nobody serves the stream now, it is tried again a little later.
+ * In a cluster, a request goes to any node, whose router either serves it or redirects it to the owner. If no node serves the
+ * stream at the moment, the client retries after a short delay.
  */
 import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Route, Router } from "../../../src/ownership/router.ts";
 import type { MaybePromise, StreamService } from "../../../src/streams/stream-service.ts";
-import type { ServedAnswer } from "../checkers/ownership-checker.ts";
+import type { ServedResponse } from "../checkers/ownership-checker.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 
-/** A node that takes requests now. */
+/** A node that currently accepts requests. */
 export interface Serving {
   readonly process: SimProcess;
   readonly service: StreamService;
   readonly built: { readonly router: Router | null; readonly registration: RegistrationName | null };
 }
 
-/** How clients come in. Null: nobody is there. */
+/** How clients reach the cluster. The methods return null if the node is down. */
 export interface Entrance {
-  /** How often a client asks where nobody takes its request. */
+  /** The maximum number of attempts if no node accepts a request. */
   readonly triesMax: number;
-  /** A node to begin with. */
+  /** Picks the first node to try. */
   enter(subject: Subject): Serving | null;
   /** The node that advertises the address. */
   at(address: string): Serving | null;
-  /** This process has answered for the stream. */
+  /** Records that this process has served the stream. */
   noteServed(name: string, process: SimProcess): void;
 }
 
-export type Answer<T> =
+export type ClientResponse<T> =
   | { readonly kind: "value"; readonly value: T }
-  | { readonly kind: "refused"; readonly error: PicoError }
-  /** Nobody was there to take it: nothing happened. */
+  | { readonly kind: "rejected"; readonly error: PicoError }
+  /** No node accepted the request, so it had no effect. */
   | { readonly kind: "unreachable" }
-  /** It was sent, and nothing was heard: it may have happened, or may yet. */
+  /** The request was sent but got no response. It may have taken effect, or may still. */
   | { readonly kind: "lost" };
 
-/** What a request is about: a stream, and whatever helps to find the request in a trace. */
+/** The stream that a request is about, with details that identify the request in a trace. */
 export interface Subject {
   readonly name: string;
   readonly detail: string;
-  /** Goes to the node that answered for the stream last, as what belongs to a connection does, and is not sent on. */
-  readonly staysThere?: boolean;
-  /** A fork is made where its source is. */
+  /** Send the request to the node that last served the stream and do not redirect it, as on an open connection. */
+  readonly isSticky?: boolean;
+  /** A fork is created on the node that owns its source. */
   readonly sourceName?: string | null;
 }
 
-/** Codes that only a broken server, or damaged data, which no run has, can cause. */
+/** Codes that indicate a server bug or corrupt data. The simulator never corrupts data. */
 const IMPOSSIBLE: ReadonlySet<ErrorCode> = new Set(["internal", "corrupt", "incompatible", "settings", "locked"]);
 
-/** Whether a server that works, and whose data is whole, may answer with this. */
-export function isRefusal(error: unknown): error is PicoError {
+/** Whether a correct server with intact data may return this error. */
+export function isRejection(error: unknown): error is PicoError {
   return isPicoError(error) && !IMPOSSIBLE.has(error.code);
 }
 
-/** As the clients of the product follow. */
+/** The same redirect limit as the real client. */
 const HOPS_MAX = 5;
-/** Mean pause before a request that nobody took is sent again. */
+/** Mean delay before retrying a request that no node accepted. */
 const RETRY_MS = 400;
 
 interface Request<T> {
   readonly what: string;
   readonly subject: Subject;
   readonly operate: (service: StreamService) => MaybePromise<T>;
-  readonly end: (answer: Answer<T>) => void;
+  readonly end: (response: ClientResponse<T>) => void;
   readonly isEnded: () => boolean;
   hops: number;
   tries: number;
@@ -76,39 +76,41 @@ interface Request<T> {
 
 export class Client {
   readonly #prng: Prng;
-  /** Mean of one way, in true milliseconds. */
+  /** Mean one-way latency, in true milliseconds. */
   readonly #delayMs: number;
   readonly #loseChance: number;
 
   constructor(
     private readonly world: World,
     private readonly entrance: Entrance,
-    /** Told of each answer that is no refusal, as it leaves a registered node. */
-    private readonly onServed: (answer: ServedAnswer) => void,
+    /** Called for each successful response as it leaves a registered node. */
+    private readonly onServed: (response: ServedResponse) => void,
   ) {
     this.#prng = world.prng.branch("client");
     this.#delayMs = this.#prng.magnitude(0.1, 20);
     this.#loseChance = this.#prng.chance(0.5) ? 0 : this.#prng.magnitude(0.001, 0.05);
   }
 
-  /**
-   * Sends one request about the stream `name`. `patienceMs`: how long the client waits for the answer,
-   * in true time; the request may take effect later than that.
-   */
-  ask<T>(what: string, subject: Subject, operate: (service: StreamService) => MaybePromise<T>, patienceMs = 30_000): Promise<Answer<T>> {
+  /** Sends one request. The client waits `timeoutMs` of true time for the response, but the request may take effect later. */
+  ask<T>(
+    what: string,
+    subject: Subject,
+    operate: (service: StreamService) => MaybePromise<T>,
+    timeoutMs = 30_000,
+  ): Promise<ClientResponse<T>> {
     const { name, detail } = subject;
     const { world } = this;
     world.trace.count(`operation ${what}`);
     return new Promise((resolve) => {
       let isEnded = false;
-      const end = (answer: Answer<T>): void => {
+      const end = (response: ClientResponse<T>): void => {
         if (isEnded) return;
         isEnded = true;
-        world.trace.note(`client ${what} ${name}${detail} ${describe(answer)}`);
-        patience.cancel();
-        resolve(answer);
+        world.trace.note(`client ${what} ${name}${detail} ${describe(response)}`);
+        timeout.cancel();
+        resolve(response);
       };
-      const patience = world.scheduler.schedule(patienceMs, `client gives up ${what} ${name}`, () => end({ kind: "lost" }));
+      const timeout = world.scheduler.schedule(timeoutMs, `client times out on ${what} ${name}`, () => end({ kind: "lost" }));
       this.#send({ what, subject, operate, end, isEnded: () => isEnded, hops: 0, tries: 0 }, () => this.entrance.enter(subject));
     });
   }
@@ -116,7 +118,7 @@ export class Client {
   #send<T>(request: Request<T>, find: () => Serving | null): void {
     const { what, subject, isEnded } = request;
     this.world.scheduler.schedule(this.#oneWayMs(), `client ${what} ${subject.name}${subject.detail} arrives`, () => {
-      // A client that gave up follows nobody; what it sent at first is on its way all the same.
+      // After a timeout the client neither retries nor follows redirects, but its first attempt is still delivered.
       if (request.hops + request.tries > 0 && isEnded()) return;
       const serving = find();
       if (serving === null) this.#tryAgain(request);
@@ -124,13 +126,13 @@ export class Client {
     });
   }
 
-  /** Nobody took it, so nothing was done. */
+  /** Retries a request that no node accepted, and that therefore had no effect. */
   #tryAgain<T>(request: Request<T>): void {
     const { what, subject, end, isEnded } = request;
     request.tries += 1;
     request.hops = 0;
-    // What belongs to a connection ends with it; the client begins again from what it asked before.
-    if (subject.staysThere === true || request.tries >= this.entrance.triesMax) {
+    // A request that is tied to a connection fails with it, and the actor starts over.
+    if (subject.isSticky === true || request.tries >= this.entrance.triesMax) {
       end({ kind: "unreachable" });
       return;
     }
@@ -147,31 +149,31 @@ export class Client {
     const unlisten = process.onDeath(() => world.scheduler.schedule(this.#oneWayMs(), `client ${what} reset`, () => end({ kind: "lost" })));
     const label = `${process.name} client ${what}`;
     const leave = (then: () => void): void => {
-      if (process.isDead || world.breakers.pass(process, label, "request")) return;
+      if (process.isDead || world.breakpoints.pass(process, label, "request")) return;
       if (world.faultsOn && this.#prng.chance(this.#loseChance)) {
-        world.trace.count("fault client answer lost");
+        world.trace.count("fault client response lost");
         return;
       }
-      // It is on its way now, whatever becomes of the process.
+      // The response has left, so the death of the process no longer affects it.
       unlisten();
-      world.scheduler.schedule(this.#oneWayMs(), `${label} answered`, then);
-      world.breakers.pass(process, label, "effect");
+      world.scheduler.schedule(this.#oneWayMs(), `${label} responded`, then);
+      world.breakpoints.pass(process, label, "effect");
     };
-    const reply = (answer: Answer<T>): void => {
+    const reply = (response: ClientResponse<T>): void => {
       const by = built.registration;
-      if (answer.kind === "value") this.entrance.noteServed(subject.name, process);
-      // A wait that saw records or the end tells what holds for ever, whoever owns the stream by now; only that nothing came may be untrue.
-      const tells = answer.kind === "value" && (what !== "wait" || answer.value === "timeout");
-      if (tells && by !== null && !process.isDead) this.onServed({ by, what, name: subject.name, arrivedMs });
-      leave(() => end(answer));
+      if (response.kind === "value") this.entrance.noteServed(subject.name, process);
+      // A wait that saw records or a close is correct regardless of the current owner. Only a timeout can be stale.
+      const needsOwnership = response.kind === "value" && (what !== "wait" || response.value === "timeout");
+      if (needsOwnership && by !== null && !process.isDead) this.onServed({ by, what, name: subject.name, arrivedMs });
+      leave(() => end(response));
     };
     process.deliver(() => {
-      if (built.router === null || subject.name === "" || subject.staysThere === true) this.#operate(serving, request, reply);
+      if (built.router === null || subject.name === "" || subject.isSticky === true) this.#operate(serving, request, reply);
       else this.#follow(serving, request, built.router, reply, leave);
     });
   }
 
-  #operate<T>({ service, process }: Serving, { what, operate }: Request<T>, reply: (answer: Answer<T>) => void): void {
+  #operate<T>({ service, process }: Serving, { what, operate }: Request<T>, reply: (response: ClientResponse<T>) => void): void {
     let result: MaybePromise<T>;
     try {
       result = operate(service);
@@ -183,17 +185,17 @@ export class Client {
         if (!process.isDead) reply({ kind: "value", value });
       },
       (error: unknown) => {
-        if (!process.isDead) reply({ kind: "refused", error: this.#refusal(what, error) });
+        if (!process.isDead) reply({ kind: "rejected", error: this.#toRejection(what, error) });
       },
     );
   }
 
-  /** As the edge of the product does: first by what the router knows, once more where the streams find out that another node owns it. */
+  /** Routes as the HTTP layer does: first by the router's view, and again if the stream service reports another owner. */
   #follow<T>(
     serving: Serving,
     request: Request<T>,
     router: Router,
-    reply: (answer: Answer<T>) => void,
+    reply: (response: ClientResponse<T>) => void,
     leave: (then: () => void) => void,
   ): void {
     const { name, sourceName } = request.subject;
@@ -202,22 +204,22 @@ export class Client {
         this.world.trace.count("route unavailable");
         leave(() => this.#tryAgain(request));
       } else {
-        // Where a node forwards (`--routing proxy`), it asks the owner itself here, and streams its answer back.
+        // With `--routing proxy`, the node would forward the request to the owner here and relay the response.
         leave(() => this.#redirected(request, route));
       }
     };
     const operate = (): void => {
-      this.#operate(serving, request, (answer) => {
-        const again = answer.kind === "refused" ? answer.error.details.ownedElsewhere : null;
-        if (typeof again !== "string") reply(answer);
-        else this.#whenRouted(router, again, (route) => (route.kind === "here" ? reply(answer) : goElsewhere(route)));
+      this.#operate(serving, request, (response) => {
+        const again = response.kind === "rejected" ? response.error.details.ownedElsewhere : null;
+        if (typeof again !== "string") reply(response);
+        else this.#whenRouted(router, again, (route) => (route.kind === "here" ? reply(response) : goElsewhere(route)));
       });
     };
     this.#whenRouted(router, name, (route) => {
       if (route.kind !== "here") goElsewhere(route);
       else if (sourceName === null || sourceName === undefined) operate();
       else {
-        // A fork is made where its source is, unless its name is taken here.
+        // A fork is created on the owner of its source, unless its name already exists here.
         this.#whenRouted(router, sourceName, (source) => {
           if (source.kind === "here") operate();
           else this.#whenKnown(serving, name, (isFree) => (isFree ? goElsewhere(source) : operate()));
@@ -258,10 +260,10 @@ export class Client {
     this.#send(request, () => entrance.at(route.address));
   }
 
-  #refusal(what: string, error: unknown): PicoError {
-    if (isRefusal(error)) return error;
+  #toRejection(what: string, error: unknown): PicoError {
+    if (isRejection(error)) return error;
     this.world.record(error);
-    return new PicoError("internal", `${what} broke`, {}, error);
+    return new PicoError("internal", `${what} failed unexpectedly`, {}, error);
   }
 
   #oneWayMs(): number {
@@ -269,6 +271,6 @@ export class Client {
   }
 }
 
-function describe<T>(answer: Answer<T>): string {
-  return answer.kind === "refused" ? `refused ${answer.error.code}` : answer.kind;
+function describe<T>(response: ClientResponse<T>): string {
+  return response.kind === "rejected" ? `rejected ${response.error.code}` : response.kind;
 }

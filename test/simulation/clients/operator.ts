@@ -1,12 +1,12 @@
-/** Orders of operators: each goes to some node that serves, which may die with it in hand. */
-import type { NodeOrders } from "../cluster/build-node.ts";
+/** Sends admin requests, each to a random node, which may die while handling it. */
+import type { NodeAdmin } from "../cluster/build-node.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 import type { Prng } from "../world/prng.ts";
 import type { World } from "../world/world.ts";
-import { isRefusal } from "./client.ts";
+import { isRejection } from "./client.ts";
 
-/** Nobody waits longer for an answer. */
-const PATIENCE_MS = 20_000;
+/** How long the operator waits for a response. */
+const TIMEOUT_MS = 20_000;
 
 export class Operator {
   readonly #prng: Prng;
@@ -18,27 +18,27 @@ export class Operator {
     this.#prng = world.prng.branch("operator");
   }
 
-  /** False: it was refused, or nobody knows what became of it. */
-  async order(what: string, give: (orders: NodeOrders) => Promise<unknown>): Promise<boolean> {
+  /** Returns false if the request was rejected or its outcome is unknown. */
+  async request(what: string, send: (admin: NodeAdmin) => Promise<unknown>): Promise<boolean> {
     const { world } = this;
     const { process, built } = this.#prng.pick(this.nodes);
-    const orders = built?.orders ?? null;
-    if (process === null || orders === null) return false;
+    const admin = built?.admin ?? null;
+    if (process === null || admin === null) return false;
     const { promise, resolve } = Promise.withResolvers<boolean>();
-    const end = (answer: string, isTaken: boolean): void => {
+    const end = (response: string, isAccepted: boolean): void => {
       if (process.isDead) return;
-      world.trace.note(`operator: ${what} through ${process.name}: ${answer}`);
-      world.trace.count(`order ${isTaken ? "taken" : "refused"}`);
-      resolve(isTaken);
+      world.trace.note(`operator: ${what} through ${process.name}: ${response}`);
+      world.trace.count(`admin request ${isAccepted ? "accepted" : "rejected"}`);
+      resolve(isAccepted);
     };
-    give(orders).then(
-      () => end("taken", true),
+    send(admin).then(
+      () => end("accepted", true),
       (error: unknown) => {
-        if (!isRefusal(error)) world.record(error);
+        if (!isRejection(error)) world.record(error);
         else end(error.code, false);
       },
     );
-    world.scheduler.schedule(PATIENCE_MS, `operator gives up ${what}`, () => resolve(false));
+    world.scheduler.schedule(TIMEOUT_MS, `operator times out on ${what}`, () => resolve(false));
     return promise;
   }
 }

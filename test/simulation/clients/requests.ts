@@ -1,4 +1,4 @@
-/** Every kind of request an actor can send, each told to the model before it leaves and after its answer. */
+/** The requests that actors can send. Each is reported to the model before it is sent and after its response. */
 
 import { PAGE_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
 import type {
@@ -15,15 +15,15 @@ import type {
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";
 import type { World } from "../world/world.ts";
-import type { Answer, Client } from "./client.ts";
+import type { Client, ClientResponse } from "./client.ts";
 
 export interface AppendConditions {
   readonly matchTail: bigint | null;
   readonly streamSeq: string | null;
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
 }
 
-const NO_CONDITIONS: AppendConditions = { matchTail: null, streamSeq: null, patienceMs: 30_000 };
+const NO_CONDITIONS: AppendConditions = { matchTail: null, streamSeq: null, timeoutMs: 30_000 };
 
 export interface ReadBounds {
   readonly recordsMax: number;
@@ -33,7 +33,7 @@ export interface ReadBounds {
 const WHOLE_PAGES: ReadBounds = { recordsMax: 0, bytesMax: PAGE_BYTES_DEFAULT };
 
 export class Requests {
-  /** By process, the streams of which it has served a page. */
+  /** The streams that each process has served a page of. */
   readonly #readIds = new WeakMap<StreamService, Set<number>>();
 
   constructor(
@@ -42,50 +42,50 @@ export class Requests {
     private readonly model: Model,
   ) {}
 
-  async create(request: CreateRequest, batch: Batch | null): Promise<Answer<CreateResult>> {
+  async create(request: CreateRequest, batch: Batch | null): Promise<ClientResponse<CreateResult>> {
     const { name } = request;
     const span = this.model.begin(name);
     if (request.isClosed) this.model.willClose(name);
-    if (batch !== null) batch.underWay += 1;
-    const answer = await this.client.ask(
+    if (batch !== null) batch.inFlight += 1;
+    const response = await this.client.ask(
       "create",
       { name, detail: detailOf(batch), sourceName: request.fork?.sourceName ?? null },
       (service) => this.model.noteAcknowledgement(span, service.create(request)),
     );
-    if (batch !== null) noteAnswer(batch, answer);
-    if (answer.kind === "value") this.model.sawCreated(span, request, batch, answer.value);
-    else if (answer.kind === "refused") this.model.sawCreateRefused(span, request, answer.error, batch);
-    return answer;
+    if (batch !== null) noteResponse(batch, response);
+    if (response.kind === "value") this.model.sawCreated(span, request, batch, response.value);
+    else if (response.kind === "rejected") this.model.sawCreateRejected(span, request, response.error, batch);
+    return response;
   }
 
-  async append(batch: Batch, conditions: Partial<AppendConditions> = {}): Promise<Answer<AppendResult>> {
+  async append(batch: Batch, conditions: Partial<AppendConditions> = {}): Promise<ClientResponse<AppendResult>> {
     const { name, closes, producer } = batch.plan;
-    const { matchTail, streamSeq, patienceMs } = { ...NO_CONDITIONS, ...conditions };
+    const { matchTail, streamSeq, timeoutMs } = { ...NO_CONDITIONS, ...conditions };
     const span = this.model.begin(name);
-    batch.underWay += 1;
-    if (batch.status === "refused") batch.status = "open";
+    batch.inFlight += 1;
+    if (batch.status === "rejected") batch.status = "open";
     const request = { name, records: batch.records(), close: closes, producer, matchTail, streamSeq, mimeType: null };
-    const answer = await this.client.ask(
+    const response = await this.client.ask(
       "append",
       { name, detail: detailOf(batch) },
       (service) => this.model.noteAcknowledgement(span, service.append(request)),
-      patienceMs,
+      timeoutMs,
     );
-    noteAnswer(batch, answer);
-    if (answer.kind === "value") this.model.sawAppend(span, batch, answer.value);
-    else if (answer.kind === "refused") this.model.sawRefusal(span, answer.error, "append", batch);
-    return answer;
+    noteResponse(batch, response);
+    if (response.kind === "value") this.model.sawAppend(span, batch, response.value);
+    else if (response.kind === "rejected") this.model.sawRejection(span, response.error, "append", batch);
+    return response;
   }
 
   async read(
     name: string,
     from: number | "start" | "tail",
     bounds: ReadBounds = WHOLE_PAGES,
-    patienceMs = 30_000,
-  ): Promise<Answer<ReadPage>> {
+    timeoutMs = 30_000,
+  ): Promise<ClientResponse<ReadPage>> {
     const span = this.model.begin(name);
     let readIds = new Set<number>();
-    const answer = await this.client.ask(
+    const response = await this.client.ask(
       "read",
       { name, detail: ` from ${from}` },
       (service) => {
@@ -93,95 +93,97 @@ export class Requests {
         this.#readIds.set(service, readIds);
         return service.read({ name, from, ...bounds });
       },
-      patienceMs,
+      timeoutMs,
     );
-    if (answer.kind === "value") readIds.add(answer.value.info.streamId);
-    if (answer.kind === "value") this.model.sawPage(span, answer.value, typeof from === "number" ? from : null);
-    else if (answer.kind === "refused") {
-      this.model.sawRefusal(span, answer.error, "read", null);
-      if (typeof from === "number") this.model.sawPositionRefused(span, answer.error, from);
+    if (response.kind === "value") readIds.add(response.value.info.streamId);
+    if (response.kind === "value") this.model.sawPage(span, response.value, typeof from === "number" ? from : null);
+    else if (response.kind === "rejected") {
+      this.model.sawRejection(span, response.error, "read", null);
+      if (typeof from === "number") this.model.sawPositionRejected(span, response.error, from);
     }
-    return answer;
+    return response;
   }
 
-  async head(name: string): Promise<Answer<StreamInfo>> {
+  async head(name: string): Promise<ClientResponse<StreamInfo>> {
     const span = this.model.begin(name);
-    const answer = await this.client.ask("head", { name, detail: "" }, (service) => service.head(name));
-    if (answer.kind === "value") this.model.sawInfo(span, answer.value, "head");
-    else if (answer.kind === "refused") this.model.sawRefusal(span, answer.error, "head", null);
-    return answer;
+    const response = await this.client.ask("head", { name, detail: "" }, (service) => service.head(name));
+    if (response.kind === "value") this.model.sawInfo(span, response.value, "head");
+    else if (response.kind === "rejected") this.model.sawRejection(span, response.error, "head", null);
+    return response;
   }
 
-  async wait(name: string, streamId: number, offset: number, timeoutMs: number): Promise<Answer<WaitOutcome>> {
+  async wait(name: string, streamId: number, offset: number, timeoutMs: number): Promise<ClientResponse<WaitOutcome>> {
     const span = this.model.begin(name);
     const watch = this.#watchTail(streamId, offset);
-    const answer = await this.client.ask(
+    const response = await this.client.ask(
       "wait",
-      { name, detail: ` at ${offset}`, staysThere: true },
+      { name, detail: ` at ${offset}`, isSticky: true },
       async (service) => {
         const outcome = await service.wait(streamId, offset, timeoutMs, null);
-        // As both protocols do before they say that nothing came: the stream may be on its way to another node.
+        // Both protocols check this before reporting a timeout, because the stream may be moving to another node.
         if (outcome === "timeout") await service.head(name);
-        // The protocols wait where they have read. This wait may come to another process, which has yet to hear of the stream.
-        const isStranger = this.#readIds.get(service)?.has(streamId) !== true;
-        return outcome === "deleted" && isStranger ? "moved" : outcome;
+        // The protocols wait in the process that served the read. This wait may reach another process, which does not know the stream yet.
+        const isNewToProcess = this.#readIds.get(service)?.has(streamId) !== true;
+        return outcome === "deleted" && isNewToProcess ? "moved" : outcome;
       },
       timeoutMs + 30_000,
     );
     const passedMs = watch.end();
-    if (answer.kind === "value") this.model.sawWait(span, streamId, offset, answer.value, passedMs, span.startMs + timeoutMs * 0.99);
-    else if (answer.kind === "refused") this.model.sawRefusal(span, answer.error, "wait", null);
-    return answer;
+    if (response.kind === "value") this.model.sawWait(span, streamId, offset, response.value, passedMs, span.startMs + timeoutMs * 0.99);
+    else if (response.kind === "rejected") this.model.sawRejection(span, response.error, "wait", null);
+    return response;
   }
 
-  async trim(name: string, offset: number): Promise<Answer<{ readonly startOffset: number }>> {
+  async trim(name: string, offset: number): Promise<ClientResponse<{ readonly startOffset: number }>> {
     const span = this.model.begin(name);
     this.model.willTrim(name, offset);
-    const answer = await this.client.ask("trim", { name, detail: ` to ${offset}` }, (service) => service.trim(name, BigInt(offset)));
-    if (answer.kind === "value") this.model.sawTrim(span, offset, answer.value.startOffset);
-    else if (answer.kind === "refused") this.model.sawRefusal(span, answer.error, "trim", null);
-    return answer;
+    const response = await this.client.ask("trim", { name, detail: ` to ${offset}` }, (service) => service.trim(name, BigInt(offset)));
+    if (response.kind === "value") this.model.sawTrim(span, offset, response.value.startOffset);
+    else if (response.kind === "rejected") this.model.sawRejection(span, response.error, "trim", null);
+    return response;
   }
 
-  async delete(name: string): Promise<Answer<void>> {
+  async delete(name: string): Promise<ClientResponse<void>> {
     const span = this.model.begin(name);
-    const answer = await this.client.ask("delete", { name, detail: "" }, (service) => service.delete(name));
-    if (answer.kind === "value") this.model.sawRemoved(span);
-    else if (answer.kind === "refused") this.model.sawRefusal(span, answer.error, "delete", null);
-    return answer;
+    const response = await this.client.ask("delete", { name, detail: "" }, (service) => service.delete(name));
+    if (response.kind === "value") this.model.sawRemoved(span);
+    else if (response.kind === "rejected") this.model.sawRejection(span, response.error, "delete", null);
+    return response;
   }
 
-  /** All names, page by page. */
+  /** Lists all streams, page by page. */
   async list(pageSize: number): Promise<void> {
     const span = this.model.begin("");
     const found = new Set<string>();
     let after: string | null = null;
     for (;;) {
       const request: ListRequest = { prefix: "", after, limit: pageSize };
-      const answer: Answer<ListResult> = await this.client.ask("list", { name: "", detail: "" }, (service) => service.list(request));
-      if (answer.kind !== "value") return;
-      for (const item of answer.value.items) {
-        this.world.check(after === null || item.name > after, () => `list: ${item.name} behind ${after}`);
+      const response: ClientResponse<ListResult> = await this.client.ask("list", { name: "", detail: "" }, (service) =>
+        service.list(request),
+      );
+      if (response.kind !== "value") return;
+      for (const item of response.value.items) {
+        this.world.check(after === null || item.name > after, () => `list: ${item.name} is listed after ${after}`);
         found.add(item.name);
         after = item.name;
       }
-      if (!answer.value.hasMore) break;
+      if (!response.value.hasMore) break;
     }
     this.model.sawList(span, found);
   }
 
-  /** Every page of a stream, from its start; null where it could not be read to its end. */
-  async readWhole(name: string, patienceMs?: number): Promise<ReadPage | null> {
+  /** Reads a stream from its start. Returns the last page, or null if a read failed. */
+  async readWhole(name: string, timeoutMs?: number): Promise<ReadPage | null> {
     let from: number | "start" = "start";
     for (;;) {
-      const answer: Answer<ReadPage> = await this.read(name, from, WHOLE_PAGES, patienceMs);
-      if (answer.kind !== "value") return null;
-      if (answer.value.isUpToDate) return answer.value;
-      from = answer.value.next;
+      const response: ClientResponse<ReadPage> = await this.read(name, from, WHOLE_PAGES, timeoutMs);
+      if (response.kind !== "value") return null;
+      if (response.value.isUpToDate) return response.value;
+      from = response.value.next;
     }
   }
 
-  /** Notes when the tail was first known to be beyond `offset`. */
+  /** Records when the tail was first known to be beyond `offset`. */
   #watchTail(streamId: number, offset: number): { readonly end: () => number | null } {
     let passedMs: number | null = null;
     const unwatch = this.model.stream(streamId).onFloor((floor) => {
@@ -196,9 +198,9 @@ export class Requests {
   }
 }
 
-function noteAnswer(batch: Batch, answer: Answer<unknown>): void {
-  batch.underWay -= 1;
-  if (answer.kind === "lost" || (answer.kind === "refused" && !isCertain(answer.error))) batch.isOpen = true;
+function noteResponse(batch: Batch, response: ClientResponse<unknown>): void {
+  batch.inFlight -= 1;
+  if (response.kind === "lost" || (response.kind === "rejected" && !isCertain(response.error))) batch.isOpen = true;
 }
 
 function detailOf(batch: Batch | null): string {

@@ -1,19 +1,19 @@
-/** What actors share: the world, the names they work on, and the requests they may send. */
+/** The state that actors share (the world, the stream plans and the requests), and their base classes. */
 
 import type { Model } from "../model/model.ts";
 import type { Prng } from "../world/prng.ts";
 import type { World } from "../world/world.ts";
 import type { Requests } from "./requests.ts";
 
-/** A name of the run, and what is done with it. */
+/** A stream name, and how the run uses it. */
 export interface StreamPlan {
   readonly name: string;
   readonly contentType: string;
-  /** Sliding life in seconds; null: for ever. */
+  /** The sliding TTL in seconds, or null for none. */
   readonly ttlSeconds: bigint | null;
   readonly isDeletable: boolean;
   readonly isClosable: boolean;
-  /** Source to fork from; null: a stream of its own. */
+  /** The stream to fork from, or null if this is not a fork. */
   readonly sourceName: string | null;
 }
 
@@ -22,30 +22,30 @@ export interface Stage {
   readonly model: Model;
   readonly requests: Requests;
   readonly plans: readonly StreamPlan[];
-  /** True once enough was done: actors finish what they have begun and end. */
+  /** Set when the main phase ends. Actors finish their current action and stop. */
   isOver: boolean;
-  /** Actors think so many times as long. Above 1 something is under way that takes long, and the run waits for its end. */
-  patience: number;
-  /** Clients think so much longer, in the mean: they have done their operations, and the run waits for faults. */
+  /** Multiplies the actors' pauses. It is above 1 during a long outage, which the run waits out. */
+  slowdown: number;
+  /** The mean extra pause for clients that have completed their operations while the run waits for more faults. */
   restMs: number;
-  /** True time around which nobody rests: a node that others may have given up for dead goes on then. */
+  /** True time at which a paused node, possibly considered dead, resumes. Clients skip their extra pause around then. */
   rushAtMs: number;
 }
 
-/** Nobody thinks longer, whatever the patience: the run waits for it at its end. */
-const PATIENT_MS_MAX = 60_000;
+/** Limits the slowed-down pause, because the run waits for every actor at the end. */
+const SLOWED_PAUSE_MS_MAX = 60_000;
 
-/** Before and behind `rushAtMs`. */
+/** The window before and after `rushAtMs`. */
 const RUSH_MS = 500;
 
-/** A small, named piece of load: does one thing, again and again, until the stage is over. */
+/** A named source of load or faults. Repeats one action until the main phase ends. */
 export abstract class Actor {
   protected readonly prng: Prng;
 
   constructor(
     protected readonly stage: Stage,
     readonly name: string,
-    /** Mean pause between two acts, in true milliseconds. */
+    /** Mean pause between actions, in true milliseconds. */
     private readonly thinkMs: number,
   ) {
     this.prng = stage.world.prng.branch(`actor ${name}`);
@@ -66,8 +66,8 @@ export abstract class Actor {
 
   async #think(): Promise<void> {
     const ms = this.prng.around(this.thinkMs) + this.drawRestMs();
-    const { patience } = this.stage;
-    await this.sleep(patience === 1 ? ms : Math.max(ms, Math.min(ms * patience, PATIENT_MS_MAX)));
+    const { slowdown } = this.stage;
+    await this.sleep(slowdown === 1 ? ms : Math.max(ms, Math.min(ms * slowdown, SLOWED_PAUSE_MS_MAX)));
   }
 
   protected sleep(ms: number): Promise<void> {
@@ -79,7 +79,7 @@ export abstract class Actor {
   }
 }
 
-/** An actor that sends requests, as against one that makes faults. */
+/** An actor that sends requests instead of injecting faults. */
 export abstract class ClientActor extends Actor {
   protected override drawRestMs(): number {
     const { restMs, rushAtMs, world } = this.stage;

@@ -1,18 +1,18 @@
 /**
- * How a simulated node is made of the real server: the composition that the product uses, with the
- * simulated clock, randomness and seams. A variant is another function of this shape.
+ * The interface for building a simulated node: the real server components, with a simulated clock, randomness and backends. A
+ * variant is another function of the same type.
  */
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Router } from "../../../src/ownership/router.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
-import type { SimDisk } from "../seams/sim-disk.ts";
+import type { SimDisk } from "../backends/sim-disk.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { HostTime } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
 
-/** The process a node is built in. */
-export interface NodePlace {
+/** The host and process that a node runs in. */
+export interface NodeEnvironment {
   readonly world: World;
   readonly process: SimProcess;
   readonly nodeId: number;
@@ -20,34 +20,34 @@ export interface NodePlace {
   readonly disk: SimDisk;
 }
 
-/** What operators order of the cluster through a node. Each rejects as the admin interface does. */
-export interface NodeOrders {
+/** The admin operations that a node accepts. Each rejects with the same errors as the admin API. */
+export interface NodeAdmin {
   transfer(name: string, toNodeId: number): Promise<unknown>;
   setSlots(nodeId: number, slots: number): Promise<unknown>;
   removeNode(nodeId: number): Promise<unknown>;
 }
 
 export interface BuiltNode {
-  /** Null until it can take requests. */
+  /** Null until the node can accept requests. */
   readonly service: StreamService | null;
-  /** Says which node serves a stream; null where nobody asks. */
+  /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
-  /** Null before it is registered. */
+  /** Null until the node has registered. */
   readonly registration: RegistrationName | null;
-  /** Null while it takes none. */
-  readonly orders: NodeOrders | null;
-  /** Resolves when it is ready to serve. */
+  /** Null until the node is ready. */
+  readonly admin: NodeAdmin | null;
+  /** Resolves when the node is ready to serve. */
   start(): Promise<void>;
   /** Stops gracefully. */
   stop(): Promise<void>;
-  /** Resolves when it stopped by itself. */
+  /** Resolves if the node stops on its own. */
   readonly stopped: Promise<{ readonly error: unknown }>;
-  /** It ended by itself with this: fails the run where no fault explains that. */
+  /** Fails the run unless an injected fault explains the error that stopped the node. */
   checkEnd(error: unknown): void;
-  /** Begins a scrub; null where it cannot. */
+  /** Starts a scrub. Returns null if the node is not ready. */
   scrub(request: ScrubRequest): Promise<ScrubRun> | null;
-  /** Compares the node's metadata state with what the log makes. */
+  /** Compares the node's metadata state with the reference state. */
   checkState(): void;
 }
 
-export type BuildNode = (place: NodePlace) => BuiltNode;
+export type BuildNode = (environment: NodeEnvironment) => BuiltNode;

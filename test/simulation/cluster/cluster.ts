@@ -1,36 +1,36 @@
-/** The nodes of a run and what they share: the bucket, the database, and the services in front of them. */
+/** The nodes of a run and what they share: the bucket, the database, and the simulated network in front of both. */
 
+import { SimService } from "../backends/service-link.ts";
+import { SimBucket } from "../backends/sim-bucket.ts";
+import { SimDatabase } from "../backends/sim-database.ts";
+import { SimDisk } from "../backends/sim-disk.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import type { Entrance, Serving, Subject } from "../clients/client.ts";
 import type { SimulationOptions } from "../scenario/options.ts";
-import { SimService } from "../seams/service-link.ts";
-import { SimBucket } from "../seams/sim-bucket.ts";
-import { SimDatabase } from "../seams/sim-database.ts";
-import { SimDisk } from "../seams/sim-disk.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
 import { HostTime } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
-import type { BuildNode, BuiltNode, NodePlace } from "./build-node.ts";
+import type { BuildNode, BuiltNode, NodeEnvironment } from "./build-node.ts";
 import { SimNode } from "./sim-node.ts";
 
-/** First segment of all keys. */
+/** The first path segment of every object key. */
 export const CLUSTER_ID = "sim";
 
-/** Much longer than others wait before they take over. */
+/** Much longer than the other nodes wait before they take over. */
 const LATE_RESTART_MS_MIN = 10_000;
 const LATE_RESTART_MS_MAX = 150_000;
-/** From the end of the failover limit to the end of a recovery, with time to spare. */
+/** A generous estimate of the time from the failover timeout to the end of recovery. */
 const TAKEOVER_MS = 6000;
-/** Of a client going to whoever served the stream last, and not to any node. */
+/** Probability that a client goes to the node that last served the stream, instead of a random node. */
 const KNOWN_NODE_CHANCE = 0.6;
 
 const TRIES_MAX = 4;
 
-/** Makes nodes that live in this cluster. */
-export type NodeFactory = (cluster: Cluster, options: SimulationOptions, checker: LogChecker, place: NodePlace) => BuiltNode;
+/** Builds a node of this cluster. */
+export type NodeFactory = (cluster: Cluster, options: SimulationOptions, checker: LogChecker, environment: NodeEnvironment) => BuiltNode;
 
-/** Where the node says that its clients reach it. */
+/** The address that the node advertises to clients. */
 export function addressOf(nodeId: number): string {
   return `http://node-${nodeId}.sim`;
 }
@@ -43,9 +43,9 @@ export class Cluster implements Entrance {
   readonly nodes: readonly SimNode[];
   readonly #prng: Prng;
   readonly #options: SimulationOptions;
-  /** Node that served a stream last, by its name. */
+  /** The node that last served each stream, by stream name. */
   readonly #servers = new Map<string, SimNode>();
-  /** Nodes that may still be left dead. */
+  /** How many more nodes may be left dead. */
   #spareCount: number;
 
   constructor(world: World, options: SimulationOptions, makeBuild: (cluster: Cluster) => BuildNode) {
@@ -69,17 +69,17 @@ export class Cluster implements Entrance {
     return this.#options.cluster === null ? 1 : TRIES_MAX;
   }
 
-  /** Those that run from the beginning. */
-  get founders(): readonly SimNode[] {
+  /** The nodes that run from the start. */
+  get initialNodes(): readonly SimNode[] {
     return this.nodes.slice(0, this.#options.cluster?.startCount ?? this.nodes.length);
   }
 
-  /** Any node takes any request, and says who serves it. */
-  enter({ name, staysThere }: Subject): Serving | null {
+  /** Picks the node that receives a request first. Any node can route any request. */
+  enter({ name, isSticky }: Subject): Serving | null {
     const [only] = this.nodes;
     if (this.#options.cluster === null) return only?.serving() ?? null;
     const known = this.#servers.get(name);
-    const isKnown = known !== undefined && (staysThere === true || this.#prng.chance(KNOWN_NODE_CHANCE));
+    const isKnown = known !== undefined && (isSticky === true || this.#prng.chance(KNOWN_NODE_CHANCE));
     return (isKnown ? known : this.#prng.pick(this.nodes)).serving();
   }
 
@@ -101,11 +101,11 @@ export class Cluster implements Entrance {
       return null;
     }
     if (!prng.chance(cluster.lateRestartChance)) return prng.around(restartMs);
-    // Without faults and clients nothing happens any more once others have taken over.
+    // With no faults and no clients, nothing happens after the takeover, so a longer wait tests nothing.
     return world.faultsOn ? prng.magnitude(LATE_RESTART_MS_MIN, LATE_RESTART_MS_MAX) : cluster.failoverTimeoutMs + prng.below(TAKEOVER_MS);
   }
 
-  /** Ends all that is wrong with hosts and services, for good. */
+  /** Ends all current faults of hosts and services. */
   heal(): void {
     for (const service of [this.store, this.databaseService]) {
       service.isDown = false;
@@ -119,7 +119,7 @@ export class Cluster implements Entrance {
     }
   }
 
-  /** Also those that were left dead, or have not joined yet. */
+  /** Starts every node, including those that were left dead or have not joined yet. */
   runAll(): void {
     this.#spareCount = 0;
     for (const node of this.nodes) node.run();

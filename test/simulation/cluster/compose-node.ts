@@ -1,4 +1,4 @@
-/** Builds a simulated node as the product is built, from `NodeCore`, over the simulated seams of its host. */
+/** Builds a simulated node from `NodeCore`, as the server does, on the simulated backends of its host. */
 
 import { removeNode, requestTransfer, setNodeSlots } from "../../../src/admin/service/operations.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, NO_INCARNATION_LOCK } from "../../../src/backends/incarnation-lock.ts";
@@ -10,26 +10,26 @@ import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { type ErrorCode, isPicoError } from "../../../src/lib/errors.ts";
 import { sameRegistration } from "../../../src/lib/identity/registration.ts";
+import { ServiceLink } from "../backends/service-link.ts";
+import { SimLocalDirectory } from "../backends/sim-local-directory.ts";
+import { SimObjectStore } from "../backends/sim-object-store.ts";
+import { SimSqlStore } from "../backends/sim-sql-store.ts";
 import { type SimulationOptions, walKindOf } from "../scenario/options.ts";
-import { ServiceLink } from "../seams/service-link.ts";
-import { SimLocalDirectory } from "../seams/sim-local-directory.ts";
-import { SimObjectStore } from "../seams/sim-object-store.ts";
-import { SimSqlStore } from "../seams/sim-sql-store.ts";
 import { SimClock } from "../world/sim-clock.ts";
-import type { BuiltNode, NodeOrders, NodePlace } from "./build-node.ts";
+import type { BuiltNode, NodeAdmin, NodeEnvironment } from "./build-node.ts";
 import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
 import { hastenSnapshots } from "./hasten-snapshots.ts";
 import { traceLogger } from "./trace-logger.ts";
 
-/** Where a variant may put something else: each gets what the product has, and returns what is used. */
+/** Hooks for variants. Each receives the real component and returns the one to use. */
 export interface NodeSubstitutes {
   readonly wal?: (wal: WalStore, components: Omit<NodeDeps, "wal">) => WalStore;
   readonly components?: (components: NodeDeps) => NodeDeps;
-  /** Called with the core, and what it was made of, before it starts. */
+  /** Called with the core and its dependencies before it starts. */
   readonly core?: (core: NodeCore, components: NodeDeps) => void;
 }
 
-/** Reasons for which a node may end by itself while faults are about. */
+/** Errors with which a node may stop on its own while faults are injected. */
 const EXPLAINED: ReadonlySet<ErrorCode> = new Set([
   "durability",
   "storage_failed",
@@ -40,28 +40,29 @@ const EXPLAINED: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFactory {
-  return (cluster, options, checker, place) => {
-    const { world, process, nodeId, host } = place;
+  return (cluster, options, checker, environment) => {
+    const { world, process, nodeId, host } = environment;
     hastenSnapshots(options.snapshotEveryCommands);
-    // Damage, states that differ, a listener that threw: no fault of the world around a node explains what it calls an error.
+    // No injected fault justifies an error-level log line (corruption, diverged state, a listener that threw), so any such line fails the
+    // run.
     const log = traceLogger(world.trace, process, (line) => void world.failed(line));
     const clock = new SimClock(world.scheduler, host, process);
     const random = world.prng.branch(`random of ${process.name}`);
     const store = new SimObjectStore(cluster.bucket, new ServiceLink(cluster.store, process, nodeId));
     const sql = new SimSqlStore(cluster.database, new ServiceLink(cluster.databaseService, process, nodeId), process);
-    const incarnationLock = hasLifeLock(options, nodeId) ? EXCLUSIVE_INCARNATION_LOCK : NO_INCARNATION_LOCK;
+    const incarnationLock = hasIncarnationLock(options, nodeId) ? EXCLUSIVE_INCARNATION_LOCK : NO_INCARNATION_LOCK;
     const base = { clock, random, log, sql, store, settings: settingsOf(options, nodeId), incarnationLock };
     const stopped = Promise.withResolvers<{ readonly error: unknown }>();
     let core: NodeCore | null = null;
 
-    /** Others took it for dead, and said so in the log; or another life of its own id may be alive. */
+    /** True if other nodes have fenced this one, or if another incarnation with the same node id may be alive. */
     const isOvertaken = (error: unknown): boolean => {
-      // Of a life that left nothing in the WAL's directory its lock says nothing, and a heartbeat of the dead may come late.
+      // The lock proves nothing about an incarnation that left no files in the WAL directory, and a dead one's heartbeat may arrive late.
       if (isPicoError(error, "locked")) return true;
       if (options.cluster === null) return false;
       const self = core?.metadata.registration ?? null;
       if (!isPicoError(error, "fenced_node") || self === null) return false;
-      // Of two that fence each other at once one is told so by the database only: its fence was put by a dead one.
+      // If two nodes fence each other concurrently, one fence is only a mark in the database, because its proposer was already fenced.
       const isMarked = cluster.database.statements
         .readHeartbeats()
         .some(({ registration, isMarked }) => isMarked && sameRegistration(registration, self));
@@ -71,7 +72,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     };
 
     const start = async (): Promise<void> => {
-      const opened = await openWal(options, place, store, random);
+      const opened = await openWal(options, environment, store, random);
       const components: NodeDeps = { ...base, wal: substitutes.wal?.(opened, base) ?? opened };
       core = await NodeCore.open(substitutes.components?.(components) ?? components);
       substitutes.core?.(core, components);
@@ -83,14 +84,14 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       get service() {
         return core?.streams ?? null;
       },
-      // A node that is alone is asked without a look at its router.
+      // Single-node runs bypass the router.
       get router() {
         return options.cluster === null ? null : (core?.router ?? null);
       },
       get registration() {
         return core?.metadata.registration ?? null;
       },
-      get orders(): NodeOrders | null {
+      get admin(): NodeAdmin | null {
         if (core?.isReady !== true) return null;
         const node = core;
         const { metadata } = node;
@@ -113,7 +114,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       checkState: () => {
         if (core === null) return;
         const { index, ...hash } = core.metadata.stateHash();
-        // Nothing is applied yet.
+        // No command has been applied yet.
         if (index === 0) return;
         checker.checkHash(process.name, index, hash);
       },
@@ -123,7 +124,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
 
   function settingsOf(options: SimulationOptions, nodeId: number): NodeCoreSettings {
     return {
-      // Those of the node have the same names there; the others are nothing to it.
+      // The node settings have the same names in `options`. The node ignores the other properties.
       ...options,
       nodeId,
       nodeEpoch: null,
@@ -136,22 +137,22 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
   }
 }
 
-/** Whether a lock proves the death of whoever had the node id before. */
-function hasLifeLock(options: SimulationOptions, nodeId: number): boolean {
+/** Whether a lock proves that the previous incarnation of this node id is dead. */
+function hasIncarnationLock(options: SimulationOptions, nodeId: number): boolean {
   return options.cluster === null || options.cluster.database === "sqlite" || walKindOf(options, nodeId) === "local";
 }
 
 export async function openWal(
   options: SimulationOptions,
-  place: NodePlace,
+  environment: NodeEnvironment,
   store: SimObjectStore,
   random: NodeDeps["random"],
 ): Promise<WalStore> {
-  const directory = new SimLocalDirectory(place.world, place.process, place.disk, options.disk);
-  if (walKindOf(options, place.nodeId) === "local") {
+  const directory = new SimLocalDirectory(environment.world, environment.process, environment.disk, options.disk);
+  if (walKindOf(options, environment.nodeId) === "local") {
     return LocalDiskWal.open({ directory, random, firstFileBytes: options.walFileBytes, fileBytes: options.walFileBytes * 2 });
   }
-  // The lock of the node id, which the product keeps beside a database in a file.
-  if (hasLifeLock(options, place.nodeId)) await directory.lock();
+  // Stands in for the node id lock that the server keeps next to a SQLite file.
+  if (hasIncarnationLock(options, environment.nodeId)) await directory.lock();
   return new ObjectWal(store, CLUSTER_ID);
 }

@@ -1,12 +1,12 @@
 /**
- * Makes snapshots come after as few commands as the options say: each applied command counts for many.
- * A run has hundreds of commands, and the server's own distance between two snapshots is a thousand.
+ * Makes snapshots as frequent as the options require, by counting each applied command several times. A run has only hundreds
+ * of commands, and the server normally takes a snapshot every thousand.
  */
 import { SNAPSHOT_EVERY_COMMANDS, Snapshotter } from "../../../src/metadata/log/snapshotter.ts";
 
 const { noteApplied } = Snapshotter.prototype;
 
-/** Holds for all nodes built from now on; runs come one after the other. */
+/** Patches the prototype, so it affects all nodes. That is safe because runs are sequential. */
 export function hastenSnapshots(everyCommands: number): void {
   const weight = SNAPSHOT_EVERY_COMMANDS / everyCommands;
   Snapshotter.prototype.noteApplied = function (this: Snapshotter, commandCount: number): void {

@@ -1,30 +1,30 @@
 /**
- * A node id on its host: at most one life at a time, started again after each end, as a supervisor would.
- * What the host keeps (its disk, its clock) outlives the lives.
+ * A node id on its host, with a supervisor that runs at most one incarnation at a time and restarts it when it ends. The host's
+ * disk and clock outlive the incarnations.
  */
 import { messageOf } from "../../../src/lib/errors.ts";
+import type { SimDisk } from "../backends/sim-disk.ts";
 import type { Serving } from "../clients/client.ts";
-import type { SimDisk } from "../seams/sim-disk.ts";
 import type { Prng } from "../world/prng.ts";
 import { type DeathKind, SimProcess } from "../world/process.ts";
 import type { HostTime } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
 import type { BuildNode, BuiltNode } from "./build-node.ts";
 
-/** Behind so many starts in a row that came to nothing the supervisor waits, and longer each time. */
-const STARTS_AT_ONCE = 10;
-const BACK_OFF_STEP_MS = 500;
+/** After this many consecutive failed starts, the supervisor backs off linearly. */
+const STARTS_BEFORE_BACKOFF = 10;
+const BACKOFF_STEP_MS = 500;
 
 export class SimNode {
   readonly #prng: Prng;
-  #lives = 0;
-  /** The last one that became ready. */
-  #readyLife = 0;
+  #startCount = 0;
+  /** The number of the last incarnation that became ready. */
+  #lastReadyStart = 0;
   #process: SimProcess | null = null;
   #built: BuiltNode | null = null;
   #isReady = false;
   #isStopping = false;
-  /** The supervisor starts no new life while false. */
+  /** While false, the supervisor does not restart the node. */
   isWanted = false;
 
   constructor(
@@ -33,18 +33,18 @@ export class SimNode {
     readonly host: HostTime,
     readonly disk: SimDisk,
     private readonly build: BuildNode,
-    /** Time until the supervisor starts it again; null: it does not. */
+    /** Draws the delay before a restart, or null for no restart. */
     private readonly drawRestartMs: (prng: Prng) => number | null,
   ) {
     this.#prng = world.prng.branch(`node ${nodeId}`);
   }
 
-  /** It was started at least once. */
+  /** True if the node was started at least once. */
   get hasRun(): boolean {
-    return this.#lives > 0;
+    return this.#startCount > 0;
   }
 
-  /** The process that lives now; null while there is none. */
+  /** The current process, or null if there is none. */
   get process(): SimProcess | null {
     return this.#process;
   }
@@ -57,7 +57,7 @@ export class SimNode {
     return this.#built;
   }
 
-  /** Also while it recovers: it refuses by itself what it cannot do yet. */
+  /** Also available during recovery, when the node itself rejects the requests that it cannot serve yet. */
   serving(): Serving | null {
     const process = this.#process;
     const built = this.#built;
@@ -65,7 +65,7 @@ export class SimNode {
     return process === null || built === null || service === null ? null : { process, service, built };
   }
 
-  /** Begins to keep a process alive. */
+  /** Starts the node and keeps it running. */
   run(): void {
     this.isWanted = true;
     if (this.#process === null) this.#start();
@@ -79,21 +79,21 @@ export class SimNode {
     this.#end(kind);
   }
 
-  /** A graceful stop; the supervisor starts it again unless it is not wanted. */
+  /** Stops the node gracefully. The supervisor restarts it if `isWanted` is set. */
   async stop(): Promise<void> {
     const process = this.#process;
     const built = this.#built;
     if (process === null || built === null || !this.#isReady || this.#isStopping) return;
     this.#isStopping = true;
     this.world.trace.count("stop graceful");
-    await built.stop().catch((error: unknown) => this.world.trace.note(`${process.name} stopped badly: ${messageOf(error)}`));
+    await built.stop().catch((error: unknown) => this.world.trace.note(`${process.name} failed to stop: ${messageOf(error)}`));
     if (!process.isDead) this.#end("kill");
   }
 
   #start(): void {
     if (this.#process !== null || !this.isWanted) return;
-    this.#lives += 1;
-    const process = new SimProcess(`node ${this.nodeId}, life ${this.#lives}`, this.world.scheduler);
+    this.#startCount += 1;
+    const process = new SimProcess(`node ${this.nodeId}, life ${this.#startCount}`, this.world.scheduler);
     this.#process = process;
     this.#isReady = false;
     this.#isStopping = false;
@@ -104,7 +104,7 @@ export class SimNode {
       () => {
         if (process.isDead) return;
         this.#isReady = true;
-        this.#readyLife = this.#lives;
+        this.#lastReadyStart = this.#startCount;
         this.world.trace.note(`${process.name} is ready`);
       },
       (error: unknown) => this.#ended(process, error),
@@ -112,13 +112,13 @@ export class SimNode {
     built.stopped.then(({ error }) => this.#ended(process, error)).catch((error: unknown) => this.world.record(error));
   }
 
-  /** The process ended by itself: it could not start, or had to stop. */
+  /** Handles a process that failed to start or stopped on its own. */
   #ended(process: SimProcess, error: unknown): void {
     if (process.isDead || this.#isStopping) return;
-    this.world.trace.note(`${process.name} ends by itself: ${messageOf(error)}`);
-    this.world.trace.count("node ended by itself");
+    this.world.trace.note(`${process.name} stops on its own: ${messageOf(error)}`);
+    this.world.trace.count("node stopped on its own");
     this.#built?.checkEnd(error);
-    // What it still answers on its way out counts too.
+    // Delay the exit, so that responses sent while the process shuts down are checked too.
     this.#isStopping = true;
     this.world.scheduler.schedule(this.#prng.below(1000), `${process.name} exits`, () => {
       if (!process.isDead) this.#end("kill");
@@ -137,7 +137,7 @@ export class SimNode {
     if (!this.isWanted) return;
     const restartMs = this.drawRestartMs(this.#prng);
     if (restartMs === null) return;
-    const backoffMs = Math.max(0, this.#lives - this.#readyLife - STARTS_AT_ONCE) * BACK_OFF_STEP_MS;
+    const backoffMs = Math.max(0, this.#startCount - this.#lastReadyStart - STARTS_BEFORE_BACKOFF) * BACKOFF_STEP_MS;
     this.world.scheduler.schedule(restartMs + backoffMs, `node ${this.nodeId} is started again`, () => this.#start());
   }
 }

@@ -1,17 +1,17 @@
-/** The log of a simulated node goes into the trace: it is part of what a run did, and explains failures. */
+/** Writes the log of a simulated node to the trace, where it is hashed and helps to explain failures. */
 import { messageOf, PicoError } from "../../../src/lib/errors.ts";
 import type { LogFields, Logger } from "../../../src/lib/telemetry/log.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { Trace } from "../world/trace.ts";
 
-/** `onError` is told of each line that a living process calls an error. */
+/** `onError` is called for each error-level line from a live process. */
 export function traceLogger(trace: Trace, process: SimProcess, onError: (line: string) => void = () => {}, base: LogFields = {}): Logger {
   const note =
     (level: string) =>
     (message: string, fields: LogFields = {}): void => {
       if (process.isDead) return;
-      const facts = Object.entries({ ...base, ...fields }).map(([name, value]) => ` ${name}=${describe(value)}`);
-      const line = `${process.name} ${level}: ${message}${facts.join("")}`;
+      const pairs = Object.entries({ ...base, ...fields }).map(([name, value]) => ` ${name}=${describe(value)}`);
+      const line = `${process.name} ${level}: ${message}${pairs.join("")}`;
       trace.note(line);
       if (level === "error") onError(line);
     };

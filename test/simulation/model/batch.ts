@@ -1,41 +1,41 @@
 /**
- * What writers send. Every record says which batch it is of and where in it, so that whoever reads it
- * knows what it must look like: a batch is made anew from its number and compared.
+ * The batches that writers send. Each record contains its batch id and index, so a reader can regenerate the expected record
+ * and compare the two.
  */
 import type { NewRecord, RecordHeader } from "../../../src/engine/records/record.ts";
 import type { ProducerStamp } from "../../../src/engine/records/tail-state.ts";
 import { decodeUtf8, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { Prng } from "../world/prng.ts";
 
-/** `acked`: answered as written. `duplicate`: answered as written before. `refused`: certainly not written. */
-export type BatchStatus = "open" | "acked" | "duplicate" | "refused";
+/** `acked`: acknowledged as written. `duplicate`: acknowledged as already written. `rejected`: definitely not written. */
+export type BatchStatus = "open" | "acked" | "duplicate" | "rejected";
 
 export interface BatchPlan {
   readonly batchId: number;
-  /** Stream it was sent to. */
+  /** The name of the target stream. */
   readonly name: string;
   readonly count: number;
   /** Bytes of padding in each body. */
   readonly paddingBytes: number;
   readonly closes: boolean;
   readonly producer: ProducerStamp | null;
-  /** Initial records of a create. */
+  /** True for the initial records of a create. */
   readonly isCreate: boolean;
 }
 
 export class Batch {
   status: BatchStatus = "open";
-  /** Requests with it that are under way. */
-  underWay = 0;
-  /** A request with it was lost, or answered with an outcome that is open: it may be written, or be yet. */
+  /** The number of requests in flight that carry this batch. */
+  inFlight = 0;
+  /** A request with this batch was lost or had an unknown outcome, so the batch may have been written, or may still be. */
   isOpen = false;
 
-  /** Records as they must be read, made when first asked for. */
+  /** The records that readers must see, generated on first use. */
   readonly #expected: NewRecord[] = [];
 
   constructor(readonly plan: BatchPlan) {}
 
-  /** To be sent: made anew at every call, for a server that wrote into them must not change what is expected. */
+  /** Returns records to send. They are regenerated on each call, so that a server that mutates them cannot change the expected ones. */
   records(): readonly NewRecord[] {
     return Array.from({ length: this.plan.count }, (_, index) => this.#make(index));
   }
@@ -46,7 +46,7 @@ export class Batch {
     return this.#expected[index];
   }
 
-  /** The same at every call. Three shapes: all in the body, all in the key, everything set. */
+  /** Generates a record deterministically, in one of three shapes: body only, key only, or key, headers and body. */
   #make(index: number): NewRecord {
     const { batchId, name, paddingBytes } = this.plan;
     const prng = new Prng(`batch ${batchId}.${index}`);
@@ -71,7 +71,7 @@ export class Batch {
 
 const IDENTITY = /^\{"i":"(\d+)\.(\d+)"/;
 
-/** Which batch a record says it is of; null where it says nothing that a batch would. */
+/** Parses the batch id and index from a record. Returns null if it contains none. */
 export function identityOf(record: NewRecord): { readonly batchId: number; readonly index: number } | null {
   const text = decodeUtf8(record.body ?? record.key ?? new Uint8Array(0));
   const match = text === null ? null : IDENTITY.exec(text);
@@ -79,7 +79,7 @@ export function identityOf(record: NewRecord): { readonly batchId: number; reado
   return { batchId: Number(match[1]), index: Number(match[2]) };
 }
 
-/** Deep equality of what a client gave and what a reader got. */
+/** Compares a written record with a read one by value. */
 export function sameRecord(left: NewRecord, right: NewRecord): boolean {
   return (
     sameBytes(left.key, right.key) &&

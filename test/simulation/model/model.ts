@@ -1,23 +1,21 @@
 /**
- * What the cluster has promised so far. Actors tell it what they send and what they are answered; it
- * compares each answer with everything known before and fails the run at the first contradiction. It
- * never talks to a node itself.
+ * The model of what the cluster has promised so far. Actors report their requests and responses to it. It compares each
+ * response with everything known before, and fails the run at the first contradiction. It never calls a node itself.
  *
- * A request spans from its sending to its answer. What held when it was sent must still hold in its
- * answer (`Span.floors`), and an answer about a life of a stream needs that life to exist at some moment
- * of the span.
+ * A request's span runs from sending to the response. The bounds that held when it was sent (`Span.floors`) must still hold in
+ * the response, and the stream incarnation in the response must have existed at some time during the span.
  */
 import type { PicoError } from "../../../src/lib/errors.ts";
 import type { AppendResult, CreateRequest, CreateResult, ReadPage, StreamInfo, WaitOutcome } from "../../../src/streams/stream-service.ts";
 import type { World } from "../world/world.ts";
 import { Batch, type BatchPlan } from "./batch.ts";
-import type { DatabaseTime, LifeFacts, LifeLog } from "./life-facts.ts";
+import type { DatabaseTime, StreamHistory, StreamIncarnation } from "./stream-history.ts";
 import { type Floor, StreamModel } from "./stream-model.ts";
 
 export interface Span {
   readonly name: string;
   readonly startMs: number;
-  /** A TTL counts from here: the sending of the request, or for a write, the moment at which the node acknowledged it. */
+  /** The time from which a TTL counts: when the request was sent or, for a write, when the node acknowledged it. */
   renewedAt: DatabaseTime;
   /** By stream id: the bounds that held when the request was sent. */
   readonly floors: ReadonlyMap<number, Floor>;
@@ -26,24 +24,24 @@ export interface Span {
 const NO_FLOOR: Floor = { startOffset: 0, nextOffset: 0, isClosed: false };
 
 /**
- * How far a node's idea of the database's time may be off: it is an answer's age at most, and drift.
- * An expiry that comes early by less than this is not called early.
+ * How far a node's estimate of the database time may be off, due to response latency and drift. A stream may expire this much
+ * too early.
  */
 const EXPIRY_TOLERANCE_MS = 1000;
 
 export class Model {
   readonly #batches: Batch[] = [];
   readonly #streams = new Map<number, StreamModel>();
-  /** Acknowledged, and it is not known in which life of the name. */
-  readonly #unsettled: { readonly batch: Batch; readonly startOffset: number; readonly candidates: readonly LifeFacts[] }[] = [];
-  /** Names that somebody asked to close, or to create closed. */
+  /** Acknowledged batches for which it is unknown which incarnation of the stream received them. */
+  readonly #unsettled: { readonly batch: Batch; readonly startOffset: number; readonly candidates: readonly StreamIncarnation[] }[] = [];
+  /** Names that a client has tried to close or to create closed. */
   readonly #closersOf = new Set<string>();
   readonly #trimRequestedMax = new Map<string, number>();
 
   constructor(
     private readonly world: World,
-    private readonly lives: LifeLog,
-    /** By how much a list may lag behind what was answered before it was asked for, in true time. */
+    private readonly history: StreamHistory,
+    /** How far, in true time, a list may lag behind earlier responses. */
     private readonly listLagMs: () => number = () => 0,
   ) {}
 
@@ -56,36 +54,36 @@ export class Model {
 
   begin(name: string): Span {
     const floors = new Map<number, Floor>();
-    for (const facts of this.lives.livesOf(name)) floors.set(facts.streamId, this.stream(facts.streamId).floor);
-    return { name, startMs: this.world.nowMs, renewedAt: this.lives.databaseNow(), floors };
+    for (const incarnation of this.history.incarnationsOf(name)) floors.set(incarnation.streamId, this.stream(incarnation.streamId).floor);
+    return { name, startMs: this.world.nowMs, renewedAt: this.history.databaseNow(), floors };
   }
 
-  /** Passes a node's answer to a write on, and notes when it was given. */
-  async noteAcknowledgement<T>(span: Span, answer: Promise<T>): Promise<T> {
-    const result = await answer;
-    span.renewedAt = this.lives.databaseNow();
+  /** Passes through the result of a write, and records when the node acknowledged it. */
+  async noteAcknowledgement<T>(span: Span, response: Promise<T>): Promise<T> {
+    const result = await response;
+    span.renewedAt = this.history.databaseNow();
     return result;
   }
 
-  /** Lives that the name has had so far. */
-  livesCount(name: string): number {
-    return this.lives.livesOf(name).length;
+  /** The number of incarnations that the name has had so far. */
+  incarnationCount(name: string): number {
+    return this.history.incarnationsOf(name).length;
   }
 
-  /** Highest tail known of any life of the name. */
+  /** The highest known tail of any incarnation of the name. */
   knownTail(name: string): number {
-    return Math.max(0, ...this.lives.livesOf(name).map((facts) => this.stream(facts.streamId).floor.nextOffset));
+    return Math.max(0, ...this.history.incarnationsOf(name).map((incarnation) => this.stream(incarnation.streamId).floor.nextOffset));
   }
 
-  /** The model of a life, which must be in the command log. */
+  /** Returns the model of a stream, which must exist in the command log. */
   stream(streamId: number): StreamModel {
     const known = this.#streams.get(streamId);
     if (known !== undefined) return known;
-    const facts = this.lives.life(streamId);
-    if (facts === null) throw this.world.failed(`a node speaks of stream ${streamId}, which the command log does not know`);
-    const source = facts.fork === null ? null : this.stream(facts.fork.sourceId);
-    const stream = new StreamModel(this.world, facts, source, (batchId) => this.#batches[batchId] ?? null);
-    stream.trimRequestedMax = Math.max(stream.trimRequestedMax, this.#trimRequestedMax.get(facts.name) ?? 0);
+    const incarnation = this.history.incarnation(streamId);
+    if (incarnation === null) throw this.world.failed(`a node reported stream ${streamId}, which is not in the command log`);
+    const source = incarnation.fork === null ? null : this.stream(incarnation.fork.sourceId);
+    const stream = new StreamModel(this.world, incarnation, source, (batchId) => this.#batches[batchId] ?? null);
+    stream.trimRequestedMax = Math.max(stream.trimRequestedMax, this.#trimRequestedMax.get(incarnation.name) ?? 0);
     this.#streams.set(streamId, stream);
     return stream;
   }
@@ -96,23 +94,23 @@ export class Model {
 
   willTrim(name: string, offset: number): void {
     this.#trimRequestedMax.set(name, Math.max(offset, this.#trimRequestedMax.get(name) ?? 0));
-    for (const facts of this.lives.livesOf(name)) {
-      const stream = this.stream(facts.streamId);
+    for (const incarnation of this.history.incarnationsOf(name)) {
+      const stream = this.stream(incarnation.streamId);
       stream.trimRequestedMax = Math.max(stream.trimRequestedMax, offset);
     }
   }
 
   sawInfo(span: Span, info: StreamInfo, what: string): StreamModel {
     const stream = this.stream(info.streamId);
-    const { facts } = stream;
-    this.world.check(facts.name === info.name, () => `${what}: stream ${info.streamId} is ${facts.name}, not ${info.name}`);
+    const { incarnation } = stream;
+    this.world.check(incarnation.name === info.name, () => `${what}: stream ${info.streamId} is ${incarnation.name}, not ${info.name}`);
     this.world.check(
-      facts.removedMs === null || facts.removedMs >= span.startMs || facts.isRemovalUnseen,
-      () => `${what} of ${stream.label}: answered, though it was removed at ${facts.removedMs} and asked for at ${span.startMs}`,
+      incarnation.removedMs === null || incarnation.removedMs >= span.startMs || incarnation.isRemovalUnseen,
+      () => `${what} of ${stream.label}: succeeded, although it was removed at ${incarnation.removedMs} and requested at ${span.startMs}`,
     );
     this.world.check(
-      !info.isClosed || facts.isCreatedClosed || this.#closersOf.has(info.name),
-      () => `${what} of ${stream.label}: closed, and nobody closed it`,
+      !info.isClosed || incarnation.isCreatedClosed || this.#closersOf.has(info.name),
+      () => `${what} of ${stream.label}: closed, but no client closed it`,
     );
     stream.knownSinceMs ??= this.world.nowMs;
     stream.see(info, span.floors.get(info.streamId) ?? NO_FLOOR, what);
@@ -123,11 +121,14 @@ export class Model {
     const { info, isNew } = result;
     const stream = this.sawInfo(span, info, "create");
     if (!isNew) {
-      if (batch !== null) this.#refuse(batch, "create of an existing stream");
+      if (batch !== null) this.#reject(batch, "create of an existing stream");
       return;
     }
-    const { facts } = stream;
-    this.world.check(facts.createdMs >= span.startMs, () => `create of ${stream.label} is called new, and it was there before`);
+    const { incarnation } = stream;
+    this.world.check(
+      incarnation.createdMs >= span.startMs,
+      () => `create of ${stream.label} is reported as new, but the stream already existed`,
+    );
     this.touched(span, info.streamId);
     if (request.fork !== null) this.#sawForked(request.fork, stream);
     if (batch !== null) {
@@ -137,43 +138,43 @@ export class Model {
     if (request.isClosed) stream.seeClosedAt(stream.firstOwnOffset + (batch?.plan.count ?? 0), "create");
   }
 
-  sawCreateRefused(span: Span, request: CreateRequest, error: PicoError, batch: Batch | null): void {
-    // A fork's source may be what is missing, which says nothing about the name.
-    if (request.fork === null) this.sawRefusal(span, error, "create", batch);
-    else if (batch !== null && isCertain(error)) this.#refuse(batch, `fork refused with ${error.code}`);
+  sawCreateRejected(span: Span, request: CreateRequest, error: PicoError, batch: Batch | null): void {
+    // For a fork, the error may be about the source and say nothing about the new name.
+    if (request.fork === null) this.sawRejection(span, error, "create", batch);
+    else if (batch !== null && isCertain(error)) this.#reject(batch, `fork rejected with ${error.code}`);
   }
 
-  #sawForked(asked: NonNullable<CreateRequest["fork"]>, stream: StreamModel): void {
-    const { fork } = stream.facts;
-    if (fork === null) throw this.world.failed(`create of ${stream.label}: asked for a fork, and it is none`);
-    const isCounted = stream.facts.settings.contentType.includes("json");
-    const expected = asked.offset === null ? null : asked.offset + (isCounted ? asked.subOffset : 0);
-    // As many bytes as the record there has are the whole record, which is shared.
-    const isWhole = !isCounted && asked.subOffset > 0 && expected !== null && fork.offset === expected + 1;
+  #sawForked(requested: NonNullable<CreateRequest["fork"]>, stream: StreamModel): void {
+    const { fork } = stream.incarnation;
+    if (fork === null) throw this.world.failed(`create of ${stream.label}: requested a fork, but the stream is not one`);
+    const isCounted = stream.incarnation.settings.contentType.includes("json");
+    const expected = requested.offset === null ? null : requested.offset + (isCounted ? requested.subOffset : 0);
+    // If the sub-offset equals the record's length, the fork shares the whole record.
+    const isWhole = !isCounted && requested.subOffset > 0 && expected !== null && fork.offset === expected + 1;
     this.world.check(
       expected === null || fork.offset === expected || isWhole,
-      () => `create of ${stream.label}: forked at ${fork.offset}, asked for ${expected}`,
+      () => `create of ${stream.label}: forked at ${fork.offset}, expected ${expected}`,
     );
-    this.world.check(fork.sourceName === asked.sourceName, () => `create of ${stream.label}: forked from ${fork.sourceName}`);
+    this.world.check(fork.sourceName === requested.sourceName, () => `create of ${stream.label}: forked from ${fork.sourceName}`);
   }
 
-  /** A request that renews the life of the stream succeeded. */
+  /** Records a successful request that renews the stream's TTL. */
   touched(span: Span, streamId: number): void {
     const stream = this.stream(streamId);
     stream.lastTouchMs = Math.max(stream.lastTouchMs, span.renewedAt.atMs + span.renewedAt.setBackMs);
-    this.checkExpiry(stream.facts);
+    this.checkExpiry(stream.incarnation);
   }
 
-  sawPage(span: Span, page: ReadPage, asked: number | null): StreamModel {
+  sawPage(span: Span, page: ReadPage, requested: number | null): StreamModel {
     const stream = this.sawInfo(span, page.info, "read");
     const { label } = stream;
-    this.world.check(asked === null || page.from === asked, () => `read of ${label} from ${asked} began at ${page.from}`);
+    this.world.check(requested === null || page.from === requested, () => `read of ${label} from ${requested} began at ${page.from}`);
     let offset = page.from;
     let timestampMs = 0;
     for (const slice of page.slices) {
       for (const record of slice.batch.records(slice.from)) {
         if (record.offset >= slice.to) break;
-        this.world.check(record.offset === offset, () => `read of ${label}: record ${record.offset} where ${offset} was due`);
+        this.world.check(record.offset === offset, () => `read of ${label}: got record ${record.offset}, expected ${offset}`);
         this.world.check(record.timestampMs >= timestampMs, () => `read of ${label}: the timestamp at ${offset} is below the one before`);
         timestampMs = record.timestampMs;
         stream.seeRecord(record);
@@ -184,9 +185,12 @@ export class Model {
     this.world.check(page.next <= page.info.nextOffset, () => `read of ${label}: the page goes beyond the tail`);
     this.world.check(
       page.isUpToDate === page.next >= page.info.nextOffset || !page.isUpToDate,
-      () => `read of ${label}: up to date at ${page.next}, and the tail is ${page.info.nextOffset}`,
+      () => `read of ${label}: up to date at ${page.next}, but the tail is ${page.info.nextOffset}`,
     );
-    this.world.check(!page.isEnd || (page.isUpToDate && page.info.isClosed), () => `read of ${label}: an end that is none`);
+    this.world.check(
+      !page.isEnd || (page.isUpToDate && page.info.isClosed),
+      () => `read of ${label}: reported the end before the tail of a closed stream`,
+    );
     this.touched(span, page.info.streamId);
     return stream;
   }
@@ -197,14 +201,14 @@ export class Model {
       this.world.check(plan.producer !== null, () => `append to ${plan.name}: a duplicate without a producer`);
       this.world.check(
         plan.producer === null || result.producerSeq === null || result.producerSeq >= plan.producer.seq,
-        () => `append to ${plan.name}: a duplicate of ${plan.producer?.seq}, and the last one is ${result.producerSeq}`,
+        () => `append to ${plan.name}: a duplicate of ${plan.producer?.seq}, but the last one is ${result.producerSeq}`,
       );
       if (batch.status === "open") batch.status = "duplicate";
     } else if (result.kind === "appended") {
       batch.status = "acked";
       this.world.check(
         result.isClosed === plan.closes,
-        () => `append to ${plan.name}: closed is ${result.isClosed}, asked for ${plan.closes}`,
+        () => `append to ${plan.name}: closed is ${result.isClosed}, expected ${plan.closes}`,
       );
       this.world.check(
         plan.count === 0 || (result.startOffset !== null && result.nextOffset === result.startOffset + plan.count),
@@ -212,7 +216,7 @@ export class Model {
       );
     }
     const candidates = this.candidates(span);
-    this.world.check(candidates.length > 0, () => `append to ${span.name} acknowledged, and no such stream existed meanwhile`);
+    this.world.check(candidates.length > 0, () => `append to ${span.name} acknowledged, but the stream did not exist during the request`);
     const only = candidates.length === 1 ? candidates[0] : undefined;
     if (only === undefined) {
       if (result.startOffset !== null) this.#unsettled.push({ batch, startOffset: result.startOffset, candidates });
@@ -230,77 +234,79 @@ export class Model {
     if (result.kind === "appended") this.touched(span, only.streamId);
   }
 
-  /** Lives of the name that existed at some moment of the span. */
-  candidates(span: Span): readonly LifeFacts[] {
-    return this.lives.livesOf(span.name).filter((facts) => facts.removedMs === null || facts.removedMs >= span.startMs);
+  /** The incarnations of the name that existed at some time during the span. */
+  candidates(span: Span): readonly StreamIncarnation[] {
+    return this.history
+      .incarnationsOf(span.name)
+      .filter((incarnation) => incarnation.removedMs === null || incarnation.removedMs >= span.startMs);
   }
 
-  /** The answer says that there is no such stream, or that it is deleted. */
+  /** Checks a response saying that the stream does not exist or was deleted. */
   sawAbsent(span: Span, what: string): void {
-    const lives = this.lives.livesOf(span.name);
-    const last = lives[lives.length - 1];
+    const incarnations = this.history.incarnationsOf(span.name);
+    const last = incarnations[incarnations.length - 1];
     if (last === undefined || last.removedMs !== null || last.createdMs >= span.startMs) return;
-    // It lived all the time. Only an expiry that the log does not show yet explains the answer.
-    this.#checkDue(last, this.lives.databaseNow(), `${what} of ${span.name} says that there is none`);
+    // The stream existed throughout the span, so only an expiry that is not yet in the log can explain the response.
+    this.#checkDue(last, this.history.databaseNow(), `${what} of ${span.name} reports that it does not exist`);
   }
 
-  /** A life that expired must have been due. */
-  checkExpiry(facts: LifeFacts): void {
-    if (facts.expiredAt !== null) this.#checkDue(facts, facts.expiredAt, "it expired");
+  /** Checks that an expired stream had reached its deadline. */
+  checkExpiry(incarnation: StreamIncarnation): void {
+    if (incarnation.expiredAt !== null) this.#checkDue(incarnation, incarnation.expiredAt, "it expired");
   }
 
   /**
-   * A sliding deadline is held to time that never falls: where the database's clock is set back behind a renewal
-   * and the owner then dies, the new deadline counts from the end of its registration, by the clock as it is then.
+   * Sliding deadlines are checked against monotonic time. If the database clock is set back after a renewal and the owner then
+   * dies, the new deadline counts from the end of its registration, on the clock as set back.
    */
-  #checkDue(facts: LifeFacts, at: DatabaseTime, what: string): void {
-    const { ttlSeconds, expiresAtMs } = facts.settings;
-    const stream = this.stream(facts.streamId);
+  #checkDue(incarnation: StreamIncarnation, at: DatabaseTime, what: string): void {
+    const { ttlSeconds, expiresAtMs } = incarnation.settings;
+    const stream = this.stream(incarnation.streamId);
     const dueMs = ttlSeconds === null ? expiresAtMs : stream.lastTouchMs + Number(ttlSeconds) * 1000;
     const atMs = ttlSeconds === null ? at.atMs : at.atMs + at.setBackMs;
     this.world.check(
       dueMs !== null && atMs >= dueMs - EXPIRY_TOLERANCE_MS,
-      () => `${stream.label}: ${what} at database time ${atMs}, and it was due at ${dueMs} (last renewed at ${stream.lastTouchMs})`,
+      () => `${stream.label}: ${what} at database time ${atMs}, but it was due at ${dueMs} (last renewed at ${stream.lastTouchMs})`,
     );
   }
 
-  /** A refusal that depends on the stream's state. */
-  sawRefusal(span: Span, error: PicoError, what: string, batch: Batch | null): void {
+  /** Checks a rejection that depends on the stream's state. */
+  sawRejection(span: Span, error: PicoError, what: string, batch: Batch | null): void {
     const { code } = error;
     if (code === "not_found" || code === "gone") this.sawAbsent(span, what);
     if (code === "closed") this.#sawClosed(span, error, what);
-    if (batch !== null && isCertain(error)) this.#refuse(batch, `${what} refused with ${code}`);
+    if (batch !== null && isCertain(error)) this.#reject(batch, `${what} rejected with ${code}`);
   }
 
-  /** The batch is certainly not written, unless an earlier try of it may yet be. */
-  #refuse(batch: Batch, what: string): void {
-    if (batch.underWay > 0 || batch.isOpen || batch.status !== "open") return;
-    batch.status = "refused";
+  /** Marks the batch as definitely not written, unless an earlier attempt may still succeed. */
+  #reject(batch: Batch, what: string): void {
+    if (batch.inFlight > 0 || batch.isOpen || batch.status !== "open") return;
+    batch.status = "rejected";
     for (const stream of this.#streams.values()) {
-      this.world.check(!stream.holds(batch.plan.batchId), () => `${what}, and its records are in ${stream.label}`);
+      this.world.check(!stream.holds(batch.plan.batchId), () => `${what}, but its records are in ${stream.label}`);
     }
   }
 
-  /** A read at `asked` was refused for its position. */
-  sawPositionRefused(span: Span, error: PicoError, asked: number): void {
+  /** Checks the rejection of a read at offset `requested`. */
+  sawPositionRejected(span: Span, error: PicoError, requested: number): void {
     const candidates = this.candidates(span);
     const only = candidates.length === 1 ? candidates[0] : undefined;
     if (only === undefined) return;
     const stream = this.stream(only.streamId);
     const floor = span.floors.get(only.streamId) ?? NO_FLOOR;
     this.world.check(
-      error.code !== "bad_request" || asked > floor.nextOffset,
-      () => `read of ${stream.label} at ${asked} refused as above the tail, which was ${floor.nextOffset} before`,
+      error.code !== "bad_request" || requested > floor.nextOffset,
+      () => `read of ${stream.label} at ${requested} rejected as above the tail, which was ${floor.nextOffset} before`,
     );
     this.world.check(
-      error.code !== "offset_gone" || asked < stream.trimRequestedMax,
-      () => `read of ${stream.label} at ${asked} refused as trimmed, and nobody trimmed beyond ${stream.trimRequestedMax}`,
+      error.code !== "offset_gone" || requested < stream.trimRequestedMax,
+      () => `read of ${stream.label} at ${requested} rejected as trimmed, but no client trimmed beyond ${stream.trimRequestedMax}`,
     );
   }
 
   /**
-   * `passedMs`: when the tail was first known to be beyond the offset; `dueMs`: before this the wait
-   * cannot have timed out.
+   * Checks the outcome of a wait. `passedMs` is when the tail was first known to be beyond the offset. `dueMs` is the earliest
+   * time at which the wait could time out.
    */
   sawWait(span: Span, streamId: number, offset: number, outcome: WaitOutcome, passedMs: number | null, dueMs: number): void {
     const stream = this.stream(streamId);
@@ -308,31 +314,31 @@ export class Model {
     if (outcome === "timeout") {
       this.world.check(
         floor.nextOffset <= offset,
-        () => `wait on ${stream.label} at ${offset} timed out, and the tail was ${floor.nextOffset} before`,
+        () => `wait on ${stream.label} at ${offset} timed out, but the tail was ${floor.nextOffset} before`,
       );
-      this.world.check(!floor.isClosed, () => `wait on ${stream.label} at ${offset} timed out, and it was closed before`);
+      this.world.check(!floor.isClosed, () => `wait on ${stream.label} at ${offset} timed out, but it was already closed`);
       this.world.check(passedMs === null || passedMs >= dueMs, () => `wait on ${stream.label} at ${offset} slept through an append`);
     }
     if (outcome === "deleted") {
-      this.world.check(stream.facts.removedMs !== null, () => `wait on ${stream.label} ended as deleted, and it lives`);
+      this.world.check(stream.incarnation.removedMs !== null, () => `wait on ${stream.label} ended as deleted, but the stream exists`);
     }
     if (outcome === "closed") {
       this.world.check(
-        stream.facts.isCreatedClosed || this.#closersOf.has(stream.facts.name),
-        () => `wait on ${stream.label} ended as closed, and nobody closed it`,
+        stream.incarnation.isCreatedClosed || this.#closersOf.has(stream.incarnation.name),
+        () => `wait on ${stream.label} ended as closed, but no client closed it`,
       );
     }
   }
 
-  sawTrim(span: Span, asked: number, startOffset: number): void {
+  sawTrim(span: Span, requested: number, startOffset: number): void {
     const candidates = this.candidates(span);
     const only = candidates.length === 1 ? candidates[0] : undefined;
     if (only === undefined) return;
     const stream = this.stream(only.streamId);
     const floor = span.floors.get(only.streamId) ?? NO_FLOOR;
     this.world.check(
-      startOffset >= Math.min(asked, floor.nextOffset),
-      () => `trim of ${stream.label} to ${asked} left the start at ${startOffset}, and the tail was ${floor.nextOffset}`,
+      startOffset >= Math.min(requested, floor.nextOffset),
+      () => `trim of ${stream.label} to ${requested} left the start at ${startOffset}, but the tail was ${floor.nextOffset}`,
     );
     stream.see(
       { ...stream.floor, startOffset, nextOffset: Math.max(startOffset, stream.floor.nextOffset) },
@@ -341,22 +347,24 @@ export class Model {
     );
   }
 
-  /** Every stream that a client knows and that lived all the time is listed; what is listed lived. */
+  /** Checks a listing: it must include every known stream that existed throughout the span, and only streams that existed. */
   sawList(span: Span, found: ReadonlySet<string>): void {
     const sinceMs = span.startMs - this.listLagMs();
-    for (const facts of this.lives.lives()) {
-      const { ttlSeconds, expiresAtMs } = facts.settings;
+    for (const incarnation of this.history.incarnations()) {
+      const { ttlSeconds, expiresAtMs } = incarnation.settings;
       const mayExpire = ttlSeconds !== null || expiresAtMs !== null;
-      const isKnown = (this.stream(facts.streamId).knownSinceMs ?? span.startMs) < sinceMs;
-      const mustBeFound = isKnown && facts.removedMs === null && !mayExpire;
-      this.world.check(!mustBeFound || found.has(facts.name), () => `list: ${facts.name} is missing`);
+      const isKnown = (this.stream(incarnation.streamId).knownSinceMs ?? span.startMs) < sinceMs;
+      const mustBeFound = isKnown && incarnation.removedMs === null && !mayExpire;
+      this.world.check(!mustBeFound || found.has(incarnation.name), () => `list: ${incarnation.name} is missing`);
     }
     for (const name of found) {
-      // A view may lag behind a removal until that is answered.
-      const isExplained = this.lives
-        .livesOf(name)
-        .some((facts) => facts.removedMs === null || (this.stream(facts.streamId).removalKnownMs ?? span.startMs) >= sinceMs);
-      this.world.check(isExplained, () => `list: ${name} is no stream`);
+      // A view may lag behind a delete until the delete is acknowledged.
+      const isExplained = this.history
+        .incarnationsOf(name)
+        .some(
+          (incarnation) => incarnation.removedMs === null || (this.stream(incarnation.streamId).removalKnownMs ?? span.startMs) >= sinceMs,
+        );
+      this.world.check(isExplained, () => `list: ${name} does not exist`);
     }
   }
 
@@ -366,41 +374,41 @@ export class Model {
     if (only === undefined) return;
     this.world.check(
       only.isCreatedClosed || this.#closersOf.has(span.name),
-      () => `${what} of ${span.name}: refused as closed, and nobody closed it`,
+      () => `${what} of ${span.name}: rejected as closed, but no client closed it`,
     );
     const { tail } = error.details;
     if (typeof tail === "number") this.stream(only.streamId).seeClosedAt(tail, what);
   }
 
   sawRemoved(span: Span): void {
-    for (const facts of this.lives.livesOf(span.name)) {
+    for (const incarnation of this.history.incarnationsOf(span.name)) {
       this.world.check(
-        facts.createdMs >= span.startMs || facts.removedMs !== null,
-        () => `delete of ${span.name} answered, and stream ${facts.streamId} is still there`,
+        incarnation.createdMs >= span.startMs || incarnation.removedMs !== null,
+        () => `delete of ${span.name} succeeded, but stream ${incarnation.streamId} still exists`,
       );
-      if (facts.removedMs !== null) this.stream(facts.streamId).removalKnownMs ??= this.world.nowMs;
+      if (incarnation.removedMs !== null) this.stream(incarnation.streamId).removalKnownMs ??= this.world.nowMs;
     }
   }
 
-  /** Everything was read: what must be there is. `present` are the lives found, whole. */
+  /** Checks that nothing is missing after all streams were read in full. `present` holds the bounds of the streams found. */
   checkFinal(present: ReadonlyMap<number, { readonly startOffset: number; readonly nextOffset: number }>, how: string): void {
-    for (const facts of this.lives.lives()) {
-      this.checkExpiry(facts);
-      if (facts.removedMs !== null) continue;
-      const bounds = present.get(facts.streamId);
+    for (const incarnation of this.history.incarnations()) {
+      this.checkExpiry(incarnation);
+      if (incarnation.removedMs !== null) continue;
+      const bounds = present.get(incarnation.streamId);
       if (bounds === undefined) {
-        this.#checkDue(facts, this.lives.databaseNow(), `it cannot be read ${how}`);
+        this.#checkDue(incarnation, this.history.databaseNow(), `it cannot be read ${how}`);
         continue;
       }
-      this.stream(facts.streamId).checkWhole(bounds.startOffset, bounds.nextOffset);
+      this.stream(incarnation.streamId).checkWhole(bounds.startOffset, bounds.nextOffset);
     }
     for (const { batch, startOffset, candidates } of this.#unsettled) this.#checkUnsettled(batch, startOffset, candidates);
     for (const batch of this.#batches) if (batch.status === "duplicate") this.#checkDuplicate(batch);
   }
 
-  #checkUnsettled(batch: Batch, startOffset: number, candidates: readonly LifeFacts[]): void {
+  #checkUnsettled(batch: Batch, startOffset: number, candidates: readonly StreamIncarnation[]): void {
     const isExplained = candidates.some(
-      (facts) => facts.removedMs !== null || this.stream(facts.streamId).batchStart(batch.plan.batchId) === startOffset,
+      (incarnation) => incarnation.removedMs !== null || this.stream(incarnation.streamId).batchStart(batch.plan.batchId) === startOffset,
     );
     this.world.check(
       isExplained || batch.plan.count === 0,
@@ -408,19 +416,19 @@ export class Model {
     );
   }
 
-  /** It was called a duplicate, so it must be somewhere: in a life that stands, or in one that is over. */
+  /** A batch reported as a duplicate must be in the stream, unless it may have been trimmed or deleted since. */
   #checkDuplicate(batch: Batch): void {
     const { plan } = batch;
     if (plan.count === 0) return;
-    const isExplained = this.lives.livesOf(plan.name).some((facts) => {
-      const stream = this.stream(facts.streamId);
-      return facts.removedMs !== null || stream.holds(plan.batchId) || stream.floor.startOffset > 0;
+    const isExplained = this.history.incarnationsOf(plan.name).some((incarnation) => {
+      const stream = this.stream(incarnation.streamId);
+      return incarnation.removedMs !== null || stream.holds(plan.batchId) || stream.floor.startOffset > 0;
     });
-    this.world.check(isExplained, () => `batch ${plan.batchId} was called a duplicate, and is not in ${plan.name}`);
+    this.world.check(isExplained, () => `batch ${plan.batchId} was reported as a duplicate, but is not in ${plan.name}`);
   }
 }
 
-/** The refusal says that nothing was done: every one does, but those that leave the outcome open. */
+/** Whether the error guarantees that the request had no effect. All errors do, except those with an unknown outcome. */
 export function isCertain({ code }: PicoError): boolean {
   return code !== "durability" && code !== "unknown_outcome";
 }

@@ -1,14 +1,13 @@
 /**
- * What is known of one life of a stream: the records that were seen or acknowledged, each at its place
- * for ever, and the bounds below which nothing may fall any more. Any observation that contradicts an
- * earlier one fails the run, whatever the order in which they came.
+ * What is known about one incarnation of a stream: the records that were read or acknowledged, whose offsets never change, and
+ * lower bounds for its start and tail. Any two observations that contradict each other fail the run, in either order.
  */
 import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import type { World } from "../world/world.ts";
 import { type Batch, identityOf, sameRecord } from "./batch.ts";
-import type { LifeFacts } from "./life-facts.ts";
+import type { StreamIncarnation } from "./stream-history.ts";
 
-/** What a reader may rely on: none of these ever goes back. */
+/** Bounds that a reader may rely on. None of them ever goes back. */
 export interface Floor {
   readonly startOffset: number;
   readonly nextOffset: number;
@@ -17,36 +16,36 @@ export interface Floor {
 
 const NO_FLOOR: Floor = { startOffset: 0, nextOffset: 0, isClosed: false };
 
-/** A record at its place. */
+/** The record at an offset. */
 interface PlacedRecord {
   readonly batchId: number;
   readonly index: number;
-  /** Null until it was read or acknowledged with it. */
+  /** Null until a read or an ack has reported it. */
   timestampMs: number | null;
 }
 
 export class StreamModel {
-  /** Own records only: those below the fork offset are the source's. */
+  /** The stream's own records. Those below the fork offset belong to the source. */
   readonly #placed = new Map<number, PlacedRecord>();
   /** Offset of the first record of each batch seen here. */
   readonly #batchStart = new Map<number, number>();
   #floor: Floor = NO_FLOOR;
   #closedTail: number | null = null;
   readonly #floorListeners = new Set<(floor: Floor) => void>();
-  /** When a client first was told of its removal, in true time; null: none was. */
+  /** True time at which a client first learned of the stream's removal, or null if none has. */
   removalKnownMs: number | null = null;
-  /** Highest offset that anybody asked to trim to. */
+  /** The highest offset that any client has requested a trim to. */
   trimRequestedMax = 0;
-  /** Start of the latest request that renewed its life, in database time without its set-backs. */
+  /** The time of the latest TTL renewal, in monotonic database time. */
   lastTouchMs: number;
 
   constructor(
     private readonly world: World,
-    readonly facts: LifeFacts,
+    readonly incarnation: StreamIncarnation,
     private readonly source: StreamModel | null,
     private readonly batchOf: (batchId: number) => Batch | null,
   ) {
-    this.lastTouchMs = facts.createdAt.atMs + facts.createdAt.setBackMs;
+    this.lastTouchMs = incarnation.createdAt.atMs + incarnation.createdAt.setBackMs;
     this.trimRequestedMax = source?.trimRequestedMax ?? 0;
   }
 
@@ -54,26 +53,26 @@ export class StreamModel {
     return this.#floor;
   }
 
-  /** Calls `listener` whenever the floor may have risen. Returns a function that ends it. */
+  /** Calls `listener` whenever the floor may have risen. Returns a function that unsubscribes. */
   onFloor(listener: (floor: Floor) => void): () => void {
     this.#floorListeners.add(listener);
     return () => this.#floorListeners.delete(listener);
   }
 
-  /** When a client first heard of it, in true time; null: none did. */
+  /** True time at which a client first learned of the stream, or null if none has. */
   knownSinceMs: number | null = null;
 
   get closedTail(): number | null {
     return this.#closedTail;
   }
 
-  /** First offset that is this life's own. */
+  /** The first offset that is not shared with a fork source. */
   get baseOffset(): number {
-    return this.facts.fork?.offset ?? 0;
+    return this.incarnation.fork?.offset ?? 0;
   }
 
   get label(): string {
-    return `${this.facts.name} (id ${this.facts.streamId})`;
+    return `${this.incarnation.name} (id ${this.incarnation.streamId})`;
   }
 
   /** Whether a record of the batch was seen here. */
@@ -85,7 +84,7 @@ export class StreamModel {
     return this.#batchStart.get(batchId) ?? null;
   }
 
-  /** An answer showed these bounds; `before` are those that held when its request was sent. */
+  /** Checks and records the bounds in a response. `before` holds the bounds from when the request was sent. */
   see(seen: Floor, before: Floor, what: string): void {
     const { world, label } = this;
     world.check(
@@ -100,7 +99,7 @@ export class StreamModel {
     );
     world.check(
       seen.startOffset <= this.trimRequestedMax,
-      () => `${what} of ${label}: start ${seen.startOffset}, but nobody trimmed beyond ${this.trimRequestedMax}`,
+      () => `${what} of ${label}: start ${seen.startOffset}, but no client trimmed beyond ${this.trimRequestedMax}`,
     );
     this.#floor = {
       startOffset: Math.max(this.#floor.startOffset, seen.startOffset),
@@ -116,7 +115,7 @@ export class StreamModel {
     );
   }
 
-  /** It is closed, and ends at `tail`. */
+  /** Records that the stream is closed at `tail`. */
   seeClosedAt(tail: number, what: string): void {
     const known = this.#closedTail;
     this.world.check(known === null || known === tail, () => `${what} of ${this.label}: closed at ${tail}, and before at ${known}`);
@@ -125,11 +124,11 @@ export class StreamModel {
       () => `${what} of ${this.label}: closed at ${tail}, below the tail ${this.#floor.nextOffset}`,
     );
     this.#closedTail = tail;
-    // Whoever says so has waited until the close, and all before it, was durable.
+    // A node reports a close only after the close and all earlier records are durable.
     this.#floor = { ...this.#floor, nextOffset: tail, isClosed: true };
   }
 
-  /** The whole batch lies at `startOffset`. */
+  /** Records that the whole batch starts at `startOffset`. */
   placeBatch(batch: Batch, startOffset: number, timestampMs: number | null): void {
     for (let index = 0; index < batch.plan.count; index++) this.#place(startOffset + index, batch.plan.batchId, index, timestampMs);
     this.see(
@@ -139,26 +138,28 @@ export class StreamModel {
     );
   }
 
-  /** A reader got this record of this stream. */
+  /** Checks a record that a reader received from this stream. */
   seeRecord(record: StoredRecord): void {
     const { world, label } = this;
     if (this.source !== null && record.offset < this.baseOffset) {
       this.source.seeRecord(record);
       return;
     }
-    const { fork } = this.facts;
+    const { fork } = this.incarnation;
     if (fork !== null && this.#isPartial(record.offset)) {
       this.#seePartial(record, fork.requestedSubOffset);
       return;
     }
     const identity = identityOf(record);
     const batch = identity === null ? null : this.batchOf(identity.batchId);
-    if (identity === null || batch === null)
-      throw world.failed(`read of ${label}: the record at ${record.offset} is none that was written`);
-    world.check(batch.plan.name === this.facts.name, () => `read of ${label}: the record at ${record.offset} is of ${batch.plan.name}`);
+    if (identity === null || batch === null) throw world.failed(`read of ${label}: the record at ${record.offset} was never written`);
     world.check(
-      batch.status !== "refused",
-      () => `read of ${label}: the record at ${record.offset} is of batch ${identity.batchId}, which was refused`,
+      batch.plan.name === this.incarnation.name,
+      () => `read of ${label}: the record at ${record.offset} belongs to ${batch.plan.name}`,
+    );
+    world.check(
+      batch.status !== "rejected",
+      () => `read of ${label}: the record at ${record.offset} belongs to batch ${identity.batchId}, which was rejected`,
     );
     world.check(
       sameRecord(record, batch.record(identity.index)),
@@ -168,9 +169,12 @@ export class StreamModel {
     if (batch.plan.closes) this.seeClosedAt(record.offset - identity.index + batch.plan.count, "read");
   }
 
-  /** The fork's first own record is the beginning of one of the source's. One taken whole is the source's, and the fork begins behind it. */
+  /**
+   * Whether the record is a prefix of a source record. A record that is taken whole belongs to the source, and the fork begins
+   * after it.
+   */
   #isPartial(offset: number): boolean {
-    const { fork, settings } = this.facts;
+    const { fork, settings } = this.incarnation;
     if (fork === null || fork.requestedSubOffset === 0 || offset !== fork.offset || offset !== fork.requestedOffset) return false;
     return !settings.contentType.includes("json");
   }
@@ -178,7 +182,7 @@ export class StreamModel {
   #seePartial(record: StoredRecord, bytes: number): void {
     const placed = this.source?.placedAt(record.offset) ?? null;
     const whole = placed === null ? null : (this.batchOf(placed.batchId)?.record(placed.index) ?? null);
-    // The source's record may have been trimmed before anybody saw it.
+    // The source's record may have been trimmed before any client read it.
     if (whole === null) return;
     const expected = (whole.body ?? new Uint8Array(0)).subarray(0, bytes);
     this.world.check(
@@ -197,11 +201,11 @@ export class StreamModel {
     const start = this.#batchStart.get(batchId);
     world.check(
       start === undefined || start === offset - index,
-      () => `${label}: batch ${batchId} lies at ${start} and again at ${offset - index}`,
+      () => `${label}: batch ${batchId} is at ${start} and again at ${offset - index}`,
     );
     world.check(
       this.#closedTail === null || offset < this.#closedTail,
-      () => `${label}: a record at ${offset}, behind the close at ${this.#closedTail}`,
+      () => `${label}: a record at ${offset}, after the close at ${this.#closedTail}`,
     );
     this.#batchStart.set(batchId, offset - index);
     const placed = this.#placed.get(offset);
@@ -220,7 +224,7 @@ export class StreamModel {
     placed.timestampMs ??= timestampMs;
   }
 
-  /** Everything acknowledged or seen must be in what one whole read found. */
+  /** Checks that a full read found every record that was acknowledged or read before. */
   checkWhole(startOffset: number, nextOffset: number): void {
     const { world, label } = this;
     for (const [batchId, start] of this.#batchStart) {
@@ -230,13 +234,13 @@ export class StreamModel {
       world.check(end <= nextOffset, () => `${label}: batch ${batchId} at ${start} is cut at the tail ${nextOffset}`);
       for (let offset = Math.max(start, startOffset); offset < end; offset++) {
         const placed = this.#placed.get(offset);
-        world.check(placed?.batchId === batchId, () => `${label}: batch ${batchId} at ${start} misses its record at ${offset}`);
+        world.check(placed?.batchId === batchId, () => `${label}: batch ${batchId} at ${start} is missing its record at ${offset}`);
       }
-      if (batch.plan.isCreate) world.check(start === this.firstOwnOffset, () => `${label}: its initial records lie at ${start}`);
+      if (batch.plan.isCreate) world.check(start === this.firstOwnOffset, () => `${label}: its initial records are at ${start}`);
     }
   }
 
-  /** Where initial records of the create lie. */
+  /** The offset of the create's initial records. */
   get firstOwnOffset(): number {
     return this.#isPartial(this.baseOffset) ? this.baseOffset + 1 : this.baseOffset;
   }

@@ -1,4 +1,4 @@
-/** Who appears in a run: the names to work on and the actors, as the options say. */
+/** Creates the stream plans and the actors of a run from its options. */
 import { Appender } from "../actors/appender.ts";
 import { ClockStepper } from "../actors/clock-stepper.ts";
 import { Crasher } from "../actors/crasher.ts";
@@ -17,12 +17,12 @@ import { Producer } from "../actors/producer.ts";
 import { Reader } from "../actors/reader.ts";
 import { RecoveryStriker } from "../actors/recovery-striker.ts";
 import { Remover } from "../actors/remover.ts";
+import { Resizer } from "../actors/resizer.ts";
 import { ScrubStarter } from "../actors/scrubber.ts";
 import { ServiceOutage } from "../actors/service-outage.ts";
 import { Stopper } from "../actors/stopper.ts";
 import { Toucher } from "../actors/toucher.ts";
 import { Trimmer } from "../actors/trimmer.ts";
-import { Weigher } from "../actors/weigher.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import { Operator } from "../clients/operator.ts";
 import type { Actor, Stage, StreamPlan } from "../clients/stage.ts";
@@ -31,7 +31,7 @@ import type { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
 import type { SimulationOptions } from "./options.ts";
 
-/** Of a node that is alone. */
+/** The range of pause durations in single-node runs. */
 const PAUSE_MS: PauseRange = [10, 20_000];
 
 export function drawPlans(options: SimulationOptions, prng: Prng): readonly StreamPlan[] {
@@ -60,7 +60,7 @@ export function drawPlans(options: SimulationOptions, prng: Prng): readonly Stre
   return plans;
 }
 
-export function castActors(stage: Stage, cluster: Cluster, checker: LogChecker, options: SimulationOptions): readonly Actor[] {
+export function createActors(stage: Stage, cluster: Cluster, checker: LogChecker, options: SimulationOptions): readonly Actor[] {
   const { thinkMs } = options;
   const creator = new Creator(stage, "creator", thinkMs * 2);
   const actors: Actor[] = [
@@ -96,24 +96,24 @@ export function castActors(stage: Stage, cluster: Cluster, checker: LogChecker, 
   if (clockStepEveryMs !== null)
     actors.push(new ClockStepper(stage, "clock stepper", clockStepEveryMs, nodes, database, databaseStepMsMax));
   if (options.cluster !== null) {
-    actors.push(...castNemeses(stage, cluster, options.powerLossChance, options.cluster));
-    actors.push(...castOperators(stage, cluster, checker, options.cluster));
+    actors.push(...createClusterFaults(stage, cluster, options.powerLossChance, options.cluster));
+    actors.push(...createOperators(stage, cluster, checker, options.cluster));
   }
   return actors;
 }
 
-function castOperators(stage: Stage, { nodes }: Cluster, checker: LogChecker, options: ClusterOptions): readonly Actor[] {
-  const { moveEveryMs, weighEveryMs, removeEveryMs } = options;
+function createOperators(stage: Stage, { nodes }: Cluster, checker: LogChecker, options: ClusterOptions): readonly Actor[] {
+  const { moveEveryMs, resizeEveryMs, removeEveryMs } = options;
   const operator = new Operator(stage.world, nodes);
   const actors: Actor[] = [];
   if (moveEveryMs !== null) actors.push(new Mover(stage, "mover", moveEveryMs, operator, nodes.length, checker.cluster));
-  if (weighEveryMs !== null) actors.push(new Weigher(stage, "weigher", weighEveryMs, operator, nodes.length, checker));
+  if (resizeEveryMs !== null) actors.push(new Resizer(stage, "weigher", resizeEveryMs, operator, nodes.length, checker));
   if (removeEveryMs !== null) actors.push(new Remover(stage, "remover", removeEveryMs, operator, nodes));
   return actors;
 }
 
-/** What only several nodes can suffer. */
-function castNemeses(stage: Stage, cluster: Cluster, powerLossChance: number, options: ClusterOptions): readonly Actor[] {
+/** Creates the actors for faults that need several nodes. */
+function createClusterFaults(stage: Stage, cluster: Cluster, powerLossChance: number, options: ClusterOptions): readonly Actor[] {
   const { nodes, store, databaseService } = cluster;
   const { crashTogetherEveryMs, partitionEveryMs, databaseRestartEveryMs, strikeRecoveryChance } = options;
   const { counts } = stage.world.trace;

@@ -1,41 +1,41 @@
 /**
- * What a seed decides for a run of several nodes: a draw of its own over that of one node, so that the seeds of
- * one node stay what they are.
+ * The options of a cluster run. They are drawn from a separate generator, on top of the single-node options, so that changing
+ * them does not affect single-node seeds.
  */
 import type { PauseRange } from "../actors/pauser.ts";
-import type { DatabaseKind } from "../seams/sim-database.ts";
+import type { DatabaseKind } from "../backends/sim-database.ts";
 import { Prng } from "../world/prng.ts";
 import { drawOptions, type SimulationOptions, type WalKind } from "./options.ts";
 
 export interface ClusterOptions {
-  /** By node. One on a local disk cannot be taken over; one in the bucket can. */
+  /** Per node. Other nodes can take over a WAL in the bucket, but not one on a local disk. */
   readonly walKinds: readonly WalKind[];
-  /** Nodes that run from the beginning; the others join. */
+  /** The number of nodes that run from the start. The others join later. */
   readonly startCount: number;
-  /** Mean time between two nodes that join. */
+  /** Mean time between joins. */
   readonly joinEveryMs: number;
   /**
-   * Beside a database in a file a lock of the node id proves the death of an earlier life; with a server its heartbeat is
-   * watched.
+   * With SQLite, a lock on the node id proves that the previous incarnation is dead. With Postgres, the node watches its
+   * heartbeat instead.
    */
   readonly database: DatabaseKind;
   readonly failoverTimeoutMs: number;
-  /** Of a dead node being started again only long after others can have taken over. */
+  /** Probability that a dead node restarts only long after the others could have taken over. */
   readonly lateRestartChance: number;
-  /** Of a dead node being left dead until the end; one node at least is not. */
+  /** Probability that a dead node stays dead until the end. At least one node always restarts. */
   readonly neverRestartChance: number;
   readonly pauseMs: PauseRange;
-  /** Mean time between two acts; null: never. */
+  /** Mean time between faults of each kind, or null for never. */
   readonly crashTogetherEveryMs: number | null;
   readonly partitionEveryMs: number | null;
   readonly databaseRestartEveryMs: number | null;
-  /** Of a node being struck when a registration is fenced, for it may be who recovers it. */
+  /** Probability that a fence triggers a crash or pause of a node that may be running the recovery. */
   readonly strikeRecoveryChance: number;
-  /** By node: how much of another's WAL it uploads at a time while it recovers that. */
+  /** Per node: how much of a peer's WAL it uploads at a time during recovery. */
   readonly recoveryBatchBytes: readonly number[];
-  /** Mean time between two orders of operators; null: they give none of that kind. */
+  /** Mean time between admin requests of each kind, or null for never. */
   readonly moveEveryMs: number | null;
-  readonly weighEveryMs: number | null;
+  readonly resizeEveryMs: number | null;
   readonly removeEveryMs: number | null;
 }
 
@@ -70,7 +70,7 @@ export function drawClusterOptions(
     strikeRecoveryChance: prng.pick([0, 0.2, 0.5]),
     recoveryBatchBytes: Array.from({ length: nodeCount }, () => Math.round(prng.magnitude(200, 50_000))),
     moveEveryMs: sometimes(0.6, 500, 20_000),
-    weighEveryMs: sometimes(0.5, 2000, 30_000),
+    resizeEveryMs: sometimes(0.5, 2000, 30_000),
     removeEveryMs: sometimes(0.5, 1000, 20_000),
     ...fixedOfCluster,
   };
@@ -79,13 +79,13 @@ export function drawClusterOptions(
     ...drawn,
     nodeCount,
     cluster,
-    // A restore is made with all nodes down, from the directories of each: it is the run of one node that tries it.
+    // A restore needs all nodes down and each node's directory, so only single-node runs test it.
     isMirrored: false,
-    // The others are nodes themselves here, and each may lag.
-    hasNeighbour: false,
+    // A cluster has real peers that can lag.
+    hasLaggingPeer: false,
     crashEveryMs: Math.round(prng.magnitude(2000, 60_000)),
     pauseEveryMs: sometimes(0.5, 3000, 60_000),
-    // Whoever holds the lease cleans up where its own WAL is: with WALs in different places that is not everywhere.
+    // The lease holder cleans up only the store that holds its own WAL, so a cluster with mixed WAL kinds may never settle.
     settling: prng.chance(0.1) && new Set(cluster.walKinds).size === 1 ? "early" : "never",
     ...fixed,
   };

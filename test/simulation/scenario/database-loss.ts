@@ -1,46 +1,46 @@
 /**
- * The database is lost: first the mirror falls behind while appends and uploads go on, then the node dies, its
- * database is gone, and another one is made of the bucket, maybe in several attempts. Nothing that was acknowledged may
- * be missing, and no id may come again.
+ * Simulates losing the database. The mirror first falls behind while appends and uploads continue. Then the node dies, the
+ * database is lost, and a new one is restored from the bucket, possibly in several attempts. No acknowledged record may be
+ * missing, and no id may be reused.
  */
 import { restoreDatabase } from "../../../src/restore/restore.ts";
+import { ServiceLink } from "../backends/service-link.ts";
+import { SimObjectStore } from "../backends/sim-object-store.ts";
+import { SimSqlStore } from "../backends/sim-sql-store.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import type { Stage } from "../clients/stage.ts";
 import { CLUSTER_ID, type Cluster } from "../cluster/cluster.ts";
 import { openWal } from "../cluster/compose-node.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 import { traceLogger } from "../cluster/trace-logger.ts";
-import { ServiceLink } from "../seams/service-link.ts";
-import { SimObjectStore } from "../seams/sim-object-store.ts";
-import { SimSqlStore } from "../seams/sim-sql-store.ts";
 import { SimProcess } from "../world/process.ts";
 import { SimClock } from "../world/sim-clock.ts";
 import type { SimulationOptions } from "./options.ts";
 
-/** Long enough for the mirror to hold everything. */
+/** Long enough for the mirror to catch up. */
 const SETTLE_MS = 10_000;
 const APPENDS = 30;
-/** Uploads go on in the meantime. */
+/** Leaves time for uploads between appends. */
 const THINK_MS_MAX = 3000;
 const STEP_LIMIT_MS = 60 * 60_000;
-/** Attempts that are cut short, at most. */
+/** The maximum number of interrupted restore attempts. */
 const CUTS_MAX = 3;
 
-export interface LossParts {
+export interface DatabaseLossDeps {
   readonly stage: Stage;
   readonly cluster: Cluster;
   readonly checker: LogChecker;
   readonly options: SimulationOptions;
 }
 
-/** Returns when the database is restored; no node runs then. */
-export function loseDatabase(parts: LossParts): void {
-  const { cluster, checker, stage } = parts;
+/** Returns once the database is restored, with no node running. */
+export function loseDatabase(deps: DatabaseLossDeps): void {
+  const { cluster, checker, stage } = deps;
   const { world } = stage;
   const prng = world.prng.branch("database loss");
   const settledMs = world.nowMs + SETTLE_MS;
   world.runUntil(() => world.nowMs >= settledMs, STEP_LIMIT_MS, "the mirror");
-  cluster.bucket.refusedPrefix = `${CLUSTER_ID}/mirror/`;
+  cluster.bucket.rejectedPrefix = `${CLUSTER_ID}/mirror/`;
   let isDone = false;
   const append = async (): Promise<void> => {
     const plans = stage.plans.filter(({ ttlSeconds }) => ttlSeconds === null);
@@ -55,40 +55,37 @@ export function loseDatabase(parts: LossParts): void {
         isCreate: false,
       });
       await stage.requests.append(batch);
-      await world.scheduler.sleep(prng.below(THINK_MS_MAX), "appends behind the mirror");
+      await world.scheduler.sleep(prng.below(THINK_MS_MAX), "appends while the mirror lags");
     }
     isDone = true;
   };
   world.spawn(append());
-  world.runUntil(() => isDone, STEP_LIMIT_MS, "appends behind the mirror");
+  world.runUntil(() => isDone, STEP_LIMIT_MS, "appends while the mirror lags");
   const lost = checker.state.counters;
   for (const node of cluster.nodes) {
     node.isWanted = false;
     node.crash(prng.chance(0.5) ? "kill" : "power_loss", "the database is lost");
   }
-  // What the dead had under way must not bring commands back that the checkers hold for lost.
+  // Let the dead node's requests in flight finish, so that they cannot bring back commands that the checkers consider lost.
   let isQuiet = false;
   const settle = async (): Promise<void> => {
-    // Time of its own: with all nodes dead nothing else may be left to run.
-    await world.scheduler.sleep(SETTLE_MS, "what the dead had under way");
+    // Schedule an event, because the queue may be empty while all nodes are dead.
+    await world.scheduler.sleep(SETTLE_MS, "requests in flight from dead nodes");
     isQuiet = true;
   };
   world.spawn(settle());
-  world.runUntil(() => isQuiet, STEP_LIMIT_MS, "what the dead had under way");
-  cluster.bucket.refusedPrefix = null;
+  world.runUntil(() => isQuiet, STEP_LIMIT_MS, "requests in flight from dead nodes");
+  cluster.bucket.rejectedPrefix = null;
   for (const node of cluster.nodes) {
-    for (let cuts = 0; cuts < CUTS_MAX && prng.chance(0.5); cuts++) attempt(parts, node, Math.ceil(prng.magnitude(1, 200)));
-    attempt(parts, node, null);
+    for (let cuts = 0; cuts < CUTS_MAX && prng.chance(0.5); cuts++) attempt(deps, node, Math.ceil(prng.magnitude(1, 200)));
+    attempt(deps, node, null);
   }
   const { nextStreamId, nextObjectId } = checker.state.counters;
-  world.check(
-    nextStreamId > lost.nextStreamId && nextObjectId > lost.nextObjectId,
-    () => "ids that were handed out will be handed out again",
-  );
+  world.check(nextStreamId > lost.nextStreamId && nextObjectId > lost.nextObjectId, () => "ids that were already allocated will be reused");
 }
 
-/** One restore; `points`: it dies after so many of its calls. */
-function attempt({ cluster, checker, stage, options }: LossParts, node: SimNode, points: number | null): void {
+/** Runs one restore attempt. If `points` is set, the process is killed at that breakpoint. */
+function attempt({ cluster, checker, stage, options }: DatabaseLossDeps, node: SimNode, points: number | null): void {
   const { world } = stage;
   if (world.failure !== null) return;
   const process = new SimProcess(`restore on node ${node.nodeId}`, world.scheduler);
@@ -103,9 +100,9 @@ function attempt({ cluster, checker, stage, options }: LossParts, node: SimNode,
   const disarm =
     points === null
       ? () => {}
-      : world.breakers.arm(process, points, (where) => {
+      : world.breakpoints.arm(process, points, (where) => {
           world.trace.note(`the restore dies: ${where}`);
-          world.trace.count("restore cut short");
+          world.trace.count("restore interrupted");
           process.die("kill");
           isDone = true;
         });
@@ -115,8 +112,8 @@ function attempt({ cluster, checker, stage, options }: LossParts, node: SimNode,
     const onProgress = () => undefined;
     const settings = { clusterId: CLUSTER_ID, nodeId: node.nodeId, isForced: false };
     const report = await restoreDatabase({ store, wal, openDatabase, ...settings, clock, random, log, onProgress });
-    world.check(report.problems.length === 0, () => `the restore passed over ${report.problems.join()}`);
-    world.check(report.orphanCount >= 0 && report.lostStreamCount === 0, () => "the restore misses streams that the mirror knew");
+    world.check(report.problems.length === 0, () => `the restore skipped ${report.problems.join()}`);
+    world.check(report.orphanCount >= 0 && report.lostStreamCount === 0, () => "the restore lost streams that were in the mirror");
     checker.checkSum("the restored state", report.mirroredIndex, report.stateHash);
     world.trace.count("restore");
     if (report.snapshotIndex > 0) world.trace.count("restore from a snapshot");

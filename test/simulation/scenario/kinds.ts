@@ -1,4 +1,4 @@
-/** What must have happened at least once over the seeds of a suite; a simulator that stopped doing it proves nothing. */
+/** The event kinds that must occur at least once across a suite's seeds. A missing kind means that the simulator no longer tests it. */
 export function requiredKinds(isCluster: boolean): readonly string[] {
   return isCluster ? [...COMMON_KINDS, ...CLUSTER_KINDS] : [...COMMON_KINDS, ...SINGLE_KINDS];
 }
@@ -27,30 +27,30 @@ const COMMON_KINDS: readonly string[] = [
   "partition database",
   "clock step host",
   "clock step database",
-  "fault store refused",
+  "fault store rejected",
   "fault store request lost",
-  "fault store answer lost",
+  "fault store response lost",
   "fault store late effect",
   "fault store full",
-  "fault store delete refused",
-  "fault store delete answer lost",
-  "fault store list refused",
-  "fault store ghost create",
-  "fault store data created late, behind its delete",
+  "fault store delete rejected",
+  "fault store delete response lost",
+  "fault store list rejected",
+  "fault store duplicate create",
+  "fault store data created late, after its delete",
   "slow store",
   "store marker",
   "store settled",
   "deleted data",
   "deleted wal",
   "deleted marker",
-  "fault database refused",
+  "fault database rejected",
   "fault database request lost",
-  "fault database answer lost",
+  "fault database response lost",
   "fault database late effect",
   "fault disk full",
   "fault disk sync failed",
   "fault disk write failed",
-  "fault client answer lost",
+  "fault client response lost",
   "command register",
   "command end",
   "command create_stream",
@@ -67,39 +67,39 @@ const COMMON_KINDS: readonly string[] = [
   "scrub failed",
 ];
 
-/** Of a node that is alone, whose database may be lost. */
+/** Kinds for single-node runs, which may lose their database. */
 const SINGLE_KINDS: readonly string[] = [
   "fault disk torn write",
-  "neighbour begins",
-  "neighbour dies",
+  "stand-in peer registers",
+  "stand-in peer dies",
   "command raise_ids",
   "restore",
-  "restore cut short",
+  "restore interrupted",
   "restore from a snapshot",
   "restore lost rows",
 ];
 
-/** Of several nodes. */
+/** Kinds for cluster runs. */
 const CLUSTER_KINDS: readonly string[] = [
   "command fence",
   "command resize",
   "command remove_node",
   "command finish_transfer",
   "command hand_over_stream",
-  "foreign recovery",
+  "peer recovery",
   "second recoverer",
-  "crash behind a fence",
-  "zombie refused by a tombstone",
+  "crash after a fence",
+  "zombie rejected by a tombstone",
   "node learns that it is fenced",
   "transfer",
-  "move by order",
+  "move by request",
   "move by balance",
   "move by drain",
   "node drained",
   "node left dead",
   "pause beyond every limit",
-  "fault database write of the dead",
-  "heartbeat passed by a later one",
+  "fault database write from a dead process",
+  "heartbeat out of order",
   "crash of several",
   "database restart",
   "fault database connection cut",
@@ -115,7 +115,7 @@ const CLUSTER_KINDS: readonly string[] = [
   "another registration serves",
 ];
 
-/** Fewer seeds than this prove nothing by what they miss. */
+/** The number of seeds from which a missing kind fails the suite. */
 export function seedsForAllKinds(isCluster: boolean): number {
   return isCluster ? 300 : 100;
 }

@@ -1,10 +1,10 @@
 /**
- * Everything that a seed decides before its run begins: how much load, which faults, which limits of the
- * server are made small. Printed with the seed, so that a failure says under what it happened.
+ * The options that a seed determines before its run: the load, the faults, and which server limits are reduced. They are
+ * printed with the seed, so that a failure report shows its conditions.
  */
 import type { CompactionSettings } from "../../../src/engine/compaction/settings.ts";
-import { type DiskWeather, drawDiskWeather } from "../seams/disk-weather.ts";
-import { drawWeather, type Weather } from "../seams/weather.ts";
+import { type DiskFaultProfile, drawDiskFaultProfile } from "../backends/disk-fault-profile.ts";
+import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
 
@@ -13,14 +13,17 @@ export type WalKind = "local" | "object";
 export interface SimulationOptions {
   readonly seed: string;
   readonly nodeCount: number;
-  /** Null: one node, alone. */
+  /** Null for a single-node run. */
   readonly cluster: ClusterOptions | null;
   readonly walKind: WalKind;
-  /** Client requests after which the faults end; the run goes on until it also had `crashesMin`. */
+  /** The faults end after this many client requests and at least `crashesMin` crashes. */
   readonly operations: number;
   readonly crashesMin: number;
-  /** Clients keep their pace beyond `operations`: fast ones then make a run of many thousands, which takes as long as dozens of others. */
-  readonly isTireless: boolean;
+  /**
+   * Clients keep their pace after reaching `operations`. Such a run can have many thousands of operations and take as long as
+   * dozens of others.
+   */
+  readonly keepsPace: boolean;
 
   readonly streamCount: number;
   readonly forkCount: number;
@@ -30,9 +33,9 @@ export interface SimulationOptions {
   readonly producers: number;
   readonly readers: number;
   readonly liveReaders: number;
-  /** Mean pause between two acts of a client actor, in ms. */
+  /** Mean pause between a client's actions, in ms. */
   readonly thinkMs: number;
-  /** Mean time between two acts of each nemesis, in ms; null: it stays away. */
+  /** Mean time between faults of each kind, in ms, or null for never. */
   readonly crashEveryMs: number;
   readonly powerLossChance: number;
   readonly pauseEveryMs: number | null;
@@ -43,19 +46,19 @@ export interface SimulationOptions {
   readonly clockStepEveryMs: number | null;
   readonly databaseStepMsMax: number;
   readonly restartMs: number;
-  /** Mean time between two scrubs; null: none. */
+  /** Mean time between scrubs, or null for never. */
   readonly scrubEveryMs: number | null;
-  /** Whether another node is there, which lags behind the log. */
-  readonly hasNeighbour: boolean;
+  /** Whether to add a stand-in peer that lags behind the log. */
+  readonly hasLaggingPeer: boolean;
   /**
-   * Whether the store is watched until it has settled, before the WAL is taken away or at the very end: many minutes of
-   * simulated time, in which clients do nothing.
+   * When to wait for the store to settle: before the WAL is wiped, at the very end, or never. Settling takes many idle minutes
+   * of simulated time.
    */
   readonly settling: "early" | "late" | "never";
 
-  readonly store: Weather;
-  readonly database: Weather;
-  readonly disk: DiskWeather;
+  readonly store: FaultProfile;
+  readonly database: FaultProfile;
+  readonly disk: DiskFaultProfile;
 
   /** Settings of the nodes. */
   readonly uploadBytes: number;
@@ -107,9 +110,9 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     clockStepEveryMs: sometimes(0.4, 3000, 60_000),
     databaseStepMsMax: prng.chance(0.6) ? 0 : size(10, 60_000),
     restartMs: size(10, 3000),
-    store: drawWeather(prng),
-    database: drawWeather(prng),
-    disk: drawDiskWeather(prng),
+    store: drawFaultProfile(prng),
+    database: drawFaultProfile(prng),
+    disk: drawDiskFaultProfile(prng),
     uploadBytes: size(1_500, 200_000),
     uploadIntervalMs: size(500, 60_000),
     uploadSegments: size(8, 1000),
@@ -124,17 +127,18 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     mirrorSnapshotLogBytes: size(500, 50_000),
     compaction: drawCompaction(prng),
     scrubEveryMs: sometimes(0.6, 2000, 60_000),
-    hasNeighbour: prng.chance(0.5),
+    hasLaggingPeer: prng.chance(0.5),
     settling: prng.pick(["early", "late", "never", "never", "never"]),
-    isTireless: prng.chance(0.05),
+    keepsPace: prng.chance(0.05),
   };
-  // The neighbour leaves early.
-  return { ...drawn, settling: drawn.hasNeighbour && drawn.settling === "late" ? "early" : drawn.settling, ...fixed };
+  // The stand-in peer leaves before a late settling would begin.
+  return { ...drawn, settling: drawn.hasLaggingPeer && drawn.settling === "late" ? "early" : drawn.settling, ...fixed };
 }
 
 /**
- * So small that plans of every kind come up, objects hold a few records, and streams span objects; with room in an object for
- * two small ones and a block besides, as in the product: small ones that cannot become fewer would be merged for ever.
+ * Draws limits small enough that every kind of plan occurs, objects hold only a few records, and streams span objects. As with
+ * the defaults, an object must fit two small objects plus a block. Otherwise small objects would be merged forever without
+ * becoming fewer.
  */
 function drawCompaction(prng: Prng): CompactionSettings {
   const size = (low: number, high: number): number => Math.round(prng.magnitude(low, high));
@@ -158,12 +162,12 @@ function drawCompaction(prng: Prng): CompactionSettings {
   };
 }
 
-/** Where the node keeps its WAL. */
+/** Returns the kind of WAL that the node uses. */
 export function walKindOf({ cluster, walKind }: SimulationOptions, nodeId: number): WalKind {
   return cluster?.walKinds[nodeId - 1] ?? walKind;
 }
 
-/** One line, for the report. */
+/** Formats the options as one line for the report. */
 export function describeOptions(options: SimulationOptions): string {
   return JSON.stringify(options);
 }

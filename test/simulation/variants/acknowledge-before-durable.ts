@@ -1,4 +1,4 @@
-/** Says that a segment is created as soon as it was handed over; what becomes of it nobody hears. */
+/** Reports a segment as created as soon as the write starts, and ignores its outcome. */
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";

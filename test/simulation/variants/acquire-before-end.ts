@@ -1,4 +1,4 @@
-/** Takes streams of a fenced registration for nobody's before that one is recovered and ended. */
+/** Treats the streams of a fenced registration as unowned before it has been recovered and ended. */
 import { MetadataState } from "../../../src/metadata/state/state.ts";
 
 export function acquireBeforeEnd(): () => void {
@@ -7,7 +7,7 @@ export function acquireBeforeEnd(): () => void {
     const ownership = ownerOf.call(this, entry);
     return ownership?.recovering === true ? null : ownership;
   };
-  // Counted in the same way: it is what becomes of the streams that must show.
+  // Adjust the counts to match, so that the run fails on what happens to the streams and not on the count invariant.
   MetadataState.prototype.ownedCounts = function (this: MetadataState): ReturnType<MetadataState["ownedCounts"]> {
     return new Map([...ownedCounts.call(this)].filter(([{ state }]) => state !== "fenced"));
   };

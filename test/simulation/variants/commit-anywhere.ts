@@ -13,7 +13,7 @@ export function commitAnywhere({ metadata }: NodeCore): void {
   const forgetful = new Proxy(view, {
     get(target, name) {
       if (name === ("registration" satisfies keyof View))
-        return (...words: Parameters<View["registration"]>) => forgotten(target.registration(...words));
+        return (...args: Parameters<View["registration"]>) => forgotten(target.registration(...args));
       const value: unknown = Reflect.get(target, name, target);
       return typeof value === "function" ? value.bind(target) : value;
     },

@@ -1,9 +1,9 @@
-/** What compaction must carry on, dropped. */
+/** Variants in which compaction drops data that it must keep. */
 
 import type { NodeCore } from "../../../src/core/node-core.ts";
 import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
 
-/** Tail states of streams whose records are merged. */
+/** Drops the tail states of the merged streams. */
 export function dropTailStates(): () => void {
   const { startPart } = DataObjectWriter.prototype;
   DataObjectWriter.prototype.startPart = function (this: DataObjectWriter, streamId, _tail, kept): void {
@@ -14,14 +14,14 @@ export function dropTailStates(): () => void {
   };
 }
 
-/** The node that compacts now, for the variant below: runs come one after the other. */
+/** The current node, used by the variant below. One variable suffices because runs are sequential. */
 let compacting: NodeCore | null = null;
 
 export function noteCompacting(core: NodeCore): void {
   compacting = core;
 }
 
-/** Records below a stream's own trim point, whatever forks still read there. */
+/** Drops the records below a stream's trim point even if forks still read them. */
 export function dropWhatForksNeed(): () => void {
   const { startPart } = DataObjectWriter.prototype;
   DataObjectWriter.prototype.startPart = function (this: DataObjectWriter, streamId, tail, kept): void {

@@ -1,4 +1,4 @@
-/** Every delete passes, whatever the bucket says of the log. */
+/** Allows every delete without first writing a marker to the bucket. */
 import { DeleteGuard } from "../../../src/engine/gc/delete-guard.ts";
 
 export function deleteBeforeMarker(): () => void {

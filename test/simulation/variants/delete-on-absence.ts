@@ -1,24 +1,24 @@
-/** Removal by a list: what the store holds and the metadata does not name as live is taken for garbage. */
+/** Garbage collection by listing: deletes every data object that the metadata does not list as live. */
 
 import type { NodeCore } from "../../../src/core/node-core.ts";
 import type { NodeDeps } from "../../../src/core/options.ts";
 import { GarbageCollector } from "../../../src/engine/gc/collector.ts";
 
-type Parts = Pick<NodeDeps, "store"> & { readonly clusterId: string };
+type CurrentNode = Pick<NodeDeps, "store"> & { readonly clusterId: string };
 
-/** Of the node that lives; runs have one at a time. */
-let parts: (Parts & { readonly core: NodeCore }) | null = null;
+/** The current node. Runs of this variant have only one at a time. */
+let current: (CurrentNode & { readonly core: NodeCore }) | null = null;
 
-export function watchParts(core: NodeCore, components: NodeDeps): void {
-  parts = { store: components.store, clusterId: components.settings.clusterId, core };
+export function trackNode(core: NodeCore, components: NodeDeps): void {
+  current = { store: components.store, clusterId: components.settings.clusterId, core };
 }
 
 export function deleteOnAbsence(): () => void {
   const { round } = GarbageCollector.prototype;
   GarbageCollector.prototype.round = async function (this: GarbageCollector): Promise<void> {
     await round.call(this);
-    if (parts === null) return;
-    const { store, clusterId, core } = parts;
+    if (current === null) return;
+    const { store, clusterId, core } = current;
     const live = new Set<number>();
     for (const { objectId, state } of core.metadata.view.objects()) if (state === "live") live.add(objectId);
     const page = await store.list(`${clusterId}/data/`, { after: null, limit: 1000 });
@@ -27,6 +27,6 @@ export function deleteOnAbsence(): () => void {
   };
   return () => {
     GarbageCollector.prototype.round = round;
-    parts = null;
+    current = null;
   };
 }

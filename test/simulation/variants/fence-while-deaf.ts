@@ -4,19 +4,19 @@ import type { NodeCore } from "../../../src/core/node-core.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
 import type { HeartbeatMonitor } from "../../../src/metadata/membership/heartbeat-monitor.ts";
 
-type Watch = Pick<HeartbeatMonitor, "isServing" | "node" | "nodes" | "poll" | "recovery" | "silentForMs" | "takesStreams">;
+type MonitorMethods = Pick<HeartbeatMonitor, "isServing" | "node" | "nodes" | "poll" | "recovery" | "silentForMs" | "takesStreams">;
 
 export function fenceWhileDeaf({ metadata }: NodeCore, { clock }: { readonly clock: Clock }): void {
-  const watches = new WeakMap<HeartbeatMonitor, Watch>();
-  const deafened = (watch: HeartbeatMonitor): Watch => ({
-    isServing: (name) => watch.isServing(name),
-    takesStreams: (name) => watch.takesStreams(name),
-    nodes: () => watch.nodes(),
-    poll: () => watch.poll(),
-    recovery: (victim) => watch.recovery(victim),
-    silentForMs: (name) => watch.silentForMs(name),
+  const wrappers = new WeakMap<HeartbeatMonitor, MonitorMethods>();
+  const wrap = (monitor: HeartbeatMonitor): MonitorMethods => ({
+    isServing: (name) => monitor.isServing(name),
+    takesStreams: (name) => monitor.takesStreams(name),
+    nodes: () => monitor.nodes(),
+    poll: () => monitor.poll(),
+    recovery: (victim) => monitor.recovery(victim),
+    silentForMs: (name) => monitor.silentForMs(name),
     node: (name) => {
-      const seen = watch.node(name);
+      const seen = monitor.node(name);
       return seen === null ? null : { ...seen, stalledMs: clock.monotonicMs() - seen.changedMs };
     },
   });
@@ -24,10 +24,10 @@ export function fenceWhileDeaf({ metadata }: NodeCore, { clock }: { readonly clo
   const real = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(metadata), property);
   Object.defineProperty(metadata, property, {
     get: () => {
-      const watch: HeartbeatMonitor | null = real?.get?.call(metadata) ?? null;
-      if (watch === null) return null;
-      const known = watches.get(watch) ?? deafened(watch);
-      watches.set(watch, known);
+      const monitor: HeartbeatMonitor | null = real?.get?.call(metadata) ?? null;
+      if (monitor === null) return null;
+      const known = wrappers.get(monitor) ?? wrap(monitor);
+      wrappers.set(monitor, known);
       return known;
     },
   });

@@ -1,4 +1,4 @@
-/** Drops every settled session at each sweep, with the tail state that the log cache keeps for it. */
+/** Each sweep drops every settled session, along with the tail state that the log cache holds for it. */
 import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import { SessionTable } from "../../../src/streams/sessions/session-table.ts";
 

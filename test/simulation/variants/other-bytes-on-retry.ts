@@ -1,4 +1,4 @@
-/** Makes the header of a segment anew for each further try of its number, so that the bytes differ. */
+/** Rebuilds the segment header on each retry, so that the retry writes different bytes. */
 import { decodeSegment, encodeSegmentHeader, isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
@@ -13,7 +13,7 @@ export class OtherBytesOnRetry extends WalStoreWrapper {
     if (tries === 1 || isTombstone(bytes)) return this.inner.create(registration, number, bytes);
     const marks = decodeSegment(bytes, registration, number);
     const changed = bytes.slice();
-    // Marks that say less are as true as the first ones.
+    // Lower values in the header are still valid.
     encodeSegmentHeader(changed, { registration, number, trimPoint: 0, durableNumber: Math.max(0, marks.durableNumber - tries) });
     return this.inner.create(registration, number, changed);
   }

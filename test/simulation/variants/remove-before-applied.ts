@@ -1,4 +1,4 @@
-/** Removal waits for nobody: it takes what this node has applied for what every node has. */
+/** Garbage collection does not wait for other nodes: it assumes that they have applied as much as this node. */
 import { MetadataLog } from "../../../src/metadata/metadata-log.ts";
 
 export function removeBeforeApplied(): () => void {

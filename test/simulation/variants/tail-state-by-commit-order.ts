@@ -3,7 +3,7 @@ import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 
 /** The private fields of `StreamReader` that this variant uses. */
-interface ReaderParts {
+interface ReaderFields {
   readonly metadata: StreamReader["metadata"];
   readonly objects: StreamReader["objects"];
 }
@@ -11,7 +11,7 @@ interface ReaderParts {
 export function chooseTailStateByCommitOrder(): () => void {
   const { readTailState } = StreamReader.prototype;
   StreamReader.prototype.readTailState = async function (this: StreamReader, streamId: number): Promise<TailState | null> {
-    const { metadata, objects } = this as unknown as ReaderParts;
+    const { metadata, objects } = this as unknown as ReaderFields;
     for (const object of metadata.view.liveObjectsOf(streamId).toReversed()) {
       const state = await objects.readTailState(object, streamId);
       if (state !== null && state !== "object_missing") return state;

@@ -1,4 +1,4 @@
-/** Leaves the first segment of each interval out of its objects, and commits the interval all the same. */
+/** Omits the first segment of each range from the uploaded objects, but still commits the whole range. */
 import { Uploader } from "../../../src/engine/upload/uploader.ts";
 
 export function uploadNoPrefix(): () => void {

@@ -1,25 +1,24 @@
 /**
- * Nodes that are broken on purpose: each must be caught by some seed, or the checkers prove nothing. A
- * variant puts another component in, or replaces one method of the real ones for as long as it is
- * installed; the server itself knows nothing of it.
+ * Deliberately broken nodes that test the checkers: some seed must catch each one. A variant substitutes a component, or
+ * patches a method while it is installed. The server has no code for variants.
  */
 
 import { COMPACTION_SETTINGS } from "../../../src/engine/compaction/settings.ts";
+import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { NodeFactory } from "../cluster/cluster.ts";
 import { composeNodeFactory } from "../cluster/compose-node.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
-import { CALM } from "../seams/weather.ts";
 import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
 import { AcknowledgeOutOfOrder } from "./acknowledge-out-of-order.ts";
 import { acquireBeforeEnd } from "./acquire-before-end.ts";
 import { commitAnywhere } from "./commit-anywhere.ts";
 import { dropTailStates, dropWhatForksNeed, noteCompacting } from "./compaction-drops.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
-import { deleteOnAbsence, watchParts } from "./delete-on-absence.ts";
+import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
-import { takeLateForRefused } from "./late-is-refused.ts";
+import { treatTimeoutAsRejection } from "./late-is-refused.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
@@ -33,15 +32,15 @@ export interface Variant {
   readonly fault: string;
   readonly factory: NodeFactory;
   /**
-   * Several nodes are needed to see it; with what their seeds have in common, so that few of them show what only some runs would
-   * come to. Null: one node is enough. @default null
+   * Set if the fault only shows with several nodes. Holds options shared by all seeds, which make the fault's conditions
+   * common. If omitted, the variant runs on one node.
    */
   readonly cluster?: ClusterConditions;
-  /** Breaks the process that runs it; returns what mends it again. */
+  /** Patches the classes in this process. Returns a function that undoes the patch. */
   readonly install: () => () => void;
 }
 
-/** What is not drawn, of runs of several nodes. */
+/** Options of a cluster run that are fixed instead of drawn from the seed. */
 export interface ClusterConditions {
   readonly options?: Partial<SimulationOptions>;
   readonly cluster?: Partial<ClusterOptions>;
@@ -49,15 +48,15 @@ export interface ClusterConditions {
 
 const nothing = () => () => {};
 
-/** Nodes whose WALs others can take over, and soon do. */
-const FOREIGN_RECOVERIES: Partial<ClusterOptions> = {
+/** WALs that other nodes can take over, with a short failover timeout. */
+const PEER_RECOVERIES: Partial<ClusterOptions> = {
   walKinds: Array.from({ length: NODES_MAX }, () => "object" as const),
   database: "postgres",
   failoverTimeoutMs: 2000,
 };
 
-/** Nodes recover the WALs of others piece by piece, and are struck while they do. */
-const STRUCK_RECOVERERS: ClusterConditions = {
+/** Nodes recover their peers' WALs in small batches, and crash or pause while doing so. */
+const INTERRUPTED_RECOVERIES: ClusterConditions = {
   options: {
     thinkMs: 50,
     crashEveryMs: 3000,
@@ -66,75 +65,75 @@ const STRUCK_RECOVERERS: ClusterConditions = {
     uploadIntervalMs: 60_000,
     uploadBytes: 200_000,
     uploadSegments: 1000,
-    store: { ...CALM, delayMs: 20 },
-    database: CALM,
+    store: { ...NO_FAULTS, delayMs: 20 },
+    database: NO_FAULTS,
     compaction: { ...COMPACTION_SETTINGS, depthMax: 2, intervalMs: 200 },
   },
-  cluster: { ...FOREIGN_RECOVERIES, recoveryBatchBytes: [300, 4000, 300, 4000, 300], strikeRecoveryChance: 1, neverRestartChance: 0 },
+  cluster: { ...PEER_RECOVERIES, recoveryBatchBytes: [300, 4000, 300, 4000, 300], strikeRecoveryChance: 1, neverRestartChance: 0 },
 };
 
-/** Many small segments under way at once, some of which get lost while their nodes die. */
+/** Many small segments are in flight concurrently, and some are lost as their nodes crash. */
 const LOST_SEGMENTS: ClusterConditions = {
   options: {
     crashEveryMs: 2000,
     pauseEveryMs: null,
     thinkMs: 20,
     segmentBytes: 500,
-    store: { ...CALM, delayMs: 20, loseRequestChance: 0.04, timeoutMs: 3000 },
+    store: { ...NO_FAULTS, delayMs: 20, loseRequestChance: 0.04, timeoutMs: 3000 },
   },
-  cluster: FOREIGN_RECOVERIES,
+  cluster: PEER_RECOVERIES,
 };
 
-/** Nodes that are cut off from the database go on with what they own, and others take them for dead. */
+/** Nodes that are cut off from the database keep serving their streams while the others consider them dead. */
 const PARTITIONS: ClusterConditions = {
   options: { appenders: 5, thinkMs: 50, crashEveryMs: 20_000, pauseEveryMs: null, databaseOutageEveryMs: null },
-  cluster: { ...FOREIGN_RECOVERIES, partitionEveryMs: 1000, databaseRestartEveryMs: null },
+  cluster: { ...PEER_RECOVERIES, partitionEveryMs: 1000, databaseRestartEveryMs: null },
 };
 
 export const VARIANTS: readonly Variant[] = [
   {
     name: "acknowledge-before-durable",
-    fault: "an append is acknowledged when its segment was handed to the WAL store, not when it is durable",
+    fault: "an append is acknowledged when its segment write starts, before it is durable",
     factory: composeNodeFactory({ wal: (wal) => new AcknowledgeBeforeDurable(wal) }),
     install: nothing,
   },
   {
     name: "session-dropped-before-upload",
-    fault: "an idle session is dropped, and its tail state with it, before a data object holds that",
+    fault: "an idle session and its tail state are dropped before the tail state is uploaded",
     factory: composeNodeFactory(),
     install: forgetSessionsBeforeUpload,
   },
   {
     name: "tail-state-by-commit-order",
-    fault: "of a stream's tail states the one in the object committed first counts, not the one with the highest change number",
+    fault: "the tail state is taken from the object committed first, not by highest change number",
     factory: composeNodeFactory(),
     install: chooseTailStateByCommitOrder,
   },
   {
     name: "upload-no-prefix",
-    fault: "an upload leaves out the first segment of the interval that it commits",
+    fault: "an upload omits the first segment of the range that it commits",
     factory: composeNodeFactory(),
     install: uploadNoPrefix,
   },
   {
     name: "compaction-drops-tail-states",
-    fault: "compaction carries the records of streams on and not their tail states",
+    fault: "compaction keeps the records of streams but drops their tail states",
     factory: composeNodeFactory(),
     install: dropTailStates,
   },
   {
     name: "compaction-drops-what-forks-need",
-    fault: "compaction drops what a stream itself has trimmed, though forks still read it",
+    fault: "compaction drops trimmed records that forks still read",
     factory: composeNodeFactory({ core: noteCompacting }),
     install: dropWhatForksNeed,
   },
   {
     name: "removal-before-mirror",
-    fault: "what leaves the store does not wait until the mirror of the command log holds what allows it",
+    fault: "objects are deleted before the mirror holds the command that allows it",
     factory: composeNodeFactory({
       core: ({ mirror }) => {
         const real = mirror?.cover.bind(mirror);
-        // A start still waits; the removal gate asks behind it.
+        // Startup still waits for the mirror. Only the later calls, from the delete guard, skip the wait.
         let isStarted = false;
         if (mirror !== null && real !== undefined)
           mirror.cover = async (index) => {
@@ -148,7 +147,7 @@ export const VARIANTS: readonly Variant[] = [
   },
   {
     name: "other-bytes-on-retry",
-    fault: "a segment number is tried again with other bytes: its header is made anew",
+    fault: "a segment write is retried with different bytes: its header is rebuilt",
     factory: composeNodeFactory({ wal: (wal) => new OtherBytesOnRetry(wal) }),
     install: nothing,
   },
@@ -160,8 +159,8 @@ export const VARIANTS: readonly Variant[] = [
   },
   {
     name: "delete-on-absence",
-    fault: "objects are deleted because the metadata does not name them as live, and not because it names them as destroyed",
-    factory: composeNodeFactory({ core: watchParts }),
+    fault: "objects are deleted because the metadata does not list them as live, not because it lists them as destroyed",
+    factory: composeNodeFactory({ core: trackNode }),
     install: deleteOnAbsence,
   },
   {
@@ -172,7 +171,7 @@ export const VARIANTS: readonly Variant[] = [
   },
   {
     name: "no-wal-fence",
-    fault: "the WAL of a fenced node gets no end in the store, so that the node may go on writing it",
+    fault: "no tombstone is stored in a fenced node's WAL, so the node can keep writing to it",
     factory: composeNodeFactory({ wal: (wal) => new NoWalFence(wal) }),
     cluster: PARTITIONS,
     install: nothing,
@@ -186,52 +185,52 @@ export const VARIANTS: readonly Variant[] = [
   },
   {
     name: "acquire-before-end",
-    fault: "a stream is acquired without a look whether its owner's registration has ended",
+    fault: "a stream is acquired before its owner's registration has ended",
     factory: composeNodeFactory(),
     cluster: PARTITIONS,
     install: acquireBeforeEnd,
   },
   {
     name: "late-is-refused",
-    fault: "a stream is served on where the answer to its release is late, as if that had been refused",
-    factory: composeNodeFactory({ core: takeLateForRefused }),
+    fault: "a node keeps serving a stream when its release times out, as if the release had been rejected",
+    factory: composeNodeFactory({ core: treatTimeoutAsRejection }),
     cluster: PARTITIONS,
     install: nothing,
   },
   {
     name: "fence-while-deaf",
-    fault: "a node fences others for heartbeats that it could not see, or that nobody could send",
+    fault: "a node fences its peers for heartbeats that were missed during a database outage",
     factory: composeNodeFactory({ core: fenceWhileDeaf }),
-    cluster: { options: { databaseOutageEveryMs: 5000 }, cluster: FOREIGN_RECOVERIES },
+    cluster: { options: { databaseOutageEveryMs: 5000 }, cluster: PEER_RECOVERIES },
     install: nothing,
   },
   {
     name: "commit-anywhere",
-    fault: "an upload is committed though another one has covered a part of its interval of the WAL",
+    fault: "an upload is committed although another commit already covers part of its WAL range",
     factory: composeNodeFactory({ core: commitAnywhere }),
-    cluster: STRUCK_RECOVERERS,
+    cluster: INTERRUPTED_RECOVERIES,
     install: nothing,
   },
   {
     name: "acknowledge-out-of-order",
-    fault: "a segment of the WAL counts as durable before those below it do",
+    fault: "a WAL segment counts as durable before its own write completes, once a later one is",
     factory: composeNodeFactory({ wal: (wal) => new AcknowledgeOutOfOrder(wal) }),
     cluster: LOST_SEGMENTS,
     install: nothing,
   },
 ];
 
-/** What a seed decides for a run that `variant` must not survive. */
+/** Draws the options of a run that should catch `variant`. */
 export function drawVariantOptions(variant: Variant, seed: string, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
   const { cluster } = variant;
   return cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
 }
 
-/** Throws where there is no variant of that name. */
+/** Throws if there is no variant with that name. */
 export function findVariant(name: string): Variant {
   const variant = VARIANTS.find((candidate) => candidate.name === name);
   if (variant === undefined) {
-    throw new Error(`no variant ${JSON.stringify(name)}; there are ${VARIANTS.map((known) => known.name).join(", ")}`);
+    throw new Error(`unknown variant ${JSON.stringify(name)}; expected one of ${VARIANTS.map((known) => known.name).join(", ")}`);
   }
   return variant;
 }

@@ -1,4 +1,4 @@
-/** A WAL store that passes everything on; broken ones replace a method. */
+/** A WAL store that delegates every call. Subclasses override a method to break it. */
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 

@@ -1,7 +1,4 @@
-/**
- * While a run is under way, everything that would let the real world in throws: a server that reads the
- * real clock or draws real chance could not be replayed from its seed.
- */
+/** Makes the real clock, randomness, timers and network throw during a run. A server that used them could not be replayed from its seed. */
 
 type Restore = () => void;
 
@@ -9,10 +6,10 @@ export function forbidRealWorld(): Restore {
   const restores: Restore[] = [];
   const forbid = <T extends object>(owner: T, name: keyof T & string): void => {
     const original = owner[name];
-    const refuse = (): never => {
+    const reject = (): never => {
       throw new Error(`${name} called inside a simulated run`);
     };
-    owner[name] = refuse as T[keyof T & string];
+    owner[name] = reject as T[keyof T & string];
     restores.push(() => {
       owner[name] = original;
     });

@@ -1,7 +1,6 @@
 /**
- * The one source of chance of a simulated run: sfc32 (Chris Doty-Humphrey, PractRand), seeded from a
- * text. Each part of the simulator draws from a branch of its own, named after it, so that a part which
- * draws once more does not change what the others draw.
+ * The only source of randomness in a run: sfc32 (Chris Doty-Humphrey, PractRand), seeded from a string. Each part of the
+ * simulator uses its own named branch, so that an extra draw in one part does not change the values in the others.
  */
 import type { Random } from "../../../src/lib/random.ts";
 
@@ -20,7 +19,7 @@ export class Prng implements Random {
     for (let i = 0; i < 12; i++) this.next();
   }
 
-  /** An independent sequence, the same for the same seed and name. */
+  /** Returns an independent generator, determined by the seed and the name. */
   branch(name: string): Prng {
     return new Prng(`${this.seed}/${name}`);
   }
@@ -46,12 +45,12 @@ export class Prng implements Random {
     return bytes;
   }
 
-  /** Uniform whole number in [0, bound). */
+  /** Uniform integer in [0, bound). */
   below(bound: number): number {
     return Math.floor(this.fraction() * bound);
   }
 
-  /** Uniform whole number in [low, high]. */
+  /** Uniform integer in [low, high]. */
   between(low: number, high: number): number {
     return low + this.below(high - low + 1);
   }
@@ -67,12 +66,12 @@ export class Prng implements Random {
     return choice;
   }
 
-  /** Exponentially distributed around `mean`: mostly small, now and then several times as much. */
+  /** Exponentially distributed with the given mean. */
   around(mean: number): number {
     return -Math.log(1 - this.fraction()) * mean;
   }
 
-  /** A number between `low` and `high`, small orders of magnitude as likely as large ones. */
+  /** Log-uniform between `low` and `high`: every order of magnitude is equally likely. */
   magnitude(low: number, high: number): number {
     return Math.exp(Math.log(low) + this.fraction() * (Math.log(high) - Math.log(low)));
   }

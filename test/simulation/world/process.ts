@@ -1,12 +1,11 @@
 /**
- * One life of a simulated server process, from start to death. Everything that reaches the program
- * inside (a timer, an answer of a store, a request of a client) passes through `deliver`: at once while
- * it runs, after `resume` while it is paused, never once it is dead. That is all a death is: the object
- * graph is abandoned, and nothing it still does can be seen outside.
+ * A simulated server process. Every input (a timer, a backend response, a client request) passes through `deliver`, which runs
+ * it immediately, defers it while the process is paused, or drops it if the process is dead. Killing a process therefore just
+ * abandons its objects: nothing that they still do is visible outside.
  */
 import type { Scheduler } from "./scheduler.ts";
 
-/** `kill`: the process is gone, the host stays. `power_loss`: what its files had not synced is lost too. */
+/** `kill` ends only the process. `power_loss` also loses unsynced writes. */
 export type DeathKind = "kill" | "power_loss";
 
 export class SimProcess {
@@ -15,7 +14,7 @@ export class SimProcess {
   readonly #onDeath = new Set<(kind: DeathKind) => void>();
 
   constructor(
-    /** `node 1, life 3`. */
+    /** For example `node 1, life 3`. The name also seeds the process's randomness, so changing it changes every run. */
     readonly name: string,
     private readonly scheduler: Scheduler,
   ) {}
@@ -33,12 +32,12 @@ export class SimProcess {
     else if (this.#state === "paused") this.#parked.push(run);
   }
 
-  /** As SIGSTOP: time goes on, nothing runs. */
+  /** Like SIGSTOP: time passes, but nothing runs. */
   pause(): void {
     if (this.#state === "running") this.#state = "paused";
   }
 
-  /** As SIGCONT: what came due meanwhile arrives now, in an order that is drawn. */
+  /** Like SIGCONT: the deferred inputs are delivered in random order. */
   resume(): void {
     if (this.#state !== "paused") return;
     this.#state = "running";
@@ -55,7 +54,7 @@ export class SimProcess {
     this.#onDeath.clear();
   }
 
-  /** Returns a function that ends the listening. */
+  /** Returns a function that unsubscribes. */
   onDeath(listener: (kind: DeathKind) => void): () => void {
     this.#onDeath.add(listener);
     return () => this.#onDeath.delete(listener);

@@ -1,11 +1,11 @@
 /**
- * Simulated time: a queue of events. One event runs at a time, and every promise continuation that it
- * caused runs before the next one, so that a run is one sequence of steps which its seed decides.
+ * Simulated time, as a queue of events. One event runs at a time, and all promise continuations that it causes run before the
+ * next event, so the seed fully determines the sequence of steps.
  *
- * Continuations are drained by `drainMicrotasks` of `bun:jsc` in the same call stack. A whole run is
- * therefore synchronous: nothing outside (I/O, real timers) can slip in between two events.
+ * `drainMicrotasks` from `bun:jsc` runs the continuations on the same call stack. A whole run is therefore synchronous, and no
+ * real I/O or timer can run between two events.
  *
- * Events due at the same time run in an order that is drawn, not in the order of scheduling.
+ * Events that are due at the same time run in random order, not in the order of scheduling.
  */
 import { drainMicrotasks } from "bun:jsc";
 import type { Prng } from "./prng.ts";
@@ -23,7 +23,7 @@ interface QueuedEvent extends SimEvent {
 }
 
 export class Scheduler {
-  /** While true, timers of all processes are late by up to seconds, as on machines that save power (`SimClock`). */
+  /** While true, the timers of all processes fire up to seconds late, as on a machine in power-saving mode. See `SimClock`. */
   isDozing = false;
   readonly #heap: QueuedEvent[] = [];
   #nowMs = 0;
@@ -33,7 +33,7 @@ export class Scheduler {
     private readonly trace: Trace,
   ) {}
 
-  /** True time since the start of the run, in ms; no node sees it. */
+  /** "True time": milliseconds since the start of the run, without drift or clock steps. Nodes cannot read it. */
   get nowMs(): number {
     return this.#nowMs;
   }
@@ -52,7 +52,7 @@ export class Scheduler {
     });
   }
 
-  /** Runs the next event and everything that it set off. False: nothing is left to run. */
+  /** Runs the next event and its continuations. Returns false if the queue is empty. */
   step(): boolean {
     for (;;) {
       const event = this.#pop();

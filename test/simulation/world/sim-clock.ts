@@ -1,13 +1,12 @@
 /**
- * The clock of one process: it runs a little fast or slow against true time, and the wall clock of its
- * host may be stepped at any moment, in either direction. The monotonic reading starts anew with each
- * life and never falls.
+ * The clock of one process. It drifts slightly from true time, and the host's wall clock can be stepped in either direction at
+ * any time. The monotonic clock starts at 0 in each process and never goes back.
  */
 import type { Clock, Timer } from "../../../src/lib/clock.ts";
 import type { SimProcess } from "./process.ts";
 import type { Scheduler } from "./scheduler.ts";
 
-/** True time 0 of every run, as a wall clock reads it. */
+/** The wall clock time at which every run starts. */
 export const WALL_ORIGIN_MS = 1_760_000_000_000;
 
 /** The wall clock of a host; outlives the processes on it. */
@@ -16,7 +15,7 @@ export class HostTime {
     private readonly scheduler: Scheduler,
     /** Seconds gained per second of true time, such as 0.0001. */
     readonly drift: number,
-    /** Ahead of true time by so much. */
+    /** How far the clock is ahead of true time. */
     public offsetMs: number,
   ) {}
 
@@ -24,16 +23,16 @@ export class HostTime {
     return Math.floor(WALL_ORIGIN_MS + this.elapsedMs() + this.offsetMs);
   }
 
-  /** Since the start of the run, as this host counts. */
+  /** Time since the start of the run, including this host's drift. */
   elapsedMs(): number {
     return this.scheduler.nowMs * (1 + this.drift);
   }
 }
 
 const DELAY_MS_MAX = 24 * 24 * 3600 * 1000;
-/** A lease is still renewed in time. */
+/** Short enough that leases are still renewed in time. */
 const DOZE_MS = 4000;
-/** Below this a timer paces work; from here on it is a poll, a back-off or a time-out. */
+/** Shorter timers pace work. Longer ones are polls, backoffs or timeouts. */
 const POLL_MS_MIN = 100;
 
 export class SimClock implements Clock {
@@ -57,7 +56,7 @@ export class SimClock implements Clock {
     return this.host.elapsedMs() - this.#originMs;
   }
 
-  /** In whole milliseconds, at least one, as the timers of the runtime are. */
+  /** Rounds the delay up to whole milliseconds, with a minimum of 1, like the runtime's timers. */
   schedule(delayMs: number, run: () => void): Timer {
     const soonestMs = this.scheduler.isDozing && delayMs >= POLL_MS_MIN ? DOZE_MS : 1;
     return this.#after(Math.min(Math.max(soonestMs, Math.ceil(delayMs)), DELAY_MS_MAX), run);
@@ -67,7 +66,7 @@ export class SimClock implements Clock {
     const trueMs = delayMs / (1 + this.host.drift);
     let isCancelled = false;
     const event = this.scheduler.schedule(trueMs, this.#label, () => {
-      // Cancelling still counts while the process is paused with the timer due.
+      // A timer that came due during a pause can still be cancelled.
       this.process.deliver(() => {
         if (!isCancelled) run();
       });

@@ -1,9 +1,6 @@
-/**
- * What happened in a run: a hash over every step in order, so that two runs can be compared by one
- * number, counts by kind, and the last lines, for whoever has to explain a failure.
- */
+/** The record of a run: a hash of all steps in order, for comparing runs; event counts by kind; and the last lines, for failure reports. */
 
-/** An event of the scheduler. Time and rank, which is drawn, tell it from all others. */
+/** A scheduler event, identified by its time and random rank. */
 export interface TracedEvent {
   readonly atMs: number;
   readonly rank: number;
@@ -17,18 +14,18 @@ export class Trace {
   #low = 0;
   #high = 0;
   #steps = 0;
-  /** The last ones, from `#steps % RECENT_LINES_MAX` on. */
+  /** A ring buffer whose oldest entry is at `#steps % RECENT_LINES_MAX`. */
   readonly #recent: (string | TracedEvent)[] = [];
   readonly #time = new Float64Array(1);
   readonly #timeWords = new Int32Array(this.#time.buffer);
   readonly counts = new Map<string, number>();
-  /** By prefix, the kinds that begin so, as of when there were `size` kinds in all. */
+  /** Caches the kinds that match each prefix. An entry is valid while the total number of kinds equals `size`. */
   readonly #kindsOf = new Map<string, { readonly size: number; readonly kinds: readonly string[] }>();
 
-  /** `onLine` gets each line as it is noted (`--verbose`). */
+  /** `onLine` receives each line as it is recorded (`--verbose`). */
   constructor(private readonly onLine: ((line: string) => void) | null = null) {}
 
-  /** Takes an event into the hash. Its text is made only where somebody reads it: most of a run are events. */
+  /** Adds an event to the hash. Its text is formatted only on demand, because most steps are events. */
   step(event: TracedEvent): void {
     this.#time[0] = event.atMs;
     this.#mix(this.#timeWords[0] ?? 0);
@@ -37,7 +34,7 @@ export class Trace {
     this.#keep(event);
   }
 
-  /** Takes a line into the hash. */
+  /** Adds a line to the hash. */
   note(line: string): void {
     const hash = Bun.hash.xxHash3(line);
     this.#mix(Number(hash & 0xffff_ffffn));
@@ -51,7 +48,7 @@ export class Trace {
     this.onLine?.(textOf(entry));
   }
 
-  /** The steps of MurmurHash3 (Austin Appleby) for 32 bits, with each of its two constants in a half of the hash. */
+  /** The 32-bit mixing steps of MurmurHash3 (Austin Appleby), using one of its two constants for each half of the hash. */
   #mix(word: number): void {
     this.#low = Math.imul(this.#low ^ word, 0x85ebca6b);
     this.#low ^= this.#low >>> 13;
@@ -59,15 +56,15 @@ export class Trace {
     this.#high ^= this.#high >>> 16;
   }
 
-  /** Counts one more of a kind; kinds that never happen over all seeds fail the suite. */
+  /** Counts an event. The suite fails if a required kind never occurs in any seed. */
   count(kind: string, times = 1): void {
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + times);
   }
 
-  /** The counts of all kinds that begin so, together. */
+  /** Sums the counts of all kinds that start with `prefix`. */
   sum(prefix: string): number {
     let known = this.#kindsOf.get(prefix);
-    // Asked all the time, while kinds that never happened before are rare.
+    // This is called often and new kinds are rare, so the list is cached.
     if (known === undefined || known.size !== this.counts.size) {
       known = { size: this.counts.size, kinds: [...this.counts.keys()].filter((kind) => kind.startsWith(prefix)) };
       this.#kindsOf.set(prefix, known);

@@ -7,7 +7,7 @@ import { HostTime, SimClock } from "./sim-clock.ts";
 import { Trace } from "./trace.ts";
 import { World } from "./world.ts";
 
-/** Three chains that sleep drawn times and draw again; returns what they did and the trace hash. */
+/** Runs three chains of random sleeps. Returns their log and the trace hash. */
 function run(seed: string): { readonly log: string; readonly hash: string } {
   const world = new World(seed);
   const process = new SimProcess("node 1, life 1", world.scheduler);
@@ -28,7 +28,7 @@ function run(seed: string): { readonly log: string; readonly hash: string } {
   return { log: log.join(" "), hash: world.trace.hash };
 }
 
-test("the same seed gives the identical trace, another seed another one", () => {
+test("the same seed gives the same trace, and another seed gives a different one", () => {
   const first = run("7");
   expect(run("7")).toEqual(first);
   expect(run("8").hash).not.toBe(first.hash);
@@ -47,7 +47,7 @@ test("promise continuations run before the next event", () => {
   expect(log).toEqual(["chain", "second"]);
 });
 
-test("a timer of a dead process never fires, one of a paused process fires when it resumes", () => {
+test("timers are deferred while a process is paused and dropped once it is dead", () => {
   const world = new World("1");
   const process = new SimProcess("node 1, life 1", world.scheduler);
   const clock = new SimClock(world.scheduler, new HostTime(world.scheduler, 0, 0), process);
@@ -67,7 +67,7 @@ test("a timer of a dead process never fires, one of a paused process fires when 
   expect(log).toEqual(["early", "end"]);
 });
 
-test("a wall clock step moves the wall clock alone", () => {
+test("stepping the wall clock does not move the monotonic clock", () => {
   const world = new World("1");
   const process = new SimProcess("node 1, life 1", world.scheduler);
   const host = new HostTime(world.scheduler, 0, 500);
@@ -78,7 +78,7 @@ test("a wall clock step moves the wall clock alone", () => {
   expect(clock.monotonicMs()).toBe(0);
 });
 
-test("the real clock and real chance throw while they are forbidden, and are back afterwards", () => {
+test("the real clock, randomness and timers throw while forbidden, and work again afterwards", () => {
   const restore = forbidRealWorld();
   try {
     expect(() => Date.now()).toThrow("inside a simulated run");
@@ -101,7 +101,7 @@ test("a throw inside an actor fails the run", () => {
   expect(world.failure?.message).toBe("actor broke");
 });
 
-test("draws are uniform enough and stay in their bounds", () => {
+test("random integers cover their whole range and stay within it", () => {
   const prng = new Prng("bounds");
   const seen = new Set<number>();
   for (let i = 0; i < 1000; i++) {
@@ -113,7 +113,7 @@ test("draws are uniform enough and stay in their bounds", () => {
   expect(prng.branch("x").next()).toBe(new Prng("bounds").branch("x").next());
 });
 
-test("counts are summed up by the beginning of their kinds, with kinds that came later", () => {
+test("sum adds up counts by prefix, including kinds that first occur later", () => {
   const trace = new Trace();
   trace.count("crash kill");
   trace.count("operation read", 2);

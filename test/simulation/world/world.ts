@@ -1,17 +1,17 @@
 /**
- * What every part of a run shares: time, chance, the trace, and the place where a failure is put down.
- * A run fails by its first failure; what throws later is a consequence.
+ * The state that all parts of a run share: time, randomness, the trace and the failure. Only the first failure is recorded,
+ * because later ones are its consequences.
  */
 
-import { Breakers } from "./breakers.ts";
+import { Breakpoints } from "./breakpoints.ts";
 import { Prng } from "./prng.ts";
 import { Scheduler } from "./scheduler.ts";
 import { Trace } from "./trace.ts";
 
-/** Steps of a run; more are a loop that simulated time does not end. */
+/** A run with more steps than this is assumed to be in an endless loop. */
 const STEPS_MAX = 3_000_000;
 
-/** A property that must hold did not. */
+/** A checked property was violated. */
 export class SimulationFailure extends Error {
   override readonly name = "SimulationFailure";
 }
@@ -20,16 +20,16 @@ export class World {
   readonly prng: Prng;
   readonly trace: Trace;
   readonly scheduler: Scheduler;
-  readonly breakers: Breakers;
+  readonly breakpoints: Breakpoints;
   #failure: Error | null = null;
-  /** While false, seams answer promptly and truly, and nobody is crashed or paused. */
+  /** While false, backends respond quickly and reliably, and no process is crashed or paused. */
   faultsOn = false;
 
   constructor(seed: string, onLine: ((line: string) => void) | null = null) {
     this.prng = new Prng(seed);
     this.trace = new Trace(onLine);
     this.scheduler = new Scheduler(this.prng.branch("scheduler"), this.trace);
-    this.breakers = new Breakers(this.trace);
+    this.breakpoints = new Breakpoints(this.trace);
   }
 
   get failure(): Error | null {
@@ -40,7 +40,7 @@ export class World {
     return this.scheduler.nowMs;
   }
 
-  /** Puts a failure down, for the caller to throw; the run ends before its next event. */
+  /** Records a failure and returns it for the caller to throw. The run ends before its next event. */
   failed(message: string): SimulationFailure {
     const failure = new SimulationFailure(`${message} (at ${this.nowMs.toFixed(3)} ms)`);
     this.record(failure);
@@ -51,21 +51,21 @@ export class World {
     if (!condition) throw this.failed(message());
   }
 
-  /** Puts down an error that escaped from somewhere it should not have. */
+  /** Records an unexpected error as the run's failure. */
   record(error: unknown): void {
     if (this.#failure !== null) return;
     this.#failure = error instanceof Error ? error : new SimulationFailure(String(error));
     this.trace.note(`failure: ${this.#failure.message}`);
   }
 
-  /** Starts an actor's work; what it throws fails the run. */
+  /** Runs an actor's work in the background. A rejection fails the run. */
   spawn(work: Promise<void>): void {
     work.catch((error: unknown) => this.record(error));
   }
 
   /**
-   * Runs events until `isDone`. Ends early by the first failure; a run that is not done after
-   * `limitMs` of true time, or that has nothing left to do, has failed.
+   * Runs events until `isDone` returns true or the run fails. The run also fails if it takes more than `limitMs` of true time,
+   * or if the event queue becomes empty.
    */
   runUntil(isDone: () => boolean, limitMs: number, what: string): void {
     const endMs = this.nowMs + limitMs;
@@ -77,9 +77,9 @@ export class World {
         this.record(error);
         return;
       }
-      if (!isStepped) this.record(new SimulationFailure(`${what}: nothing is left to run, and it has not ended`));
-      if (this.trace.steps > STEPS_MAX) this.record(new SimulationFailure(`${what}: not ended after ${STEPS_MAX} steps`));
-      if (this.nowMs > endMs) this.record(new SimulationFailure(`${what}: not ended after ${limitMs} ms`));
+      if (!isStepped) this.record(new SimulationFailure(`${what}: not finished, but no events are left`));
+      if (this.trace.steps > STEPS_MAX) this.record(new SimulationFailure(`${what}: not finished after ${STEPS_MAX} steps`));
+      if (this.nowMs > endMs) this.record(new SimulationFailure(`${what}: not finished after ${limitMs} ms`));
     }
   }
 }

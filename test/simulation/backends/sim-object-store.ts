@@ -1,14 +1,14 @@
-/** `ObjectStore` of one process over the simulated bucket: each call goes through a `ServiceLink`. */
+/** The `ObjectStore` of one process. Each call reaches the simulated bucket through a `ServiceLink`. */
 import type { DeleteOutcome, ListPage, ObjectStore } from "../../../src/storage/object-store.ts";
 import type { ServiceLink } from "./service-link.ts";
 import type { SimBucket } from "./sim-bucket.ts";
 
-/** Of a key of a delete being refused alone, in a storm. */
-const DELETE_REFUSED_CHANCE = 0.05;
-/** Of a create that arrives once more, as the earlier attempt of a client that repeats its requests; and when at the latest. */
-const GHOST_CHANCE = 0.03;
-const GHOST_MS_MAX = 240_000;
-/** Of a list page being cut shorter than asked for; real stores do that. */
+/** Probability that a single key in a batch delete fails while faults are on. */
+const DELETE_REJECTED_CHANCE = 0.05;
+/** Probability and maximum delay of a duplicate create, like an earlier attempt from a client that retries. */
+const DUPLICATE_CREATE_CHANCE = 0.03;
+const DUPLICATE_CREATE_MS_MAX = 240_000;
+/** Probability that a list page is shorter than requested, as happens with real stores. */
 const SHORT_PAGE_CHANCE = 0.3;
 
 export class SimObjectStore implements ObjectStore {
@@ -20,7 +20,7 @@ export class SimObjectStore implements ObjectStore {
   ) {}
 
   create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
-    // The caller may reuse its buffer as soon as it has the answer, or after giving up on it.
+    // Copy the bytes, because the caller may reuse its buffer after a response or a timeout.
     const sent = bytes.slice();
     this.#repeatLater(key, sent);
     return this.link.call(`create ${key}`, "write", () => this.bucket.create(key, sent));
@@ -46,16 +46,16 @@ export class SimObjectStore implements ObjectStore {
     const sent = [...keys];
     return this.link.call(`delete ${sent.length} keys`, "write", () => {
       const { prng, world } = this.link.service;
-      return this.bucket.delete(sent, () => world.faultsOn && prng.chance(DELETE_REFUSED_CHANCE));
+      return this.bucket.delete(sent, () => world.faultsOn && prng.chance(DELETE_REJECTED_CHANCE));
     });
   }
 
   #repeatLater(key: string, sent: Uint8Array): void {
     const { prng, world } = this.link.service;
-    if (!world.faultsOn || !prng.chance(GHOST_CHANCE)) return;
-    world.scheduler.schedule(prng.fraction() * GHOST_MS_MAX, `create ${key} arrives again`, () => {
-      if (this.bucket.isFull || this.bucket.isRefused(key) || this.bucket.create(key, sent) === "exists") return;
-      world.trace.count("fault store ghost create");
+    if (!world.faultsOn || !prng.chance(DUPLICATE_CREATE_CHANCE)) return;
+    world.scheduler.schedule(prng.fraction() * DUPLICATE_CREATE_MS_MAX, `create ${key} arrives again`, () => {
+      if (this.bucket.isFull || this.bucket.isRejected(key) || this.bucket.create(key, sent) === "exists") return;
+      world.trace.count("fault store duplicate create");
     });
   }
 

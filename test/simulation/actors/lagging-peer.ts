@@ -1,28 +1,27 @@
 /**
- * A second node as the others see it: a registration whose heartbeats say that it lags behind the log, by up to
- * minutes. It serves nobody; its view is what removal has to wait for. Now and then it dies without a word, and
- * another life of it comes later.
+ * A stand-in for a second node: a registration whose heartbeats report an applied index that lags by up to minutes. It serves
+ * no streams, but garbage collection must wait for it. Occasionally it dies without notice and registers again later.
  */
 
 import { nodeMarkerKey } from "../../../src/core/shared-store-check.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import type { SimBucket } from "../backends/sim-bucket.ts";
+import type { SimDatabase } from "../backends/sim-database.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
-import { NEIGHBOUR_ID } from "../checkers/store-checker.ts";
+import { LAGGING_PEER_ID } from "../checkers/store-checker.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import { CLUSTER_ID } from "../cluster/cluster.ts";
-import type { SimBucket } from "../seams/sim-bucket.ts";
-import type { SimDatabase } from "../seams/sim-database.ts";
 
 const BEAT_MS = 1000;
-/** At each beat. */
+/** Probability per heartbeat. */
 const DEATH_CHANCE = 0.01;
-/** Longer than the others wait before a heartbeat that stands still counts no more. */
+/** Longer than other nodes wait before they disregard a stalled heartbeat. */
 const DEAD_MS_MIN = 70_000;
 const DEAD_MS_MAX = 200_000;
 
-export class Neighbour extends Actor {
+export class LaggingPeer extends Actor {
   #isLeaving = false;
   #name: RegistrationName | null = null;
   #epoch = 0;
@@ -30,7 +29,7 @@ export class Neighbour extends Actor {
   #counter = 0;
   #lagMs = 0;
   #reportedIndex = 0;
-  /** Where the log ended at these times. */
+  /** Samples of the log's last index over time. */
   #samples: { readonly atMs: number; readonly index: number }[] = [];
 
   constructor(
@@ -39,19 +38,20 @@ export class Neighbour extends Actor {
     private readonly bucket: SimBucket,
     private readonly checker: LogChecker,
   ) {
+    // The name seeds this actor's randomness, so changing it changes every run.
     super(stage, "neighbour", BEAT_MS);
   }
 
-  /** Goes on behind the others' end, for as long as the store settles. */
+  /** Keeps running after the other actors have finished, while the store settles. */
   override async run(): Promise<void> {
     while (!this.#isLeaving) {
       await this.sleep(this.prng.around(BEAT_MS));
       if (!this.#isLeaving) await this.act();
     }
-    // Nobody would end what it leaves.
+    // End the registration here, because no other node would.
     if (this.#name === null && this.#epoch > 0) this.#begin();
     if (this.#name !== null) this.#insert([{ type: "end", victim: this.#name, lastNumber: 0, successor: null }]);
-    this.#fall();
+    this.#stopHeartbeats();
   }
 
   leave(): void {
@@ -60,15 +60,15 @@ export class Neighbour extends Actor {
 
   protected async act(): Promise<void> {
     if (this.#epoch === 0) {
-      // As every node it signs the roster before it first registers, and waits for room to do so.
+      // Like a real node, write the node marker before the first registration, waiting for free space if necessary.
       if (this.bucket.isFull) return;
-      this.bucket.create(nodeMarkerKey(CLUSTER_ID, NEIGHBOUR_ID), new Uint8Array(1));
+      this.bucket.create(nodeMarkerKey(CLUSTER_ID, LAGGING_PEER_ID), new Uint8Array(1));
     }
     if (this.#name === null) this.#begin();
     else if (this.prng.chance(DEATH_CHANCE)) {
-      this.#fall();
+      this.#stopHeartbeats();
       const { world } = this.stage;
-      world.trace.count("neighbour dies");
+      world.trace.count("stand-in peer dies");
       const wakesMs = world.nowMs + this.prng.magnitude(DEAD_MS_MIN, DEAD_MS_MAX);
       while (!this.#isLeaving && world.nowMs < wakesMs) await this.sleep(BEAT_MS);
       return;
@@ -77,9 +77,9 @@ export class Neighbour extends Actor {
   }
 
   #begin(): void {
-    const predecessor = this.#epoch === 0 ? null : { nodeId: NEIGHBOUR_ID, nodeEpoch: this.#epoch };
+    const predecessor = this.#epoch === 0 ? null : { nodeId: LAGGING_PEER_ID, nodeEpoch: this.#epoch };
     this.#epoch += 1;
-    const node = { nodeId: NEIGHBOUR_ID, nodeEpoch: this.#epoch };
+    const node = { nodeId: LAGGING_PEER_ID, nodeEpoch: this.#epoch };
     this.#name = node;
     this.#batch = 0;
     this.#counter = 0;
@@ -89,7 +89,7 @@ export class Neighbour extends Actor {
       node,
       addresses: { pico: null, durableStreams: null, admin: null },
       wal: { kind: "object", description: "none" },
-      // It takes no streams.
+      // Accepts no streams.
       slots: 0,
       failoverTimeoutMs: 5000,
       commandVersion: COMMAND_VERSION,
@@ -99,7 +99,7 @@ export class Neighbour extends Actor {
     this.#insert([register, ...end]);
     this.#reportedIndex = this.checker.state.appliedIndex;
     this.#samples = [];
-    this.stage.world.trace.count("neighbour begins");
+    this.stage.world.trace.count("stand-in peer registers");
   }
 
   #beat(): void {
@@ -116,19 +116,19 @@ export class Neighbour extends Actor {
     this.checker.laggard = { name: formatRegistration(registration), appliedIndex: this.#reportedIndex };
   }
 
-  /** Nothing is heard of it any more. */
-  #fall(): void {
+  /** Stops sending heartbeats. */
+  #stopHeartbeats(): void {
     this.#name = null;
     this.checker.laggard = null;
   }
 
   #insert(commands: readonly Command[]): void {
-    const proposer = this.#name ?? { nodeId: NEIGHBOUR_ID, nodeEpoch: this.#epoch };
+    const proposer = this.#name ?? { nodeId: LAGGING_PEER_ID, nodeEpoch: this.#epoch };
     const rowId = `${this.#epoch}${String(this.#batch).padStart(4, "0")}`.padStart(32, "7");
     const payload = encodeBatch(commands.map(encodeCommand));
     const { world } = this.stage;
     const outcome = this.database.insertBatch({ rowId, proposer, batch: this.#batch, payload, fences: [] }, world.nowMs, false);
-    world.check(outcome.inserted, () => `the neighbour's batch ${this.#batch} was not inserted`);
+    world.check(outcome.inserted, () => `the stand-in peer's batch ${this.#batch} was not inserted`);
     this.#batch += 1;
   }
 }

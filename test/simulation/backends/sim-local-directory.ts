@@ -1,12 +1,12 @@
-/** `WalDirectory` of one process on the disk of its host. */
+/** The `WalDirectory` of one process, on its host's simulated disk. */
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { WalDirectory, WalFile } from "../../../src/storage/file/wal-directory.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
-import { CALM_DISK, type DiskWeather } from "./disk-weather.ts";
+import { type DiskFaultProfile, NO_DISK_FAULTS } from "./disk-fault-profile.ts";
 import { never } from "./service-link.ts";
 import { type SimDisk, SimInode } from "./sim-disk.ts";
-import { type FileSeams, SimFile } from "./sim-file.ts";
+import { SimFile, type SimFileDeps } from "./sim-file.ts";
 
 export class SimLocalDirectory implements WalDirectory {
   readonly path: string;
@@ -15,13 +15,13 @@ export class SimLocalDirectory implements WalDirectory {
     private readonly world: World,
     private readonly process: SimProcess,
     private readonly disk: SimDisk,
-    private readonly stormy: DiskWeather,
+    private readonly profile: DiskFaultProfile,
   ) {
     this.path = `/sim/${disk.name}`;
   }
 
-  get #weather(): DiskWeather {
-    return this.world.faultsOn ? this.stormy : CALM_DISK;
+  get #faults(): DiskFaultProfile {
+    return this.world.faultsOn ? this.profile : NO_DISK_FAULTS;
   }
 
   lock(): Promise<void> {
@@ -63,14 +63,14 @@ export class SimLocalDirectory implements WalDirectory {
       inode.storeAll();
       this.disk.durableEntries.set(name, inode);
     });
-    return new SimFile(name, inode, this.#fileSeams());
+    return new SimFile(name, inode, this.#fileDeps());
   }
 
   open(name: string): Promise<WalFile> {
     return this.#call(`open ${name}`, () => {
       const inode = this.disk.entries.get(name);
       if (inode === undefined) throw new PicoError("storage_failed", `${this.path}/${name} does not exist`);
-      return new SimFile(name, inode, this.#fileSeams());
+      return new SimFile(name, inode, this.#fileDeps());
     });
   }
 
@@ -83,35 +83,35 @@ export class SimLocalDirectory implements WalDirectory {
     });
   }
 
-  #fileSeams(): FileSeams {
+  #fileDeps(): SimFileDeps {
     return {
       world: this.world,
       process: this.process,
       disk: this.disk,
-      weather: () => this.#weather,
+      faults: () => this.#faults,
       call: (what, operate) => this.#call(what, operate),
     };
   }
 
-  /** Local calls are never lost: they happen after a delay, unless the process died before. */
+  /** Local calls are never lost. They run after a delay, unless the process dies first. */
   #call<T>(what: string, operate: () => T): Promise<T> {
     const { world, process, disk } = this;
     const label = `${process.name} disk ${what}`;
     if (process.isDead) return never();
     world.trace.count("call disk");
-    if (world.breakers.pass(process, label, "request")) return never();
+    if (world.breakpoints.pass(process, label, "request")) return never();
     return new Promise<T>((resolve, reject) => {
-      world.scheduler.schedule(disk.prng.around(this.#weather.delayMs), label, () => {
+      world.scheduler.schedule(disk.prng.around(this.#faults.delayMs), label, () => {
         process.deliver(() => {
-          let answer: () => void;
+          let respond: () => void;
           try {
             const value = operate();
-            answer = () => resolve(value);
+            respond = () => resolve(value);
           } catch (error) {
             if (!(error instanceof PicoError)) world.record(error);
-            answer = () => reject(error);
+            respond = () => reject(error);
           }
-          if (!world.breakers.pass(process, label, "effect")) process.deliver(answer);
+          if (!world.breakpoints.pass(process, label, "effect")) process.deliver(respond);
         });
       });
     });

@@ -1,8 +1,8 @@
 /**
- * The simulated bucket: what is stored, whoever asks. `SimObjectStore` is the way of one process to it.
+ * The contents of the simulated bucket, shared by all processes. Each process accesses it through a `SimObjectStore`.
  *
- * A checker can watch it for what no caller may do, whatever it means to: create a key that was deleted
- * with other bytes, or delete what is still needed.
+ * Hooks let a checker catch forbidden operations: recreating a deleted key with different bytes, or deleting an object that is
+ * still needed.
  */
 
 import { checksum64 } from "../../../src/lib/checksum.ts";
@@ -22,18 +22,18 @@ export class SimBucket {
   /** Checksums of every key ever created. */
   readonly #created = new Map<string, bigint>();
   #sortedKeys: readonly string[] | null = null;
-  /** Refuses creates for lack of space while true. */
+  /** While true, creates fail for lack of space. */
   isFull = false;
-  /** Called when a key came into the bucket. */
+  /** Called after a key is created. */
   onCreate: (key: string, bytes: Uint8Array) => void = () => {};
-  /** Called when a create was refused because the key is there. */
+  /** Called when a create finds that the key already exists. */
   onExists: (key: string, bytes: Uint8Array, stored: Uint8Array) => void = () => {};
-  /** Refuses creates below this prefix; null: none. */
-  refusedPrefix: string | null = null;
-  /** Called before a key leaves the bucket; fails the run where it must not. */
+  /** If set, creates under this prefix are rejected. */
+  rejectedPrefix: string | null = null;
+  /** Called before a key is deleted. Fails the run if the delete is not allowed. */
   onDelete: (key: string, bytes: Uint8Array) => void = () => {};
 
-  /** Called when a key that was deleted is created again with other bytes. */
+  /** Called when a deleted key is created again with different bytes. */
   onReuse: (key: string, bytes: Uint8Array) => void = () => {};
 
   constructor(private readonly world: World) {}
@@ -48,8 +48,8 @@ export class SimBucket {
     return this.#objects.get(key)?.bytes ?? null;
   }
 
-  isRefused(key: string): boolean {
-    return this.refusedPrefix !== null && key.startsWith(this.refusedPrefix);
+  isRejected(key: string): boolean {
+    return this.rejectedPrefix !== null && key.startsWith(this.rejectedPrefix);
   }
 
   create(key: string, bytes: Uint8Array): "created" | "exists" {
@@ -58,8 +58,8 @@ export class SimBucket {
       this.world.trace.count("fault store full");
       throw new PicoError("storage_full", `store: no space for ${key}`);
     }
-    if (this.isRefused(key)) {
-      throw new PicoError("storage_failed", `store: ${key} is refused`);
+    if (this.isRejected(key)) {
+      throw new PicoError("storage_failed", `store: ${key} is rejected`);
     }
     const stored = this.#objects.get(key);
     if (stored !== undefined) {
@@ -69,8 +69,8 @@ export class SimBucket {
     const checksum = checksum64(bytes);
     const before = this.#created.get(key);
     if (before !== undefined && before !== checksum) this.onReuse(key, bytes);
-    // A request that was on its way while its caller gave it up, and the key was cleaned.
-    if (before !== undefined) this.world.trace.count(`fault store ${key.split("/")[1]} created late, behind its delete`);
+    // A delayed request arrived after its caller had timed out and the key had been deleted.
+    if (before !== undefined) this.world.trace.count(`fault store ${key.split("/")[1]} created late, after its delete`);
     this.#created.set(key, checksum);
     this.#objects.set(key, { bytes: bytes.slice(), modifiedMs: Math.floor(WALL_ORIGIN_MS + this.world.nowMs) });
     this.#sortedKeys = null;
@@ -102,20 +102,20 @@ export class SimBucket {
     return { objects, next: matching.length > limit ? (keys[keys.length - 1] ?? null) : null };
   }
 
-  /** Takes everything under a prefix away behind everybody's back. */
+  /** Deletes everything under a prefix without calling the hooks. */
   wipe(prefix: string): void {
     for (const key of this.keys()) if (key.startsWith(prefix)) this.#objects.delete(key);
-    // What a dead process has still under way may arrive after the wipe.
+    // Forget the checksums too, because a dead process's requests may arrive after the wipe.
     for (const key of [...this.#created.keys()]) if (key.startsWith(prefix)) this.#created.delete(key);
     this.#sortedKeys = null;
   }
 
-  /** `isRefused` decides for each key whether the store keeps it. */
-  delete(keys: readonly string[], isRefused: (key: string) => boolean): readonly DeleteOutcome[] {
+  /** Deletes the keys, except those for which `isRejected` returns true. */
+  delete(keys: readonly string[], isRejected: (key: string) => boolean): readonly DeleteOutcome[] {
     checkDeleteKeys(keys);
     return keys.map((key): DeleteOutcome => {
-      if (isRefused(key)) {
-        this.world.trace.count("fault store delete refused");
+      if (isRejected(key)) {
+        this.world.trace.count("fault store delete rejected");
         return { key, deleted: false, code: "SlowDown", message: "reduce your request rate" };
       }
       const object = this.#objects.get(key);

@@ -1,4 +1,4 @@
-/** `SqlStore` of one process on the simulated database: each method is one call through a `ServiceLink`. */
+/** The `SqlStore` of one process. Each method is one call to the simulated database through a `ServiceLink`. */
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { AdaptiveTimeout } from "../../../src/sql/postgres/adaptive-timeout.ts";
@@ -18,16 +18,16 @@ import type { SimProcess } from "../world/process.ts";
 import type { ServiceLink } from "./service-link.ts";
 import type { SimDatabase } from "./sim-database.ts";
 
-/** Rows handed over at a time. */
+/** The number of snapshot rows per callback. */
 const SNAPSHOT_PAGE_ROWS = 100;
-/** Of a wake-up hint getting lost, in a storm. */
+/** Probability that a wake-up notification is lost while faults are on. */
 const LOSE_WAKE_CHANCE = 0.2;
 
 export class SimSqlStore implements SqlStore {
   readonly description = "sim://database";
   readonly #lossCount: number;
-  readonly #beatPatience = new AdaptiveTimeout();
-  readonly #fencePatience = new AdaptiveTimeout();
+  readonly #heartbeatTimeout = new AdaptiveTimeout();
+  readonly #fenceTimeout = new AdaptiveTimeout();
 
   constructor(
     private readonly database: SimDatabase,
@@ -58,7 +58,7 @@ export class SimSqlStore implements SqlStore {
     const sentMs = this.link.service.world.nowMs;
     const operate = () => this.database.insertBatch(sent, sentMs, this.process.isDead);
     const name = `insertBatch ${insert.batch}`;
-    return insert.fences.length > 0 ? this.#callSoon(this.#fencePatience, name, operate) : this.#call(name, "write", operate);
+    return insert.fences.length > 0 ? this.#callWithAdaptiveTimeout(this.#fenceTimeout, name, operate) : this.#call(name, "write", operate);
   }
 
   readLog(after: number, limit: number): Promise<LogPage> {
@@ -100,7 +100,7 @@ export class SimSqlStore implements SqlStore {
   }
 
   heartbeat(beat: Omit<Heartbeat, "isMarked">): Promise<{ readonly refused: boolean; readonly nowMs: number }> {
-    return this.#callSoon(this.#beatPatience, `heartbeat ${beat.counter}`, () => this.database.heartbeat(beat));
+    return this.#callWithAdaptiveTimeout(this.#heartbeatTimeout, `heartbeat ${beat.counter}`, () => this.database.heartbeat(beat));
   }
 
   readHeartbeats(): Promise<readonly Heartbeat[]> {
@@ -111,13 +111,13 @@ export class SimSqlStore implements SqlStore {
     return this.#call("removeHeartbeat", "write", () => this.database.removeHeartbeat(registration));
   }
 
-  /** Hints come late, or not at all. */
+  /** Notifications may be delayed or lost. */
   onAppended(wake: () => void): () => void {
     const { service } = this.link;
     const end = this.database.watch(() => {
       const isLost = service.world.faultsOn && service.prng.chance(LOSE_WAKE_CHANCE);
       if (isLost || this.process.isDead) return;
-      const delayMs = service.prng.around(service.weather.delayMs);
+      const delayMs = service.prng.around(service.faults.delayMs);
       service.world.scheduler.schedule(delayMs, `${this.process.name} database wake`, () => this.process.deliver(wake));
     });
     this.process.onDeath(end);
@@ -128,24 +128,23 @@ export class SimSqlStore implements SqlStore {
     this.link.close();
   }
 
-  /** On Postgres, what a failover depends on is given up where no answer comes soon, and the next call passes it. */
-  async #callSoon<T>(patience: AdaptiveTimeout, name: string, effect: () => T): Promise<T> {
+  /** On Postgres, calls that failover depends on use a short adaptive timeout, so the next call can overtake them. */
+  async #callWithAdaptiveTimeout<T>(timeout: AdaptiveTimeout, name: string, effect: () => T): Promise<T> {
     if (this.database.kind !== "postgres") return this.#call(name, "write", effect);
     try {
-      const answer = await this.#call(name, "write", effect, patience.ms);
-      patience.recordSuccess();
-      return answer;
+      const result = await this.#call(name, "write", effect, timeout.ms);
+      timeout.recordSuccess();
+      return result;
     } catch (error) {
-      if (isPicoError(error, "unknown_outcome")) patience.recordTimeout();
+      if (isPicoError(error, "unknown_outcome")) timeout.recordTimeout();
       throw error;
     }
   }
 
-  /** What comes late reaches the file that was opened, and not the one that is in its place now. */
+  /** A late call must not reach a database that has replaced the one this store opened. */
   #call<T>(name: string, kind: "read" | "write", effect: () => T, timeoutMs?: number): Promise<T> {
     const operate = () => {
-      if (this.database.lossCount !== this.#lossCount)
-        throw new PicoError("unavailable", "this database is lost, and another one is in its place");
+      if (this.database.lossCount !== this.#lossCount) throw new PicoError("unavailable", "this database was lost and has been replaced");
       return effect();
     };
     return this.link.call(name, kind, operate, timeoutMs);

@@ -1,4 +1,4 @@
-/** The simulated seams, without faults, keep the contracts that the real ones keep. */
+/** Without faults, the simulated backends satisfy the same contracts as the real ones. */
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { describeWalStore } from "../../engine/wal/stores/wal-store-contract.ts";
@@ -7,7 +7,8 @@ import { describeObjectStore } from "../../storage/object-store-contract.ts";
 import { Prng } from "../world/prng.ts";
 import { SimProcess } from "../world/process.ts";
 import { World } from "../world/world.ts";
-import { CALM_DISK } from "./disk-weather.ts";
+import { NO_DISK_FAULTS } from "./disk-fault-profile.ts";
+import { NO_FAULTS } from "./fault-profile.ts";
 import { ServiceLink, SimService } from "./service-link.ts";
 import { SimBucket } from "./sim-bucket.ts";
 import { SimDatabase } from "./sim-database.ts";
@@ -15,9 +16,8 @@ import { SimDisk } from "./sim-disk.ts";
 import { SimLocalDirectory } from "./sim-local-directory.ts";
 import { SimObjectStore } from "./sim-object-store.ts";
 import { SimSqlStore } from "./sim-sql-store.ts";
-import { CALM } from "./weather.ts";
 
-/** A world whose events run whenever the real event loop turns, for tests that wait for real promises. */
+/** A world whose events run on each turn of the real event loop, for tests that await real promises. */
 function turningWorld(): { readonly world: World; readonly end: () => void } {
   const world = new World("contract");
   let isEnded = false;
@@ -34,15 +34,15 @@ function turningWorld(): { readonly world: World; readonly end: () => void } {
   };
 }
 
-let lives = 0;
+let incarnations = 0;
 function newProcess(world: World): SimProcess {
-  lives += 1;
-  return new SimProcess(`life ${lives}`, world.scheduler);
+  incarnations += 1;
+  return new SimProcess(`incarnation ${incarnations}`, world.scheduler);
 }
 
 describeObjectStore("simulated bucket", async () => {
   const { world, end } = turningWorld();
-  const service = new SimService(world, "store", CALM, "storage_failed");
+  const service = new SimService(world, "store", NO_FAULTS, "storage_failed");
   const bucket = new SimBucket(world);
   const open = () => new SimObjectStore(bucket, new ServiceLink(service, newProcess(world), 1));
   return { store: open(), twin: open(), dispose: async () => end() };
@@ -51,7 +51,7 @@ describeObjectStore("simulated bucket", async () => {
 for (const kind of ["sqlite", "postgres"] as const)
   describeSqlStore(`simulated database as ${kind}`, async () => {
     const { world, end } = turningWorld();
-    const service = new SimService(world, "database", CALM, "database_failed");
+    const service = new SimService(world, "database", NO_FAULTS, "database_failed");
     const database = new SimDatabase(world, kind);
     const open = async () => {
       const process = newProcess(world);
@@ -79,7 +79,7 @@ describeWalStore(
     const random = new Prng("local WAL");
     return {
       open: () => {
-        const directory = new SimLocalDirectory(world, newProcess(world), disk, CALM_DISK);
+        const directory = new SimLocalDirectory(world, newProcess(world), disk, NO_DISK_FAULTS);
         return LocalDiskWal.open({ directory, random, firstFileBytes: 4 * 4096, fileBytes: FILE_BYTES });
       },
       dispose: async () => end(),
@@ -92,7 +92,7 @@ describeWalStore(
   "object WAL over the simulated bucket",
   async () => {
     const { world, end } = turningWorld();
-    const service = new SimService(world, "store", CALM, "storage_failed");
+    const service = new SimService(world, "store", NO_FAULTS, "storage_failed");
     const bucket = new SimBucket(world);
     return {
       open: async () => new ObjectWal(new SimObjectStore(bucket, new ServiceLink(service, newProcess(world), 1)), "sim"),

@@ -1,14 +1,14 @@
-/** Gives nodes more or fewer slots; some get none until they own nothing, as before a repair, and then take streams again. */
+/** Changes the slot counts of nodes. Sometimes drains a node first, as before maintenance, by setting its slots to 0. */
 import type { LogChecker } from "../checkers/log-checker.ts";
 import type { Operator } from "../clients/operator.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 
 const SLOTS_MAX = 4;
-const LOOK_MS = 500;
-/** A node that cannot let go of its streams is not waited for any longer. */
+const POLL_MS = 500;
+/** Stop waiting after this long if the node cannot release its streams. */
 const DRAIN_MS_MAX = 60_000;
 
-export class Weigher extends Actor {
+export class Resizer extends Actor {
   constructor(
     stage: Stage,
     name: string,
@@ -32,13 +32,13 @@ export class Weigher extends Actor {
     const owned = this.#ownedCount(nodeId);
     if (!(await this.#setSlots(nodeId, 0))) return;
     const endMs = world.nowMs + DRAIN_MS_MAX;
-    while (this.#ownedCount(nodeId) > 0 && world.nowMs < endMs && !this.stage.isOver) await this.sleep(LOOK_MS);
+    while (this.#ownedCount(nodeId) > 0 && world.nowMs < endMs && !this.stage.isOver) await this.sleep(POLL_MS);
     if (owned > 0 && this.#ownedCount(nodeId) === 0) world.trace.count("node drained");
     await this.sleep(this.prng.magnitude(10, 10_000));
   }
 
   #setSlots(nodeId: number, slots: number): Promise<boolean> {
-    return this.operator.order(`${slots} slots for node ${nodeId}`, (orders) => orders.setSlots(nodeId, slots));
+    return this.operator.request(`${slots} slots for node ${nodeId}`, (admin) => admin.setSlots(nodeId, slots));
   }
 
   #ownedCount(nodeId: number): number {

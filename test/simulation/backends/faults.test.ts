@@ -3,53 +3,53 @@ import { isPicoError } from "../../../src/lib/errors.ts";
 import type { WalFile } from "../../../src/storage/file/wal-directory.ts";
 import { SimProcess } from "../world/process.ts";
 import { World } from "../world/world.ts";
-import { CALM_DISK } from "./disk-weather.ts";
+import { NO_DISK_FAULTS } from "./disk-fault-profile.ts";
+import { type FaultProfile, NO_FAULTS } from "./fault-profile.ts";
 import { ServiceLink, SimService } from "./service-link.ts";
 import { SimBucket } from "./sim-bucket.ts";
 import { SimDisk } from "./sim-disk.ts";
 import { SimLocalDirectory } from "./sim-local-directory.ts";
 import { SimObjectStore } from "./sim-object-store.ts";
-import { CALM, type Weather } from "./weather.ts";
 
 const KEY = "cluster/data/0011223344556677/1";
 
-function bucketAt(seed: string, weather: Partial<Weather>) {
+function bucketAt(seed: string, faults: Partial<FaultProfile>) {
   const world = new World(seed);
   world.faultsOn = true;
   const process = new SimProcess("node 1, life 1", world.scheduler);
-  const service = new SimService(world, "store", { ...CALM, ...weather }, "storage_failed");
+  const service = new SimService(world, "store", { ...NO_FAULTS, ...faults }, "storage_failed");
   const bucket = new SimBucket(world);
   return { world, process, service, bucket, store: new SimObjectStore(bucket, new ServiceLink(service, process, 1)) };
 }
 
-/** Runs a call to its end; what it was answered, or the code of its error. */
+/** Runs a call to completion. Returns its result or its error code. */
 function settle<T>(world: World, call: Promise<T>): T | string | null {
-  let answer: T | string | null = null;
+  let response: T | string | null = null;
   let isDone = false;
   call.then(
     (value) => {
-      answer = value;
+      response = value;
       isDone = true;
     },
     (error: unknown) => {
-      answer = isPicoError(error) ? error.code : String(error);
+      response = isPicoError(error) ? error.code : String(error);
       isDone = true;
     },
   );
   world.runUntil(() => isDone, 100_000, "call");
-  return answer;
+  return response;
 }
 
-test("a lost request and a lost answer are the same unknown outcome to the writer", () => {
+test("a lost request and a lost response both give the writer an unknown outcome", () => {
   const lostRequest = bucketAt("1", { loseRequestChance: 1 });
   expect(settle(lostRequest.world, lostRequest.store.create(KEY, new Uint8Array(3)))).toBe("unknown_outcome");
   expect(lostRequest.bucket.peek(KEY)).toBeNull();
-  const lostAnswer = bucketAt("1", { loseAnswerChance: 1 });
-  expect(settle(lostAnswer.world, lostAnswer.store.create(KEY, new Uint8Array(3)))).toBe("unknown_outcome");
-  expect(lostAnswer.bucket.peek(KEY)).toEqual(new Uint8Array(3));
+  const lostResponse = bucketAt("1", { loseResponseChance: 1 });
+  expect(settle(lostResponse.world, lostResponse.store.create(KEY, new Uint8Array(3)))).toBe("unknown_outcome");
+  expect(lostResponse.bucket.peek(KEY)).toEqual(new Uint8Array(3));
 });
 
-test("a late create takes effect after its caller has given up", () => {
+test("a late create takes effect after its caller has timed out", () => {
   const { world, store, bucket } = bucketAt("1", { lateChance: 1, timeoutMs: 100, lateMsMax: 500 });
   expect(settle(world, store.create(KEY, new Uint8Array(3)))).toBe("unknown_outcome");
   expect(bucket.peek(KEY)).toBeNull();
@@ -57,13 +57,13 @@ test("a late create takes effect after its caller has given up", () => {
   expect(bucket.peek(KEY)).not.toBeNull();
 });
 
-test("a refused create did nothing, and says so", () => {
-  const { world, store, bucket } = bucketAt("1", { refuseChance: 1 });
+test("a rejected create has no effect and fails with storage_failed", () => {
+  const { world, store, bucket } = bucketAt("1", { rejectChance: 1 });
   expect(settle(world, store.create(KEY, new Uint8Array(3)))).toBe("storage_failed");
   expect(bucket.peek(KEY)).toBeNull();
 });
 
-test("a key created again after its deletion is told to the checker, if the bytes differ", () => {
+test("recreating a deleted key calls onReuse only if the bytes differ", () => {
   const { world, store, bucket } = bucketAt("1", {});
   const reused: string[] = [];
   bucket.onReuse = (key) => reused.push(key);
@@ -75,7 +75,7 @@ test("a key created again after its deletion is told to the checker, if the byte
   expect(reused).toEqual([KEY]);
 });
 
-test("a host that is cut off gets time-outs, a service that is down refuses", () => {
+test("calls time out if the host is cut off, and are rejected if the service is down", () => {
   const { world, store, service } = bucketAt("1", {});
   service.cutHosts.add(1);
   expect(settle(world, store.create(KEY, new Uint8Array(3)))).toBe("unknown_outcome");
@@ -84,57 +84,57 @@ test("a host that is cut off gets time-outs, a service that is down refuses", ()
   expect(settle(world, store.read(KEY))).toBe("storage_failed");
 });
 
-test("a call of a dead process is never answered, whatever became of it", () => {
+test("a dead process never receives a response", () => {
   const { world, store, process } = bucketAt("1", {});
-  let isAnswered = false;
+  let hasResponded = false;
   const note = () => {
-    isAnswered = true;
+    hasResponded = true;
   };
   store.create(KEY, new Uint8Array(3)).then(note, note);
   process.die("kill");
   store.read(KEY).then(note, note);
   while (world.scheduler.step());
-  expect(isAnswered).toBe(false);
+  expect(hasResponded).toBe(false);
 });
 
-function directoryAt(seed: string, weather = CALM_DISK) {
+function directoryAt(seed: string, faults = NO_DISK_FAULTS) {
   const world = new World(seed);
   world.faultsOn = true;
   const disk = new SimDisk("host-1", world.prng.branch("disk"));
   const openAs = (name: string) => {
     const process = new SimProcess(name, world.scheduler);
-    return { process, directory: new SimLocalDirectory(world, process, disk, weather) };
+    return { process, directory: new SimLocalDirectory(world, process, disk, faults) };
   };
   return { world, disk, openAs };
 }
 
-function fileOf(answer: WalFile | string | null): WalFile {
-  if (answer === null || typeof answer === "string") throw new Error(`no file: ${answer}`);
-  return answer;
+function fileOf(response: WalFile | string | null): WalFile {
+  if (response === null || typeof response === "string") throw new Error(`no file: ${response}`);
+  return response;
 }
 
-test("a killed process keeps what it wrote, a power cut keeps what it synced", () => {
+test("unsynced writes survive a kill, and synced writes survive a power cut", () => {
   const { world, disk, openAs } = directoryAt("1");
-  const { directory } = openAs("life 1");
+  const { directory } = openAs("incarnation 1");
   const file = fileOf(settle(world, directory.create("wal-1", 8192)));
   file.write([new Uint8Array([1, 2, 3])], 0);
   settle(world, file.sync());
   file.write([new Uint8Array(4000).fill(9)], 4096);
 
-  const second = openAs("life 2").directory;
+  const second = openAs("incarnation 2").directory;
   const reopened = fileOf(settle(world, second.open("wal-1")));
   expect(settle(world, reopened.read(4096, 2))).toEqual(new Uint8Array([9, 9]));
   disk.losePower();
-  const third = fileOf(settle(world, openAs("life 3").directory.open("wal-1")));
+  const third = fileOf(settle(world, openAs("incarnation 3").directory.open("wal-1")));
   expect(settle(world, third.read(0, 3))).toEqual(new Uint8Array([1, 2, 3]));
   expect(third.sizeBytes).toBe(8192);
 });
 
-test("over many power cuts an unsynced page is seen whole, torn and absent", () => {
+test("a power cut leaves an unsynced page whole, torn or absent, depending on the seed", () => {
   const seen = new Set<string>();
   for (let seed = 0; seed < 40; seed++) {
     const { world, disk, openAs } = directoryAt(String(seed));
-    const file = fileOf(settle(world, openAs("life 1").directory.create("wal-1", 4096)));
+    const file = fileOf(settle(world, openAs("incarnation 1").directory.create("wal-1", 4096)));
     file.write([new Uint8Array(4096).fill(1)], 0);
     disk.losePower();
     const written = disk.entries.get("wal-1")?.cached.reduce((sum, byte) => sum + byte, 0);
@@ -143,12 +143,12 @@ test("over many power cuts an unsynced page is seen whole, torn and absent", () 
   expect([...seen].sort()).toEqual(["absent", "torn", "whole"]);
 });
 
-test("a file whose creation was cut short by a power cut is absent or too short", () => {
+test("a file whose creation was interrupted by a power cut is absent or too short", () => {
   const seen = new Set<string>();
   for (let seed = 0; seed < 40; seed++) {
     const { world, disk, openAs } = directoryAt(String(seed));
-    const { process, directory } = openAs("life 1");
-    world.breakers.arm(process, 3, () => process.die("power_loss"));
+    const { process, directory } = openAs("incarnation 1");
+    world.breakpoints.arm(process, 3, () => process.die("power_loss"));
     directory.create("wal-1", 8192).catch(() => {});
     while (world.scheduler.step());
     expect(process.isDead).toBe(true);
@@ -160,8 +160,8 @@ test("a file whose creation was cut short by a power cut is absent or too short"
 });
 
 test("a failed sync is reported once, and a write to that file afterwards fails the run", () => {
-  const { world, openAs } = directoryAt("1", { ...CALM_DISK, syncFailChance: 1 });
-  const file = fileOf(settle(world, openAs("life 1").directory.create("wal-1", 4096)));
+  const { world, openAs } = directoryAt("1", { ...NO_DISK_FAULTS, syncFailChance: 1 });
+  const file = fileOf(settle(world, openAs("incarnation 1").directory.create("wal-1", 4096)));
   file.write([new Uint8Array(10)], 0);
   expect(settle(world, file.sync())).toBe("storage_failed");
   expect(() => file.write([new Uint8Array(10)], 0)).toThrow("after a failed sync");
@@ -169,15 +169,15 @@ test("a failed sync is reported once, and a write to that file afterwards fails 
 
 test("the lock is held until unlock or death", () => {
   const { world, openAs } = directoryAt("1");
-  const first = openAs("life 1");
-  const second = openAs("life 2");
+  const first = openAs("incarnation 1");
+  const second = openAs("incarnation 2");
   expect(settle(world, first.directory.lock())).toBeUndefined();
   expect(settle(world, second.directory.lock())).toBe("locked");
   first.process.die("kill");
   expect(settle(world, second.directory.lock())).toBeUndefined();
 });
 
-test("a service knows for how long it was away since a moment, and counts what is still going on", () => {
+test("downMsSince sums a service's downtime, including an ongoing outage", () => {
   const { world, service } = bucketAt("1", {});
   const at = (ms: number, isDown: boolean): void => {
     world.scheduler.schedule(ms, "turn", () => {

@@ -1,9 +1,9 @@
 /**
- * The simulated database: the real SQLite statements on an in-memory database, under a clock of its own
- * that can be stepped. What is in it is durable. `SimSqlStore` is the way of one process to it.
+ * The simulated database: the real SQLite statements on an in-memory database, with its own clock that can be stepped. Its
+ * contents count as durable. Each process accesses it through a `SimSqlStore`.
  *
- * As Postgres it answers as the functions of `sql/postgres/schema.ts` do where these differ: calls of one node come by several
- * connections and pass each other, and a row has its time before others can see it.
+ * With the kind `postgres`, it imitates the functions in `src/sql/postgres/schema.ts` where they differ from SQLite: a node's
+ * calls use several connections and can be reordered, and a row gets its timestamp before it becomes visible.
  */
 import type { Database } from "bun:sqlite";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
@@ -16,38 +16,38 @@ import type { World } from "../world/world.ts";
 
 export type DatabaseKind = "sqlite" | "postgres";
 
-/** Of a row that is committed only some time after it got its time. */
+/** Probability that a row commits some time after it got its timestamp. */
 const LATE_COMMIT_CHANCE = 0.3;
 
 export class SimDatabase {
   #statements: SqliteStatements;
   #connection: Database;
-  /** Its clock is ahead of true time by so much. */
+  /** How far the database clock is ahead of true time. */
   offsetMs = 0;
-  /** By how much its clock was set back so far, all times together. */
+  /** The total by which the clock has been set back. */
   setBackMs = 0;
-  /** How often it was lost. */
+  /** How many times the database has been lost. */
   lossCount = 0;
-  /** Called after each row that was added, with that row. */
-  onRow: (row: LogRow, isOfDead: boolean) => void = () => {};
-  /** Called after each fence that was put for a counter that stood still. */
+  /** Called with each inserted log row. */
+  onRow: (row: LogRow, isFromDeadProcess: boolean) => void = () => {};
+  /** Called after each fence that is based on a stalled heartbeat counter. */
   onFence: (victim: RegistrationName) => void = () => {};
-  /** Called after each heartbeat that was taken. */
+  /** Called after each accepted heartbeat. */
   onBeat: (beat: Omit<Heartbeat, "isMarked">) => void = () => {};
-  /** Called after it was lost. */
+  /** Called after the database is lost. */
   onLost: () => void = () => {};
   /** Called after each snapshot that was written. */
   onSnapshot: (write: SnapshotWrite) => void = () => {};
-  /** Answers of the statements, until what they read is written: all nodes ask the same, again and again. Pages are by `after`. */
+  /** Caches query results until the next write, because all nodes repeat the same queries. Pages are keyed by `after`. */
   readonly #pages = new Map<number, { readonly limit: number; readonly page: LogPage }>();
   #heartbeats: readonly Heartbeat[] | null = null;
   readonly #wakes = new Set<() => void>();
   readonly #prng: Prng;
   /** True time of the last commit of a row. */
   #committedMs = 0;
-  /** How long ago the row that is being inserted got its time. */
+  /** The age of the timestamp of the row being inserted. */
   #rowAgeMs = 0;
-  /** By registration, what its heartbeats have told so far. */
+  /** The highest values that each registration's heartbeats have reported. */
   readonly #beats = new Map<string, Pick<Heartbeat, "counter" | "appliedIndex">>();
 
   constructor(
@@ -63,7 +63,7 @@ export class SimDatabase {
     return this.#statements;
   }
 
-  /** What it holds is gone for good, and an empty one is in its place. */
+  /** Replaces the database with an empty one. */
   lose(): void {
     this.lossCount += 1;
     this.#connection.close();
@@ -84,8 +84,8 @@ export class SimDatabase {
     if (byMs < 0) this.setBackMs -= byMs;
   }
 
-  /** `sentMs`: true time at which the call left its process, which may be dead by now. */
-  insertBatch(insert: BatchInsert, sentMs: number, isOfDead: boolean): BatchOutcome {
+  /** `sentMs` is the true time at which the process sent the call. The process may have died since. */
+  insertBatch(insert: BatchInsert, sentMs: number, isFromDeadProcess: boolean): BatchOutcome {
     this.#rowAgeMs = this.#drawRowAgeMs(sentMs);
     const outcome = this.statements.insertBatch(insert);
     this.#rowAgeMs = 0;
@@ -94,9 +94,9 @@ export class SimDatabase {
       if (insert.fences.length > 0) this.#heartbeats = null;
       this.#committedMs = this.world.nowMs;
       for (const { victim, counter } of insert.fences) if (counter !== null) this.onFence(victim);
-      // The nodes read what is stored, and the states are compared.
+      // Report the row as sent. Nodes read it as stored, so comparing states also checks the storage.
       const { rowId, proposer, batch, payload } = insert;
-      this.onRow({ index: outcome.index, atMs: outcome.atMs, rowId, proposer, batch, payload }, isOfDead);
+      this.onRow({ index: outcome.index, atMs: outcome.atMs, rowId, proposer, batch, payload }, isFromDeadProcess);
       for (const wake of this.#wakes) wake();
     }
     return outcome;
@@ -130,7 +130,7 @@ export class SimDatabase {
     this.statements.importPart(part);
   }
 
-  /** A server gives a row its time behind the lock that orders all inserts, and holds that until the commit. */
+  /** Postgres assigns a row's timestamp after taking the lock that orders inserts, and holds that lock until the commit. */
   #drawRowAgeMs(sentMs: number): number {
     if (this.kind !== "postgres" || !this.world.faultsOn || !this.#prng.chance(LATE_COMMIT_CHANCE)) return 0;
     return Math.floor(this.#prng.fraction() * (this.world.nowMs - Math.max(sentMs, this.#committedMs)));
@@ -138,18 +138,18 @@ export class SimDatabase {
 
   heartbeat(beat: Omit<Heartbeat, "isMarked">): { readonly refused: boolean; readonly nowMs: number } {
     this.#heartbeats = null;
-    const answer = this.statements.heartbeat(this.kind === "postgres" ? this.#unpassed(beat) : beat);
-    if (!answer.refused) this.onBeat(beat);
-    return answer;
+    const result = this.statements.heartbeat(this.kind === "postgres" ? this.#keepMonotonic(beat) : beat);
+    if (!result.refused) this.onBeat(beat);
+    return result;
   }
 
-  /** One that comes late, behind a later one of its registration, takes nothing back. */
-  #unpassed(beat: Omit<Heartbeat, "isMarked">): Omit<Heartbeat, "isMarked"> {
+  /** Keeps a heartbeat that arrives out of order from lowering the stored values. */
+  #keepMonotonic(beat: Omit<Heartbeat, "isMarked">): Omit<Heartbeat, "isMarked"> {
     const key = formatRegistration(beat.registration);
-    const kept = this.#beats.get(key);
-    if (kept !== undefined && kept.counter > beat.counter) this.world.trace.count("heartbeat passed by a later one");
-    const counter = Math.max(beat.counter, kept?.counter ?? 0);
-    const appliedIndex = Math.max(beat.appliedIndex, kept?.appliedIndex ?? 0);
+    const previous = this.#beats.get(key);
+    if (previous !== undefined && previous.counter > beat.counter) this.world.trace.count("heartbeat out of order");
+    const counter = Math.max(beat.counter, previous?.counter ?? 0);
+    const appliedIndex = Math.max(beat.appliedIndex, previous?.appliedIndex ?? 0);
     this.#beats.set(key, { counter, appliedIndex });
     return { ...beat, counter, appliedIndex };
   }
@@ -160,7 +160,7 @@ export class SimDatabase {
     return isWritten;
   }
 
-  /** `wake` is called at each insert. Returns a function that ends it. */
+  /** Calls `wake` after each insert. Returns a function that unsubscribes. */
   watch(wake: () => void): () => void {
     this.#wakes.add(wake);
     return () => this.#wakes.delete(wake);

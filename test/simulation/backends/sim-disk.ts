@@ -1,7 +1,7 @@
 /**
- * The disk of a simulated host, and what a power cut leaves of it. It outlives the processes that write
- * to it: a killed process loses nothing that it wrote (the page cache stays), a power cut loses, page by
- * page and torn at sectors, whatever was not synced, directory entries included.
+ * The disk of a simulated host, which outlives its processes. Killing a process loses no writes, because the page cache
+ * survives. A power cut can lose anything that was not synced, including directory entries, and can tear pages at sector
+ * boundaries.
  */
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
@@ -9,7 +9,7 @@ import type { SimProcess } from "../world/process.ts";
 export const PAGE_BYTES = 4096;
 const SECTOR_BYTES = 512;
 
-/** Content of a file: as processes see it, and as the platter has it. */
+/** A file's contents, both in the page cache and on disk. */
 export class SimInode {
   cached: Uint8Array;
   durable: Uint8Array;
@@ -29,7 +29,7 @@ export class SimInode {
     for (let page = Math.floor(position / PAGE_BYTES); page <= last; page++) this.dirtyPages.add(page);
   }
 
-  /** The page is on the platter as it is now, and the file there is large enough to hold it. */
+  /** Writes a cached page to disk, growing the file on disk if necessary. */
   storePage(page: number): void {
     if (this.durable.length < this.cached.length) {
       const grown = new Uint8Array(this.cached.length);
@@ -40,7 +40,7 @@ export class SimInode {
     this.durable.set(this.cached.subarray(start, start + PAGE_BYTES), start);
   }
 
-  /** What a failed write-back leaves: each page stored or not, none dirty any more, some dropped from the cache. */
+  /** Simulates a failed write-back: each page may or may not be stored, and some are evicted from the cache. */
   failPages(pages: Iterable<number>, prng: Prng): void {
     for (const page of pages) {
       const start = page * PAGE_BYTES;
@@ -49,16 +49,16 @@ export class SimInode {
     }
   }
 
-  /** The whole file is on the platter, its size too. */
+  /** Makes the whole file durable, including its size. */
   storeAll(): void {
     this.durable = this.cached.slice();
     this.dirtyPages.clear();
   }
 
-  /** Each sector of a dirty page made it to the platter or did not; then the cache is gone. */
+  /** Simulates a power cut: each sector of a dirty page may or may not be stored, and the cache is lost. */
   losePower(prng: Prng): void {
     if (this.durable.length < this.cached.length) {
-      // A file that never was synced may have any size up to the one it was growing to.
+      // An unsynced file may have any size between its durable size and its cached size.
       const grown = new Uint8Array(prng.between(this.durable.length, this.cached.length));
       grown.set(this.durable);
       this.durable = grown;
@@ -81,7 +81,7 @@ export class SimInode {
 export class SimDisk {
   /** Directory entries as processes see them. */
   entries = new Map<string, SimInode>();
-  /** Directory entries as the platter has them. */
+  /** Directory entries on disk. */
   durableEntries = new Map<string, SimInode>();
   lockHolder: SimProcess | null = null;
   /** No space for new files while true. */
@@ -107,7 +107,7 @@ export class SimDisk {
     this.durableEntries = new Map(left);
   }
 
-  /** A new, empty disk in the same host. */
+  /** Replaces the disk with an empty one. */
   wipe(): void {
     this.entries = new Map();
     this.durableEntries = new Map();
