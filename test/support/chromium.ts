@@ -1,4 +1,4 @@
-/** Debian's Chromium, for suites that need a real browser. Nothing but the pages under test may use the network. */
+/** Launches Debian's Chromium for suites that need a real browser. Only the pages under test may use the network. */
 import { existsSync } from "node:fs";
 import { type Browser, chromium } from "playwright-core";
 import { closeSuite } from "./test-report.ts";
@@ -15,12 +15,12 @@ const FLAGS = [
   "--disable-sync",
 ];
 
-/** With further flags, if any. Null where there is none. */
+/** Launches Chromium with any extra flags. Returns null if it is not installed. */
 export async function launchChromium(flags: readonly string[] = []): Promise<Browser | null> {
   return existsSync(CHROMIUM_PATH) ? chromium.launch({ executablePath: CHROMIUM_PATH, args: [...FLAGS, ...flags] }) : null;
 }
 
-/** Ends a suite that found no Chromium: a failure where `CI` is set, else a skip with its reason. Returns the exit code. */
+/** Ends a suite that found no Chromium: fails if `CI` is set, and otherwise skips with the reason. Returns the exit code. */
 export function closeWithoutChromium(): number {
   const isRequired = process.env.CI !== undefined;
   console.log(

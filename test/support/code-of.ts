@@ -1,6 +1,6 @@
 import { isPicoError } from "../../src/lib/errors.ts";
 
-/** Code of the error that `run` ends in; null where it succeeds. Other errors pass through. */
+/** Returns the code of the `PicoError` that `run` throws, or null if it succeeds. Rethrows other errors. */
 export async function codeOf(run: () => unknown): Promise<string | null> {
   try {
     await run();

@@ -1,6 +1,6 @@
 /**
- * The program run from its sources as a real process: `pico serve` on free loopback ports, and commands
- * that end by themselves. Whoever starts a node stops it.
+ * Runs the CLI from source as a real process: `pico serve` on free loopback ports, and one-shot commands. The caller must stop
+ * any node that it starts.
  */
 import { dirname, join } from "node:path";
 
@@ -13,9 +13,9 @@ export interface CommandEnd {
   readonly errors: string;
 }
 
-/** Runs one command to its end, with `input` on stdin. */
-export async function runCommand(words: readonly string[], input = ""): Promise<CommandEnd> {
-  const child = Bun.spawn([...program, ...words], { cwd: "/", env: cleanEnvironment(), stdio: [Buffer.from(input), "pipe", "pipe"] });
+/** Runs a command to completion, with `input` on stdin. */
+export async function runCommand(args: readonly string[], input = ""): Promise<CommandEnd> {
+  const child = Bun.spawn([...program, ...args], { cwd: "/", env: cleanEnvironment(), stdio: [Buffer.from(input), "pipe", "pipe"] });
   const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
   return { exitCode, output, errors };
 }
@@ -23,25 +23,25 @@ export async function runCommand(words: readonly string[], input = ""): Promise<
 export interface ServingNode {
   readonly picoUrl: string;
   readonly durableStreamsUrl: string;
-  /** Stops it gracefully; resolves with its exit code. */
+  /** Stops the node gracefully and resolves with its exit code. */
   stop(): Promise<number>;
-  /** Ends it at once, as `kill -9` does. */
+  /** Kills the node with SIGKILL. */
   kill(): Promise<number>;
 }
 
-/** Starts a node and waits until it serves. Throws with what it wrote if it ends before. */
+/** Starts a node and waits until it is serving. Throws with its stderr if it exits first. */
 export async function serveNode(dataDirectory: string, flags: readonly string[] = []): Promise<ServingNode> {
-  const words = ["serve", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--no-admin", ...flags];
-  const child = Bun.spawn([...program, ...words], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "pipe"] });
+  const args = ["serve", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--no-admin", ...flags];
+  const child = Bun.spawn([...program, ...args], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "pipe"] });
   const errors = child.stderr.text();
-  let said = "";
+  let stdout = "";
   const addresses = await new Promise<{ picoUrl: string; durableStreamsUrl: string } | null>((resolve) => {
     const read = async () => {
-      // Read to the end, so that the node never waits for a full pipe.
+      // Keep reading, so that the node never blocks on a full pipe.
       for await (const chunk of child.stdout) {
-        said += Buffer.from(chunk).toString("utf8");
-        const picoUrl = /^serving on (http:\/\/\S+)/m.exec(said)?.[1];
-        const durableStreamsUrl = /^durable streams on (http:\/\/\S+)/m.exec(said)?.[1];
+        stdout += Buffer.from(chunk).toString("utf8");
+        const picoUrl = /^serving on (http:\/\/\S+)/m.exec(stdout)?.[1];
+        const durableStreamsUrl = /^durable streams on (http:\/\/\S+)/m.exec(stdout)?.[1];
         if (picoUrl !== undefined && durableStreamsUrl !== undefined) resolve({ picoUrl, durableStreamsUrl });
       }
       resolve(null);
@@ -56,7 +56,7 @@ export async function serveNode(dataDirectory: string, flags: readonly string[] 
   return { ...addresses, stop: () => end("SIGTERM"), kill: () => end("SIGKILL") };
 }
 
-/** Variables of the person who runs the tests must not reach the program. */
+/** Removes the developer's own `PICO_` variables from the environment. */
 function cleanEnvironment(): Record<string, string> {
   const entries = Object.entries(process.env).filter(([name, value]) => value !== undefined && !name.startsWith("PICO_"));
   return Object.fromEntries(entries) as Record<string, string>;

@@ -1,6 +1,6 @@
 import type { DirectMetadata } from "./direct-metadata.ts";
 
-/** How many streams each commit closes that is applied from now on. */
+/** Records how many streams each later commit closes. */
 export function watchCloses(metadata: DirectMetadata): readonly number[] {
   const counts: number[] = [];
   metadata.onApplied((commands, outcomes) => {

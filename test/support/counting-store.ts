@@ -1,4 +1,4 @@
-/** A memory store that counts what it is asked for, and can take its time over data objects. */
+/** An in-memory store that counts calls and can throttle the creation of data objects. */
 import { type Clock, sleep } from "../../src/lib/clock.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 
@@ -9,7 +9,7 @@ export class CountingStore extends MemoryObjectStore {
   deletes = 0;
   /** How often each range of each data object was read. */
   readonly reads = new Map<string, number>();
-  /** What creates of data objects get through in a second; infinite: no delay. */
+  /** The write throughput for data objects. Infinity means no delay. */
   bytesPerSecond = Number.POSITIVE_INFINITY;
 
   constructor(private readonly clockOfStore: Clock) {
@@ -33,9 +33,9 @@ export class CountingStore extends MemoryObjectStore {
     return super.read(key, range);
   }
 
-  override list(...words: Parameters<MemoryObjectStore["list"]>): ReturnType<MemoryObjectStore["list"]> {
+  override list(...args: Parameters<MemoryObjectStore["list"]>): ReturnType<MemoryObjectStore["list"]> {
     this.lists += 1;
-    return super.list(...words);
+    return super.list(...args);
   }
 
   override delete(keys: readonly string[]): ReturnType<MemoryObjectStore["delete"]> {

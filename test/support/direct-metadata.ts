@@ -1,7 +1,6 @@
 /**
- * The metadata log without SQL, for tests of what stands on it: a proposal is a row of its own and is
- * applied in the next microtask by the real apply. `hold` keeps rows back, as a database that is away, or that does
- * not answer, would.
+ * A metadata log without SQL, for testing the layers above it. Each proposal becomes its own row, which the real `apply`
+ * applies in the next microtask. `hold` delays rows, like a database that is down or unresponsive.
  */
 import type { Clock } from "../../src/lib/clock.ts";
 import type { ClockReading } from "../../src/lib/clock-reading.ts";
@@ -20,15 +19,15 @@ export class DirectMetadata implements Metadata {
   isProposalOverdue = false;
   viewAgeMs = 0;
   lastHeartbeat: ClockReading | null = null;
-  /** What registrations say of their WAL. */
+  /** The WAL location that registrations report. */
   walLocation: WalLocation = { kind: "local", description: "test" };
-  /** What registrations are advertised with. */
+  /** The addresses that registrations advertise. */
   addresses: Addresses = { pico: null, durableStreams: null, admin: null };
   /** How far this node's estimate of the database's clock is ahead. */
   databaseOffsetMs = 0;
   readonly #held: (() => void)[] = [];
   #holding: "unsent" | "sent" | null = null;
-  /** The next batch of each registration that a test speaks for. */
+  /** The next batch number of each registration. */
   readonly #batches = new Map<string, number>();
   #listeners = new Set<Parameters<Metadata["onApplied"]>[0]>();
 
@@ -41,7 +40,7 @@ export class DirectMetadata implements Metadata {
     return this.clock.nowMs() + this.databaseOffsetMs;
   }
 
-  /** Proposals kept back by `hold`. */
+  /** The number of proposals that `hold` is delaying. */
   get heldCount(): number {
     return this.#held.length;
   }
@@ -59,7 +58,7 @@ export class DirectMetadata implements Metadata {
       commandVersion: COMMAND_VERSION,
       replaces: this.view.node(node.nodeId)?.lastEpoch ?? null,
     });
-    if (!outcome.applied) throw new Error(`register was refused: ${outcome.code}`);
+    if (!outcome.applied) throw new Error(`register was rejected: ${outcome.code}`);
     return outcome.details.firstStreamId ?? 0;
   }
 
@@ -103,7 +102,7 @@ export class DirectMetadata implements Metadata {
     return () => this.#listeners.delete(listener);
   }
 
-  /** `sent`: the database has what is proposed from now on, and nobody can take it back. */
+  /** Delays proposals until `release`. With `sent`, they count as sent to the database and cannot be withdrawn. */
   hold(as: "unsent" | "sent" = "unsent"): void {
     this.#holding = as;
   }
@@ -127,7 +126,7 @@ export class DirectMetadata implements Metadata {
       commands: [command],
     };
     const [outcome] = apply(this.view, row);
-    if (outcome === undefined) throw new Error("apply gives an outcome a command");
+    if (outcome === undefined) throw new Error("apply returned no outcome for the command");
     for (const listener of this.#listeners) listener([command], [outcome], proposer);
     return outcome;
   }

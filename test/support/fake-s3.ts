@@ -1,7 +1,7 @@
 /**
- * An S3 store on a free port of the loopback interface, for what no real one does on demand: faults by script, habits of
- * other vendors, a clock that is wrong. It checks what a store checks (signature's form and time, hash of the body) and
- * answers 400 to all that it does not model, which fails the test that closes it.
+ * A fake S3 server on a free loopback port, for behaviour that a real one cannot produce on demand: scripted faults, vendor
+ * quirks and clock skew. It validates the signature's format and time and the body hash. It responds 400 to any request that it
+ * does not model, and `stop` then throws.
  */
 import { createHash } from "node:crypto";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -21,44 +21,44 @@ export interface FakeAnswer {
   readonly body?: string | Uint8Array;
 }
 
-/** What happens to a request instead of an answer to it. */
+/** A fault that replaces the normal response to a request. */
 export type Fault =
-  /** This answer, and nothing is done. */
+  /** Sends this response without executing the request. */
   | { readonly kind: "answer"; readonly answer: FakeAnswer }
-  /** What was asked is done, and the answer changed. */
+  /** Executes the request and modifies the response. */
   | { readonly kind: "change"; readonly change: (answer: FakeAnswer) => FakeAnswer }
-  /** The connection ends; `isDone`: what was asked is done before. */
+  /** Resets the connection, after executing the request if `isDone` is set. */
   | { readonly kind: "reset"; readonly isDone: boolean }
-  /** The head and half of the body, then the connection ends. */
+  /** Sends the headers and half of the body, then closes the connection. */
   | { readonly kind: "cut" }
-  /** The head, then the body in so many parts, with a pause before each. */
+  /** Sends the headers, then the body in `parts` chunks with a pause before each. */
   | { readonly kind: "slow"; readonly parts: number; readonly pauseMs: number }
-  /** The head without a length, then so many bytes, or fewer where the other side closes before. */
+  /** Sends headers without a length, then `bytes` bytes unless the client disconnects first. */
   | { readonly kind: "flood"; readonly bytes: number }
-  /** Done, and never answered. */
+  /** Executes the request but never responds. */
   | { readonly kind: "silence" };
 
-/** How a store differs from the one that others are measured by. */
+/** The ways in which a store deviates from Amazon S3. */
 export interface Habits {
   readonly ignoresConditions?: boolean;
   readonly hasNoConditions?: boolean;
   readonly dropsMetadata?: boolean;
-  /** Keys of a list page, whatever was asked, and no word of it. */
+  /** Silently truncates list pages to this many keys. */
   readonly cutsListsAt?: number;
   readonly listsUnordered?: boolean;
   readonly hasNoBatchDelete?: boolean;
   readonly wantsContentMd5?: boolean;
   readonly refusesChecksums?: boolean;
   readonly ignoresRanges?: boolean;
-  /** Leaves deleted keys out of the answer to a delete of many. */
+  /** Omits the deleted keys from the DeleteObjects response. */
   readonly namesNoDeleted?: boolean;
-  /** Keys that it does not delete. */
+  /** Keys that cannot be deleted. */
   readonly locked?: ReadonlySet<string>;
-  /** Its clock against ours. */
+  /** How far the store's clock is ahead. */
   readonly clockAheadMs?: number;
-  /** Between a PUT and its answer, however many there are at once. */
+  /** The latency of each PUT, regardless of concurrency. */
   readonly putMs?: number;
-  /** The way to it: for each KiB of a PUT. One that is given up meanwhile never arrives. */
+  /** The upload time per KiB of a PUT. A PUT that is aborted during that time has no effect. */
   readonly uploadMsPerKib?: number;
 }
 
@@ -81,7 +81,7 @@ export class FakeS3 {
   readonly objects = new Map<string, StoredObject>();
   readonly requests: FakeRequest[] = [];
   habits: Habits;
-  /** That floods could send. */
+  /** The total bytes that `flood` faults have sent. */
   floodedBytes = 0;
   #faults: PlannedFault[] = [];
   readonly #unmodelled: string[] = [];
@@ -106,12 +106,12 @@ export class FakeS3 {
     return `http://127.0.0.1:${this.#port}`;
   }
 
-  /** The next `times` requests that match meet this fault; earlier plans come first. */
+  /** Applies the fault to the next `times` matching requests. Faults that were planned earlier take precedence. */
   plan(match: (request: FakeRequest) => boolean, fault: Fault, times = 1): void {
     this.#faults.push({ match, fault, times });
   }
 
-  /** No plan is left. */
+  /** Clears all planned faults. */
   forget(): void {
     this.#faults = [];
   }
@@ -120,7 +120,7 @@ export class FakeS3 {
     return this.requests.filter(match).length;
   }
 
-  /** Throws where something was asked that is not modelled. */
+  /** Stops the server. Throws if it received a request that it does not model. */
   async stop(): Promise<void> {
     this.#server.closeAllConnections();
     await new Promise<void>((resolve) => this.#server.close(() => resolve()));
@@ -146,7 +146,7 @@ export class FakeS3 {
     if (fault?.kind === "answer") return this.#send(response, request, fault.answer);
     if (fault?.kind === "reset" && !fault.isDone) return void incoming.socket.destroy();
     if (!(await this.#arrives(request, incoming))) return;
-    const answer = bucket === FAKE_BUCKET ? this.#answer(request) : refusal(404, "NoSuchBucket");
+    const answer = bucket === FAKE_BUCKET ? this.#execute(request) : refusal(404, "NoSuchBucket");
     if (fault?.kind === "reset") return void incoming.socket.destroy();
     if (fault?.kind === "silence") return;
     if (fault?.kind === "flood") return this.#flood(response, answer, fault.bytes);
@@ -213,7 +213,7 @@ export class FakeS3 {
     return Date.now() + (this.habits.clockAheadMs ?? 0);
   }
 
-  #answer(request: FakeRequest): FakeAnswer {
+  #execute(request: FakeRequest): FakeAnswer {
     const unsigned = this.#checkSignature(request);
     if (unsigned !== null) return unsigned;
     const { method, key, query } = request;
@@ -226,15 +226,15 @@ export class FakeS3 {
     if (key === "" && method === "GET" && query.get("list-type") === "2") return this.#list(query);
     if (key === "" && method === "POST" && query.has("delete")) return this.#deleteMany(request);
     if (key === "" && method === "HEAD") return { status: 200 };
-    return this.#refuse(`${method} /${key}?${query}`);
+    return this.#rejectUnmodelled(`${method} /${key}?${query}`);
   }
 
-  #refuse(what: string): FakeAnswer {
+  #rejectUnmodelled(what: string): FakeAnswer {
     this.#unmodelled.push(what);
     return refusal(400, "NotModelled", what);
   }
 
-  /** Null where it is as it should be. */
+  /** Returns an error response, or null if the signature is acceptable. */
   #checkSignature({ method, key, headers, body }: FakeRequest): FakeAnswer | null {
     if (method === "HEAD" && key === "" && headers.authorization === undefined) return refusal(403, "AccessDenied");
     if (!/^AWS4-HMAC-SHA256 Credential=\S+, SignedHeaders=\S*x-amz-date\S*, Signature=[0-9a-f]{64}$/.test(headers.authorization ?? "")) {
@@ -251,7 +251,7 @@ export class FakeS3 {
   }
 
   #put({ key, headers, body }: FakeRequest): FakeAnswer {
-    if (headers["if-none-match"] !== "*") return this.#refuse(`a PUT of ${key} without a condition`);
+    if (headers["if-none-match"] !== "*") return this.#rejectUnmodelled(`a PUT of ${key} without a condition`);
     if (this.habits.hasNoConditions) return refusal(501, "NotImplemented");
     if (this.objects.has(key) && !this.habits.ignoresConditions) return refusal(412, "PreconditionFailed");
     const metadata = Object.entries(headers).filter(([name]) => name.startsWith("x-amz-meta-"));
@@ -281,16 +281,16 @@ export class FakeS3 {
 
   #list(query: URLSearchParams): FakeAnswer {
     const prefix = query.get("prefix") ?? "";
-    const asked = Number(query.get("max-keys") ?? 1000);
+    const requested = Number(query.get("max-keys") ?? 1000);
     const { cutsListsAt = 1000, listsUnordered = false } = this.habits;
     const sorted = [...this.objects.keys()].filter((key) => key.startsWith(prefix)).sort();
-    // In no order, and yet the same one for every page.
+    // An arbitrary order that is stable across pages.
     const keys = listsUnordered ? sorted.sort((left, right) => (hashOf(left) < hashOf(right) ? -1 : 1)) : sorted;
     const token = query.get("continuation-token");
     const after = token ?? query.get("start-after");
     const at = after === null ? 0 : listsUnordered ? keys.indexOf(after) + 1 : keys.filter((key) => key <= after).length;
-    const page = keys.slice(at, at + Math.min(asked, cutsListsAt));
-    const isTruncated = at + page.length < keys.length && !(page.length === cutsListsAt && cutsListsAt < asked);
+    const page = keys.slice(at, at + Math.min(requested, cutsListsAt));
+    const isTruncated = at + page.length < keys.length && !(page.length === cutsListsAt && cutsListsAt < requested);
     const contents = page.map((key) => {
       const { bytes, modifiedMs } = this.objects.get(key) ?? { bytes: new Uint8Array(0), modifiedMs: 0 };
       return `<Contents><Key>${key}</Key><LastModified>${new Date(modifiedMs).toISOString()}</LastModified><Size>${bytes.length}</Size></Contents>`;
@@ -298,7 +298,7 @@ export class FakeS3 {
     const next = isTruncated ? `<NextContinuationToken>${page.at(-1)}</NextContinuationToken>` : "";
     return xml(
       200,
-      `<ListBucketResult><Name>${FAKE_BUCKET}</Name><Prefix>${prefix}</Prefix><KeyCount>${page.length}</KeyCount><MaxKeys>${asked}</MaxKeys><IsTruncated>${isTruncated}</IsTruncated>${next}${contents.join("")}</ListBucketResult>`,
+      `<ListBucketResult><Name>${FAKE_BUCKET}</Name><Prefix>${prefix}</Prefix><KeyCount>${page.length}</KeyCount><MaxKeys>${requested}</MaxKeys><IsTruncated>${isTruncated}</IsTruncated>${next}${contents.join("")}</ListBucketResult>`,
     );
   }
 
@@ -322,7 +322,7 @@ export class FakeS3 {
   }
 }
 
-export function refusal(status: number, code: string, message = "the fake refuses", more = ""): FakeAnswer {
+export function refusal(status: number, code: string, message = "rejected by the fake", more = ""): FakeAnswer {
   return xml(status, `<Error><Code>${code}</Code><Message>${message}</Message>${more}</Error>`);
 }
 

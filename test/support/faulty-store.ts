@@ -1,4 +1,4 @@
-/** A store in memory that a test may make refuse, forget and hide; each call is noted. */
+/** An in-memory store that records each call, with hooks to fail calls, lose responses and hide keys. */
 import { PicoError } from "../../src/lib/errors.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import type { DeleteOutcome, ListPage, ObjectStore } from "../../src/storage/object-store.ts";
@@ -8,19 +8,19 @@ export class FaultyStore implements ObjectStore {
   readonly description = "faulty:";
   /** `create KEY`, `read KEY`, `size KEY`, `list PREFIX`, `delete KEY,KEY`. */
   readonly calls: string[] = [];
-  /** Runs before each read has its effect. */
+  /** Runs before each read. */
   onRead: (key: string) => Promise<void> | void = () => {};
   /** Runs before each create, and may throw. */
   onCreate: (key: string) => Promise<void> | void = () => {};
   /** Runs before each delete, and may throw. */
   onDelete: (keys: readonly string[]) => Promise<void> | void = () => {};
-  /** Runs behind each create and delete that took effect, and may throw: the answer is lost. */
+  /** Runs after each create or delete has taken effect. Throw to simulate a lost response. */
   onDone: (call: "create" | "delete") => void = () => {};
   /** Runs before each page of a list, and may throw. */
   onList: (prefix: string) => Promise<void> | void = () => {};
-  /** The store's word for a key that it does not delete; null: it does. */
+  /** Returns the error code for a key that must not be deleted, or null to delete it. */
   refusal: (key: string) => string | null = () => null;
-  /** Whether a read does not find the key, though it is there. */
+  /** Returns true to make an existing key appear missing to reads. */
   hides: (key: string) => boolean = () => false;
   reversesLists = false;
   readonly inner: MemoryObjectStore;
@@ -70,20 +70,20 @@ export class FaultyStore implements ObjectStore {
 
   async close(): Promise<void> {}
 
-  /** All keys that are there. */
+  /** Returns the stored keys. */
   async keys(prefix = ""): Promise<string[]> {
     const page = await this.inner.list(prefix, { after: null, limit: 1000 });
     return page.objects.map(({ key }) => key);
   }
 
-  /** The calls since the last time, without what they named. */
+  /** Returns the names of the operations called so far, without their keys, and clears the record. */
   takeCalls(): string[] {
     return this.calls.splice(0).map((call) => call.split(" ")[0] ?? "");
   }
 }
 
 export function lostAnswer(): PicoError {
-  return new PicoError("unknown_outcome", "the answer was lost");
+  return new PicoError("unknown_outcome", "the response was lost");
 }
 
 export function failure(): PicoError {

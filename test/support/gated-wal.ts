@@ -1,10 +1,10 @@
-/** A WAL store whose creates can be held back, or made to fail. All else goes through. */
+/** A WAL store whose creates can be blocked or made to fail. Other calls pass through. */
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "../simulation/variants/wal-store-wrapper.ts";
 
 export class GatedWal extends WalStoreWrapper {
-  /** Creates that were asked for. */
+  /** The number of calls to `create`. */
   creates = 0;
   /** Thrown by every create that gets through the gate. */
   failure: Error | null = null;
@@ -27,7 +27,7 @@ export class GatedWal extends WalStoreWrapper {
   }
 }
 
-/** The option of a test node that puts a gate in place, and the gate of the node built last. */
+/** Returns a `wal` option that gives a test node a `GatedWal`, and a getter for the most recently created one. */
 export function gate(): { readonly wal: (inner: WalStore) => WalStore; readonly gated: () => GatedWal } {
   let gated: GatedWal | null = null;
   return {

@@ -2,14 +2,14 @@ import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { S3_RETRY_MS_MAX } from "../../src/storage/s3/transport/retry.ts";
 
 /**
- * The machine's clock whose pauses between tries are over at once, for stores behind a real socket. Time-outs are as
- * long as they are, or shorter by a factor where a test waits for one; monotonic time passes faster by the same.
+ * A system clock that shortens retry delays to almost nothing, for stores on a real socket. Timeouts keep their length unless a
+ * test sets `haste`, which divides them and speeds up monotonic time by the same factor.
  */
 export class HastyClock implements Clock {
   readonly #haste: number;
   readonly #aheadMs: number;
 
-  /** `aheadMs`: of the wall clock before the machine's. */
+  /** `aheadMs` is how far the wall clock is ahead of the system's. */
   constructor({ haste = 1, aheadMs = 0 }: { readonly haste?: number; readonly aheadMs?: number } = {}) {
     this.#haste = haste;
     this.#aheadMs = aheadMs;

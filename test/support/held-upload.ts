@@ -1,10 +1,10 @@
-/** Holds back what a store is given of data objects, until it is let go. All else goes through. */
+/** Blocks the creation of data objects in a store until released. Other calls pass through. */
 import type { ObjectStore } from "../../src/storage/object-store.ts";
 
 export interface HeldUpload {
-  /** Resolves when the first object is given. */
+  /** Resolves when the first create of a data object begins. */
   readonly begun: Promise<void>;
-  /** For ever: what comes later goes through. */
+  /** Releases the blocked creates and lets all later ones through. */
   letGo(): void;
 }
 

@@ -1,4 +1,4 @@
-/** A clock that moves only when the test says so. Both readings move together unless the wall is stepped. */
+/** A clock that only the test advances. Wall and monotonic time move together, except in `stepWall`. */
 import type { Clock, Timer } from "../../src/lib/clock.ts";
 
 interface Scheduled {
@@ -38,12 +38,12 @@ export class ManualClock implements Clock {
     this.wallOffsetMs += byMs;
   }
 
-  /** Time passes without any timer: the event loop is busy with something else. */
+  /** Advances time without running timers, as if the event loop were blocked. */
   stall(byMs: number): void {
     this.#monotonicMs += byMs;
   }
 
-  /** Moves time on; timers that come due run in order, and what they set off is over before the next. */
+  /** Advances time and runs the due timers in order. Each timer's continuations finish before the next timer runs. */
   async advance(byMs: number): Promise<void> {
     const endMs = this.#monotonicMs + byMs;
     for (;;) {
@@ -59,12 +59,12 @@ export class ManualClock implements Clock {
   }
 }
 
-/** Resolves when no promise of the process can go on without time or input. */
+/** Resolves once all pending promise continuations have run. */
 export function quiet(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** What the promise settles with; throws where it waits for time, which does not move meanwhile. */
+/** Awaits a promise without advancing time. Throws if it does not settle because it is waiting for a timer. */
 export async function settled<T>(promise: Promise<T> | T): Promise<T> {
   let isOver = false;
   const over = Promise.resolve(promise).finally(() => {

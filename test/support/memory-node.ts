@@ -1,4 +1,4 @@
-/** A whole node in this process: memory stores, and real listeners on any free ports of loopback. */
+/** A complete in-process node with in-memory stores and real listeners on free loopback ports. */
 
 import { CATCH_UP_BYTES } from "../../src/cli/server/serve-settings.ts";
 import type { Settings } from "../../src/config/settings.ts";

@@ -1,10 +1,10 @@
-/** Real MinIO for tests. Without one they are skipped and the reason is printed, except where `CI` is set: there it is a failure. */
+/** Runs tests against a real MinIO. If it is not installed, they are skipped with the reason, or fail if `CI` is set. */
 import { afterAll, beforeAll, describe, test } from "bun:test";
 import { isMinioThere, MINIO_CREDENTIALS, MINIO_MISSING, type MinioServer, startMinio } from "../../scripts/minio.ts";
 
 /**
- * As `describe`, for tests of a MinIO that is started before the first of them and ended behind the last. This process
- * gets its credentials meanwhile, and nothing of the person who runs the tests.
+ * Like `describe`, but starts MinIO before the first test and stops it after the last. In between, MinIO's credentials replace
+ * the developer's own in this process.
  */
 export function describeOnMinio(name: string, define: (server: () => MinioServer) => void): void {
   if (!isMinioThere() && process.env.CI !== undefined) {
@@ -32,7 +32,7 @@ export function describeOnMinio(name: string, define: (server: () => MinioServer
   });
 }
 
-/** Credentials and region that a test double takes; returns what puts the environment back. */
+/** Sets credentials and a region for a fake store. Returns a function that restores the environment. */
 export function useTestCredentials(): () => void {
   return setAwsEnvironment({
     AWS_ACCESS_KEY_ID: MINIO_CREDENTIALS.accessKeyId,
@@ -44,7 +44,7 @@ export function useTestCredentials(): () => void {
   });
 }
 
-/** In place of all `AWS_` variables; returns what brings them back. */
+/** Replaces all `AWS_` variables. Returns a function that restores them. */
 export function setAwsEnvironment(variables: Readonly<Record<string, string>>): () => void {
   const before = Object.entries(process.env).filter(([name]) => name.startsWith("AWS_"));
   for (const [name] of before) delete process.env[name];

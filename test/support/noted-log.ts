@@ -1,4 +1,4 @@
-/** A logger that keeps its lines: `warn: MESSAGE` and, of an error, `: ITS MESSAGE`. */
+/** A logger that records its lines as `LEVEL: MESSAGE`, followed by `: ERROR MESSAGE` if there is an `error` field. */
 import { messageOf } from "../../src/lib/errors.ts";
 import type { LogFields, Logger } from "../../src/lib/telemetry/log.ts";
 

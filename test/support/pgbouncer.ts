@@ -1,4 +1,4 @@
-/** A real pgbouncer (Debian's package) before a Postgres. */
+/** Runs a real pgbouncer (Debian's package) in front of Postgres. */
 import { copyFileSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import { join } from "node:path";
@@ -16,25 +16,25 @@ export interface Pgbouncer {
   stop(): Promise<void>;
 }
 
-/** `settings`: lines of its section `pgbouncer`. */
+/** `settings` are extra lines for the `[pgbouncer]` section of its configuration. */
 export async function startPgbouncer(server: PostgresServer, settings: readonly string[]): Promise<Pgbouncer> {
   if (PGBOUNCER_PATH === null) throw new Error(PGBOUNCER_MISSING);
-  const folder = makeReachableDirectory("pico-pgbouncer-");
-  const [configPath, usersPath, logPath] = [join(folder, "pgbouncer.ini"), join(folder, "users"), join(folder, "log")];
+  const directory = makeReachableDirectory("pico-pgbouncer-");
+  const [configPath, usersPath, logPath] = [join(directory, "pgbouncer.ini"), join(directory, "users"), join(directory, "log")];
   const port = await freePort();
   const own = ["listen_addr = 127.0.0.1", `listen_port = ${port}`, "unix_socket_dir =", "auth_type = plain", `auth_file = ${usersPath}`];
   writeFileSync(configPath, `[databases]\n* = host=127.0.0.1 port=${server.port}\n[pgbouncer]\n${[...own, ...settings].join("\n")}\n`);
   writeFileSync(usersPath, `"${POSTGRES_USER}" "${POSTGRES_PASSWORD}"\n`);
-  // It refuses to run as root, as Postgres does.
+  // Like Postgres, pgbouncer refuses to run as root.
   for (const path of [configPath, usersPath]) giveToUnprivilegedUser(path);
-  const program = isReachable(PGBOUNCER_PATH) ? PGBOUNCER_PATH : join(folder, "pgbouncer");
+  const program = isReachable(PGBOUNCER_PATH) ? PGBOUNCER_PATH : join(directory, "pgbouncer");
   if (program !== PGBOUNCER_PATH) {
     copyFileSync(PGBOUNCER_PATH, program);
     giveToUnprivilegedUser(program);
   }
   const log = openSync(logPath, "a");
   const child = Bun.spawn([program, configPath], {
-    cwd: folder,
+    cwd: directory,
     env: { PATH: process.env.PATH ?? "" },
     stdio: ["ignore", log, log],
     ...UNPRIVILEGED_USER,
@@ -42,21 +42,21 @@ export async function startPgbouncer(server: PostgresServer, settings: readonly 
   const stop = async () => {
     child.kill("SIGTERM");
     await child.exited;
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   };
   const limitMs = performance.now() + START_MS_MAX;
-  while (!(await answers(port))) {
+  while (!(await acceptsConnections(port))) {
     if (performance.now() > limitMs || child.exitCode !== null) {
-      const words = readFileSync(logPath, "utf8").slice(-2000);
+      const logTail = readFileSync(logPath, "utf8").slice(-2000);
       await stop();
-      throw new Error(`pgbouncer did not start: ${words}`);
+      throw new Error(`pgbouncer did not start: ${logTail}`);
     }
     await Bun.sleep(10);
   }
   return { port, stop };
 }
 
-function answers(port: number): Promise<boolean> {
+function acceptsConnections(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = net.connect(port, "127.0.0.1");
     socket.once("connect", () => resolve(true));

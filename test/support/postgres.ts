@@ -1,4 +1,4 @@
-/** Real Postgres for tests. Without one they are skipped and the reason is printed, except where `CI` is set: there it is a failure. */
+/** Runs tests against a real Postgres. If it is not installed, they are skipped with the reason, or fail if `CI` is set. */
 import { afterAll, beforeAll, describe, test } from "bun:test";
 import type { Sql } from "postgres";
 import {
@@ -11,31 +11,31 @@ import {
   startPostgres,
 } from "../../scripts/postgres.ts";
 
-/** As `describe`, for tests of a Postgres that is started before the first of them and ended behind the last. */
+/** Like `describe`, but starts Postgres before the first test and stops it after the last. */
 export function describeOnPostgres(name: string, define: (server: () => PostgresServer) => void): void {
   describeOnInstallation(name, isPostgresThere() ? POSTGRES_HOME : null, POSTGRES_MISSING, define);
 }
 
-/** The same, for tests that dump and restore with Postgres's own tools: `home` is the folder with `bin/pg_dump`. */
+/** Like `describeOnPostgres`, for tests that use Postgres's dump and restore tools. `home` is the directory that contains `bin/pg_dump`. */
 export function describeWithPostgresTools(name: string, define: (server: () => PostgresServer, home: string) => void): void {
   const home = POSTGRES_TOOLS_HOME;
   describeOnInstallation(name, home, POSTGRES_TOOLS_MISSING, (server) => define(server, home ?? ""));
 }
 
-/** From now on commits on this server wait for standbys of these names, which are not there; an empty text: for none. */
+/** Makes commits wait for synchronous standbys with these names, which do not exist. An empty string ends the waiting. */
 export async function setStandbys(server: PostgresServer, names: string): Promise<void> {
   const admin = server.client();
   try {
     await admin.unsafe(`ALTER SYSTEM SET synchronous_standby_names = '${names}'`);
     await admin`SELECT pg_reload_conf()`;
-    // A session may show the setting before the checkpointer has read it, whose word alone makes commits wait.
+    // Commits wait only once the checkpointer has read the setting, which can be after a session shows it.
     while ((await doesCommitWait(server, admin)) !== (names !== "")) await Bun.sleep(10);
   } finally {
     await admin.end();
   }
 }
 
-/** Tries one that changes nothing, and cancels its wait. */
+/** Tests with a commit that changes no data, and cancels its wait. */
 async function doesCommitWait(server: PostgresServer, admin: Sql): Promise<boolean> {
   const probe = server.client();
   try {
@@ -62,7 +62,7 @@ function describeOnInstallation(name: string, home: string | null, missing: stri
   describe.skipIf(home === null)(name, () => {
     let server: PostgresServer | null = null;
     beforeAll(async () => {
-      // Nothing here cuts the power, and databases are made sooner.
+      // These tests never cut the power, and creating databases is faster without fsync.
       server = await startPostgres(null, ["fsync=off"], home ?? undefined);
     }, 90_000);
     afterAll(async () => {

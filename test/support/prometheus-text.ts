@@ -1,6 +1,6 @@
 /**
- * The text format of Prometheus, version 0.0.4, read strictly: each series belongs to a metric that was
- * announced with HELP and TYPE, once; no series comes twice; histograms are whole and rise.
+ * A strict parser for the Prometheus text format, version 0.0.4. Each series must belong to a metric that was declared once
+ * with HELP and TYPE, no series may repeat, and histograms must be complete and cumulative.
  */
 
 export interface ParsedMetric {
@@ -16,7 +16,7 @@ const TYPE = new RegExp(`^# TYPE (${NAME}) (counter|gauge|histogram)$`);
 const SERIES = new RegExp(`^(${NAME})(?:\\{(.*)\\})? (-?[0-9.]+(?:e[+-]?[0-9]+)?|\\+Inf|NaN)$`);
 const LABEL = /([a-zA-Z_][a-zA-Z0-9_]*)="((?:[^"\\\n]|\\["\\n])*)"(,|$)/y;
 
-/** Throws where the text breaks the format. */
+/** Throws if the text violates the format. */
 export function parsePrometheusText(text: string): ReadonlyMap<string, ParsedMetric> {
   if (!text.endsWith("\n")) throw new Error("the last line has no end");
   const metrics = new Map<string, { name: string; type: string; help: string; series: ParsedMetric["series"][number][] }>();
@@ -26,9 +26,9 @@ export function parsePrometheusText(text: string): ReadonlyMap<string, ParsedMet
     if (line === "") continue;
     const help = HELP.exec(line);
     if (help !== null) {
-      const [, name = "", words = ""] = help;
+      const [, name = "", helpText = ""] = help;
       if (metrics.has(name)) throw new Error(`${name} is announced twice`);
-      current = { name, type: "", help: words, series: [] };
+      current = { name, type: "", help: helpText, series: [] };
       metrics.set(name, current);
       continue;
     }
@@ -64,7 +64,7 @@ function parseLabels(text: string): Record<string, string> {
   return labels;
 }
 
-/** Buckets rise with their bounds, and the last one is the count. */
+/** Checks that bucket counts never decrease as the bounds rise, and that the last bucket equals the count. */
 function checkHistogram({ name, series }: ParsedMetric): void {
   const groups = Map.groupBy(series, ({ labels: { le: _, ...others } }) => JSON.stringify(Object.entries(others).sort()));
   for (const [key, group] of groups) {

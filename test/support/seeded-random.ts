@@ -1,6 +1,6 @@
 import type { Random } from "../../src/lib/random.ts";
 
-/** The same seed gives the same values (the generator mulberry32). */
+/** A deterministic random number generator (mulberry32). */
 export class SeededRandom implements Random {
   #state: number;
 

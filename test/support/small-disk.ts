@@ -7,28 +7,28 @@ export interface SmallDisk {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** Empty where the command succeeds, else its complaint. */
+/** Runs a command. Returns an empty string on success, and its stderr otherwise. */
 export async function run(...command: string[]): Promise<string> {
   const child = Bun.spawn(command, { stdout: "ignore", stderr: "pipe" });
-  const complaint = await new Response(child.stderr).text();
-  return (await child.exited) === 0 ? "" : complaint.trim() || "failed";
+  const stderr = await new Response(child.stderr).text();
+  return (await child.exited) === 0 ? "" : stderr.trim() || "failed";
 }
 
-/** A file system of its own with `sizeKib` of space; the reason, as text, where it cannot be had. */
+/** Mounts a tmpfs of `sizeKib`. If that is not possible, returns the reason as a string. */
 export async function mountSmallDisk(sizeKib: number): Promise<SmallDisk | string> {
   if (process.platform !== "linux") return `no tmpfs on ${process.platform}`;
   if (process.getuid?.() !== 0) return "mounting a tmpfs needs root";
   const path = await mkdtemp(join(tmpdir(), "pico-disk-"));
-  const complaint = await run("mount", "-t", "tmpfs", "-o", `size=${sizeKib}k`, "tmpfs", path);
-  if (complaint !== "") {
+  const stderr = await run("mount", "-t", "tmpfs", "-o", `size=${sizeKib}k`, "tmpfs", path);
+  if (stderr !== "") {
     await rmdir(path);
-    return `mount refused: ${complaint}`;
+    return `mount failed: ${stderr}`;
   }
   return {
     path,
     [Symbol.asyncDispose]: async () => {
-      const refusal = await run("umount", path);
-      if (refusal !== "") throw new Error(`cannot unmount ${path}: ${refusal}`);
+      const stderr = await run("umount", path);
+      if (stderr !== "") throw new Error(`cannot unmount ${path}: ${stderr}`);
       await rmdir(path);
     },
   };

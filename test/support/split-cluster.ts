@@ -1,7 +1,7 @@
 /**
- * Two real nodes on one SQLite file and one store, and a front before them that makes one of them own everything: what
- * creates a stream goes to the owner, all else to the other node, which owns nothing and has to find the owner of each stream.
- * Each listener has a front of its own; a test takes that for the server.
+ * Two real nodes that share a SQLite file and a store, behind a proxy that makes one of them own every stream. Creates go to
+ * the owner. All other requests go to the second node, which must route them to the owner. Each listener has its own proxy,
+ * which tests use as the server.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -22,48 +22,48 @@ import { DURABLE_STREAMS_HEADERS } from "../../src/protocol/wire/header-names.ts
 import { type ServerProcess, startServer } from "../e2e/pico/server-process.ts";
 
 export interface SplitCluster {
-  /** Of the fronts. */
+  /** The URLs of the proxies. */
   readonly picoUrl: string;
   readonly durableStreamsUrl: string;
   readonly owner: ServerProcess;
   readonly other: ServerProcess;
-  /** Streams that the node which is to own nothing owns. */
+  /** Counts the streams that the second node owns, which should be none. */
   strayCount(): Promise<number>;
-  /** Stops both nodes; the first exit code that is not 0. */
+  /** Stops both nodes. Returns the first non-zero exit code, or 0. */
   stop(): Promise<number>;
 }
 
-/** What `--through` names; null: the suite is not to run against a node that owns nothing. */
-export function routingToTest(words: readonly string[]): "redirect" | "proxy" | null {
-  const at = words.indexOf("--through");
+/** Returns the routing mode given by `--through`, or null if the suite should not run against a split cluster. */
+export function routingToTest(args: readonly string[]): "redirect" | "proxy" | null {
+  const at = args.indexOf("--through");
   if (at < 0) return null;
-  const word = words[at + 1];
-  if (word !== "redirect" && word !== "proxy") throw new Error("--through needs redirect or proxy");
-  return word;
+  const mode = args[at + 1];
+  if (mode !== "redirect" && mode !== "proxy") throw new Error("--through needs redirect or proxy");
+  return mode;
 }
 
-/** Of a connection to the front, and of nothing behind it. */
-const NOT_PASSED_ON = new Set(["connection", "transfer-encoding", "content-length", "keep-alive"]);
+/** Headers that apply only to the connection to the proxy. */
+const HOP_BY_HOP_HEADERS = new Set(["connection", "transfer-encoding", "content-length", "keep-alive"]);
 
 export async function startSplitCluster(
   routing: RoutingMode,
   flags: readonly string[],
   environment: Readonly<Record<string, string>> = {},
 ): Promise<SplitCluster> {
-  const folder = mkdtempSync(join(tmpdir(), "pico-split-"));
-  const places = ["--meta-url", `sqlite:${join(folder, "meta.db")}`, "--storage", `-2@file://${join(folder, "objects")}`];
-  // Without slots a node is given no stream for the sake of balance.
+  const directory = mkdtempSync(join(tmpdir(), "pico-split-"));
+  const locations = ["--meta-url", `sqlite:${join(directory, "meta.db")}`, "--storage", `-2@file://${join(directory, "objects")}`];
+  // The balancer moves no streams to a node without slots.
   const start = (nodeId: number, slots: number) => {
-    const own = ["--wal", `-3@file://${join(folder, `wal-${nodeId}`)}`, "--node-id", String(nodeId), "--slots", String(slots)];
-    return startServer([...places, ...own, "--routing", routing, ...flags], environment);
+    const own = ["--wal", `-3@file://${join(directory, `wal-${nodeId}`)}`, "--node-id", String(nodeId), "--slots", String(slots)];
+    return startServer([...locations, ...own, "--routing", routing, ...flags], environment);
   };
   const nodes: ServerProcess[] = [];
-  const fronts: Front[] = [];
+  const proxies: FrontProxy[] = [];
   async function stop(): Promise<number> {
-    for (const front of fronts) await front.stop();
+    for (const proxy of proxies) await proxy.stop();
     const exitCodes: number[] = [];
     for (const node of nodes) exitCodes.push(await node.stop());
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
     return exitCodes.find((code) => code !== 0) ?? 0;
   }
   try {
@@ -71,9 +71,9 @@ export async function startSplitCluster(
     nodes.push(owner);
     const other = await start(2, 0);
     nodes.push(other);
-    const pico = new Front(owner.picoUrl, other.picoUrl);
-    const durableStreams = new Front(owner.durableStreamsUrl, other.durableStreamsUrl);
-    fronts.push(pico, durableStreams);
+    const pico = new FrontProxy(owner.picoUrl, other.picoUrl);
+    const durableStreams = new FrontProxy(owner.durableStreamsUrl, other.durableStreamsUrl);
+    proxies.push(pico, durableStreams);
     const strayCount = () => countStreams(other.adminUrl, 2);
     return { picoUrl: pico.address, durableStreamsUrl: durableStreams.address, owner, other, strayCount, stop };
   } catch (error) {
@@ -83,15 +83,15 @@ export async function startSplitCluster(
 }
 
 async function countStreams(adminUrl: string, nodeId: number): Promise<number> {
-  const answer = await fetch(`${adminUrl}/admin/nodes`);
-  const { nodes } = (await answer.json()) as { nodes: readonly { nodeId: number; openingCount: number; placedCount: number }[] };
+  const response = await fetch(`${adminUrl}/admin/nodes`);
+  const { nodes } = (await response.json()) as { nodes: readonly { nodeId: number; openingCount: number; placedCount: number }[] };
   const node = nodes.find((one) => one.nodeId === nodeId);
   if (node === undefined) throw new Error(`node ${nodeId} is not registered`);
   return node.openingCount + node.placedCount;
 }
 
-/** Passes requests on as they are, paths and hosts included. */
-class Front {
+/** A proxy that forwards requests unchanged, including their paths and Host headers. */
+class FrontProxy {
   readonly address: string;
   readonly #listener: HttpListener;
 
@@ -101,8 +101,8 @@ class Front {
   ) {
     this.#listener = createHttpListener(
       { clock: systemClock },
-      (exchange) => this.#answer(exchange),
-      (error) => new Response(`the front failed: ${String(error)}`, { status: 502 }),
+      (exchange) => this.#handle(exchange),
+      (error) => new Response(`the proxy failed: ${String(error)}`, { status: 502 }),
     );
     this.address = this.#listener.listen({ hostname: "127.0.0.1", port: 0 }).address;
   }
@@ -111,9 +111,9 @@ class Front {
     await this.#listener.stop(0);
   }
 
-  async #answer(exchange: Exchange): Promise<Response> {
+  async #handle(exchange: Exchange): Promise<Response> {
     const to = (await this.#isNew(exchange)) ? this.owner : this.other;
-    const response = await this.#pass(to, exchange, exchange.method, bodyOf(exchange));
+    const response = await this.#forward(to, exchange, exchange.method, bodyOf(exchange));
     const init = { status: response.statusCode ?? 502, headers: responseHeaders(response, exchange.method === "HEAD") };
     const hasBody = exchange.method !== "HEAD" && init.status !== 204 && init.status !== 304;
     if (hasBody && response.headers["content-length"] === undefined) {
@@ -123,14 +123,14 @@ class Front {
     return new Response(bytes.length === 0 ? null : bytes, init);
   }
 
-  /** Whether it creates a stream, which would be owned by whichever node it reaches. A fork is its source's owner's. */
+  /** Whether the request creates a stream, which the receiving node would then own. Forks belong to the owner of their source. */
   async #isNew(exchange: Exchange): Promise<boolean> {
     if (exchange.method !== "PUT" || exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined) return false;
-    return (await this.#pass(this.owner, exchange, "HEAD", null)).resume().statusCode === 404;
+    return (await this.#forward(this.owner, exchange, "HEAD", null)).resume().statusCode === 404;
   }
 
-  #pass(to: string, exchange: Exchange, method: string, body: BodyChunks | null): Promise<IncomingMessage> {
-    const headers = Object.fromEntries(Object.entries(exchange.headers).filter(([name]) => !NOT_PASSED_ON.has(name)));
+  #forward(to: string, exchange: Exchange, method: string, body: BodyChunks | null): Promise<IncomingMessage> {
+    const headers = Object.fromEntries(Object.entries(exchange.headers).filter(([name]) => !HOP_BY_HOP_HEADERS.has(name)));
     if (body?.length === null) headers["transfer-encoding"] = "chunked";
     else if (body !== null) headers["content-length"] = String(body.length);
     // A closed pool keeps no connections, so none can be stale.
@@ -142,16 +142,16 @@ class Front {
   }
 }
 
-/** Whatever it is: the nodes refuse what they do not take. */
+/** Returns the request body without validating it, which is left to the nodes. */
 function bodyOf({ request, headers }: Exchange): BodyChunks | null {
   const length = headers["content-length"];
-  // Trailers are refused by the runtime itself once the body is read; the nodes refuse what announces them.
+  // The runtime rejects trailers once the body is read. Skip the body, so that the node rejects the Trailer header instead.
   if (request.body === null || length === "0" || headers.trailer !== undefined) return null;
-  return { length: length === undefined ? null : Number(length), chunks: piecesOf(request.body, length !== undefined) };
+  return { length: length === undefined ? null : Number(length), chunks: chunksOf(request.body, length !== undefined) };
 }
 
-/** The head of what tells its length goes out at once, as some of what is refused has no other part. */
-async function* piecesOf(body: ReadableStream<Uint8Array>, isLengthKnown: boolean): AsyncGenerator<Uint8Array> {
+/** If the length is known, an empty first chunk flushes the headers, because some invalid requests never send a body. */
+async function* chunksOf(body: ReadableStream<Uint8Array>, isLengthKnown: boolean): AsyncGenerator<Uint8Array> {
   if (isLengthKnown) yield new Uint8Array(0);
-  for await (const piece of body) yield piece;
+  for await (const chunk of body) yield chunk;
 }

@@ -1,6 +1,6 @@
 /**
- * The full check of a state's invariants: work in proportion to its size, for tests and simulations.
- * Throws `InvariantError` naming the first that is broken.
+ * Checks all invariants of a metadata state, in time proportional to its size. For tests and simulations. Throws an
+ * `InvariantError` that names the first violation.
  */
 import { assert } from "../../src/lib/assert.ts";
 import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
@@ -10,7 +10,7 @@ import { RowSum } from "../../src/metadata/state/state-hash.ts";
 
 export function checkInvariants(state: MetadataState): void {
   checkStreams(state);
-  checkTallies(state);
+  checkCounts(state);
   checkRegistrations(state);
   checkObjects(state);
   checkHash(state);
@@ -36,8 +36,8 @@ function checkStreams(state: MetadataState): void {
   assert(forks.size === 0, "the source of every fork is kept");
 }
 
-/** What is kept up with each change is what counting finds. */
-function checkTallies(state: MetadataState): void {
+/** Checks the incrementally maintained counts against a full recount. */
+function checkCounts(state: MetadataState): void {
   const owned = new Map<RegistrationEntry, number>();
   const transferring = new Set<number>();
   for (const entry of state.streams()) {
@@ -52,14 +52,14 @@ function checkTallies(state: MetadataState): void {
     );
   }
   const counts = state.ownedCounts();
-  assert(counts.size === owned.size, "every owner is counted, and nobody else");
+  assert(counts.size === owned.size, "every owner is counted, and no other registration");
   for (const [owner, count] of owned) assert(counts.get(owner) === count, `the streams of node ${owner.name.nodeId} are counted`);
   const listed = [...state.transferringStreams()].map(({ streamId }) => streamId);
   assert(listed.length === transferring.size && listed.every((streamId) => transferring.has(streamId)), "transfers are listed");
-  checkObjectFigures(state);
+  checkObjectStats(state);
 }
 
-function checkObjectFigures(state: MetadataState): void {
+function checkObjectStats(state: MetadataState): void {
   const { levels, prepared, destroyed, oldestDestroyedIndex } = state.objectStats();
   const objects = [...state.objects()];
   const gone = objects.filter((entry) => entry.state === "destroyed").map((entry) => entry.destroyedIndex ?? 0);
@@ -90,9 +90,9 @@ function checkRegistrations(state: MetadataState): void {
   const unended = new Set(state.unendedRegistrations());
   for (const entry of state.registrations()) {
     const { nodeId, nodeEpoch } = entry.name;
-    assert(unended.delete(entry) === (entry.state !== "ended"), `${nodeId}@${nodeEpoch} is among those that have not ended, or has`);
+    assert(unended.delete(entry) === (entry.state !== "ended"), `${nodeId}@${nodeEpoch} is listed as unended exactly if it has not ended`);
   }
-  assert(unended.size === 0, "those that have not ended are known");
+  assert(unended.size === 0, "every unended registration exists");
 }
 
 function checkObjects(state: MetadataState): void {
@@ -116,7 +116,7 @@ function checkObjects(state: MetadataState): void {
   let newest = 0;
   for (const { objectId, destroyedIndex } of state.destroyedObjects()) {
     assert(!live.has(objectId) && destroyed.delete(objectId), `object ${objectId} that may leave the store is destroyed, and not live`);
-    assert(destroyedIndex !== null && destroyedIndex >= newest, `object ${objectId} is listed behind those destroyed before it`);
+    assert(destroyedIndex !== null && destroyedIndex >= newest, `object ${objectId} is listed after those destroyed before it`);
     newest = destroyedIndex;
   }
   assert(destroyed.size === 0, "every destroyed object is known as such");
@@ -130,6 +130,6 @@ function checkHash(state: MetadataState): void {
     sum.add(key, encodeRowValue(row));
   }
   const kept = state.hash();
-  assert(kept.rowCount === sum.rowCount, "the kept row count is that of the rows");
-  assert(kept.rowSum === sum.rowSum, "the kept sum is that of the rows");
+  assert(kept.rowCount === sum.rowCount, "the maintained row count matches the rows");
+  assert(kept.rowSum === sum.rowSum, "the maintained sum matches the rows");
 }

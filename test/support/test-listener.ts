@@ -1,6 +1,6 @@
 /**
- * A stream service behind the real listeners of both protocols, on loopback. What a request's answer
- * depends on beside the service (clock, limits of live reads) can be set.
+ * Serves a stream service through the real listeners of both protocols, on loopback. Options set the other dependencies, such
+ * as the clock and the live-read limits.
  */
 
 import { CATCH_UP_BYTES } from "../../src/cli/server/serve-settings.ts";
@@ -20,7 +20,7 @@ import { silentLog } from "./silent-log.ts";
 export interface TestListeners {
   readonly pico: string;
   readonly durableStreams: string;
-  /** The node has begun to stop, and its listeners go on for a while. */
+  /** Signals that the node is stopping, while the listeners stay open. */
   beginStop(): void;
   stop(): Promise<void>;
 }

@@ -1,6 +1,6 @@
 /**
- * Engine and streams of one node over a memory store and a metadata log without SQL, without listeners.
- * A new life on the same store and state follows with `restart`, as after `kill -9`.
+ * The engine and streams of one node, with an in-memory store, a metadata log without SQL, and no listeners. `restart` starts a
+ * new incarnation on the same store and state, as after `kill -9`.
  */
 
 import { RECOVERY_BATCH_BYTES } from "../../src/core/limits.ts";
@@ -35,7 +35,7 @@ export interface TestNodeOptions {
   readonly gate?: OwnershipGate;
   /** @default RECOVERY_BATCH_BYTES */
   readonly recoveryBatchBytes?: number;
-  /** Puts something between the writer and the WAL store. */
+  /** Wraps the WAL store. */
   readonly wal?: (wal: WalStore) => WalStore;
 }
 
@@ -99,7 +99,7 @@ export class TestNode {
     this.streams = new Streams({ clock, log, metadata, engine: this.engine, ids: this.ids, isOwn, gate: options.gate ?? OPEN_GATE });
   }
 
-  /** Registers, recovers what earlier lives left, and serves. */
+  /** Registers the node, recovers the WALs of previous incarnations, and starts serving. */
   async start(nodeEpoch: number): Promise<this> {
     const self = { nodeId: 1, nodeEpoch };
     this.ids.add(this.metadata.register(self));
@@ -119,7 +119,7 @@ export class TestNode {
     return new SelfRecovery({ clock, random: systemRandom, log: silentLog, ...stores, ...limits, signal, report: () => {} }, victim);
   }
 
-  /** A new life on the same store and state. */
+  /** Kills the node and starts a new incarnation on the same store and state. */
   async restart(changes: TestNodeOptions = {}): Promise<TestNode> {
     this.kill();
     return this.successor(changes).start((this.metadata.registration?.nodeEpoch ?? 0) + 1);
@@ -130,7 +130,7 @@ export class TestNode {
     this.streams.stop();
   }
 
-  /** The next life, not yet started. */
+  /** Creates the next incarnation without starting it. */
   successor(changes: TestNodeOptions = {}): TestNode {
     return new TestNode({ ...this.options, store: this.store, metadata: this.metadata, ...changes });
   }

@@ -1,10 +1,10 @@
-/** Counts of a suite that runs as a program, for whoever runs it as a step of a tier. */
+/** Reports the pass and fail counts of a standalone suite to the test runner. */
 import { writeFileSync } from "node:fs";
 
-/** What is shown of a part that went wrong in many ways. */
+/** The maximum number of problems to print per failed case. */
 const PROBLEMS_SHOWN = 20;
 
-/** Counts the parts of a suite that has one verdict for each, and prints what is wrong with those that failed. */
+/** Counts the passed and failed cases of a suite, and prints the problems of each failed case. */
 export class SuiteVerdicts {
   #passed = 0;
   #failed = 0;
@@ -13,7 +13,7 @@ export class SuiteVerdicts {
     return this.#failed;
   }
 
-  /** No problems: passed. */
+  /** Records a case, which passes if it has no problems. */
   judge(name: string, problems: readonly string[]): void {
     if (problems.length === 0) {
       this.#passed += 1;
@@ -24,13 +24,13 @@ export class SuiteVerdicts {
     for (const problem of problems.slice(0, PROBLEMS_SHOWN)) console.log(`  ${problem}`);
   }
 
-  /** As `closeSuite`. */
+  /** Calls `closeSuite` with the counts. */
   close(): number {
     return closeSuite(this.#passed, this.#failed);
   }
 }
 
-/** Prints the closing line, and writes the counts to the file that `PICO_TEST_REPORT` names. Returns the exit code. */
+/** Prints the summary line, and writes the counts to the file named by `PICO_TEST_REPORT`. Returns the exit code. */
 export function closeSuite(passed: number, failed: number, skipped = 0): number {
   console.log(`${passed} passed, ${failed} failed${skipped === 0 ? "" : `, ${skipped} skipped`}`);
   const reportPath = process.env.PICO_TEST_REPORT;

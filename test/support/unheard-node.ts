@@ -1,4 +1,4 @@
-/** A node as the admin API tells it where nothing is known of it. */
+/** The admin API's description of a node that has sent no heartbeat. */
 export const UNHEARD_NODE = {
   nodeEpoch: 5,
   advertisedAddress: null,
