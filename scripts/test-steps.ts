@@ -1,6 +1,6 @@
 /**
- * The one list of what is run to know that the project works, by tier. To add a suite, add a step here. The stages of
- * a tier run one after another, the steps of a stage beside each other: the longest first, so that none is left alone.
+ * Every test step, by tier. To add a suite, add a step here. The stages of a tier run one after another. The steps of a stage run
+ * concurrently and are listed longest first, so that no long step is left running alone at the end.
  *
  * - `first` (`npm test`): at most 10 minutes.
  * - `second` (`.ci/run`, after the first): at most 15 minutes more.
@@ -8,20 +8,20 @@
  */
 
 interface StepBase {
-  /** Shown beside the step's counts. */
+  /** Shown next to the step's counts. */
   readonly name: string;
-  /** The step is stopped, and has failed, after this long. */
+  /** The step is stopped and fails after this long. */
   readonly minutesMax: number;
 }
 
 /** Test files of `bun:test`. */
 export interface BunTestStep extends StepBase {
   readonly kind: "bun-test";
-  /** Folders or files under the project's root. */
+  /** Directories or files under the project's root. */
   readonly paths: readonly string[];
-  /** Folders left out. */
+  /** Directories to skip. */
   readonly ignore: readonly string[];
-  /** Fewer passed tests than this fail the step, so that a suite cannot shrink unseen. At least 1. */
+  /** The step fails if fewer tests pass, so that a suite cannot shrink unnoticed. At least 1. */
   readonly passedMin: number;
 }
 
@@ -34,11 +34,11 @@ export interface ProgramStep extends StepBase {
   readonly kind: "program";
   readonly file: string;
   readonly arguments: readonly string[];
-  /** As for test files. */
+  /** The step fails if fewer tests pass. */
   readonly passedMin: number;
 }
 
-/** A command judged by its exit code; it adds nothing to the counts. */
+/** A command that passes if it exits with 0. It adds nothing to the counts. */
 export interface CheckStep extends StepBase {
   readonly kind: "check";
   readonly command: readonly string[];
@@ -50,8 +50,8 @@ export type Stage = readonly Step[];
 
 export type Tier = "first" | "second" | "long";
 
-/** Suites that are steps of their own, and so are no part of the unit tests. */
-const SEPARATE_FOLDERS = [
+/** Suites that have their own steps, and are therefore left out of the unit tests. */
+const SEPARATE_DIRECTORIES = [
   "test/e2e/binary",
   "test/e2e/browser",
   "test/client",
@@ -77,8 +77,8 @@ const lint: Step = {
 };
 const build: Step = { kind: "check", name: "build", command: ["./compile.sh"], minutesMax: 3 };
 
-/** Whole nodes in one process, and real databases: they wait for most of their time. */
-const NODE_FOLDERS = [
+/** Tests of whole nodes and real databases. They mostly wait, so they run concurrently with the unit tests. */
+const NODE_DIRECTORIES = [
   "test/node",
   "test/core",
   "test/config",
@@ -90,17 +90,16 @@ const NODE_FOLDERS = [
   "test/mirror",
 ];
 
-/** Of the first tier. */
 const units: Step = {
   kind: "bun-test",
   name: "unit and contract tests",
   paths: ["test"],
-  ignore: [...SEPARATE_FOLDERS, ...NODE_FOLDERS],
+  ignore: [...SEPARATE_DIRECTORIES, ...NODE_DIRECTORIES],
   passedMin: 1000,
   minutesMax: 8,
 };
 
-/** Of the second tier, which runs three of its steps at once on two cores: each process of the simulator takes one. */
+/** The second tier runs three of these at a time on two cores, so each simulator step uses a single process. */
 const processes: Stage = [
   bunTests("real processes", ["test/e2e/cluster"], 94, 17),
   program("simulation, 200 seeds", "test/simulation/run.ts", ["--seeds", "200", "--jobs", "1"], 200, 10),
@@ -108,24 +107,24 @@ const processes: Stage = [
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 32, 8),
-  // One a fault, and the look behind a kill.
+  // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
   // One per seed, and two checks of the list of differences.
   program("differences from the reference server, 1,000 seeds", "test/e2e/interop/differential/run.ts", [], 1002, 8),
   bunTests("npm package", ["test/e2e/package"], 22, 12),
   bunTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
   program("1 GiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
-  // The faults themselves, the time without an owner, what clients saw, and the last look over each node.
+  // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30", "--within", "20"], 6, 5),
   program("broken variants", "test/simulation/variants.ts", [], 18, 12),
   program("Durable Streams conformance on MinIO", "test/e2e/conformance/run.ts", ["--minio"], 332, 5),
   program("Durable Streams conformance on Postgres", "test/e2e/conformance/run.ts", ["--postgres"], 332, 5),
-  // A round each, the last look at the directory, and the time to be ready.
+  // One per round, one for the final check of the directory, and one for the startup time.
   program("20 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--minio"], 22, 5),
   program("20 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--postgres"], 22, 5),
   program("5 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "5", "--postgres-wal"], 7, 6),
   program("20 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20"], 22, 4),
-  // Without the cases that cannot hold there (`whyNotForeign`).
+  // Two cases do not apply on a node that does not own the stream.
   program("Pico protocol through redirects", "test/e2e/pico/run.ts", ["--through", "redirect"], 133, 5),
   program("Pico protocol through a proxying node", "test/e2e/pico/run.ts", ["--through", "proxy"], 133, 5),
   program("Durable Streams conformance through redirects", "test/e2e/conformance/run.ts", ["--through", "redirect"], 332, 5),
@@ -137,14 +136,14 @@ const processes: Stage = [
   bunTests("executable", ["test/e2e/binary"], 1, 3),
 ];
 
-/** Alone: it builds `dist/pico` anew, as the page says, and for a moment nobody can start a file that is being written. */
+/** Runs alone: it rebuilds `dist/pico`, as the page says, and other steps could not start that file meanwhile. */
 const quickstart: Stage = [program("quickstart", "test/e2e/quickstart/run.ts", [], 1, 3)];
 
 export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   first: [
     [
       units,
-      bunTests("nodes and databases", NODE_FOLDERS, 300, 8),
+      bunTests("nodes and databases", NODE_DIRECTORIES, 300, 8),
       program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 332, 4),
       bunTests("client under Bun", ["test/client"], 89, 4),
       bunTests("compatibility with the release", ["test/e2e/compatibility"], 33, 6),
@@ -179,11 +178,11 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ],
     [program("10 GiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "10"], 6, 120)],
     [program("store faults, 60 s each", "test/e2e/store-faults/run.ts", ["--seconds", "60"], 8, 30)],
-    // One a fault, the start, the stop, the look behind another start, and the rival.
+    // One per fault, and one each for the start, the stop, the check after a restart and the competing node.
     [program("failing drives of a MinIO", "test/e2e/store-faults/failing-drives.ts", [], 7, 5)],
     [program("store size, 2 GiB", "test/e2e/store-faults/store-size.ts", [], 3, 60)],
     [program("chaos: nodes are killed, 10 minutes", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "600"], 6, 20)],
-    [program("chaos: nodes stand still, 10 minutes", "test/e2e/cluster/chaos.ts", ["--mode", "pause", "--seconds", "600"], 6, 20)],
+    [program("chaos: nodes are paused, 10 minutes", "test/e2e/cluster/chaos.ts", ["--mode", "pause", "--seconds", "600"], 6, 20)],
     [
       program(
         "chaos: the database restarts, 10 minutes",
@@ -195,7 +194,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ],
     [
       program(
-        "chaos: the database is set back, 10 minutes",
+        "chaos: the database is rolled back, 10 minutes",
         "test/e2e/cluster/chaos.ts",
         ["--mode", "database-set-back", "--seconds", "600"],
         6,
@@ -205,13 +204,13 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
     [program("the same with no other load", "test/e2e/cluster/owner-loss.ts", ["--alone"], 1, 15)],
     [program("loss of an owner with 150 MiB to upload", "test/e2e/cluster/owner-loss.ts", ["--mib", "150"], 2, 10)],
-    [program("loss of an owner, the database far away", "test/e2e/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
+    [program("loss of an owner, with a slow database", "test/e2e/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
     [bunTests("slow clients", ["test/e2e/long"], 2, 30)],
   ],
 };
 
-function program(name: string, file: string, words: readonly string[], passedMin: number, minutesMax: number): ProgramStep {
-  return { kind: "program", name, file, arguments: words, passedMin, minutesMax };
+function program(name: string, file: string, args: readonly string[], passedMin: number, minutesMax: number): ProgramStep {
+  return { kind: "program", name, file, arguments: args, passedMin, minutesMax };
 }
 
 function bunTests(name: string, paths: readonly string[], passedMin: number, minutesMax: number): BunTestStep {
