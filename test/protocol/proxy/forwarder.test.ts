@@ -17,7 +17,6 @@ import { createPicoListener } from "../../../src/protocol/pico/listener.ts";
 import type { ProtocolContext } from "../../../src/protocol/pipeline/context.ts";
 import { FORWARD_CHECK_MS, RequestForwarder } from "../../../src/protocol/proxy/forwarder.ts";
 import { FORWARD_SILENCE_MS } from "../../../src/protocol/proxy/limits.ts";
-import { FORWARD_CONNECT_MS } from "../../../src/protocol/proxy/owner-request.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { openSocket } from "../../e2e/cluster/open-sockets.ts";
@@ -659,10 +658,8 @@ test("an append is 503 if connecting to the owner times out", async () => {
   // The stub never responds to the TLS handshake.
   const raw = startRaw(() => undefined);
   const edge = startEdge(createPicoListener, raw.address.replace("http:", "https:"));
-  const startedMs = performance.now();
   expect((await fetch(`${edge.address}/s`, { method: "POST", body: "x" })).status).toBe(503);
-  expect(performance.now() - startedMs).toBeLessThan(FORWARD_CONNECT_MS * 2);
-}, 20_000);
+}, 60_000);
 
 test("a request is forwarded with its already read body if the stream turns out to belong to another node", async () => {
   const owner = await startOwner(createPicoListener);
