@@ -61,6 +61,8 @@ export interface OriginSettings {
 export interface Settings {
   /** Unique in the cluster and stable over restarts; 32-bit signed. @default 1 */
   readonly nodeId: number;
+  /** The node takes a free id when it starts (`--node-id auto`), and `nodeId` is only a placeholder. @default false */
+  readonly isNodeIdAutomatic?: boolean;
   /** If null, the epoch is max(now, last registered epoch + 1). @default null */
   readonly nodeEpoch: number | null;
   /**
@@ -243,7 +245,7 @@ export function unreachableAddressWarning({
   return `other nodes and redirected clients cannot reach this node at ${unreachable.join(" and ")}; set each flag to a reachable address`;
 }
 
-function isWildcardAddress(host: string): boolean {
+export function isWildcardAddress(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }
 

@@ -11,9 +11,12 @@ import { Uploader } from "../engine/upload/uploader.ts";
 import type { MetadataLog } from "../metadata/metadata-log.ts";
 import { Mirror } from "../mirror/mirror.ts";
 import { StreamIdAllocator } from "../streams/service/id-allocator.ts";
-import type { NodeDeps } from "./options.ts";
+import { lowestFreeNodeId } from "./automatic-id.ts";
+import type { NodeCoreSettings, NodeDeps } from "./options.ts";
 
 export interface NodeComponents {
+  /** The given settings, with the chosen id if the node id is automatic. */
+  readonly settings: NodeCoreSettings;
   readonly metadata: MetadataLog;
   /** The copy of the command log in the object store, or null if mirroring is off. */
   readonly mirror: Mirror | null;
@@ -37,7 +40,8 @@ export function createComponents(
   deps: NodeDeps,
   { metadata, stopping, onFatal }: Pick<NodeComponents, "metadata" | "stopping" | "onFatal">,
 ): NodeComponents {
-  const { clock, random, log, sql, store, wal, settings } = deps;
+  const { clock, random, log, sql, store, wal } = deps;
+  const settings = deps.settings.isNodeIdAutomatic === true ? { ...deps.settings, nodeId: lowestFreeNodeId(metadata.view) } : deps.settings;
   const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes } = settings;
   const common = { clusterId, clock, random, log, store, metadata, onFatal };
   const mirror = isMirrored ? new Mirror({ ...common, sql, ...(snapshotLogBytes === undefined ? {} : { snapshotLogBytes }) }) : null;
@@ -52,5 +56,5 @@ export function createComponents(
   const isCleaner = () => metadata.isLeaseHeld;
   const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings });
   const ids = new StreamIdAllocator(metadata);
-  return { metadata, mirror, deleteGuard, uploader, blockCache, engine, ids, stopping, onFatal };
+  return { settings, metadata, mirror, deleteGuard, uploader, blockCache, engine, ids, stopping, onFatal };
 }

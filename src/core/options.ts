@@ -11,6 +11,8 @@ import type { StreamStats } from "../streams/service/stream-stats.ts";
 
 export interface NodeCoreSettings extends EngineSettings {
   readonly nodeId: number;
+  /** Opening the node replaces `nodeId` with a free id, and starting it may reject with `NodeIdTakenError`. @default false */
+  readonly isNodeIdAutomatic?: boolean;
   /** If null, the epoch is max(now, last registered epoch + 1). */
   readonly nodeEpoch: number | null;
   /** The capacity weight. A value that an operator set at run time overrides it until the node starts with a different one. */

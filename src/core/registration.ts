@@ -14,6 +14,7 @@ import { persistedSlots } from "../metadata/membership/persisted-slots.ts";
 import { awaitHeartbeatStall, predecessorAliveError } from "../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../metadata/state/entries.ts";
 import { recreateRegistrations } from "../restore/registrations.ts";
+import { assertNodeIdFree, NodeIdTakenError } from "./automatic-id.ts";
 import type { NodeContext } from "./components.ts";
 import { skipPossiblyUsedIds } from "./lost-history.ts";
 import { assertStoresShared, writeNodeMarkers } from "./shared-store-check.ts";
@@ -26,11 +27,11 @@ type RegistrationDeps = Pick<
 /**
  * Returns the name of the new registration. `isHistoryLost` means that the operator has accepted the loss of commands. Rejects with
  * `locked` if another process with this node id is alive, `settings` if the epoch is not above the last one, and `incompatible` if
- * this program is too old.
+ * this program is too old. An automatic node rejects with `NodeIdTakenError` if another node got its id.
  */
 export async function registerNode(deps: RegistrationDeps, addresses: Addresses, isHistoryLost: boolean): Promise<RegistrationName> {
   const { clock, settings, wal, metadata, incarnationLock, ids } = deps;
-  const { nodeId, slots, failoverTimeoutMs } = settings;
+  const { nodeId, slots, failoverTimeoutMs, isNodeIdAutomatic = false } = settings;
   const raised = isHistoryLost ? await skipPossiblyUsedIds(deps) : [];
   if (isHistoryLost) await recreateRegistrations(deps, deps, raised);
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
@@ -38,6 +39,8 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
   const counter = await awaitPredecessor(predecessor, deps);
   // Not earlier: a process rejected as a duplicate must not leave a node marker under the running node's id.
   await writeNodeMarkers(deps);
+  // An operator's setting was meant for an earlier holder of an automatic id, which was a different node.
+  const keptSlots = () => (isNodeIdAutomatic ? [] : persistedSlots(metadata.view, nodeId, slots));
   const register = (node: RegistrationName) =>
     metadata.register(
       {
@@ -51,7 +54,7 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
         replaces,
       },
       counter,
-      [...persistedSlots(metadata.view, nodeId, slots), ...raised],
+      [...keptSlots(), ...raised],
     );
   let node = { nodeId, nodeEpoch: settings.nodeEpoch ?? Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
   let outcome = await register(node);
@@ -61,6 +64,7 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
     outcome = await register(node);
   }
   if (!outcome.applied && outcome.code === "node_alive" && predecessor !== null) throw predecessorAliveError(predecessor);
+  if (!outcome.applied && outcome.code === "epoch_conflict" && isNodeIdAutomatic) throw new NodeIdTakenError(nodeId);
   if (!outcome.applied && outcome.code === "epoch_conflict" && settings.nodeEpoch === null) throw concurrentRegistration(nodeId);
   if (!outcome.applied) throw registrationRejected(node, outcome.code, outcome.details.lastEpoch);
   await incarnationLock.recordEpoch(node.nodeEpoch);
@@ -108,8 +112,12 @@ export async function assertPeersFit(deps: RegistrationDeps): Promise<void> {
   }
 }
 
-/** Waits until the predecessor's heartbeats stop, and returns its last counter. Returns null if it is not live or a lock proves it dead. */
+/**
+ * Waits until the predecessor's heartbeats stop, and returns its last counter. Returns null if it is not live or a lock proves it
+ * dead. An automatic node never waits for an id: it throws `NodeIdTakenError` and chooses another.
+ */
 async function awaitPredecessor(predecessor: RegistrationEntry | null, deps: RegistrationDeps): Promise<number | null> {
+  if (deps.settings.isNodeIdAutomatic === true) assertNodeIdFree(deps.metadata.view, deps.settings.nodeId);
   if (predecessor === null || predecessor.state !== "live" || (await isProvenDead(predecessor.name, deps))) return null;
   const { clock, log, sql, stopping: signal } = deps;
   log.warn("another process with this node id may be running; waiting for its heartbeats to stop", {

@@ -12,7 +12,8 @@
  * - `system.ts`: open files, and the clock.
  */
 import { join } from "node:path";
-import { type Settings, unreachableAddressWarning } from "../config/settings.ts";
+import { automaticRangeWarning } from "../config/node-id.ts";
+import { formatListenAddress, type Settings, unreachableAddressWarning } from "../config/settings.ts";
 import type { Clock } from "../lib/clock.ts";
 import { checkBuckets } from "./buckets.ts";
 import { checkDatabase } from "./database.ts";
@@ -40,8 +41,20 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   yield* checkPorts(settings, isRunning);
   const unreachable = unreachableAddressWarning(settings);
   if (unreachable !== null) yield { level: "warn", what: "advertised address", detail: unreachable };
+  yield* checkNodeId(settings);
   yield await checkOpenFiles();
   yield checkClock(before, readClocks(clock), lastWriteMs);
+}
+
+/** Shows an automatic node's advertised URLs, because it may have found them itself. */
+function checkNodeId(settings: Settings): readonly Finding[] {
+  const what = "node id";
+  const warning = automaticRangeWarning(settings);
+  if (warning !== null) return [{ level: "warn", what, detail: warning }];
+  if (settings.isNodeIdAutomatic !== true) return [];
+  const listeners = [settings.pico, settings.durableStreams].filter((listener) => listener !== null);
+  const urls = listeners.map(({ advertisedUrl, listen }) => advertisedUrl ?? `http://${formatListenAddress(listen)}`);
+  return [{ level: "ok", what, detail: `chosen at startup; other nodes must reach this one at ${urls.join(" and ")}` }];
 }
 
 /** Returns the directory that a node locks: its WAL directory, or its node id directory (`backends/node-id-lock.ts`). Null if neither. */

@@ -3,6 +3,7 @@ import { createServer } from "node:net";
 import { Type as t } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
 import { ClusterResponse } from "../admin/schemas/cluster.ts";
+import { isAutomaticNodeId } from "../config/node-id.ts";
 import { formatListenAddress, type ListenAddress, type Settings } from "../config/settings.ts";
 import { messageOf } from "../lib/errors.ts";
 import { errnoOf } from "../storage/file/errors.ts";
@@ -21,14 +22,20 @@ interface Listener {
   readonly isOurs: (response: Response, text: string) => boolean;
 }
 
-const NodeIdentity = t.Pick(ClusterResponse, ["clusterIdentity", "nodeId"]);
+const NodeIdentity = t.Pick(ClusterResponse, ["clusterIdentity", "nodeId", "nodeEpoch"]);
 
-/** Returns whether the node on the admin address has this node id and database identity, or null if that cannot be determined. */
-export async function isNodeOf({ admin, nodeId }: Settings, clusterIdentity: string | null): Promise<boolean | null> {
+/**
+ * Returns whether the node on the admin address has this node id and database identity, or null if that cannot be determined. With
+ * `--node-id auto`, any automatic id matches.
+ */
+export async function isNodeOf({ admin, nodeId, isNodeIdAutomatic }: Settings, clusterIdentity: string | null): Promise<boolean | null> {
   const reply = admin === null ? null : await probe(admin.listen, "GET", "/admin/cluster");
   const identity = reply === null ? null : parseJson(reply.text);
   if (!Value.Check(NodeIdentity, identity) || identity.clusterIdentity === null || clusterIdentity === null) return null;
-  return identity.clusterIdentity === clusterIdentity && identity.nodeId === nodeId;
+  if (identity.clusterIdentity !== clusterIdentity) return false;
+  if (isNodeIdAutomatic !== true) return identity.nodeId === nodeId;
+  // An automatic node has no id until it has registered.
+  return identity.nodeEpoch === 0 ? null : isAutomaticNodeId(identity.nodeId);
 }
 
 /** `isRunning` is whether a node is running on the configured data, or null if unknown. */

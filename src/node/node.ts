@@ -2,7 +2,7 @@
  * The composition root: turns the settings into a running node, and defines the order of startup and shutdown.
  *
  * Startup: the admin listener (so that health checks respond), locks and stores, metadata, stream listeners, then registration and
- * recovery.
+ * recovery. An automatic node that loses the race for its id repeats the steps from the metadata on.
  *
  * Shutdown: report not ready, drain, end live reads and stop accepting connections, upload everything and end the registration,
  * then close the admin listener. If this exceeds the stop timeout, the node stops as in a crash. A cluster node responds with `503`
@@ -16,6 +16,7 @@ import { RecentErrorLogger } from "../admin/metrics/recent-errors.ts";
 import { createAdminService } from "../admin/service/node-admin-service.ts";
 import { awaitDatabase } from "../backends/await-database.ts";
 import { type OpenedBackends, openBackends } from "../backends/open.ts";
+import { automaticRangeWarning } from "../config/node-id.ts";
 import {
   adminUrlsOf,
   type ListenAddress,
@@ -23,10 +24,11 @@ import {
   type StreamListenerSettings,
   unreachableAddressWarning,
 } from "../config/settings.ts";
+import { retryWhileIdTaken } from "../core/automatic-id.ts";
 import { assertLimitsAgree } from "../core/limit-checks.ts";
 import { END_NOTICE_MS } from "../core/limits.ts";
 import { NodeCore } from "../core/node-core.ts";
-import type { NodeCoreSettings } from "../core/options.ts";
+import type { NodeCoreSettings, NodeDeps } from "../core/options.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import { systemRandom } from "../lib/random.ts";
@@ -45,6 +47,8 @@ import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 
 const UPLOAD_SEGMENTS_DEFAULT = 1000;
+/** The id that the admin API reports until an automatic node has registered. */
+const UNKNOWN_NODE_ID = 0;
 
 export interface RunningNode {
   /** The bound `host:port` of each listener (IPv6 in brackets), or null if the listener is disabled. */
@@ -121,14 +125,24 @@ class Node implements RunningNode {
 
   async start(): Promise<void> {
     const settings = this.#settings;
-    const unreachable = unreachableAddressWarning(settings);
-    if (unreachable !== null) this.#log.warn(unreachable);
+    for (const warning of [unreachableAddressWarning(settings), automaticRangeWarning(settings)]) {
+      if (warning !== null) this.#log.warn(warning);
+    }
     this.#startAdmin();
     this.#backends = await openBackends(settings, this.#log, this.#stopping.signal);
     this.#assertNotStopping();
     const runtime = { clock: systemClock, random: systemRandom, log: this.#log };
-    const startupDeps = { ...runtime, stopping: this.#stopping.signal };
     const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings), streamStats: this.#metrics.streams };
+    const { metadata } = await retryWhileIdTaken(
+      this.#log,
+      () => this.#startCore(deps),
+      () => this.#discardCore(),
+    );
+    this.#log.info("node ready", { ...metadata.registration, streams: metadata.view.streamCount });
+  }
+
+  async #startCore(deps: NodeDeps): Promise<NodeCore> {
+    const startupDeps = { clock: deps.clock, random: deps.random, log: deps.log, stopping: this.#stopping.signal };
     const core = await awaitDatabase("--meta-url", () => NodeCore.open(deps), startupDeps);
     this.#core = core;
     this.#assertNotStopping();
@@ -139,11 +153,22 @@ class Node implements RunningNode {
     const addresses = this.#startListeners(core, secret);
     this.#isServing = true;
     await core.start(addresses);
-    this.#log.info("node ready", {
-      nodeId: settings.nodeId,
-      nodeEpoch: core.metadata.registration?.nodeEpoch,
-      streams: core.metadata.view.streamCount,
-    });
+    return core;
+  }
+
+  /** Releases a core that never registered, and the stream listeners that were built on it. */
+  async #discardCore(): Promise<void> {
+    this.#isServing = false;
+    this.#picoMount?.close();
+    this.#core?.abandon();
+    this.#core = null;
+    await Promise.all(this.#listeners.splice(0).map((listener) => listener.stop(0)));
+    this.#assertNotStopping();
+  }
+
+  get #nodeId(): number {
+    const { nodeId, isNodeIdAutomatic = false } = this.#settings;
+    return isNodeIdAutomatic ? (this.#core?.metadata.registration?.nodeId ?? UNKNOWN_NODE_ID) : nodeId;
   }
 
   #assertNotStopping(): void {
@@ -154,8 +179,15 @@ class Node implements RunningNode {
     const { admin, adminOrigins } = this.#settings;
     if (admin === null) return;
     this.#metrics.start();
+    const nodeId = () => this.#nodeId;
     const service = createAdminService({
-      settings: this.#settings,
+      // The admin listener starts before an automatic node has its id.
+      settings: {
+        ...this.#settings,
+        get nodeId() {
+          return nodeId();
+        },
+      },
       clock: systemClock,
       core: () => this.#core,
       isServing: () => this.#isServing,
@@ -303,6 +335,7 @@ function coreSettings(settings: Settings): NodeCoreSettings {
   return {
     clusterId: settings.clusterId,
     nodeId: settings.nodeId,
+    isNodeIdAutomatic: settings.isNodeIdAutomatic === true,
     nodeEpoch: settings.nodeEpoch,
     slots: settings.slots,
     failoverTimeoutMs: settings.failoverTimeoutMs,

@@ -47,6 +47,12 @@ test("a missing data directory passes, and doctor creates nothing", async () => 
   expect(readdirSync(directory.path)).toEqual([]);
 });
 
+test("a node id from the automatic range gets a warning", async () => {
+  using directory = temporaryDirectory();
+  const findings = await findingsOf({ "--data-dir": directory.path, "--node-id": "1000001" });
+  expect(findings.get("node id")).toMatchObject({ level: "warn", detail: expect.stringContaining("range of --node-id auto") });
+});
+
 test("a path that is a file, or is under one, fails and names the flags to change", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "file");

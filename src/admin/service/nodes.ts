@@ -1,5 +1,6 @@
 /** Describes the cluster's nodes for the admin API. */
 import type { Static } from "@sinclair/typebox";
+import { isAutomaticNodeId } from "../../config/node-id.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -69,9 +70,10 @@ type NodesSource = Pick<Metadata, "view">;
 export function describeNodes(metadata: NodesSource, localId: number, statusOf = NO_STATUS): Static<typeof NodesResponse> {
   const { view } = metadata;
   const counts = countStreams(view);
-  const nodes = [...view.nodes()].sort(byId);
-  // Ended nodes stay listed until they are removed, and must not push live nodes out of a truncated list.
   const isEnded = ({ nodeId }: NodeEntry) => stateOf(view.currentRegistration(nodeId)) === "ended";
+  // An automatic node that has ended never comes back. Its entry is only a free id.
+  const nodes = [...view.nodes()].filter((node) => !(isAutomaticNodeId(node.nodeId) && isEnded(node))).sort(byId);
+  // Other ended nodes stay listed until they are removed, and must not push live nodes out of a truncated list.
   const listed = [...nodes.filter((node) => !isEnded(node)), ...nodes.filter(isEnded)].slice(0, ADMIN_ITEMS_MAX).sort(byId);
   return { nodes: listed.map((node) => describe(view, node, localId, counts, statusOf)), nodeCount: nodes.length };
 }

@@ -46,7 +46,7 @@ export const LOCATION_FLAGS: readonly FlagDefinition[] = [DATA_DIR_FLAG, ...BACK
 export const NODE_ID_FLAG: FlagDefinition = defineFlag(
   "--node-id",
   "NUMBER",
-  "id of this node; must be unique in the cluster and stable across restarts",
+  "id of this node, unique in the cluster and stable across restarts; or auto, for identical replicas on Postgres",
   1,
 );
 

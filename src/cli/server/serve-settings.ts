@@ -1,4 +1,5 @@
 /** Builds a node's settings from flags and the environment. All validation that needs no I/O happens here, before anything is opened. */
+import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
 import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../config/bucket-uri.ts";
 import {
@@ -10,12 +11,14 @@ import {
   UPLOAD_BYTES_DEFAULT,
   UPLOAD_INTERVAL_MS_DEFAULT,
 } from "../../config/limits.ts";
+import { AUTOMATIC_NODE_ID_MIN, assertReplaceable } from "../../config/node-id.ts";
 import { isPostgresUrl, postgresConfigFromUrl, postgresWalFromUri } from "../../config/postgres-uri.ts";
 import {
   assertDirectoriesDisjoint,
   defaultWalFor,
   defaultWalId,
   formatListenAddress,
+  isWildcardAddress,
   type ListenAddress,
   type MetadataSettings,
   type Settings,
@@ -51,6 +54,7 @@ import {
   parseOrigin,
   type RawValue,
 } from "../framework/flag-values.ts";
+import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
 export const CATCH_UP_BYTES = 16 * MIB;
@@ -61,6 +65,9 @@ const FAILOVER_TIMEOUT_MS_MAX = 3600_000;
 /** The largest `--node-epoch`. Later starts count up from it, and those epochs must be safe integers too. */
 const NODE_EPOCH_MAX = 2 ** 52;
 
+/** The value of `--node-id` that lets the node choose. */
+const AUTOMATIC = "auto";
+
 const ACCEPT_QUEUE_MAX = 65_535;
 const SECONDS_MAX = 24 * 3600;
 const INTERVAL_MS_MAX = SECONDS_MAX * 1000;
@@ -69,7 +76,28 @@ const CACHE_BYTES_MAX = 1024 * 1024 * MIB;
 const CLUSTER_ID = /^(?!\.{1,2}$)[A-Za-z0-9._-]{1,64}$/;
 
 /** Throws `settings`. Relative paths are resolved against `workingDirectory`. */
-export function readServeSettings(values: FlagValues, workingDirectory: string): Settings {
+export function readServeSettings(
+  values: FlagValues,
+  workingDirectory: string,
+  readInterfaces: () => NetworkInterfaces = networkInterfaces,
+): Settings {
+  const settings = readGivenSettings(values, workingDirectory);
+  const nodeId = values.text("--node-id");
+  if (nodeId?.text !== AUTOMATIC) return settings;
+  assertReplaceable(settings, nodeId.origin);
+  const withOwnUrl = (listener: StreamListenerSettings | null, flag: string): StreamListenerSettings | null =>
+    listener === null || listener.advertisedUrl !== null || !isWildcardAddress(listener.listen.host)
+      ? listener
+      : { ...listener, advertisedUrl: findOwnUrl(listener.listen, flag, readInterfaces()) };
+  return {
+    ...settings,
+    isNodeIdAutomatic: true,
+    pico: withOwnUrl(settings.pico, "--http-address"),
+    durableStreams: withOwnUrl(settings.durableStreams, settings.pico === null ? "--http-address" : "--ds-http-address"),
+  };
+}
+
+function readGivenSettings(values: FlagValues, workingDirectory: string): Settings {
   const listeners = readListeners(values);
   const locations = readStorageLocations(values, workingDirectory);
   const { wal } = locations;
@@ -127,8 +155,13 @@ function readMirrored(values: FlagValues, { storage, metadata }: StateLocations)
   return word === "auto" ? !IS_LOST_WITH_MACHINE[storage.kind] && metadata.kind === "sqlite-file" : word === "on";
 }
 
-/** Throws `settings`. */
+/** Returns the first automatic id for `auto`. Throws `settings`. */
 export function readNodeId(values: FlagValues): number {
+  const given = values.text("--node-id");
+  if (given?.text === AUTOMATIC) return AUTOMATIC_NODE_ID_MIN;
+  if (given !== null && !/^-?\d+$/.test(given.text)) {
+    throw invalidFlagValue(given, `is not an integer from ${NODE_ID_MIN} to ${NODE_ID_MAX}, or ${AUTOMATIC}`);
+  }
   return values.number("--node-id", NODE_ID_MIN, NODE_ID_MAX) ?? 1;
 }
 
