@@ -65,6 +65,7 @@ export class NodeCore {
   readonly gate: OwnershipGate;
   /** Takes over from failed peers. */
   readonly failover: Failover;
+  readonly balancer: Balancer;
   /** Node and stream events since startup, for operators. */
   readonly history: ClusterHistory;
   readonly maintenance: StoreMaintenance;
@@ -152,6 +153,8 @@ export class NodeCore {
       release: (streamIds) => this.streams.release(streamIds),
       onFatal,
     });
+    const trafficOf = (name: RegistrationName) => this.trafficOf(name);
+    this.balancer = new Balancer({ clock, log, metadata, liveness: this.liveness, trafficOf, isAllowed, onFatal });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,
@@ -159,7 +162,7 @@ export class NodeCore {
       this.#fenceNoticeWatch,
       ...this.maintenance.loops,
       ...this.#transfers.loops,
-      new Balancer({ clock, log, metadata, liveness: this.liveness, isAllowed, onFatal }).loop,
+      this.balancer.loop,
     ];
     this.#start = new NodeStartup(context, (name) => this.#own.add(formatRegistration(name)));
   }

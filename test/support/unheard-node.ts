@@ -11,4 +11,6 @@ export const UNHEARD_NODE = {
   openStreams: null,
   backlogBytes: null,
   recoveringNode: null,
+  appendRecordsPerSec: null,
+  appendBytesPerSec: null,
 };

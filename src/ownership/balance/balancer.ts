@@ -1,7 +1,7 @@
 /**
- * Balances streams across nodes in proportion to their slots. The lease holder proposes the transfers, and also clears stale
- * transfers that have no owner to finish them. A stale or duplicate lease holder is harmless: `apply` rejects a second transfer
- * of the same stream, and an extra move stays within the slack.
+ * Balances nodes in proportion to their slots: first their traffic, by moving busy streams, and then their stream counts, by moving
+ * quiet ones. The lease holder proposes the transfers, and also clears stale transfers that have no owner to finish them. A stale or
+ * duplicate lease holder is harmless: `apply` rejects a second transfer of the same stream, and a later plan corrects an extra move.
  *
  * If a node finishes a transfer without releasing the stream (because its upload fails), the balancer backs off from that node,
  * since clients wait at the target for as long as a transfer is pending.
@@ -16,11 +16,16 @@ import { isTransferPending } from "../../metadata/apply/ownership.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { TrafficReport } from "../../metadata/membership/heartbeat-traffic.ts";
 import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import { DRAIN_MOVES_MAX } from "../limits.ts";
 import type { OwnerLiveness } from "../owner-liveness.ts";
 import { LISTENER_KINDS } from "../router.ts";
-import { type BalanceBounds, type BalanceNode, type Move, planMoves } from "./count-plan.ts";
+import type { BalanceNode } from "./balance-node.ts";
+import { type ClusterTraffic, combineReports, type TrafficSample } from "./cluster-traffic.ts";
+import { type BalanceBounds, type Move, planCountMoves } from "./count-plan.ts";
+import { TrafficHistory } from "./traffic-history.ts";
+import { countLimitsOf, planTrafficMoves, type StreamMove, TRAFFIC_MOVES_MAX } from "./traffic-plan.ts";
 
 /** Time between two rounds of the balancer. */
 const BALANCE_INTERVAL_MS = 1000;
@@ -31,6 +36,10 @@ const BALANCE_SETTLE_MS = 10_000;
 /** Backoff for a node that failed to release a stream. It doubles with each further failure. */
 const BALANCE_BACKOFF_MS_MIN = 30_000;
 const BALANCE_BACKOFF_MS_MAX = 10 * 60_000;
+/** A stream that was moved for its traffic is not moved for it again this soon, unless the nodes or their slots change. */
+const TRAFFIC_COOLDOWN_MS = 5 * 60_000;
+/** The same after any other transfer of a busy stream, so that an operator's move is not undone at once. */
+const TRANSFER_COOLDOWN_MS = 30_000;
 /** Streams scanned per turn of the event loop when searching for streams to move. */
 const BALANCE_STREAMS_PER_TURN = 4096;
 
@@ -41,8 +50,13 @@ export interface BalancerOptions {
   /** Whether this node holds the lease and is serving. */
   readonly isAllowed: () => boolean;
   readonly liveness: OwnerLiveness;
+  /** Returns a live node's current traffic report, or null if it has none. */
+  readonly trafficOf: (name: RegistrationName) => TrafficReport | null;
   readonly onFatal: (error: unknown) => void;
 }
+
+/** Transfers that this node has started as the lease holder, by reason. */
+export type BalanceStats = Record<"traffic" | "count" | "drain", number>;
 
 interface Backoff {
   readonly untilMs: number;
@@ -51,9 +65,11 @@ interface Backoff {
 
 export class Balancer {
   readonly loop: BackgroundLoop;
+  readonly stats: BalanceStats = { traffic: 0, count: 0, drain: 0 };
   readonly #options: BalancerOptions;
   /** Backoffs of the nodes that failed to release streams, by node id. Times are monotonic. */
   readonly #backoffs = new Map<number, Backoff>();
+  readonly #history = new TrafficHistory();
   /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
   #scan: Iterator<StreamEntry> | null = null;
   /** The serving nodes as last seen, and the monotonic time at which that set last changed. */
@@ -78,11 +94,17 @@ export class Balancer {
   #noteApplied(commands: readonly Command[], outcomes: readonly Outcome[], { nodeId }: RegistrationName): void {
     for (const [at, command] of commands.entries()) {
       if (outcomes[at]?.applied !== true) continue;
-      if (command.type === "release_stream" || command.type === "hand_over_stream" || command.type === "register")
+      if (command.type === "start_transfer") this.#noteTransfer(command.streamId);
+      else if (command.type === "resize") this.#history.endCooldowns();
+      else if (command.type === "release_stream" || command.type === "hand_over_stream" || command.type === "register")
         this.#backoffs.delete(nodeId);
       // Only a cancellation by the owner counts as a failure. Any node may finish the transfer of an unowned stream.
       else if (command.type === "finish_transfer" && this.#ownerIdOf(command.streamId) === nodeId) this.#backOff(nodeId);
     }
+  }
+
+  #noteTransfer(streamId: number): void {
+    if (this.#history.lists(streamId)) this.#history.startCooldown(streamId, this.#options.clock.monotonicMs() + TRANSFER_COOLDOWN_MS);
   }
 
   /** Transfers that fail together count as one failure. */
@@ -100,9 +122,12 @@ export class Balancer {
 
   /** Returns whether more streams may need to move. */
   async #move(): Promise<boolean> {
-    const { isAllowed, metadata, log } = this.#options;
+    const { isAllowed, metadata, clock } = this.#options;
     // Do not balance during a GC hold. A backup uses the database as of its start, so a moved stream would revert to its previous owner.
     const mayBalance = this.#checkMembersStable() && !isGcHeld(metadata);
+    // Every node samples, so that a new lease holder can plan at once.
+    const sample = this.#sample();
+    const isNewSample = this.#history.record(sample, clock.monotonicMs());
     if (!isAllowed() || !metadata.isDatabaseClockSteady) return false;
     const { pending, stale } = this.#transfers();
     await this.#propose(stale);
@@ -110,11 +135,46 @@ export class Balancer {
       drainMax: Math.max(0, DRAIN_MOVES_MAX - pending.length),
       moveMax: mayBalance ? Math.max(0, BALANCE_MOVES_MAX - pending.length) : 0,
     };
-    const moves = planMoves(this.#nodes(pending), bounds);
+    const nodes = this.#nodes(pending);
+    if (nodes.length < 2) return false;
+    const traffic = combineReports([...this.#history.samples, sample], (streamId) => this.#placeOf(streamId));
+    const mayMoveBusy = isNewSample && this.#history.isComplete && bounds.moveMax >= TRAFFIC_MOVES_MAX;
+    if (mayMoveBusy && (await this.#evenOutTraffic(nodes, traffic))) return true;
+    return this.#evenOutCounts(nodes, traffic, bounds);
+  }
+
+  #sample(): TrafficSample {
+    const { metadata, trafficOf } = this.#options;
+    const sample = new Map<number, TrafficReport>();
+    for (const { name, state } of metadata.view.unendedRegistrations()) {
+      const report = state === "live" ? trafficOf(name) : null;
+      if (report !== null) sample.set(name.nodeId, report);
+    }
+    return sample;
+  }
+
+  /** Returns whether it moved any stream. */
+  async #evenOutTraffic(nodes: readonly BalanceNode[], traffic: ClusterTraffic): Promise<boolean> {
+    const { metadata, clock, log } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const mayMove = (streamId: number) =>
+      metadata.view.streamById(streamId)?.transfer === null && !this.#history.isCoolingDown(streamId, nowMs);
+    const moves = planTrafficMoves(nodes, traffic, mayMove);
+    for (const move of moves) log.info("moving a busy stream to even out traffic", { ...move });
+    const started = await this.#start(moves);
+    for (const { streamId } of started) this.#history.startCooldown(streamId, nowMs + TRAFFIC_COOLDOWN_MS);
+    this.stats.traffic += started.length;
+    return moves.length > 0;
+  }
+
+  /** Also drains nodes. Returns whether more streams may need to move. */
+  async #evenOutCounts(nodes: readonly BalanceNode[], traffic: ClusterTraffic, bounds: BalanceBounds): Promise<boolean> {
+    const moves = planCountMoves(nodes, bounds, countLimitsOf(nodes, traffic));
     if (moves.length === 0) return false;
-    const starts = await this.#findStreams(moves);
-    for (const move of moves) log.info("moving streams to another node", { ...move });
-    await this.#propose(starts);
+    const draining = new Set(nodes.filter(({ slots }) => slots === 0).map(({ nodeId }) => nodeId));
+    const found = await this.#findStreams(moves, (streamId, nodeId) => draining.has(nodeId) || !traffic.busy.has(streamId));
+    for (const move of moves) this.#options.log.info("moving streams to another node", { ...move });
+    for (const { fromNodeId } of await this.#start(found)) this.stats[draining.has(fromNodeId) ? "drain" : "count"] += 1;
     return true;
   }
 
@@ -132,6 +192,7 @@ export class Balancer {
     if (members !== this.#members) {
       this.#members = members;
       this.#membersSinceMs = nowMs;
+      this.#history.endCooldowns();
     }
     return !isRecovering && nowMs - this.#membersSinceMs >= BALANCE_SETTLE_MS;
   }
@@ -179,7 +240,7 @@ export class Balancer {
    * Picks streams for the moves, resuming the previous scan and making at most one full pass. A cluster may have a million
    * streams, only a few of which are on a draining node.
    */
-  async #findStreams(moves: readonly Move[]): Promise<Command[]> {
+  async #findStreams(moves: readonly Move[], mayMove: (streamId: number, nodeId: number) => boolean): Promise<StreamMove[]> {
     const { metadata, clock, isAllowed } = this.#options;
     const { view } = metadata;
     const targets = new Map<number, { toNodeId: number; left: number }[]>();
@@ -190,8 +251,7 @@ export class Balancer {
       targets.set(fromNodeId, list);
       wanted += count;
     }
-    const found: Command[] = [];
-    const deadlineMs = Math.ceil(metadata.databaseNowMs() + TRANSFER_TIMEOUT_MS);
+    const found: StreamMove[] = [];
     const steps = view.streamCount;
     for (let step = 1; step <= steps && found.length < wanted; step++) {
       if (step % BALANCE_STREAMS_PER_TURN === 0) {
@@ -199,11 +259,12 @@ export class Balancer {
         if (!isAllowed()) return [];
       }
       const entry = this.#nextStream();
-      if (entry === null) continue;
-      const target = targets.get(this.#movableFrom(entry) ?? -1)?.find(({ left }) => left > 0);
+      const fromNodeId = entry === null ? null : this.#movableFrom(entry);
+      if (entry === null || fromNodeId === null || !mayMove(entry.streamId, fromNodeId)) continue;
+      const target = targets.get(fromNodeId)?.find(({ left }) => left > 0);
       if (target === undefined) continue;
       target.left -= 1;
-      found.push({ type: "start_transfer", streamId: entry.streamId, toNodeId: target.toNodeId, deadlineMs });
+      found.push({ streamId: entry.streamId, fromNodeId, toNodeId: target.toNodeId });
     }
     return found;
   }
@@ -223,6 +284,15 @@ export class Balancer {
     return this.#ownerIdOf(entry.streamId);
   }
 
+  /** Returns the id of the node that has the stream, or will have it after a pending transfer. */
+  #placeOf(streamId: number): number | null {
+    const { metadata } = this.#options;
+    const entry = metadata.view.streamById(streamId);
+    if (entry === null || entry.isDeleted) return null;
+    const isMoving = entry.transfer !== null && isTransferPending(metadata.view, entry, metadata.databaseNowMs());
+    return isMoving ? entry.transfer.toNodeId : this.#ownerIdOf(streamId);
+  }
+
   #ownerIdOf(streamId: number): number | null {
     const { view } = this.#options.metadata;
     const entry = view.streamById(streamId);
@@ -230,11 +300,23 @@ export class Balancer {
     return ownership === null || ownership.recovering ? null : ownership.owner.name.nodeId;
   }
 
-  async #propose(commands: readonly Command[]): Promise<void> {
+  /** Starts the transfers, and returns those that were accepted. */
+  async #start(moves: readonly StreamMove[]): Promise<StreamMove[]> {
+    const deadlineMs = Math.ceil(this.#options.metadata.databaseNowMs() + TRANSFER_TIMEOUT_MS);
+    const outcomes = await this.#propose(
+      moves.map(({ streamId, toNodeId }) => ({ type: "start_transfer", streamId, toNodeId, deadlineMs })),
+    );
+    return moves.filter((_, at) => outcomes[at]?.applied === true);
+  }
+
+  /** Stops early if this node loses the lease, so there may be fewer outcomes than commands. */
+  async #propose(commands: readonly Command[]): Promise<Outcome[]> {
     const { metadata, isAllowed } = this.#options;
+    const outcomes: Outcome[] = [];
     for (let at = 0; at < commands.length && isAllowed(); at += TRANSFERS_PROPOSED_MAX) {
       const batch = commands.slice(at, at + TRANSFERS_PROPOSED_MAX);
-      await Promise.all(batch.map((command) => metadata.proposeUnderLease(command).outcome));
+      outcomes.push(...(await Promise.all(batch.map((command) => metadata.proposeUnderLease(command).outcome))));
     }
+    return outcomes;
   }
 }

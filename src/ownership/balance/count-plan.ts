@@ -6,28 +6,16 @@
  * - A node with 0 slots gives up all of its streams and receives none.
  * - Any other node gives up streams only if it, or one of its possible targets, deviates from its share by more than the slack.
  *   Streams then move only while a move lowers the higher load of the two nodes, so they never move back.
+ * - Traffic comes first: except in a drain, the plan stays within the `CountLimits`.
  *
  * Each move lowers one node's load without raising another's to that level, so the process always terminates. Afterwards every
- * node is within its slack and the plan is empty.
+ * node is within its slack, as far as the limits allow, and the plan is empty.
  */
-import type { ListenerKind } from "../router.ts";
+import { type BalanceNode, servesClientsOf } from "./balance-node.ts";
 
 /** The slack: a node is left alone if it is within this many streams of its share, or within this fraction of it. */
 export const BALANCE_SLACK_STREAMS = 2;
 export const BALANCE_SLACK_SHARE = 0.1;
-
-/** A node as the planner sees it. Streams being transferred count towards their target. */
-export interface BalanceNode {
-  readonly nodeId: number;
-  readonly slots: number;
-  readonly streamCount: number;
-  /** The client protocols that the node serves. */
-  readonly listeners: readonly ListenerKind[];
-  /** The node is live, responsive and serving, so it will release streams on request. */
-  readonly canGive: boolean;
-  /** The node is serving and can write. */
-  readonly canTake: boolean;
-}
 
 export interface Move {
   readonly fromNodeId: number;
@@ -42,13 +30,22 @@ export interface BalanceBounds {
   readonly moveMax: number;
 }
 
+export interface CountLimits {
+  /** How many of the node's streams must stay on it. */
+  pinnedCount(nodeId: number): number;
+  /** Whether streams may move between the two nodes. */
+  allows(fromNodeId: number, toNodeId: number): boolean;
+}
+
+const NO_LIMITS: CountLimits = { pinnedCount: () => 0, allows: () => true };
+
 /** A node and its stream count after the moves planned so far. */
 interface Load {
   readonly node: BalanceNode;
   count: number;
 }
 
-export function planMoves(nodes: readonly BalanceNode[], { drainMax, moveMax }: BalanceBounds): readonly Move[] {
+export function planCountMoves(nodes: readonly BalanceNode[], { drainMax, moveMax }: BalanceBounds, limits = NO_LIMITS): readonly Move[] {
   const loads = nodes.map((node) => ({ node, count: node.streamCount })).sort((left, right) => left.node.nodeId - right.node.nodeId);
   const takers = loads.filter(({ node }) => node.canTake && node.slots > 0);
   if (takers.length === 0) return [];
@@ -61,36 +58,40 @@ export function planMoves(nodes: readonly BalanceNode[], { drainMax, moveMax }: 
     moves.set(key, { fromNodeId: from.node.nodeId, toNodeId: to.node.nodeId, count });
   };
   drain(loads, takers, drainMax, move);
-  level(loads, takers, moveMax, move);
+  level(loads, takers, moveMax, limits, move);
   return [...moves.values()];
 }
 
 function drain(loads: readonly Load[], takers: readonly Load[], drainMax: number, move: (from: Load, to: Load) => void): void {
   let left = drainMax;
   for (const from of loads) {
-    const eligible = takers.filter((to) => servesClientsOf(from, to));
+    const eligible = takers.filter((to) => servesClientsOf(from.node, to.node));
     if (from.node.slots > 0 || !from.node.canGive || eligible.length === 0) continue;
     for (; from.count > 0 && left > 0; left--) move(from, lightest(eligible));
   }
 }
 
-function level(loads: readonly Load[], takers: readonly Load[], moveMax: number, move: (from: Load, to: Load) => void): void {
-  const isGiver = (from: Load) => from.node.canGive && from.node.slots > 0 && isImbalanced(loads.filter((to) => servesClientsOf(from, to)));
-  const givers = new Map(loads.filter(isGiver).map((from) => [from, takers.filter((to) => servesClientsOf(from, to))]));
+function level(
+  loads: readonly Load[],
+  takers: readonly Load[],
+  moveMax: number,
+  limits: CountLimits,
+  move: (from: Load, to: Load) => void,
+): void {
+  const isGiver = (from: Load) =>
+    from.node.canGive && from.node.slots > 0 && isImbalanced(loads.filter((to) => servesClientsOf(from.node, to.node)));
+  const isTarget = (from: BalanceNode, to: BalanceNode) => servesClientsOf(from, to) && limits.allows(from.nodeId, to.nodeId);
+  const givers = new Map(loads.filter(isGiver).map((from) => [from, takers.filter((to) => isTarget(from.node, to.node))]));
   for (let left = moveMax; left > 0; ) {
     const from = heaviest([...givers.keys()]);
     if (from === null) return;
     const eligible = givers.get(from) ?? [];
     const to = eligible.length === 0 ? null : lightest(eligible);
-    if (to !== null && improvesBalance(from, to)) {
+    if (to !== null && from.count > limits.pinnedCount(from.node.nodeId) && improvesBalance(from, to)) {
       move(from, to);
       left -= 1;
     } else givers.delete(from);
   }
-}
-
-function servesClientsOf(from: Load, to: Load): boolean {
-  return from.node.listeners.every((listener) => to.node.listeners.includes(listener));
 }
 
 /** Whether any node deviates from its share by more than the slack. */

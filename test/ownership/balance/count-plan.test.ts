@@ -1,11 +1,6 @@
 import { expect, test } from "bun:test";
-import {
-  BALANCE_SLACK_SHARE,
-  BALANCE_SLACK_STREAMS,
-  type BalanceNode,
-  type Move,
-  planMoves,
-} from "../../../src/ownership/balance/count-plan.ts";
+import type { BalanceNode } from "../../../src/ownership/balance/balance-node.ts";
+import { BALANCE_SLACK_SHARE, BALANCE_SLACK_STREAMS, type Move, planCountMoves } from "../../../src/ownership/balance/count-plan.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 const BOUNDS = { drainMax: 2048, moveMax: 256 };
@@ -26,47 +21,49 @@ function carryOut(nodes: readonly BalanceNode[], moves: readonly Move[]): Balanc
 
 test("a new node gets its share, and then nothing moves", () => {
   const nodes = [node(1, 300), node(2, 300), node(3, 0)];
-  const moves = planMoves(nodes, BOUNDS);
+  const moves = planCountMoves(nodes, BOUNDS);
   expect(carryOut(nodes, moves).map(({ streamCount }) => streamCount)).toEqual([200, 200, 200]);
-  expect(planMoves(carryOut(nodes, moves), BOUNDS)).toEqual([]);
+  expect(planCountMoves(carryOut(nodes, moves), BOUNDS)).toEqual([]);
 });
 
 test("shares are proportional to slots", () => {
   const nodes = [node(1, 120, 1), node(2, 0, 3)];
-  expect(planMoves(nodes, BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 2, count: 90 }]);
+  expect(planCountMoves(nodes, BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 2, count: 90 }]);
 });
 
 test("an imbalance within the slack moves nothing", () => {
-  expect(planMoves([node(1, 105), node(2, 95)], BOUNDS)).toEqual([]);
-  expect(planMoves([node(1, 2), node(2, 0)], BOUNDS)).toEqual([]);
-  expect(planMoves([node(1, 5), node(2, 0)], BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 2, count: 2 }]);
+  expect(planCountMoves([node(1, 105), node(2, 95)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 2), node(2, 0)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 5), node(2, 0)], BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 2, count: 2 }]);
 });
 
 test("a node with 0 slots is drained even while balancing is paused, if any node can take its streams", () => {
-  expect(planMoves([node(1, 3, 0), node(2, 100), node(3, 100)], { ...BOUNDS, moveMax: 0 })).toEqual([
+  expect(planCountMoves([node(1, 3, 0), node(2, 100), node(3, 100)], { ...BOUNDS, moveMax: 0 })).toEqual([
     { fromNodeId: 1, toNodeId: 2, count: 2 },
     { fromNodeId: 1, toNodeId: 3, count: 1 },
   ]);
-  expect(planMoves([node(1, 3, 0)], BOUNDS)).toEqual([]);
-  expect(planMoves([node(1, 3, 0), node(2, 0, 0)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 3, 0)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 3, 0), node(2, 0, 0)], BOUNDS)).toEqual([]);
 });
 
 test("no streams move from a node that cannot release them or to one that cannot accept them", () => {
-  expect(planMoves([node(1, 100, 0, { canGive: false }), node(2, 0)], BOUNDS)).toEqual([]);
-  expect(planMoves([node(1, 100, 1, { canGive: false }), node(2, 0)], BOUNDS)).toEqual([]);
-  expect(planMoves([node(1, 100), node(2, 0, 1, { canTake: false })], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 100, 0, { canGive: false }), node(2, 0)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 100, 1, { canGive: false }), node(2, 0)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 100), node(2, 0, 1, { canTake: false })], BOUNDS)).toEqual([]);
 });
 
 test("streams move only to nodes with all of the source's listeners, and compatible nodes are still balanced", () => {
   const pico = { listeners: ["pico"] } as const;
-  expect(planMoves([node(1, 100), node(2, 0, 1, pico)], BOUNDS)).toEqual([]);
-  expect(planMoves([node(1, 100, 0), node(2, 0, 1, pico)], BOUNDS)).toEqual([]);
-  expect(planMoves([node(1, 0), node(2, 100, 1, pico)], BOUNDS)).toEqual([{ fromNodeId: 2, toNodeId: 1, count: 50 }]);
-  expect(planMoves([node(1, 100), node(2, 0, 1, pico), node(3, 0)], BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 3, count: 50 }]);
+  expect(planCountMoves([node(1, 100), node(2, 0, 1, pico)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 100, 0), node(2, 0, 1, pico)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 0), node(2, 100, 1, pico)], BOUNDS)).toEqual([{ fromNodeId: 2, toNodeId: 1, count: 50 }]);
+  expect(planCountMoves([node(1, 100), node(2, 0, 1, pico), node(3, 0)], BOUNDS)).toEqual([{ fromNodeId: 1, toNodeId: 3, count: 50 }]);
   // The most loaded node has no eligible target.
-  expect(planMoves([node(1, 100), node(2, 0, 1, pico), node(3, 50, 1, pico)], BOUNDS)).toEqual([{ fromNodeId: 3, toNodeId: 2, count: 25 }]);
+  expect(planCountMoves([node(1, 100), node(2, 0, 1, pico), node(3, 50, 1, pico)], BOUNDS)).toEqual([
+    { fromNodeId: 3, toNodeId: 2, count: 25 },
+  ]);
   // Nodes 1 and 3 are within their slack; the node that they cannot move streams to does not count.
-  expect(planMoves([node(1, 105), node(2, 0, 1, pico), node(3, 95)], BOUNDS)).toEqual([]);
+  expect(planCountMoves([node(1, 105), node(2, 0, 1, pico), node(3, 95)], BOUNDS)).toEqual([]);
 });
 
 test("random clusters converge in a bounded number of rounds and fully drain nodes with 0 slots", () => {
@@ -85,7 +82,7 @@ test("random clusters converge in a bounded number of rounds and fully drain nod
     const total = nodes.reduce((sum, { streamCount }) => sum + streamCount, 0);
     const roundsMax = 2 + Math.ceil(total / bounds.drainMax) + Math.ceil(total / bounds.moveMax);
     let rounds = 0;
-    for (let moves = planMoves(nodes, bounds); moves.length > 0; moves = planMoves(nodes, bounds)) {
+    for (let moves = planCountMoves(nodes, bounds); moves.length > 0; moves = planCountMoves(nodes, bounds)) {
       const byId = new Map(nodes.map((each) => [each.nodeId, each]));
       let moved = 0;
       for (const { fromNodeId, toNodeId, count } of moves) {

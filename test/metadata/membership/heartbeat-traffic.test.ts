@@ -1,0 +1,45 @@
+import { expect, test } from "bun:test";
+import { decodeLoad, encodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
+import { HEARTBEAT_LOAD_BYTES_MAX } from "../../../src/sql/sqlite/limits.ts";
+
+const LOAD = { isServing: true, takesStreams: true, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
+const EARLIER_MEMBERS = '"isServing":true,"takesStreams":true,"openStreams":3,"backlogBytes":7,"durableNumber":9';
+
+test("the report is one more member of the payload, beside those that earlier versions read", () => {
+  const traffic = { recordsPerSec: 12.5, bytesPerSec: 800, streams: [{ streamId: 4, recordsPerSec: 10, bytesPerSec: 640 }] };
+  const text = `{${EARLIER_MEMBERS},"traffic":{"total":[12.5,800],"streams":[[4,10,640]]}}`;
+  expect(encodeLoad({ ...LOAD, traffic }, null)).toBe(text);
+  expect(decodeLoad(text)).toEqual({ ...LOAD, traffic, state: null });
+});
+
+test("a payload without a report means unknown traffic", () => {
+  expect(decodeLoad(`{${EARLIER_MEMBERS}}`)).toEqual({ ...LOAD, traffic: null, state: null });
+});
+
+test.each([
+  "7",
+  "null",
+  '{"total":[1,1]}',
+  '{"total":[-1,1],"streams":[]}',
+  '{"total":[1e999,1],"streams":[]}',
+  '{"total":[1,1],"streams":[[1,"1",1]]}',
+  '{"total":[1,1],"streams":[[0.5,1,1]]}',
+  '{"total":[1,1],"streams":[null]}',
+])("the malformed report %s means unknown traffic, and the rest is still read", (report) => {
+  expect(decodeLoad(`{${EARLIER_MEMBERS},"traffic":${report}}`)).toEqual({ ...LOAD, traffic: null, state: null });
+});
+
+test("members and columns that a later version adds are ignored", () => {
+  const { traffic } = decodeLoad('{"traffic":{"total":[1,2,3],"streams":[[4,1,2,3]],"more":1}}');
+  expect(traffic).toEqual({ recordsPerSec: 1, bytesPerSec: 2, streams: [{ streamId: 4, recordsPerSec: 1, bytesPerSec: 2 }] });
+});
+
+test("the largest payload fits in a heartbeat, and keeps the busiest streams", () => {
+  const most = Number.MAX_SAFE_INTEGER;
+  const rates = { recordsPerSec: 123_456_789_012.3, bytesPerSec: most };
+  const streams = Array.from({ length: 1000 }, (_, at) => ({ streamId: most - at, ...rates }));
+  const load = { isServing: false, takesStreams: false, openStreams: most, backlogBytes: most, durableNumber: most };
+  const text = encodeLoad({ ...load, traffic: { ...rates, streams } }, { index: most, hash: "f".repeat(128) });
+  expect(text.length).toBeLessThanOrEqual(HEARTBEAT_LOAD_BYTES_MAX);
+  expect(decodeLoad(text).traffic?.streams.slice(0, 64)).toEqual(streams.slice(0, 64));
+});
