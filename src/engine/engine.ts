@@ -32,6 +32,8 @@ import { WalTrimmer } from "./gc/wal-trimmer.ts";
 import { Backlog } from "./log-cache/backlog.ts";
 import { type CachedSegment, type EntryCompletion, LogCache, LogEntry, type StreamLog } from "./log-cache/log-cache.ts";
 import { PendingSegments } from "./log-cache/pending-segments.ts";
+import { BlockCache } from "./read/block-cache.ts";
+import { SIZE_SEARCH_CACHE_BYTES } from "./read/limits.ts";
 import type { ObjectReader } from "./read/object-reader.ts";
 import type { PageBuilder } from "./read/page-builder.ts";
 import { PageCache } from "./read/page-cache.ts";
@@ -39,6 +41,8 @@ import { findStreamObjects, type StreamObjects } from "./read/stream-objects.ts"
 import { type PageBounds, StreamReader } from "./read/stream-reader.ts";
 import type { TailFold } from "./records/tail-fold.ts";
 import type { TailState } from "./records/tail-state.ts";
+import { type SizePosition, SizeSearch } from "./search/size-search.ts";
+import { searchByTime, type TimePosition } from "./search/time-search.ts";
 import { UploadLoop } from "./upload/loop.ts";
 import type { Uploader, UploadStats } from "./upload/uploader.ts";
 import { type EncodedEntry, encodeAppend, type StreamAppend } from "./wal/append-entries.ts";
@@ -106,6 +110,7 @@ export class Engine {
   readonly pageCache = new PageCache();
   readonly trimmer: WalTrimmer;
   readonly #reader: StreamReader;
+  readonly #sizeSearch: SizeSearch;
   readonly #deps: EngineDeps;
   #registration: RegistrationName | null = null;
   #writer: WalWriter | null = null;
@@ -128,6 +133,8 @@ export class Engine {
     this.cache = new LogCache(deps.settings.logCacheBytes);
     this.#reader = new StreamReader(this.cache, deps.metadata, deps.readers);
     const { clock, log, metadata, wal, deleteGuard, isCleaner, settings } = deps;
+    const sizeReaders = deps.readers.withCache(new BlockCache(SIZE_SEARCH_CACHE_BYTES));
+    this.#sizeSearch = new SizeSearch(new StreamReader(this.cache, metadata, sizeReaders), sizeReaders, clock);
     this.#pending = new PendingSegments(log);
     this.#backlog = new Backlog(settings.backlogBytesMax, settings.uploadBytes);
     // A broken invariant or a marker from another database: the engine must stop.
@@ -388,10 +395,18 @@ export class Engine {
 
   /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. */
   async timestampAt(entry: StreamEntry, offset: number): Promise<number> {
-    const page = await this.#reader.read(entry, { from: offset, end: offset + 1, recordsMax: 1, bytesMax: 1 });
-    const [slice] = page.slices;
-    assert(slice !== undefined, "a page begins with the requested record");
-    return slice.batch.cursorAt(offset).timestampMs;
+    const { batch } = await this.#reader.locate(entry, offset);
+    return batch.cursorAt(offset).timestampMs;
+  }
+
+  /** Finds the first record from the trim point to the durable offset `end` whose timestamp is at least `timestampMs`. */
+  findByTime(entry: StreamEntry, end: number, timestampMs: number): Promise<TimePosition> {
+    return searchByTime(this.#reader, entry, end, timestampMs);
+  }
+
+  /** Finds the highest offset from which the records up to the durable offset `end` hold at least `bytes`, or else the trim point. */
+  findBySize(entry: StreamEntry, end: number, bytes: number): Promise<SizePosition> {
+    return this.#sizeSearch.find(entry, end, bytes);
   }
 
   /** Delays uploads of the stream's entries until `decided`, the outcome of its pending create, settles. */

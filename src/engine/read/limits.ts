@@ -10,3 +10,5 @@ export const LARGE_READS_BYTES_MAX = 128 * MIB;
 export const READ_AHEAD_WINDOW_BYTES = 8 * MIB;
 /** Read-ahead of all readers together: bytes in flight, or in the block cache and not read yet. */
 export const READ_AHEAD_BYTES_MAX = 32 * MIB;
+/** Searches by size may visit every object of a long stream. They have their own block cache, so that they evict nothing of readers. */
+export const SIZE_SEARCH_CACHE_BYTES = 4 * MIB;

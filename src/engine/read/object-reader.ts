@@ -18,9 +18,9 @@ import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
 import { checkHead, DataObjectHead, headStart } from "../objects/footer.ts";
-import { findPart, IndexEntries, type IndexEntry } from "../objects/format.ts";
+import { DIRECTORY_ENTRY_BYTES, findPart, IndexEntries, type IndexEntry, PART_COUNT_BYTES } from "../objects/format.ts";
 import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";
-import { RecordBatchView } from "../records/record-batch-view.ts";
+import { BATCH_HEADER_BYTES, RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { decodeTailState } from "../records/tail-state-format.ts";
 import type { BlockCache } from "./block-cache.ts";
@@ -37,6 +37,14 @@ export interface ReadAheadResult {
   readonly bytes: number;
   /** Whether those bytes reach the end of the stream's records in this object. */
   readonly isEnd: boolean;
+}
+
+/** A block that holds only records of one stream, all within `[from, to)`. */
+export interface BlockSize {
+  readonly from: number;
+  readonly to: number;
+  /** The records with their framing. */
+  readonly storedBytes: number;
 }
 
 /** Record blocks of one stream, in order. */
@@ -75,6 +83,11 @@ export class ObjectReader {
     largeReadsBytesMax = LARGE_READS_BYTES_MAX,
   ) {
     this.#largeReads = new Semaphore(largeReadsBytesMax);
+  }
+
+  /** Returns a reader of the same store that uses another cache. */
+  withCache(cache: BlockCache): ObjectReader {
+    return new ObjectReader(this.store, cache, this.clusterId, this.clock);
   }
 
   /** Names the object for error messages, by its key in the store. */
@@ -132,6 +145,19 @@ export class ObjectReader {
         entries = [next];
         next = null;
       }
+    });
+  }
+
+  /** Lists the blocks that the index shows to hold only the stream's records within `[from, to)`, in order. Reads none of them. */
+  listBlocks(object: ReadableObject, streamId: number, from: number, to: number): Promise<readonly BlockSize[] | "object_missing"> {
+    return orMissing(async () => {
+      const target = this.#target(object);
+      const { entries } = await this.#findRun(target, await this.#head(target), streamId, from, Number.POSITIVE_INFINITY);
+      return entries.flatMap(({ streamId: firstId, offset, length }, at) => {
+        const next = entries[at + 1];
+        if (firstId !== streamId || offset < from || next === undefined || next.offset > to) return [];
+        return { from: offset, to: next.offset, storedBytes: length - BATCH_HEADER_BYTES - DIRECTORY_ENTRY_BYTES - PART_COUNT_BYTES };
+      });
     });
   }
 

@@ -10,6 +10,7 @@
  * to start, and its outcome never changes a page.
  */
 
+import { assert } from "../../lib/assert.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -40,6 +41,17 @@ export interface PageBounds {
   /** 0 means no limit. */
   readonly recordsMax: number;
   readonly bytesMax: number;
+}
+
+/** The stored batch that holds a record. */
+export interface LocatedBatch {
+  readonly batch: RecordBatchView;
+  /** Where the batch's records stop belonging to the stream. A fork may share only the first part of a batch of its source. */
+  readonly end: number;
+  /** The stream that wrote the batch. */
+  readonly streamId: number;
+  /** Null for a batch in the log cache. */
+  readonly object: ObjectEntry | null;
 }
 
 /** The stream that originally wrote an offset (the stream being read or one of its sources), and where its part ends. */
@@ -78,6 +90,21 @@ export class StreamReader {
     }
     this.cache.missCount += 1;
     return this.#readStored(entry, page, bounds);
+  }
+
+  /** Finds the batch with the record at `offset`, which must be readable. Reads no further block and never causes a prefetch. */
+  async locate(entry: StreamEntry, offset: number): Promise<LocatedBatch> {
+    const { streamId, end } = this.#originOf(entry, offset);
+    const page = new PageBuilder(offset, offset + 1, 1, 1);
+    const source = await this.#fill(entry, page);
+    const batch = page.slices[0]?.batch;
+    assert(batch !== undefined, "a page begins with the requested record");
+    return { batch, end: Math.min(end, batch.endOffset), streamId, object: source?.object ?? null };
+  }
+
+  /** Returns the stream's first offset in the log cache, or null if the cache has none. */
+  firstCachedOffset(streamId: number): number | null {
+    return this.cache.log(streamId)?.first?.baseOffset ?? null;
   }
 
   /** Returns the stream's newest tail state in data objects, or null if nothing of the stream was ever uploaded. */

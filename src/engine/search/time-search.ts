@@ -1,0 +1,55 @@
+/**
+ * Finds the first record at or after a time. Timestamps never decrease within a stream, across forks too, so this is a binary
+ * search over offsets. Each step reads one batch and rules out all of it, so a search reads about log2(blocks) blocks.
+ */
+import { isPicoError } from "../../lib/errors.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { LocatedBatch, StreamReader } from "../read/stream-reader.ts";
+
+export interface TimePosition {
+  /** The first record at or after the time, or the end of the range if there is none. */
+  readonly offset: number;
+  /** That record's timestamp, or null if there is none. */
+  readonly timestampMs: number | null;
+}
+
+type Reader = Pick<StreamReader, "locate" | "firstCachedOffset">;
+
+/** Searches the offsets from the trim point to `end`, which must be durable. Throws what a read throws, except for `offset_gone`. */
+export async function searchByTime(reader: Reader, entry: StreamEntry, end: number, timestampMs: number): Promise<TimePosition> {
+  try {
+    return await bisect(reader, entry, end, timestampMs);
+  } catch (error) {
+    const startOffset = isPicoError(error, "offset_gone") ? error.details.start : undefined;
+    if (typeof startOffset !== "number") throw error;
+    return searchByTime(reader, { ...entry, startOffset }, end, timestampMs);
+  }
+}
+
+async function bisect(reader: Reader, entry: StreamEntry, end: number, timestampMs: number): Promise<TimePosition> {
+  // Records below `low` are too old. `found` is the lowest record known not to be.
+  let low = entry.startOffset;
+  let found: TimePosition = { offset: Math.max(low, end), timestampMs: null };
+  // Most searches are for a recent time, or for one before the first record or after the last. These steps settle them.
+  const shortcuts = [reader.firstCachedOffset(entry.streamId) ?? low, low, end - 1];
+  while (low < found.offset) {
+    const offset = shortcuts.shift() ?? low + Math.floor((found.offset - low) / 2);
+    if (offset < low || offset >= found.offset) continue;
+    const located = await reader.locate(entry, offset);
+    const from = Math.max(low, located.batch.baseOffset);
+    const to = Math.min(found.offset, located.end);
+    const match = firstAtOrAfter(located, from, to, timestampMs);
+    if (match === null) low = to;
+    else if (match.offset > from) return match;
+    else found = match;
+  }
+  return found;
+}
+
+function firstAtOrAfter({ batch }: LocatedBatch, from: number, to: number, timestampMs: number): TimePosition | null {
+  const cursor = batch.cursorAt(from);
+  do {
+    if (cursor.timestampMs >= timestampMs) return { offset: cursor.offset, timestampMs: cursor.timestampMs };
+  } while (cursor.next() && cursor.offset < to);
+  return null;
+}
