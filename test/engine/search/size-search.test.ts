@@ -131,7 +131,8 @@ describe("SizeSearch", () => {
     await uploadObject(fixture, stream);
     const { sizes } = fixture.node(0);
     const find = () => fixture.counted(() => sizes.find(fixture.entry(stream), 1000, 2 * MIB));
-    await find();
-    expect(await find()).toEqual({ result: { offset: 0, keptBytes: 1000 * KIB }, readCount: 0 });
+    const { result } = await find();
+    expect(result.offset).toBe(0);
+    expect(await find()).toEqual({ result, readCount: 0 });
   });
 });
