@@ -1,4 +1,23 @@
 /** Where a read starts. */
 
 /** `start` is the trim point and `tail` the durable tail. An offset below the first throws `offset_gone`, above the second `bad_request`. */
-export type ReadPosition = number | "start" | "tail";
+export type ReadPosition = number | "start" | "tail" | SincePosition | LastPosition;
+
+/** The first record whose timestamp is at least `sinceMs`, or the durable tail if there is none. */
+export interface SincePosition {
+  readonly sinceMs: number;
+}
+
+/** `lastCount` records before the durable tail, or the trim point if the stream has fewer. */
+export interface LastPosition {
+  readonly lastCount: number;
+}
+
+export function isSincePosition(position: ReadPosition): position is SincePosition {
+  return typeof position === "object" && "sinceMs" in position;
+}
+
+/** Whether an append can change the offset that the position stands for. A response to such a read must not be cached. */
+export function isRelativePosition(position: ReadPosition): boolean {
+  return position === "tail" || typeof position === "object";
+}

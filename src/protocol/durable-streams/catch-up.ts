@@ -6,6 +6,7 @@
  * from the caches, as the client takes them. A request holds one page at a time, and the first one.
  */
 import { unavailable } from "../../lib/errors.ts";
+import { isRelativePosition } from "../../streams/read-position.ts";
 import type { MaybePromise, ReadPage } from "../../streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { joinParts, partsOf } from "../codec/page-encoding.ts";
@@ -125,7 +126,7 @@ async function bufferBody(body: ReadableStream<Uint8Array>): Promise<Blob> {
 
 /** Adds the cache headers to `head`. Returns a 304 if the client has this response, otherwise null. */
 function notModified(exchange: Exchange, read: DurableStreamsRead, first: ReadPage, end: PageEnd, head: ResponseHeaders): Response | null {
-  if (read.request.from === "tail") return null;
+  if (isRelativePosition(read.request.from)) return null;
   const etag = durableStreamsEtag(first.info.streamId, first.from, end.next, end.isEnd);
   head.etag = etag;
   if (!end.isUpToDate && end.next > first.from) {

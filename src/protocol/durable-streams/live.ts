@@ -1,5 +1,6 @@
 /** Live reads of the Durable Streams protocol: long polls and server-sent events. */
 import { PicoError, unavailable } from "../../lib/errors.ts";
+import { isRelativePosition } from "../../streams/read-position.ts";
 import type { ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
@@ -28,7 +29,7 @@ export async function longPollDurableStream(
   const head = resumedPageHeaders(page, carry);
   head["Stream-Cursor"] = String(cursorFor(DURABLE_STREAMS_CURSOR, context.clock.nowMs(), cursor, context.random));
   if (page.next === page.from && !hasUnsentBytes(carry)) return durableStreamsResponse(exchange, 204, null, head);
-  if (request.from !== "tail") head.etag = durableStreamsEtag(page.info.streamId, page.from, page.next, page.isEnd);
+  if (!isRelativePosition(request.from)) head.etag = durableStreamsEtag(page.info.streamId, page.from, page.next, page.isEnd);
   return pageResponse(context.work, exchange, page, carry, head);
 }
 

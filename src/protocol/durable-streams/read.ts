@@ -2,12 +2,14 @@
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
+import type { ReadPosition } from "../../streams/read-position.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { rejectLiveRead } from "../http/committed-read.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
 import { budgetOf } from "../http/response-budget.ts";
 import { streamedPageBytes } from "../http/streamed-pages.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
+import { parseRelativePosition } from "../pipeline/relative-position.ts";
 import { checkFields } from "../wire/schema-check.ts";
 import { catchUp } from "./catch-up.ts";
 import type { DurableStreamsContext } from "./context.ts";
@@ -47,13 +49,23 @@ function parseRead(
   if (query.isRepeated("offset")) throw new PicoError("bad_request", "parameter offset is given twice", { what: "offset" });
   const offset = query.get("offset");
   const live = query.get("live");
+  const relative = parseRelativePosition(query, offset === "now" ? "offset=now" : null);
   // `EventSource` reconnects with its first URL, so the header is newer than the parameter.
   const lastEventId = (live === "sse" && exchange.headers["last-event-id"]) || null;
-  if (live !== undefined && offset === undefined && lastEventId === null) {
+  if (live !== undefined && offset === undefined && relative === null && lastEventId === null) {
     throw new PicoError("bad_request", "parameter offset is missing: a live read requires it", { what: "offset" });
   }
-  const { from, carry } = lastEventId !== null ? parseLastEventId(lastEventId) : offset === undefined ? START : parseReadOffset(offset);
+  const { from, carry } = lastEventId !== null ? parseLastEventId(lastEventId) : positionOf(offset, relative);
   const isSinglePage = live !== undefined || settings.catchUpBytes === null;
   const bytesMax = isSinglePage ? Math.min(settings.pageBytes, PAGE_BYTES_MAX) : streamedPageBytes(budgetOf(exchange));
   return { request: { name, from, recordsMax: 0, bytesMax }, carry, live, cursor: query.get("cursor"), isReconnect: lastEventId !== null };
+}
+
+/**
+ * The official clients send `offset=-1` first, and repeat their extra parameters with every later offset. So `since` and `last` take
+ * the place of the start, and yield to an offset that this server returned.
+ */
+function positionOf(offset: string | undefined, relative: ReadPosition | null): Position {
+  const position = offset === undefined ? START : parseReadOffset(offset);
+  return position.from === "start" && relative !== null ? { from: relative, carry: EMPTY_BYTES } : position;
 }

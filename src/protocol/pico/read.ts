@@ -1,5 +1,6 @@
 /** `GET /{name}`: parses a read, serves catch-up reads, and passes live reads to `live.ts`. */
 import { OFFSET_MAX, PAGE_BYTES_MAX } from "../../lib/limits.ts";
+import { isRelativePosition } from "../../streams/read-position.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { rejectLiveRead } from "../http/committed-read.ts";
 import { type Exchange, queryOf, type ResponseHeaders } from "../http/exchange.ts";
@@ -9,6 +10,7 @@ import { CACHEABLE, NO_STORE } from "../http/response.ts";
 import { budgetOf } from "../http/response-budget.ts";
 import { type PagedRead, type PageSources, streamPages } from "../http/streamed-pages.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
+import { parseRelativePosition } from "../pipeline/relative-position.ts";
 import { picoEtag } from "../wire/etag.ts";
 import { parsePosition, toCount } from "../wire/integers.ts";
 import { checkFields, invalidField } from "../wire/schema-check.ts";
@@ -48,12 +50,13 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
   }
   const seq = query.get("seq");
   const live = query.get("live");
+  const relative = parseRelativePosition(query, seq === undefined ? null : "seq");
   // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
-  const isHeaderPosition = lastEventId !== "" && (seq === undefined || live === "sse");
+  const isHeaderPosition = lastEventId !== "" && ((seq === undefined && relative === null) || live === "sse");
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
   const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes;
   return {
-    from: isHeaderPosition ? readLastEventId(lastEventId) : seq === undefined ? 0 : readSeq(seq),
+    from: isHeaderPosition ? readLastEventId(lastEventId) : (relative ?? (seq === undefined ? 0 : readSeq(seq))),
     recordsMax: toCount(readU64("parameter", "count", query.get("count")) ?? 0n),
     bytesMax: bytes === null ? pageBytes : Math.min(toCount(bytes), pageBytesMax),
     pageBytesMax,
@@ -101,7 +104,7 @@ function unboundedResponse(sources: PageSources, exchange: Exchange, read: PicoR
 
 /** Adds the cache headers to `head`. Returns true if the client already has this page. */
 function isUnchanged(exchange: Exchange, read: PicoRead, page: ReadPage, next: number, head: ResponseHeaders): boolean {
-  const isCacheable = next < page.info.nextOffset && next > page.from && !read.isHeaderPosition && read.from !== "tail";
+  const isCacheable = next < page.info.nextOffset && next > page.from && !read.isHeaderPosition && !isRelativePosition(read.from);
   head["cache-control"] = isCacheable ? CACHEABLE : NO_STORE;
   if (isCacheable) head.vary = "Origin";
   const isClosedEmpty = page.isEnd && next === page.from;

@@ -9,6 +9,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { unavailable } from "../../lib/errors.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { isSincePosition } from "../read-position.ts";
 import { resolvePosition } from "../sessions/read-position.ts";
 import { gone, notFound } from "../sessions/session-table.ts";
 import type { CommittedService, ReadPage, ReadRequest, StreamInfo } from "../stream-service.ts";
@@ -22,7 +23,7 @@ interface CommittedTail {
 export class CommittedReads implements CommittedService {
   constructor(
     private readonly metadata: Metadata,
-    private readonly engine: Pick<Engine, "committedTailState" | "read">,
+    private readonly engine: Pick<Engine, "committedTailState" | "findByTime" | "read">,
   ) {}
 
   async head(name: string): Promise<StreamInfo> {
@@ -36,7 +37,9 @@ export class CommittedReads implements CommittedService {
     if (typeof position === "number" && position > tail.nextOffset) {
       throw unavailable(`offset ${position} of stream ${name} is not in the store yet: the committed tail is ${tail.nextOffset}`);
     }
-    const from = resolvePosition(position, entry.startOffset, tail.nextOffset);
+    const from = isSincePosition(position)
+      ? (await this.engine.findByTime(entry, tail.nextOffset, position.sinceMs)).offset
+      : resolvePosition(position, entry.startOffset, tail.nextOffset);
     const built = await this.engine.read(entry, { from, end: tail.nextOffset, recordsMax, bytesMax });
     const isUpToDate = built.next >= tail.nextOffset;
     return {

@@ -1,11 +1,12 @@
 /** Resolves the offset at which a read starts. */
 import { PicoError } from "../../lib/errors.ts";
-import type { ReadRequest } from "../stream-service.ts";
+import type { ReadPosition, SincePosition } from "../read-position.ts";
 
 /** Throws `bad_request` above `tail`, `offset_gone` below `startOffset`. */
-export function resolvePosition(position: ReadRequest["from"], startOffset: number, tail: number): number {
+export function resolvePosition(position: Exclude<ReadPosition, SincePosition>, startOffset: number, tail: number): number {
   if (position === "tail") return tail;
   if (position === "start") return startOffset;
+  if (typeof position === "object") return Math.max(startOffset, tail - position.lastCount);
   if (position > tail) {
     throw new PicoError("bad_request", `offset ${position} is above the tail ${tail}: read from ${startOffset} to ${tail}`, {
       what: "offset",

@@ -17,6 +17,7 @@ import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
+import { isSincePosition } from "../read-position.ts";
 import type { AppendRequest, AppendResult, MaybePromise, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
 import { type AppendState, decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
@@ -270,6 +271,7 @@ export class StreamSession implements AppendState {
   }
 
   read(request: ReadRequest): MaybePromise<ReadPage> {
+    if (isSincePosition(request.from)) return this.#readSince(request, request.from.sinceMs);
     const durableTail = this.log.durableOffset;
     // Another node may already have served this offset: entries that do not fit in a full WAL are committed to data objects first.
     if (typeof request.from === "number" && request.from > durableTail && request.from <= this.tail.nextOffset)
@@ -298,6 +300,12 @@ export class StreamSession implements AppendState {
       return page;
     };
     return built instanceof Promise ? built.then(finish) : finish(built);
+  }
+
+  async #readSince(request: ReadRequest, sinceMs: number): Promise<ReadPage> {
+    const { offset } = await this.engine.findByTime(this.entry, this.log.durableOffset, sinceMs);
+    // The stream may have been trimmed during the search.
+    return this.read({ ...request, from: Math.max(offset, this.entry.startOffset) });
   }
 
   /** `durableTail` is the tail when the read began. The page is not marked as the end if the stream has grown since. */

@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import type { SizePosition } from "../../../src/engine/search/size-search.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
+import { TestNode } from "../../support/test-node.ts";
 import { bodyOf, changeRandomly, type ModelStream, SearchFixture } from "./search-fixture.ts";
 
 function expectedPosition({ records }: ModelStream, start: number, bytes: number): SizePosition {
@@ -135,4 +136,16 @@ describe("SizeSearch", () => {
     expect(result.offset).toBe(0);
     expect(await find()).toEqual({ result, readCount: 0 });
   });
+});
+
+test("the engine's search by size leaves the block cache to readers", async () => {
+  const node = await new TestNode().start(1);
+  await node.create("/s");
+  for (const body of ["one", "two", "three"]) await node.append("/s", body);
+  await node.engine.uploadNow();
+  const entry = node.metadata.view.streamByName("/s");
+  if (entry === null) throw new Error("the stream is missing");
+  expect(await node.engine.findBySize(entry, 3, 6)).toEqual({ offset: 1, keptBytes: 8 });
+  expect([node.engine.cache.entryCount, node.blockCache.count]).toEqual([0, 0]);
+  node.kill();
 });
