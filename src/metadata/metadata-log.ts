@@ -24,7 +24,7 @@ import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import type { Lease, SqlStore } from "../sql/sql-store.ts";
 import type { CommandRow } from "./apply/apply.ts";
 import type { Command, Outcome } from "./commands/command.ts";
-import { commandVersionOf } from "./commands/command-format.ts";
+import { commandVersionOf, storedTypeOf } from "./commands/command-format.ts";
 import { type CommandOf, rejected } from "./commands/outcome.ts";
 import { LOG_POLL_MS } from "./limits.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
@@ -159,6 +159,10 @@ export class MetadataLog implements Metadata {
     return this.#databaseClock.steppedAtMs;
   }
 
+  databaseTimeAgoMs(ageMs: number): number {
+    return this.#databaseClock.timeAgoMs(ageMs);
+  }
+
   get isProposalOverdue(): boolean {
     return this.#membership?.proposer.isOverdue ?? false;
   }
@@ -177,7 +181,6 @@ export class MetadataLog implements Metadata {
     this.#membership?.reportRecovering(victims);
   }
 
-  /** Whether this node may do maintenance now. */
   get isLeaseHeld(): boolean {
     return this.#membership?.lease.isHeld ?? false;
   }
@@ -266,19 +269,17 @@ export class MetadataLog implements Metadata {
   }
 
   /** Returns an error if another live node's build does not support the command, since reading it would stop that node. */
-  #checkPeerSupport({ type }: Command): PicoError | null {
+  #checkPeerSupport(command: Command): PicoError | null {
+    const type = storedTypeOf(command);
     const version = commandVersionOf(type);
     if (version === 1) return null;
     for (const { name, state, commandVersion } of this.#state.unendedRegistrations()) {
       if (state !== "live" || commandVersion >= version || name.nodeId === this.#membership?.name.nodeId) continue;
-      const peer = formatRegistration(name);
-      return new PicoError(
-        "unavailable",
-        `${type} rejected: node ${peer} runs an older version that cannot read this command; upgrade it first`,
-        {
-          retryAfterSeconds: 60,
-        },
-      );
+      const isRetention = type === "create_stream_with_retention" || type === "set_retention";
+      const problem = isRetention
+        ? `retention cannot be used yet: node ${name.nodeId} runs an older version`
+        : `${type} rejected: node ${formatRegistration(name)} runs an older version that cannot read this command`;
+      return new PicoError("unavailable", `${problem}; upgrade it first`, { retryAfterSeconds: 60 });
     }
     return null;
   }

@@ -14,6 +14,7 @@ import type { PageSlice } from "../engine/read/page-builder.ts";
 import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
 import type { ForkOrigin, StreamSettings } from "../metadata/commands/command.ts";
+import type { Retention, RetentionChange } from "../metadata/commands/retention.ts";
 import type { ReadPosition } from "./read-position.ts";
 
 export type MaybePromise<T> = T | Promise<T>;
@@ -43,6 +44,8 @@ export interface CreateRequest {
   readonly contentType: string | null;
   readonly ttlSeconds: bigint | null;
   readonly expiresAtMs: number | null;
+  /** A fork does not inherit it. @default no limits */
+  readonly retention?: Retention | undefined;
   readonly isClosed: boolean;
   /** The initial records. Ignored if the stream already exists. */
   readonly records: NewRecords;
@@ -168,6 +171,8 @@ export interface StreamService {
   append(request: AppendRequest): Promise<AppendResult>;
   /** Moves the trim point to `offset`, clamped to [trim point, durable tail], and returns the new trim point. */
   trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }>;
+  /** Returns the new settings. Does not renew a TTL. Records outside the new limits are trimmed later. */
+  setRetention(name: string, change: RetentionChange): Promise<StreamSettings>;
   /** A stream whose state cannot be read (`corrupt`) can be deleted only without a precondition. */
   delete(name: string, precondition?: Precondition): Promise<void>;
   /** Does not renew a TTL. */

@@ -60,6 +60,7 @@ export class FakeStream implements StreamService {
     this.reads += 1;
     this.beforeRead?.();
     const info = this.head(request.name);
+    if (typeof request.from === "object") throw new Error("since and last are not modelled");
     const from = request.from === "tail" ? info.nextOffset : request.from === "start" ? 0 : request.from;
     if (from > info.nextOffset) throw new PicoError("bad_request", "above the tail");
     const first = this.batches.find((batch) => batch.endOffset > from);
@@ -127,6 +128,7 @@ export class FakeStream implements StreamService {
   create: StreamService["create"] = () => notModelled();
   append: StreamService["append"] = () => notModelled();
   trim: StreamService["trim"] = () => notModelled();
+  setRetention: StreamService["setRetention"] = () => notModelled();
   delete: StreamService["delete"] = () => notModelled();
   list = () => ({ items: [], hasMore: false });
 }

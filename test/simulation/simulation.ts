@@ -8,6 +8,7 @@ import { checkInvariants } from "../support/state-invariants.ts";
 import { LaggingPeer } from "./actors/lagging-peer.ts";
 import { LogChecker } from "./checkers/log-checker.ts";
 import { OwnershipChecker } from "./checkers/ownership-checker.ts";
+import { RetentionChecker } from "./checkers/retention-checker.ts";
 import { Client } from "./clients/client.ts";
 import { Requests } from "./clients/requests.ts";
 import type { Stage } from "./clients/stage.ts";
@@ -90,6 +91,8 @@ const HEALING_MS = 3000;
 const EXPIRY_WAIT_MS = 150_000;
 /** How many times to repeat that wait for streams that moved. A stream that keeps moving must still expire. */
 const EXPIRY_WAITS_MAX = 3;
+/** Much longer than any age limit plus all the steps of the database's clock. */
+const RETENTION_WAIT_MS = 30 * 60_000;
 
 class Run {
   readonly #world: World;
@@ -97,6 +100,7 @@ class Run {
   readonly #cluster: Cluster;
   readonly #checker: LogChecker;
   readonly #model: Model;
+  readonly #retention: RetentionChecker;
   readonly #stage: Stage;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
@@ -114,6 +118,8 @@ class Run {
       return world.nowMs - this.#faultsEndedMs > QUIET_PERIOD_MS ? LIST_LAG_MS : Number.POSITIVE_INFINITY;
     };
     this.#model = new Model(world, this.#checker, listLagMs);
+    this.#retention = new RetentionChecker(world, this.#model);
+    this.#checker.onApplied = (command, { details }, atMs) => this.#retention.noteApplied(command, details.trimmedCount ?? 0, atMs);
     const ownership = new OwnershipChecker(world, this.#checker);
     const client = new Client(world, cluster, (response) => ownership.note(response));
     const requests = new Requests(world, client, this.#model);
@@ -181,6 +187,7 @@ class Run {
     this.#restartWithoutWal();
     this.#readBack("through the data objects alone");
     this.#checkExpired();
+    this.#checkRetained();
     if (this.#options.settling === "late") this.#settleStore();
     checkInvariants(this.#checker.state);
   }
@@ -290,6 +297,17 @@ class Run {
       node.run();
     }
     this.#untilUp("a graceful stop");
+  }
+
+  /** Checks that retention trims every stream once clients stop using it. */
+  #checkRetained(): void {
+    const world = this.#world;
+    const overdue = () => this.#retention.overdue(this.#checker.state);
+    if (world.failure !== null || overdue() === null) return;
+    const endMs = world.nowMs + RETENTION_WAIT_MS;
+    let calls = 0;
+    this.#dozeUntil(() => world.nowMs >= endMs || (++calls % STEPS_PER_COUNT === 0 && overdue() === null), "retention");
+    world.check(overdue() === null, () => `${overdue()}, although the cluster is idle`);
   }
 
   /** Checks that every stream with a TTL expires once clients stop using it. */

@@ -16,6 +16,7 @@ export class DirectMetadata implements Metadata {
   registration: RegistrationName | null = null;
   isDatabaseClockSteady = true;
   databaseSteppedAtMs = 0;
+  isLeaseHeld = false;
   isProposalOverdue = false;
   viewAgeMs = 0;
   lastHeartbeat: ClockReading | null = null;
@@ -35,6 +36,10 @@ export class DirectMetadata implements Metadata {
     private readonly clock: Clock,
     readonly view = new MetadataState(),
   ) {}
+
+  databaseTimeAgoMs(ageMs: number): number {
+    return Math.max(0, this.databaseNowMs() - ageMs);
+  }
 
   databaseNowMs(): number {
     return this.clock.nowMs() + this.databaseOffsetMs;

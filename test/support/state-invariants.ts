@@ -54,6 +54,9 @@ function checkCounts(state: MetadataState): void {
   const counts = state.ownedCounts();
   assert(counts.size === owned.size, "every owner is counted, and no other registration");
   for (const [owner, count] of owned) assert(counts.get(owner) === count, `the streams of node ${owner.name.nodeId} are counted`);
+  const withRetention = [...state.streams()].filter(({ settings, isDeleted }) => settings.retention !== undefined && !isDeleted);
+  const indexed = new Set(state.streamIdsWithRetention());
+  assert(indexed.size === withRetention.length && withRetention.every(({ streamId }) => indexed.has(streamId)), "retention is indexed");
   const listed = [...state.transferringStreams()].map(({ streamId }) => streamId);
   assert(listed.length === transferring.size && listed.every((streamId) => transferring.has(streamId)), "transfers are listed");
   checkObjectStats(state);

@@ -2,7 +2,7 @@
 import type { AnyElysia } from "elysia";
 import { version } from "../../../package.json";
 import { adminPaths, type Json, mapValues, type Paths } from "./admin-paths.ts";
-import { DURABLE_STREAMS_PATH, durableStreamsOperations } from "./durable-streams.ts";
+import { DURABLE_STREAMS_PATHS, durableStreamsOperations } from "./durable-streams.ts";
 import { picoOperations } from "./pico.ts";
 import { streamPaths } from "./stream-paths.ts";
 
@@ -21,7 +21,7 @@ export function openApiDocument(routes: AnyElysia, durableStreamsUrl: string | n
   };
   const paths = mapValues(operations, (methods, path) => ({
     ...mapValues(methods, (operation, method) => ({ ...operation, operationId: operationId(method, path) })),
-    servers: path === DURABLE_STREAMS_PATH ? [{ url: durableStreamsUrl, description: "The Durable Streams listener" }] : undefined,
+    servers: DURABLE_STREAMS_PATHS.includes(path) ? [{ url: durableStreamsUrl, description: "The Durable Streams listener" }] : undefined,
   }));
   const tags = new Set(Object.values(operations).flatMap((methods) => Object.values(methods).flatMap((operation) => operation.tags)));
   const schemas: Json = {};
@@ -52,6 +52,6 @@ function extractNamedSchemas(value: unknown, schemas: Json): unknown {
  */
 function operationId(method: string, path: string): string {
   const words = path.split(/[^A-Za-z0-9]+/).filter((word) => word !== "");
-  if (path === DURABLE_STREAMS_PATH) words.unshift("DurableStreams");
+  if (DURABLE_STREAMS_PATHS.includes(path)) words.unshift("DurableStreams");
   return method + words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
 }

@@ -20,9 +20,12 @@ import {
   RETRY_AFTER,
   type StreamOperation,
 } from "./shared.ts";
+import { configOperations } from "./stream-config.ts";
 
 const TAG = "Durable Streams protocol";
-export const DURABLE_STREAMS_PATH = "/{name}";
+const DURABLE_STREAMS_PATH = "/{name}";
+const CONFIG_PATH = "/_streams/{name}";
+export const DURABLE_STREAMS_PATHS: readonly string[] = [DURABLE_STREAMS_PATH, CONFIG_PATH];
 const TEXT = "text/plain; charset=utf-8";
 
 const Token = t.String({ pattern: "^[0-9]{20}(_[0-9a-f]{2,6})?$", description: "Opaque; sorts as text" });
@@ -70,6 +73,8 @@ const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Stream-Next-Offset": { ...NEXT_OFFSET, isRequired: true },
   "Stream-TTL": header("Sliding TTL in seconds, if set"),
   "Stream-Expires-At": header("Expiry time in RFC 3339 format, if set"),
+  "Stream-Retention-Ms": header("Age limit of the records in milliseconds, if set"),
+  "Stream-Retention-Bytes": header("Size limit of the stream in bytes, if set"),
   "Stream-Closed": CLOSED,
 };
 
@@ -89,6 +94,7 @@ export function durableStreamsOperations(): readonly StreamOperation[] {
     { path: DURABLE_STREAMS_PATH, method: "GET", spec: readSpec() },
     { path: DURABLE_STREAMS_PATH, method: "HEAD", spec: headSpec() },
     { path: DURABLE_STREAMS_PATH, method: "DELETE", spec: deleteSpec() },
+    ...configOperations({ path: CONFIG_PATH, tag: TAG, responses: STREAM_RESPONSES, gone: GONE, tooLarge: TOO_LARGE, badRequest }),
   ];
 }
 

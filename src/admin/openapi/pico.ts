@@ -20,6 +20,7 @@ import {
   RETRY_AFTER,
   type StreamOperation,
 } from "./shared.ts";
+import { configOperations } from "./stream-config.ts";
 
 const TAG = "Pico protocol";
 const STREAM_PATH = `${PICO_PATH}/{name}`;
@@ -78,6 +79,8 @@ const PicoList = t.Object(
         closed: t.Boolean(),
         ttl: t.Optional(t.Integer({ minimum: 0, description: "Seconds" })),
         expires_at: t.Optional(t.String({ description: "RFC 3339" })),
+        retention_ms: t.Optional(t.Integer({ minimum: 0 })),
+        retention_bytes: t.Optional(t.Integer({ minimum: 0 })),
         start_seq: t.Optional(t.Integer({ minimum: 0, description: "Present only while the stream is in use on the responding node" })),
         next_seq: t.Optional(t.Integer({ minimum: 0, description: "Present under the same condition as `start_seq`" })),
       }),
@@ -160,6 +163,8 @@ const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Pico-Next-Seq": header("The tail: the position of the next record", Offset, true),
   "Pico-TTL": header("Sliding TTL in seconds, if set"),
   "Pico-Expires-At": header("Expiry time in RFC 3339 format, if set"),
+  "Pico-Retention-Ms": header("Age limit of the records in milliseconds, if set"),
+  "Pico-Retention-Bytes": header("Size limit of the stream in bytes, if set"),
   "Pico-Closed": CLOSED,
 };
 
@@ -189,6 +194,14 @@ export function picoOperations(): readonly StreamOperation[] {
     { path: STREAM_PATH, method: "GET", spec: readSpec() },
     { path: STREAM_PATH, method: "HEAD", spec: headSpec() },
     { path: STREAM_PATH, method: "DELETE", spec: deleteSpec() },
+    ...configOperations({
+      path: `${PICO_PATH}/_streams/{name}`,
+      tag: TAG,
+      responses: STREAM_RESPONSES,
+      gone: GONE,
+      tooLarge: TOO_LARGE,
+      badRequest,
+    }),
   ];
 }
 
@@ -363,7 +376,7 @@ function headSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Get a stream's metadata",
-    description: "Returns the stream's start, tail, content type and expiry. Does not renew a sliding TTL.",
+    description: "Returns the stream's start, tail, content type, expiry and retention. Does not renew a sliding TTL.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
     responses: {
       ...withoutBodies(STREAM_RESPONSES),

@@ -6,7 +6,7 @@ import type { HeaderSpec, OperationSpec, ParameterSpec, ResponseSpec } from "./o
 
 export interface StreamOperation {
   readonly path: string;
-  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE" | "OPTIONS";
+  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "PATCH" | "DELETE" | "OPTIONS";
   readonly spec: OperationSpec;
 }
 

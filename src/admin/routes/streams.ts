@@ -18,6 +18,8 @@ const STREAM_EXAMPLE = {
   kafkaTopic: null,
   ttlSeconds: null,
   expiresAtMs: null,
+  retentionMs: null,
+  retentionBytes: null,
   closed: false,
   state: "opened",
   epoch: 1,

@@ -47,6 +47,8 @@ export async function describeStream(
     kafkaTopic: null,
     ttlSeconds: settings.ttlSeconds,
     expiresAtMs: settings.expiresAtMs,
+    retentionMs: settings.retention?.ms ?? null,
+    retentionBytes: settings.retention?.bytes ?? null,
     closed: stats?.isClosed ?? entry.isClosed,
     state: nodeId === null ? "closed" : "opened",
     epoch: entry.streamEpoch,

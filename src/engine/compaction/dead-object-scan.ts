@@ -7,11 +7,11 @@
  * - after a longer delay, if any of its streams has died.
  *
  * Deletes, trims and sources that a fork no longer needs all count as deaths. They are taken from the applied rows and counted
- * against each live object whose range covers the stream. An object that is committed soon after any death starts with a count
+ * against each live object whose range covers the stream, or for a trim its trimmed part. An object that is committed soon after any death starts with a count
  * of one.
  *
- * So an idle node sends no requests to the store. A check reads an object's index and, if streams share blocks, its tail
- * states.
+ * So an idle node sends no requests to the store. A check reads an object's index and, if streams share blocks or are
+ * trimmed, its tail states.
  *
  * Invariant: nothing is concluded from an error. An object is wholly dead only if the id of every stream in it was read from
  * the object and none of them is in the view.
@@ -90,7 +90,10 @@ export class DeadObjectScan {
     const nowMs = clock.monotonicMs();
     for (const streamId of metadata.view.shrunkStreams()) {
       this.#lastDeathMs = nowMs;
-      for (const { objectId } of metadata.view.liveObjectsOf(streamId)) this.#countDeath(objectId);
+      // A stream that still exists needs everything from its trim point on, so most objects of a long stream are not affected.
+      const entry = metadata.view.streamById(streamId);
+      const toOffset = entry === null || entry.isDeleted ? Number.MAX_SAFE_INTEGER : entry.startOffset;
+      for (const { objectId } of metadata.view.liveObjectsOf(streamId, 0, toOffset)) this.#countDeath(objectId);
     }
     // A death between the write of an object and its commit was not counted, because the object was not live yet.
     const mayHoldDead = nowMs - this.#lastDeathMs <= PREPARED_OBJECT_TTL_MS;
@@ -207,8 +210,10 @@ export class DeadObjectScan {
     const scan = await ObjectScan.open(scanDeps(pace), entry, windowBytes);
     const { footer, recordEntries, stateEntries } = scan;
     const named = idsOfIndex(scan);
-    const { ids, nextOffsets } =
-      named.length === footer.streamCount ? { ids: named, nextOffsets: [] } : await idsOfStates(scan, named, pace);
+    // Only its tail state tells where a stream's last block ends, and so how much of that block is trimmed.
+    const isTrimmed = (streamId: number) => (metadata.view.streamById(streamId)?.startOffset ?? 0) > 0;
+    const needsStates = named.length < footer.streamCount || named.some(isTrimmed);
+    const { ids, nextOffsets } = needsStates ? await idsOfStates(scan, named, pace) : { ids: named, nextOffsets: [] };
     const kept: (OffsetRange | null)[] = [];
     for (const streamId of ids) {
       kept.push(retainedRangeOf(metadata.view, streamId));

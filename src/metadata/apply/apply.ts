@@ -20,6 +20,7 @@ import type { ApplyContext } from "./context.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyCompact, applyDestroy, applyPrepare, applyRemove } from "./object.ts";
 import { applyAcquire, applyFinishTransfer, applyHandOver, applyRelease, applyStartTransfer } from "./ownership.ts";
+import { applyRetentionTrim, applySetRetention } from "./retention.ts";
 import { applyCreate, applyDelete, applyExpire, applyTrim } from "./stream.ts";
 
 /** A log row with its payload decoded. */
@@ -94,6 +95,10 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
       return applyExpire(context, command);
     case "trim_stream":
       return applyTrim(context, command);
+    case "set_retention":
+      return applySetRetention(context, command);
+    case "trim_for_retention":
+      return applyRetentionTrim(context, command);
     case "acquire_stream":
       return applyAcquire(context, command);
     case "release_stream":

@@ -30,6 +30,12 @@ export function ownedStream({ state, proposer }: ApplyContext, streamId: number)
   return entry;
 }
 
+/** Like `ownedStream`, but also returns a stream that has no owner. */
+export function ownedOrUnownedStream(context: ApplyContext, streamId: number): StreamEntry | Outcome {
+  const entry = context.state.streamById(streamId);
+  return entry !== null && !entry.isDeleted && context.state.ownerOf(entry) === null ? entry : ownedStream(context, streamId);
+}
+
 export function isRejection(found: StreamEntry | Outcome): found is Outcome {
   return "applied" in found;
 }
@@ -74,9 +80,7 @@ export function applyDelete(context: ApplyContext, command: CommandOf<"delete_st
 
 export function applyExpire(context: ApplyContext, command: CommandOf<"expire_stream">): Outcome {
   const { state, atMs } = context;
-  const found = state.streamById(command.streamId);
-  const isUnowned = found !== null && !found.isDeleted && state.ownerOf(found) === null;
-  const entry = isUnowned ? found : ownedStream(context, command.streamId);
+  const entry = ownedOrUnownedStream(context, command.streamId);
   if (isRejection(entry)) return entry;
   const floorMs = state.unownedDeadlineMs(entry);
   if (floorMs === null || atMs < floorMs || atMs < command.deadlineMs) return rejected("not_due");

@@ -26,6 +26,8 @@ import {
   readNumber,
   readOptional,
   readRegistration,
+  readRetention,
+  readRetentionChange,
   readSettings,
   readSummary,
   readText,
@@ -37,19 +39,32 @@ import {
   writeNumber,
   writeOptional,
   writeRegistration,
+  writeRetention,
+  writeRetentionChange,
   writeSettings,
   writeSummary,
   writeText,
   writeWalLocation,
 } from "./field-format.ts";
+import type { CommandOf } from "./outcome.ts";
 
 /** The highest command version that this build reads and writes. */
 export const COMMAND_VERSION = 3;
 
-/** The command version that introduced each type. Types not listed are version 1. */
-const VERSIONS: Partial<Readonly<Record<Command["type"], number>>> = { hold_removal: 2, raise_ids: 2, hand_over_stream: 3 };
+/** A create with retention is stored as a type of its own, so that every node can still read a create without. */
+export type StoredType = Command["type"] | "create_stream_with_retention";
 
-const TYPE_NUMBERS: Readonly<Record<Command["type"], number>> = {
+/** The command version that introduced each type. Types not listed are version 1. */
+const VERSIONS: Partial<Readonly<Record<StoredType, number>>> = {
+  hold_removal: 2,
+  raise_ids: 2,
+  hand_over_stream: 3,
+  create_stream_with_retention: 3,
+  set_retention: 3,
+  trim_for_retention: 3,
+};
+
+const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
   register: 1,
   fence: 2,
   end: 3,
@@ -67,6 +82,9 @@ const TYPE_NUMBERS: Readonly<Record<Command["type"], number>> = {
   start_transfer: 23,
   finish_transfer: 24,
   hand_over_stream: 25,
+  create_stream_with_retention: 26,
+  set_retention: 27,
+  trim_for_retention: 28,
   prepare_objects: 32,
   commit: 33,
   compact: 34,
@@ -83,15 +101,19 @@ export interface CommandBatch {
   readonly commands: readonly Command[];
 }
 
+export function storedTypeOf(command: Command): StoredType {
+  return command.type === "create_stream" && command.settings.retention !== undefined ? "create_stream_with_retention" : command.type;
+}
+
 /** The version that every live node must support before a command of this type may be proposed. */
-export function commandVersionOf(type: Command["type"]): number {
+export function commandVersionOf(type: StoredType): number {
   return VERSIONS[type] ?? 1;
 }
 
 /** Encodes one command for `encodeBatch`. */
 export function encodeCommand(command: Command): Uint8Array {
   const writer = new ByteWriter(128);
-  writer.u8(TYPE_NUMBERS[command.type]);
+  writer.u8(TYPE_NUMBERS[storedTypeOf(command)]);
   writeFields(writer, command);
   return writer.copy();
 }
@@ -173,6 +195,7 @@ function writeFields(writer: ByteWriter, command: Command): void {
       writeSettings(writer, command.settings);
       writeFlag(writer, command.isClosed);
       writeOptional(writer, command.fork, writeFork);
+      if (command.settings.retention !== undefined) writeRetention(writer, command.settings.retention);
       return;
     case "delete_stream":
     case "acquire_stream":
@@ -186,6 +209,16 @@ function writeFields(writer: ByteWriter, command: Command): void {
     case "trim_stream":
       writer.varint(command.streamId);
       writer.varint(command.startOffset);
+      return;
+    case "set_retention":
+      writer.varint(command.streamId);
+      writeRetentionChange(writer, command.change);
+      return;
+    case "trim_for_retention":
+      writer.varint(command.streamId);
+      writer.varint(command.startOffset);
+      writeRetention(writer, command.retention);
+      writeOptional(writer, command.olderThanMs, writeNumber);
       return;
     case "release_stream":
       writer.varint(command.streamId);
@@ -227,7 +260,7 @@ function writeFields(writer: ByteWriter, command: Command): void {
   }
 }
 
-function readFields(reader: ByteReader, type: Command["type"]): Command {
+function readFields(reader: ByteReader, type: StoredType): Command {
   switch (type) {
     case "register":
       return {
@@ -255,14 +288,11 @@ function readFields(reader: ByteReader, type: Command["type"]): Command {
     case "raise_ids":
       return { type, nextStreamId: reader.varint(), nextObjectId: reader.varint() };
     case "create_stream":
-      return {
-        type,
-        streamId: reader.varint(),
-        name: reader.text(),
-        settings: readSettings(reader),
-        isClosed: readFlag(reader),
-        fork: readOptional(reader, readFork),
-      };
+      return readCreate(reader);
+    case "create_stream_with_retention": {
+      const create = readCreate(reader);
+      return { ...create, settings: { ...create.settings, retention: readRetention(reader) } };
+    }
     case "delete_stream":
     case "acquire_stream":
     case "finish_transfer":
@@ -271,6 +301,16 @@ function readFields(reader: ByteReader, type: Command["type"]): Command {
       return { type, streamId: reader.varint(), deadlineMs: reader.varint() };
     case "trim_stream":
       return { type, streamId: reader.varint(), startOffset: reader.varint() };
+    case "set_retention":
+      return { type, streamId: reader.varint(), change: readRetentionChange(reader) };
+    case "trim_for_retention":
+      return {
+        type,
+        streamId: reader.varint(),
+        startOffset: reader.varint(),
+        retention: readRetention(reader),
+        olderThanMs: readOptional(reader, readNumber),
+      };
     case "release_stream":
       return { type, streamId: reader.varint(), deadlineMs: readOptional(reader, readNumber), walNumber: reader.varint() };
     case "hand_over_stream":
@@ -296,4 +336,15 @@ function readFields(reader: ByteReader, type: Command["type"]): Command {
     default:
       return unreachable(type);
   }
+}
+
+function readCreate(reader: ByteReader): CommandOf<"create_stream"> {
+  return {
+    type: "create_stream",
+    streamId: reader.varint(),
+    name: reader.text(),
+    settings: readSettings(reader),
+    isClosed: readFlag(reader),
+    fork: readOptional(reader, readFork),
+  };
 }

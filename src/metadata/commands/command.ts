@@ -7,6 +7,7 @@
  * rejected with `proposer_dead`.
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { Retention, RetentionChange } from "./retention.ts";
 
 /** Where a registration's WAL is and whether another node can take it over by fencing. */
 export interface WalLocation {
@@ -27,6 +28,8 @@ export interface StreamSettings {
   /** Sliding TTL in seconds (a u64), or null for none. Mutually exclusive with `expiresAtMs`. */
   readonly ttlSeconds: bigint | null;
   readonly expiresAtMs: number | null;
+  /** Absent if the stream keeps all its records. The only setting that can change. */
+  readonly retention?: Retention;
 }
 
 export interface ForkOrigin {
@@ -102,6 +105,16 @@ export type Command =
   /** Rejected before `deadlineMs`, which is the deadline according to the owner or, for an unowned stream, the state. */
   | { readonly type: "expire_stream"; readonly streamId: number; readonly deadlineMs: number }
   | { readonly type: "trim_stream"; readonly streamId: number; readonly startOffset: number }
+  | { readonly type: "set_retention"; readonly streamId: number; readonly change: RetentionChange }
+  | {
+      readonly type: "trim_for_retention";
+      readonly streamId: number;
+      readonly startOffset: number;
+      /** The limits that `startOffset` was computed for. */
+      readonly retention: Retention;
+      /** The records below `startOffset` have timestamps below this. Null if they are removed because of the size limit. */
+      readonly olderThanMs: number | null;
+    }
   | { readonly type: "acquire_stream"; readonly streamId: number }
   | { readonly type: "release_stream"; readonly streamId: number; readonly deadlineMs: number | null; readonly walNumber: number }
   /** Completes a transfer in one step, so the stream always has an owner. Its TTL expires `remainingMs` after this command. */
@@ -151,7 +164,7 @@ export type RejectionCode =
   | "not_owner" // the proposer does not own the stream
   | "owned" // acquire: another registration owns it
   | "owner_in_recovery" // the owner is fenced and not ended
-  | "not_due" // expire: the deadline is not reached
+  | "not_due" // expire: the deadline is not reached; retention trim: the current limits do not call for it
   | "expired" // acquire: past the deadline; the stream was removed
   | "transfer_pending"
   | "no_transfer"

@@ -13,6 +13,7 @@ import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Addresses, ForkOrigin, ObjectSummary, Outcome, RejectionCode, StreamSettings, WalLocation } from "./command.ts";
+import type { Retention, RetentionChange } from "./retention.ts";
 
 const WAL_KIND_NUMBERS: Readonly<Record<WalLocation["kind"], number>> = { local: 1, object: 2, postgres: 3 };
 const WAL_KINDS = invert(WAL_KIND_NUMBERS);
@@ -128,6 +129,7 @@ export function readWalLocation(reader: ByteReader): WalLocation {
   return { kind: memberOf(WAL_KINDS, reader.u8(), "WAL kind"), description: reader.text() };
 }
 
+/** Omits the retention. The formats that have one store it after all their other fields. */
 export function writeSettings(writer: ByteWriter, settings: StreamSettings): void {
   writer.text(settings.contentType);
   writeOptional(writer, settings.ttlSeconds, (target, seconds) => target.bigU64(seconds));
@@ -140,6 +142,29 @@ export function readSettings(reader: ByteReader): StreamSettings {
     ttlSeconds: readOptional(reader, (source) => source.bigU64()),
     expiresAtMs: readOptional(reader, readNumber),
   };
+}
+
+export function writeRetention(writer: ByteWriter, retention: Retention): void {
+  writeOptional(writer, retention.ms, writeNumber);
+  writeOptional(writer, retention.bytes, writeNumber);
+}
+
+export function readRetention(reader: ByteReader): Retention {
+  return { ms: readOptional(reader, readNumber), bytes: readOptional(reader, readNumber) };
+}
+
+/** Layout, for each limit: a flag that says whether it changes and, if so, its optional new value. */
+export function writeRetentionChange(writer: ByteWriter, change: RetentionChange): void {
+  for (const limit of [change.ms, change.bytes]) {
+    writeFlag(writer, limit !== undefined);
+    if (limit !== undefined) writeOptional(writer, limit, writeNumber);
+  }
+}
+
+export function readRetentionChange(reader: ByteReader): RetentionChange {
+  const ms = readFlag(reader) ? { ms: readOptional(reader, readNumber) } : {};
+  const bytes = readFlag(reader) ? { bytes: readOptional(reader, readNumber) } : {};
+  return { ...ms, ...bytes };
 }
 
 export function writeFork(writer: ByteWriter, fork: ForkOrigin): void {

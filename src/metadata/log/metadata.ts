@@ -34,6 +34,10 @@ export interface Metadata {
   readonly isDatabaseClockSteady: boolean;
   /** Database time just after the last jump, or 0 if there was none. Ages cannot be computed from earlier database timestamps. */
   readonly databaseSteppedAtMs: number;
+  /** Returns a database time such that every earlier timestamp was taken at least `ageMs` ago, even if that clock has jumped. */
+  databaseTimeAgoMs(ageMs: number): number;
+  /** Whether this node may do maintenance now. */
+  readonly isLeaseHeld: boolean;
   /** True if a batch has been in flight for unusually long, so further proposals may be slow too. */
   readonly isProposalOverdue: boolean;
   /** When the last accepted heartbeat was sent, or null before the first. */

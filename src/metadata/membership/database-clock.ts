@@ -11,6 +11,14 @@ import { DATABASE_CLOCK_JUMP_MS } from "../../lib/limits.ts";
 /** How long expiry pauses after the database's clock has jumped. */
 export const DATABASE_CLOCK_STEADY_MS = 60_000;
 
+/** The number of forward jumps that are remembered separately. */
+const JUMPS_MAX = 64;
+
+interface ForwardJump {
+  readonly atMonotonicMs: number;
+  readonly byMs: number;
+}
+
 interface Sample {
   /** Database time minus monotonic time. */
   readonly offsetMs: number;
@@ -24,6 +32,8 @@ export class DatabaseClock {
   #sample: Sample | null = null;
   #unsteadyUntilMs = 0;
   #steppedAtMs = 0;
+  /** Oldest first. */
+  #jumps: readonly ForwardJump[] = [];
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -44,6 +54,7 @@ export class DatabaseClock {
     if (Math.abs(offsetMs - before.offsetMs) > DATABASE_CLOCK_JUMP_MS + before.uncertaintyMs) {
       this.#unsteadyUntilMs = nowMs + DATABASE_CLOCK_STEADY_MS;
       this.#steppedAtMs = Math.floor(offsetMs + nowMs);
+      if (offsetMs > before.offsetMs) this.#noteJump({ atMonotonicMs: nowMs, byMs: offsetMs - before.offsetMs });
     }
     const uncertaintyMs = offsetMs === before.offsetMs ? Math.min(before.uncertaintyMs, rangeMs) : rangeMs;
     this.#sample = { offsetMs, uncertaintyMs, atMonotonicMs: nowMs };
@@ -53,6 +64,24 @@ export class DatabaseClock {
   nowMs(): number {
     if (this.#sample === null) return this.#clock.nowMs();
     return Math.floor(this.#sample.offsetMs + this.#clock.monotonicMs());
+  }
+
+  /**
+   * Returns a database time such that every earlier timestamp was taken at least `ageMs` ago. Time that the clock skipped by
+   * jumping forward does not count. A jump is considered for a little longer than `ageMs`, as other nodes may notice it later.
+   */
+  timeAgoMs(ageMs: number): number {
+    const sinceMs = this.#clock.monotonicMs() - ageMs - DATABASE_CLOCK_STEADY_MS;
+    let skippedMs = 0;
+    for (const { atMonotonicMs, byMs } of this.#jumps) if (atMonotonicMs >= sinceMs) skippedMs += byMs;
+    return Math.max(0, Math.floor(this.nowMs() - ageMs - skippedMs));
+  }
+
+  /** At the limit, the oldest jump is added to the next one, which can only make timestamps seem younger. */
+  #noteJump(jump: ForwardJump): void {
+    const [oldest, next, ...others] = this.#jumps;
+    const isFull = this.#jumps.length >= JUMPS_MAX && oldest !== undefined && next !== undefined;
+    this.#jumps = isFull ? [{ ...next, byMs: oldest.byMs + next.byMs }, ...others, jump] : [...this.#jumps, jump];
   }
 
   /** Database time just after the last detected jump, or 0 if there was none. */

@@ -27,6 +27,7 @@ import {
   readOptional,
   readOutcome,
   readRegistration,
+  readRetention,
   readSettings,
   readSummary,
   readWalLocation,
@@ -38,6 +39,7 @@ import {
   writeOptional,
   writeOutcome,
   writeRegistration,
+  writeRetention,
   writeSettings,
   writeSummary,
   writeWalLocation,
@@ -45,7 +47,7 @@ import {
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
 
 /** The latest version of each kind of row. A row is written in the lowest version that can represent it. */
-const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = { counters: 2, node: 1, registration: 1, stream: 1, object: 1 };
+const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = { counters: 2, node: 1, registration: 1, stream: 2, object: 1 };
 
 /** Cluster-wide values, stored in a single row. */
 export interface Counters {
@@ -86,8 +88,7 @@ const OBJECT_STATES = invert(OBJECT_STATE_NUMBERS);
 
 export function encodeRowValue(row: StateRow): Uint8Array {
   const writer = new ByteWriter(128);
-  // Use the lowest possible version: all nodes then encode the same bytes, and older builds can still read them.
-  const version = row.kind === "counters" && row.entry.gcHeldUntilMs !== null ? 2 : 1;
+  const version = lowestVersionOf(row);
   writer.u8(version);
   switch (row.kind) {
     case "counters":
@@ -112,6 +113,13 @@ export function encodeRowValue(row: StateRow): Uint8Array {
       unreachable(row);
   }
   return writer.copy();
+}
+
+/** With the lowest possible version, all nodes encode the same bytes, and older builds can still read them. */
+function lowestVersionOf(row: StateRow): number {
+  if (row.kind === "counters") return row.entry.gcHeldUntilMs === null ? 1 : 2;
+  if (row.kind === "stream") return row.entry.settings.retention === undefined ? 1 : 2;
+  return 1;
 }
 
 /** Throws `incompatible` or `corrupt`, naming the row. */
@@ -141,7 +149,7 @@ function readRow(reader: ByteReader, name: RowName, version: number): StateRow {
     case "registration":
       return { kind: "registration", entry: readRegistrationEntry(reader, name.name) };
     case "stream":
-      return { kind: "stream", entry: readStreamEntry(reader, name.id) };
+      return { kind: "stream", entry: readStreamEntry(reader, name.id, version) };
     case "object":
       return { kind: "object", entry: readObjectEntry(reader, name.id) };
     default:
@@ -237,10 +245,11 @@ function writeStreamEntry(writer: ByteWriter, entry: StreamEntry): void {
     target.i32(transfer.toNodeId);
     target.varint(transfer.deadlineMs);
   });
+  if (entry.settings.retention !== undefined) writeRetention(writer, entry.settings.retention);
 }
 
-function readStreamEntry(reader: ByteReader, streamId: number): StreamEntry {
-  return {
+function readStreamEntry(reader: ByteReader, streamId: number, version: number): StreamEntry {
+  const entry: StreamEntry = {
     streamId,
     name: reader.text(),
     settings: readSettings(reader),
@@ -255,6 +264,7 @@ function readStreamEntry(reader: ByteReader, streamId: number): StreamEntry {
     isDeleted: readFlag(reader),
     transfer: readOptional(reader, (source) => ({ toNodeId: source.i32(), deadlineMs: source.varint() })),
   };
+  return version >= 2 ? { ...entry, settings: { ...entry.settings, retention: readRetention(reader) } } : entry;
 }
 
 function writeObjectEntry(writer: ByteWriter, entry: ObjectEntry): void {

@@ -144,6 +144,10 @@ export class MetadataState implements View {
     }
   }
 
+  streamIdsWithRetention(): Iterable<number> {
+    return this.#streamCounts.withRetention();
+  }
+
   shrunkStreams(): Iterable<number> {
     return this.#shrunkStreams.ids;
   }
@@ -384,7 +388,8 @@ export class MetadataState implements View {
 
   /** Interns settings, because most streams use one of a few combinations. */
   #internSettings(settings: StreamSettings): StreamSettings {
-    const key = `${settings.ttlSeconds} ${settings.expiresAtMs} ${settings.contentType}`;
+    const { ttlSeconds, expiresAtMs, retention, contentType } = settings;
+    const key = `${ttlSeconds} ${expiresAtMs} ${retention?.ms} ${retention?.bytes} ${contentType}`;
     const shared = this.#sharedSettings.get(key);
     if (shared !== undefined) return shared;
     if (this.#sharedSettings.size < SHARED_SETTINGS_MAX) this.#sharedSettings.set(key, settings);

@@ -34,6 +34,8 @@ export interface View {
   /** Number of streams with a stored transfer, which may no longer be pending. */
   readonly transferringCount: number;
   transferringStreams(): Iterable<StreamEntry>;
+  /** Excludes deleted streams. The state may change during iteration, as for `streams`. */
+  streamIdsWithRetention(): Iterable<number>;
   /** All streams, in no particular order. If the state changes during iteration, surviving streams appear once and new ones may appear. */
   streams(): Iterable<StreamEntry>;
 

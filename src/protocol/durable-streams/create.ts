@@ -5,6 +5,7 @@ import type { CreateRequest } from "../../streams/stream-service.ts";
 import { type Exchange, type HeaderRecord, reachedAt } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
 import { createConditionally } from "../http/preconditions.ts";
+import { readRetentionHeaders } from "../pipeline/retention-headers.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS as NAMES } from "../wire/header-names.ts";
 import { toCount } from "../wire/integers.ts";
@@ -25,7 +26,8 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   let contentType = readContentType(headers, fork !== null);
   // Pass the type to the create too, so that a concurrent change cannot put the body into a stream of another type.
   if (contentType === null && fork !== null && body.length > 0) contentType = await forkType(context, name, fork.sourceName);
-  const request = { name, contentType, ...readLifetime(headers), isClosed: isFlagSet(headers[NAMES.closed]), fork };
+  const retention = readRetentionHeaders(headers, NAMES);
+  const request = { name, contentType, ...readLifetime(headers), retention, isClosed: isFlagSet(headers[NAMES.closed]), fork };
   // The records get no variable here, which would keep them in memory while the create waits for the WAL.
   const { isNew, info } = await Promise.resolve(contentType === null ? [] : recordsOf(context, body, mimeOf(contentType))).then((records) =>
     createConditionally(context.service, headers, { ...request, records }),

@@ -13,6 +13,7 @@ import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
+import { isConfigRequest, notAConfigRequest, routeConfigRequest } from "../pipeline/stream-config.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { durableStreamsTailEtag } from "../wire/etag.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
@@ -34,6 +35,7 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
 
   function handle(exchange: Exchange): MaybePromise<Response> {
     if (exchange.rawPath === "/") return rejectRoot(exchange);
+    if (isConfigRequest(exchange)) return routeConfigRequest(context, routed, exchange, durableStreamsResponse);
     const name = parseStreamName(exchange.rawPath);
     const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
     exchange.gate = base.gate ?? null;
@@ -121,7 +123,7 @@ function headResponse(exchange: Exchange, info: StreamInfo): Response {
   return durableStreamsResponse(exchange, 200, bodyOfUnknownLength(), head);
 }
 
-/** Allows reads under `/_sys`. The other reserved paths belong to unsupported features. */
+/** Allows reads under `/_sys`. Apart from `/_streams`, the other reserved paths belong to unsupported features. */
 function checkReserved(exchange: Exchange, name: string): void {
   if (SUBSCRIPTIONS.test(name)) {
     throw new PicoError("not_found", "/__ds is reserved for subscriptions, which this server does not support", { what: "path" });
@@ -130,6 +132,7 @@ function checkReserved(exchange: Exchange, name: string): void {
   if (reserved === null) return;
   const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
   if (isWrite) throw new PicoError("bad_request", `names under /${reserved} are reserved for the server`, { what: "path" });
+  if (reserved === "_streams") throw notAConfigRequest();
   if (reserved !== "_sys") throw new PicoError("not_found", "no such stream");
 }
 

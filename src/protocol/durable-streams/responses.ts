@@ -4,15 +4,17 @@ import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { addCorsHeaders, type Body, buildResponse, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
-import { preflightHeaders, STREAM_METHODS } from "../pipeline/preflight.ts";
+import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
+import { addRetentionHeaders } from "../pipeline/retention-headers.ts";
 import { type Rejection, toRejection } from "../wire/error-table.ts";
 import { padOffset } from "../wire/etag.ts";
+import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
 import { formatTimestamp } from "../wire/rfc3339.ts";
 
 const ALLOWED_HEADERS =
-  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read";
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read";
 const EXPOSED_HEADERS =
-  "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
+  "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
 
 export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
@@ -59,11 +61,13 @@ export function streamHeaders(info: StreamInfo): ResponseHeaders {
   };
   if (info.settings.ttlSeconds !== null) head["Stream-TTL"] = String(info.settings.ttlSeconds);
   if (info.settings.expiresAtMs !== null) head["Stream-Expires-At"] = formatTimestamp(info.settings.expiresAtMs);
+  addRetentionHeaders(head, info.settings.retention, DURABLE_STREAMS_HEADERS);
   if (info.isClosed) head["Stream-Closed"] = "true";
   return head;
 }
 
-function errorHeaders({ headers }: Exchange, { errorCode, details, status }: Rejection): ResponseHeaders {
+function errorHeaders(exchange: Exchange, { errorCode, details, status }: Rejection): ResponseHeaders {
+  const { headers } = exchange;
   const head: ResponseHeaders = {};
   switch (errorCode) {
     case "closed":
@@ -85,7 +89,7 @@ function errorHeaders({ headers }: Exchange, { errorCode, details, status }: Rej
       head["Producer-Epoch"] = String(details.producerEpoch);
       break;
     case "method_not_allowed":
-      head.allow = STREAM_METHODS;
+      head.allow = allowedMethods(exchange);
       break;
     default:
       break;

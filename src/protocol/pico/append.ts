@@ -18,7 +18,7 @@ import { checkFields } from "../wire/schema-check.ts";
 import type { PicoContext } from "./context.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
-import { rejectUnsupportedHeaders } from "./unsupported.ts";
+import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
 
 const NO_HEADERS: NewRecord["headers"] = [];
 
@@ -48,6 +48,7 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   if (trimSeq !== null) return trim(context, exchange, name, trimSeq, body);
   checkFields(picoAppendHeaders, headers);
   rejectUnsupportedHeaders(headers);
+  rejectRetentionHeaders(headers);
   const request = readAppendRequest(headers, name);
   const attempt = (next: UndecodedAppend) => {
     const records = decodePicoBody(context.work, headers, body);

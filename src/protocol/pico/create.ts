@@ -4,6 +4,7 @@ import type { CreateRequest } from "../../streams/stream-service.ts";
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
 import { createConditionally } from "../http/preconditions.ts";
+import { readRetentionHeaders } from "../pipeline/retention-headers.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../wire/header-names.ts";
 import { parsePicoTimestamp } from "../wire/rfc3339.ts";
@@ -43,6 +44,7 @@ function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequ
     contentType: contentType === undefined || contentType === "" ? DEFAULT_CONTENT_TYPE : contentType,
     ttlSeconds,
     expiresAtMs,
+    retention: readRetentionHeaders(headers, PICO_HEADERS),
     isClosed: isFlagSet(headers[PICO_HEADERS.closed]),
     fork: null,
     mayBeFork: true,

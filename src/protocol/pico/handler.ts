@@ -9,6 +9,7 @@ import { type Exchange, methodNotAllowed } from "../http/exchange.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
+import { isConfigRequest, notAConfigRequest, routeConfigRequest } from "../pipeline/stream-config.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { PICO_HEADERS } from "../wire/header-names.ts";
 import { parseStreamName, reservedSegmentOf } from "../wire/stream-name.ts";
@@ -18,7 +19,7 @@ import { createInPico } from "./create.ts";
 import { committedHeadOfPico, deleteFromPico, headOfPico } from "./head-delete.ts";
 import { listPico } from "./list.ts";
 import { readCommittedFromPico, readFromPico } from "./read.ts";
-import { bodylessNotFound, picoError, picoOptions } from "./responses.ts";
+import { bodylessNotFound, picoError, picoOptions, picoResponse } from "./responses.ts";
 import { rejectUnsupportedPath } from "./unsupported.ts";
 
 /** `context` returns null while the node is not serving. */
@@ -35,6 +36,7 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
 function handle(context: PicoContext | null, exchange: Exchange): MaybePromise<Response> {
   if (context === null) throw unavailable("this node is starting or stopping");
   if (exchange.rawPath === "/") return handleRoot(context, exchange);
+  if (isConfigRequest(exchange)) return routeConfigRequest(context, context.routing, exchange, picoResponse);
   const name = parseStreamName(exchange.rawPath);
   exchange.gate = context.gate ?? null;
   const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
@@ -87,7 +89,7 @@ function handleRoot(context: PicoContext, exchange: Exchange): MaybePromise<Resp
   }
 }
 
-/** Allows reads under `/_sys`. The other reserved paths belong to unsupported features. */
+/** Allows reads under `/_sys`. Apart from `/_streams`, the other reserved paths belong to unsupported features. */
 function checkReserved(exchange: Exchange, reserved: string): void {
   const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
   if (reserved === "_sys") {
@@ -97,5 +99,6 @@ function checkReserved(exchange: Exchange, reserved: string): void {
   if (reserved === "_streams" && exchange.method === "PUT") {
     throw new PicoError("bad_request", "names under /_streams are reserved for the server", { what: "path" });
   }
+  if (reserved === "_streams") throw notAConfigRequest();
   rejectUnsupportedPath(`/${reserved}`);
 }

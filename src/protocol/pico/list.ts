@@ -86,10 +86,12 @@ class ListBody {
 
 /** Builds the JSON by hand, because a TTL can be any u64, which a JavaScript number cannot represent. */
 function encodeItem(item: ListItem): string {
-  const { contentType, ttlSeconds, expiresAtMs } = item.settings;
+  const { contentType, ttlSeconds, expiresAtMs, retention } = item.settings;
   let text = `{"name":${JSON.stringify(item.name)},"content_type":${JSON.stringify(contentType)},"partitions":1,"closed":${item.isClosed}`;
   if (ttlSeconds !== null) text += `,"ttl":${ttlSeconds}`;
   if (expiresAtMs !== null) text += `,"expires_at":"${formatTimestamp(expiresAtMs)}"`;
+  if (retention !== undefined && retention.ms !== null) text += `,"retention_ms":${retention.ms}`;
+  if (retention !== undefined && retention.bytes !== null) text += `,"retention_bytes":${retention.bytes}`;
   if (item.startOffset !== null) text += `,"start_seq":${item.startOffset}`;
   if (item.nextOffset !== null) text += `,"next_seq":${item.nextOffset}`;
   return `${text}}`;

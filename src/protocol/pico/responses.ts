@@ -4,14 +4,16 @@ import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { addCorsHeaders, type Body, buildResponse, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
-import { preflightHeaders, STREAM_METHODS } from "../pipeline/preflight.ts";
+import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
+import { addRetentionHeaders } from "../pipeline/retention-headers.ts";
 import { type Rejection, toRejection } from "../wire/error-table.ts";
+import { PICO_HEADERS } from "../wire/header-names.ts";
 import { formatTimestamp } from "../wire/rfc3339.ts";
 
 const ALLOWED_HEADERS =
-  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Key, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read";
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Key, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read";
 const EXPOSED_HEADERS =
-  "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
+  "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
 
 export function picoResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
@@ -31,7 +33,7 @@ export function picoOptions(exchange: Exchange): Response {
 export function picoError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
   const rejection = picoRejection(exchange, error);
   if (rejection.status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(rejection) };
+  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection) };
   if (isBodyless(exchange, rejection)) return picoResponse(exchange, rejection.status, null, head);
   head["content-type"] = "application/json";
   const nextSeq = rejection.details.tail;
@@ -56,6 +58,7 @@ export function stateHeaders(info: StreamInfo): ResponseHeaders {
   };
   if (info.settings.ttlSeconds !== null) head["Pico-TTL"] = String(info.settings.ttlSeconds);
   if (info.settings.expiresAtMs !== null) head["Pico-Expires-At"] = formatTimestamp(info.settings.expiresAtMs);
+  addRetentionHeaders(head, info.settings.retention, PICO_HEADERS);
   if (info.isClosed) head["Pico-Closed"] = "true";
   return head;
 }
@@ -72,7 +75,7 @@ export function bodylessNotFound(): PicoError {
   return new PicoError("not_found", "no such stream", { bodyless: true });
 }
 
-function errorHeaders({ errorCode, details, status }: Rejection): ResponseHeaders {
+function errorHeaders(exchange: Exchange, { errorCode, details, status }: Rejection): ResponseHeaders {
   const head: ResponseHeaders = {};
   if (details.tail !== undefined && errorCode !== "offset_gone") head["Pico-Next-Seq"] = String(details.tail);
   switch (errorCode) {
@@ -92,7 +95,7 @@ function errorHeaders({ errorCode, details, status }: Rejection): ResponseHeader
       head["Pico-Start-Seq"] = String(details.start);
       break;
     case "method_not_allowed":
-      head.allow = STREAM_METHODS;
+      head.allow = allowedMethods(exchange);
       break;
     default:
       break;

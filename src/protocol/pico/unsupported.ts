@@ -3,8 +3,8 @@ import { PicoError } from "../../lib/errors.ts";
 import type { HeaderRecord } from "../http/exchange.ts";
 import type { QueryParameters } from "../wire/query.ts";
 
-/** Headers of schema registry, Kafka, retention, partitions and groups. */
-const UNSUPPORTED_HEADERS = /^pico-(schema|kafka|retention|partition|group|generation|member)/;
+/** Headers of schema registry, Kafka, partitions and groups. */
+const UNSUPPORTED_HEADERS = /^pico-(schema|kafka|partition|group|generation|member)/;
 const UNSUPPORTED_PARAMETERS = ["partition", "partitions", "group", "member", "generation"] as const;
 
 /** Values that match the server's only behaviour, and are therefore accepted. */
@@ -26,6 +26,16 @@ export function rejectUnsupportedHeaders(headers: HeaderRecord): void {
     const isOff = name === "pico-schema-validate" && value?.toLowerCase() !== "true";
     if (value === "" || isOff || value === HARMLESS[name]) continue;
     throw new PicoError("bad_request", `header ${name} requests a feature that this server does not support`, { what: name });
+  }
+}
+
+/** Retention is a setting of the stream, so an append cannot change it. */
+export function rejectRetentionHeaders(headers: HeaderRecord): void {
+  for (const name in headers) {
+    if (!name.startsWith("pico-retention") || headers[name] === "") continue;
+    throw new PicoError("bad_request", `header ${name} is not allowed on POST; set retention with PUT, or with PATCH /_streams/{name}`, {
+      what: name,
+    });
   }
 }
 

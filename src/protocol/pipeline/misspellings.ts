@@ -16,7 +16,16 @@ type HeaderSpellings = readonly (readonly [wrong: string, right: string | null])
 /** Matches a name in any letter case, with or without `_` and `-`. */
 const POSITION_NAME = /^(?:(?:start|next|from)?[_-]?(?:seq|offset)|from|start|position|after|since|last[_-]?event[_-]?id)$/i;
 
-const SHARED_HEADERS = ["ttl", "expiresAt", "closed", "producerId", "producerEpoch", "producerSeq"] as const;
+const SHARED_HEADERS = [
+  "ttl",
+  "expiresAt",
+  "retentionMs",
+  "retentionBytes",
+  "closed",
+  "producerId",
+  "producerEpoch",
+  "producerSeq",
+] as const;
 
 export const IGNORED_BY_PICO: HeaderSpellings = [
   ...SHARED_HEADERS.map((key) => [DS[key], PICO[key]] as const),

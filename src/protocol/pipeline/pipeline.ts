@@ -129,6 +129,6 @@ export class Pipeline {
  */
 function reportsOwnerState({ method }: Exchange, { status }: Response): boolean {
   if (status >= 500 || (status >= 300 && status < 400 && status !== 304)) return false;
-  const isCompletedWrite = status < 300 && (method === "POST" || method === "DELETE" || status === 201);
+  const isCompletedWrite = status < 300 && (method === "POST" || method === "PATCH" || method === "DELETE" || status === 201);
   return !isCompletedWrite;
 }

@@ -1,12 +1,17 @@
 /** The headers of a response to OPTIONS, which browsers send before a request from another origin. */
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
+import { CONFIG_METHODS, isConfigPath } from "./stream-config.ts";
 
-export const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
+const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
 
 /** Without it, a browser repeats the preflight every five seconds. Each request is still checked for its origin. */
 const MAX_AGE_SECONDS = 600;
 
 const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9a-z-]+$/;
+
+export function allowedMethods({ rawPath }: Exchange): string {
+  return isConfigPath(rawPath) ? CONFIG_METHODS : STREAM_METHODS;
+}
 
 /** Allows the protocol's own headers, and any others that an allowed page asks for, such as those that tracing libraries add. */
 export function preflightHeaders(exchange: Exchange, protocolHeaders: string, exposedHeaders: string): ResponseHeaders {
@@ -17,9 +22,9 @@ export function preflightHeaders(exchange: Exchange, protocolHeaders: string, ex
     .map((name) => name.trim().toLowerCase())
     .filter((name) => HEADER_NAME.test(name) && !known.includes(name));
   return {
-    allow: STREAM_METHODS,
+    allow: allowedMethods(exchange),
     "cache-control": "no-store",
-    "access-control-allow-methods": STREAM_METHODS,
+    "access-control-allow-methods": allowedMethods(exchange),
     "access-control-allow-headers": [protocolHeaders, ...others].join(", "),
     "access-control-expose-headers": exposedHeaders,
     "access-control-max-age": String(MAX_AGE_SECONDS),

@@ -18,6 +18,7 @@ import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import type { ForkOrigin, Outcome, StreamSettings } from "../../metadata/commands/command.ts";
+import { type Retention, sameRetention, withRetention } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { StreamSession } from "../sessions/session.ts";
 import { forkTailState, type SessionTable, settle } from "../sessions/session-table.ts";
@@ -126,14 +127,12 @@ export class StreamCreator {
     const source = info.fork === null ? null : this.#metadata.view.streamById(info.fork.sourceId);
     // A source stays in the view for at least as long as its forks.
     if (matchesSettings(request, info, (source ?? info).settings)) return { isNew: false, info };
-    throw new PicoError(
-      "conflict",
-      `stream ${request.name} already exists with different settings (content type ${info.settings.contentType})`,
-      {
-        tail: info.nextOffset,
-        contentType: info.settings.contentType,
-      },
-    );
+    const { contentType, retention } = info.settings;
+    const shown = `content type ${contentType}${sameRetention(request.retention, retention) ? "" : `, ${describeRetention(retention)}`}`;
+    throw new PicoError("conflict", `stream ${request.name} already exists with different settings (${shown})`, {
+      tail: info.nextOffset,
+      contentType,
+    });
   }
 
   async #plan(request: CreateRequest, first: NewRecords): Promise<Plan> {
@@ -145,7 +144,7 @@ export class StreamCreator {
         streamId: this.#ids.take(),
         name,
         isClosed,
-        settings: { contentType, ttlSeconds, expiresAtMs },
+        settings: withRetention<StreamSettings>({ contentType, ttlSeconds, expiresAtMs }, request.retention),
         fork: null,
         records: first,
         tail: emptyTailState(),
@@ -161,7 +160,7 @@ export class StreamCreator {
       requestedOffset: request.fork.offset,
       requestedSubOffset: request.fork.subOffset,
     };
-    const settings = forkSettings(request, source.entry.settings);
+    const settings = withRetention(forkSettings(request, source.entry.settings), request.retention);
     const records = partial === null ? first : withPartial(partial, first);
     const tail = await forkTailState(this.#engine, source.entry, offset);
     return { streamId: this.#ids.take(), name, isClosed, settings, fork, records, tail };
@@ -264,6 +263,12 @@ function forkSettings(request: CreateRequest, source: StreamSettings): StreamSet
   }
   const { ttlSeconds, expiresAtMs } = forkLifetime(request, source);
   return { contentType: request.contentType ?? source.contentType, ttlSeconds, expiresAtMs };
+}
+
+function describeRetention(retention: Retention | undefined): string {
+  if (retention === undefined) return "no retention";
+  const limits = [retention.ms === null ? [] : `${retention.ms} ms`, retention.bytes === null ? [] : `${retention.bytes} bytes`];
+  return `retention ${limits.flat().join(" and ")}`;
 }
 
 function nameReserved(name: string): PicoError {

@@ -1,10 +1,11 @@
 /**
  * Decides whether a `PUT` of an existing name describes the existing stream (Durable Streams protocol, 5.1 and 4.2). It must
- * have the same MIME type, lifetime, fork origin and current closed flag. The Pico protocol has no forks, so it ignores the
+ * have the same MIME type, lifetime, retention, fork origin and current closed flag. The Pico protocol has no forks, so it ignores the
  * origin.
  */
 import { mimeOf } from "../../lib/mime.ts";
 import type { ForkOrigin, StreamSettings } from "../../metadata/commands/command.ts";
+import { sameRetention } from "../../metadata/commands/retention.ts";
 import type { CreateRequest, StreamInfo } from "../stream-service.ts";
 
 type Lifetime = Pick<StreamSettings, "ttlSeconds" | "expiresAtMs">;
@@ -15,6 +16,7 @@ export function matchesSettings(request: CreateRequest, existing: StreamInfo, so
     request.isClosed === existing.isClosed &&
     (request.mayBeFork === true || matchesFork(request.fork, existing.fork)) &&
     matchesContentType(request, existing) &&
+    sameRetention(request.retention, existing.settings.retention) &&
     matchesLifetime(request.fork === null ? request : forkLifetime(request, source), existing.settings)
   );
 }

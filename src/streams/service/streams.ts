@@ -3,7 +3,7 @@
  *
  * A delete, trim, expiry or release changes a stream's owner or contents through a command. The session is frozen from the
  * moment the command is proposed. Requests wait, for a bounded time, until this node has applied the outcome, so no response
- * is based on state that the command may already have changed.
+ * is based on state that the command may already have changed. Retention is the exception (`../retention/trimmer.ts`).
  */
 
 import type { Engine } from "../../engine/engine.ts";
@@ -15,10 +15,12 @@ import { type RegistrationName, sameRegistration } from "../../lib/identity/regi
 import { WAITERS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
-import type { Command, Outcome } from "../../metadata/commands/command.ts";
+import type { Command, Outcome, StreamSettings } from "../../metadata/commands/command.ts";
+import type { RetentionChange } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
+import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
 import { checkPrecondition } from "../sessions/append-decision.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import { notFound, SessionTable, settle } from "../sessions/session-table.ts";
@@ -43,7 +45,7 @@ import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
 import { StreamReleaser } from "./release.ts";
-import { measureRecords, StreamStats } from "./stream-stats.ts";
+import { measureRecords, type RecordsSize, StreamStats } from "./stream-stats.ts";
 
 /** The interval between sweeps for idle sessions. */
 const SWEEP_MS = 10_000;
@@ -85,6 +87,7 @@ export class Streams implements StreamService {
   readonly #engine: Engine;
   readonly #table: SessionTable;
   readonly #deadlines: StreamDeadlines;
+  readonly #retention: RetentionTrimmer;
   readonly #creator: StreamCreator;
   readonly #releaser: StreamReleaser;
   readonly #sweeps: LoopStatsRecorder;
@@ -119,6 +122,7 @@ export class Streams implements StreamService {
       isOurs: (entry) => this.#isOurs(entry),
       expire: (streamId) => this.#expireById(streamId),
     });
+    this.#retention = new RetentionTrimmer({ clock, log, metadata, engine, table: this.#table, isOurs: (entry) => this.#isOurs(entry) });
     this.#sweeps = new LoopStatsRecorder("session_sweep", SWEEP_MS, clock);
     this.#creator = new StreamCreator({ clock, metadata, engine, table: this.#table, ids, gated: (operation) => this.#gated(operation) });
     this.#releaser = new StreamReleaser({
@@ -163,6 +167,10 @@ export class Streams implements StreamService {
     return this.#deadlines.watchedCount;
   }
 
+  get retentionStats(): RetentionStats {
+    return this.#retention.stats;
+  }
+
   /** Returns a stream's state for operators, or null if it is not open here. Never opens the stream, counts as a use or waits. */
   inspect(streamId: number): SessionStats | null {
     const session = this.#table.byId(streamId);
@@ -177,16 +185,18 @@ export class Streams implements StreamService {
   }
 
   get loops(): readonly LoopStats[] {
-    return [this.#deadlines.loopStats, this.#sweeps];
+    return [this.#deadlines.loopStats, this.#retention.loopStats, this.#sweeps];
   }
 
-  /** Starts expiring streams and dropping idle sessions. Call it once this node is registered. */
+  /** Starts expiring and trimming streams, and dropping idle sessions. Call it once this node is registered. */
   start(): void {
     this.#table.dropProvisional();
     this.#deadlines.start();
+    this.#retention.start();
     this.#unsubscribe();
     this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {
       this.#deadlines.noteApplied(commands, outcomes);
+      this.#retention.noteApplied(commands, outcomes);
       if (sameRegistration(proposer, this.#metadata.registration)) this.#noteReleases(commands, outcomes);
     });
     this.#scheduleSweep();
@@ -196,6 +206,7 @@ export class Streams implements StreamService {
     this.#isStopped = true;
     this.#unsubscribe();
     this.#deadlines.stop();
+    this.#retention.stop();
     this.#sweepTimer?.cancel();
   }
 
@@ -235,19 +246,21 @@ export class Streams implements StreamService {
     const { name } = request;
     const size = measureRecords(request.records);
     // The callback must not share a scope with one that uses `request`, or the records would stay in memory.
-    return this.#append(request).then((result) => {
+    return this.#append(request, size).then((result) => {
       if (result.kind === "appended") this.stats.countAppend(name, size, this.#clock.monotonicMs() - startedMs);
       return result;
     });
   }
 
-  #append(request: AppendRequest): Promise<AppendResult> {
+  #append(request: AppendRequest, size: RecordsSize): Promise<AppendResult> {
     return this.#use(request.name, (session) => {
       // A rejected append renews the TTL too.
       this.#deadlines.touch(session);
       // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
       if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
-      return this.#deadlines.touchUntilAcked(session, session.append(request));
+      const ack = session.append(request);
+      if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.streamId, size, ack);
+      return this.#deadlines.touchUntilAcked(session, ack);
     });
   }
 
@@ -265,6 +278,18 @@ export class Streams implements StreamService {
     const outcome = await change;
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be trimmed now`);
     return { startOffset: outcome.details.startOffset ?? session.entry.startOffset };
+  }
+
+  /** The stream is not frozen: until the change is applied, the old settings hold. */
+  async setRetention(name: string, change: RetentionChange): Promise<StreamSettings> {
+    const { streamId, outcome } = await this.#use(name, async ({ streamId }) => {
+      const proposal = this.#metadata.propose({ type: "set_retention", streamId, change });
+      return { streamId, outcome: await settle(this.#clock, proposal, name) };
+    });
+    const entry = this.#metadata.view.streamById(streamId);
+    if (entry === null || entry.isDeleted) throw notFound(name);
+    if (!outcome.applied) throw unavailable(`the retention of stream ${name} cannot be changed now`);
+    return entry.settings;
   }
 
   async delete(name: string, precondition?: Precondition): Promise<void> {
@@ -305,7 +330,15 @@ export class Streams implements StreamService {
         return session.read(request);
       }),
     );
-    return page instanceof Promise ? page.then((ready) => this.#countRead(ready, startedMs)) : this.#countRead(page, startedMs);
+    if (!(page instanceof Promise)) return this.#countRead(page, startedMs);
+    return page.then(
+      (ready) => this.#countRead(ready, startedMs),
+      (error: unknown) => {
+        // A trim overtook a read that named no offset, so it starts again at the new trim point.
+        if (typeof request.from !== "number" && isPicoError(error, "offset_gone")) return this.read(request);
+        throw error;
+      },
+    );
   }
 
   #countRead(page: ReadPage, startedMs: number): ReadPage {

@@ -341,7 +341,7 @@ export async function initialTailState(engine: Engine, entry: StreamEntry): Prom
 
 /**
  * Returns the tail state of a fork that starts at `offset`. `entry` is the fork or its source. A fork can be written to even
- * if its last inherited record is corrupt.
+ * if its last inherited record is corrupt, or is trimmed while it is being read.
  */
 export async function forkTailState(engine: Engine, entry: StreamEntry, offset: number): Promise<TailState> {
   const tail = emptyTailState(offset);
@@ -349,7 +349,7 @@ export async function forkTailState(engine: Engine, entry: StreamEntry, offset: 
   try {
     return { ...tail, lastTimestampMs: await engine.timestampAt(entry, offset - 1) };
   } catch (error) {
-    if (isPicoError(error, "corrupt")) return tail;
+    if (isPicoError(error, "corrupt") || isPicoError(error, "offset_gone")) return tail;
     throw error;
   }
 }

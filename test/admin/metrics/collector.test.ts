@@ -79,6 +79,7 @@ test("each background loop reports its last success", async () => {
     "log_truncation",
     "maintenance",
     "removal",
+    "retention",
     "scrub",
     "session_sweep",
     "snapshot",

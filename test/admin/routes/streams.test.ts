@@ -15,6 +15,8 @@ const STREAM: typeof StreamResponse.static = {
   kafkaTopic: null,
   ttlSeconds: 18_446_744_073_709_551_615n,
   expiresAtMs: null,
+  retentionMs: null,
+  retentionBytes: null,
   closed: false,
   state: "opened",
   epoch: 1,

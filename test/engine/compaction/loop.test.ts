@@ -449,6 +449,32 @@ describe("dead objects", () => {
     await loop.stop();
   });
 
+  test("are not looked for above a stream's trim point", async () => {
+    const bench = new CompactionBench(NO_MERGES);
+    const streamId = await bench.create();
+    for (let upload = 0; upload < 6; upload++) await bench.upload([namedStream(streamId, upload * 50, 50)]);
+    const loop = await started(bench);
+    await rounds(bench, 5);
+    bench.store.reads.length = 0;
+    await bench.trim(streamId, 1);
+    await rounds(bench, 5);
+    expect(new Set(bench.store.reads.map(({ key }) => key)).size).toBe(1);
+    await loop.stop();
+  });
+
+  test("of one block are emptied by a series of small trims", async () => {
+    const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 40_000 });
+    const streamId = await bench.create();
+    await bench.upload([namedStream(streamId, 0, 100)]);
+    const loop = await started(bench);
+    for (const startOffset of [1, 2, 100]) {
+      await bench.trim(streamId, startOffset);
+      await rounds(bench, 5);
+    }
+    expect(bench.records()).toBe(0);
+    await loop.stop();
+  });
+
   test("with few dead bytes are checked once after a delay and kept, and an idle node sends no requests", async () => {
     const bench = new CompactionBench({ ...NO_MERGES, recheckAfterMs: 100_000 });
     const ids = await bench.createMany(20);

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { CHECKSUM_BYTES, checksum64 } from "../../../src/lib/checksum.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
-import { decodeBatch, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { decodeBatch, encodeBatch, encodeCommand, storedTypeOf } from "../../../src/metadata/commands/command-format.ts";
 
 const node = { nodeId: -7, nodeEpoch: 1_760_000_000_000 };
 const summary = {
@@ -56,6 +56,20 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "start_transfer", streamId: 1, toNodeId: 2, deadlineMs: 3 }, "17010000000203"],
   [{ type: "finish_transfer", streamId: 1 }, "1801"],
   [{ type: "hand_over_stream", streamId: 1, to: node, remainingMs: 7, walNumber: 9 }, "1901fffffff98080b3c19c330709"],
+  [
+    {
+      type: "create_stream",
+      streamId: 1,
+      name: "a",
+      settings: { contentType: "t", ttlSeconds: null, expiresAtMs: null, retention: { ms: 128, bytes: null } },
+      isClosed: false,
+      fork: null,
+    },
+    "1a01016101740000000001800100",
+  ],
+  [{ type: "set_retention", streamId: 1, change: { bytes: 5 } }, "1b0100010105"],
+  [{ type: "set_retention", streamId: 1, change: { ms: null } }, "1b01010000"],
+  [{ type: "trim_for_retention", streamId: 1, startOffset: 5, retention: { ms: 6, bytes: 7 }, olderThanMs: 8 }, "1c0105010601070108"],
   [{ type: "prepare_objects", randoms: ["00ff00ff00ff00ff"], expiresAtMs: 5 }, "2001103030666630306666303066663030666605"],
   [
     { type: "commit", wal: node, from: 1, to: 2, objects: [summary], closedStreams: [4] },
@@ -101,8 +115,17 @@ test("a batch with every command type round-trips", () => {
 test("a batch requires only the highest version among its commands, so older builds can read the other batches", () => {
   const hold: Command = { type: "hold_removal", untilMs: null };
   expect(decodeBatch(payloadOf([hold]), "row 1")).toEqual({ version: 2, commands: [hold] });
-  const newer = new Map(Object.entries({ hold_removal: 2, raise_ids: 2, hand_over_stream: 3 }));
-  for (const [command] of golden) expect(payloadOf([command])[0]).toBe(newer.get(command.type) ?? 1);
+  const newer = new Map(
+    Object.entries({
+      hold_removal: 2,
+      raise_ids: 2,
+      hand_over_stream: 3,
+      create_stream_with_retention: 3,
+      set_retention: 3,
+      trim_for_retention: 3,
+    }),
+  );
+  for (const [command] of golden) expect(payloadOf([command])[0]).toBe(newer.get(storedTypeOf(command)) ?? 1);
 });
 
 test("the batch framing matches its golden bytes", () => {

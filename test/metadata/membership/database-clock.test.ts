@@ -62,3 +62,18 @@ test("the estimate follows a jump of the database clock and is unsteady for a wh
   await read(1, 1);
   expect(database.steppedAtMs).toBe(database.nowMs());
 });
+
+test("time that the clock skips does not make earlier timestamps older", async () => {
+  const { clock, database, read } = await steadyClock();
+  const ageMs = 3_600_000;
+  const stampedMs = database.nowMs();
+  expect(database.timeAgoMs(ageMs)).toBe(stampedMs - ageMs);
+  // More jumps than are remembered separately.
+  for (let days = 1; days <= 100; days++) await read(1, 1, days * 86_400_000);
+  await clock.advance(ageMs - 1000);
+  expect(database.timeAgoMs(ageMs)).toBeLessThan(stampedMs);
+  await clock.advance(2000);
+  expect(database.timeAgoMs(ageMs)).toBeGreaterThan(stampedMs);
+  await clock.advance(DATABASE_CLOCK_STEADY_MS);
+  expect(database.timeAgoMs(ageMs)).toBe(database.nowMs() - ageMs);
+});

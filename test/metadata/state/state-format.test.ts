@@ -74,6 +74,28 @@ const golden: readonly (readonly [string, StateRow, string])[] = [
     "0102c3a901740100000000000000ff00010201fffffff9ac0201800103010104017305010607010001 0000000309".replaceAll(" ", ""),
   ],
   [
+    "s1",
+    {
+      kind: "stream",
+      entry: {
+        streamId: 1,
+        name: "a",
+        settings: { contentType: "t", ttlSeconds: null, expiresAtMs: null, retention: { ms: null, bytes: 128 } },
+        createdAtMs: 1,
+        streamEpoch: 2,
+        owner: null,
+        deadlineMs: null,
+        startOffset: 3,
+        isClosed: false,
+        fork: null,
+        forkCount: 0,
+        isDeleted: false,
+        transfer: null,
+      },
+    },
+    "02 0161 01740000 01 02 00 00 03 00 00 00 00 00 00018001".replaceAll(" ", ""),
+  ],
+  [
     "o9",
     {
       kind: "object",
@@ -124,7 +146,7 @@ for (const [key, row, bytes] of golden) {
 
   test(`a ${row.kind} row of a newer version is incompatible`, () => {
     const value = encodeRowValue(row);
-    value[0] = row.kind === "counters" ? 3 : 2;
+    value[0] = row.kind === "counters" || row.kind === "stream" ? 3 : 2;
     expect(codeOf(() => decodeRow(key, value))).toBe("incompatible");
   });
 }

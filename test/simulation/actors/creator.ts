@@ -11,13 +11,13 @@ export class Creator extends ClientActor {
 
   async create(plan: StreamPlan): Promise<void> {
     const { model, requests } = this.stage;
-    const { name, contentType, ttlSeconds } = plan;
+    const { name, contentType, ttlSeconds, retention } = plan;
     const count = this.prng.chance(0.4) ? this.prng.between(1, 5) : 0;
     const batch =
       count === 0 ? null : model.plan({ name, count, paddingBytes: this.prng.below(300), closes: false, producer: null, isCreate: true });
     const isClosed = plan.isClosable && this.prng.chance(0.05);
     await requests.create(
-      { name, contentType, ttlSeconds, expiresAtMs: null, isClosed, records: batch?.records() ?? [], fork: null },
+      { name, contentType, ttlSeconds, expiresAtMs: null, retention, isClosed, records: batch?.records() ?? [], fork: null },
       batch,
     );
   }

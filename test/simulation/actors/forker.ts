@@ -6,7 +6,7 @@ export class Forker extends ClientActor {
     const { stage, prng } = this;
     const plan = this.pickPlan();
     if (plan.sourceName === null) return;
-    const { name, sourceName, contentType } = plan;
+    const { name, sourceName, contentType, retention } = plan;
     const head = await stage.requests.head(sourceName);
     if (head.kind !== "value") return;
     const { startOffset, nextOffset } = head.value;
@@ -22,6 +22,7 @@ export class Forker extends ClientActor {
         contentType: prng.chance(0.5) ? null : contentType,
         ttlSeconds: null,
         expiresAtMs: null,
+        retention,
         isClosed: false,
         records: batch?.records() ?? [],
         fork: { sourceName, offset, subOffset },

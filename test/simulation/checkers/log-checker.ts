@@ -49,6 +49,8 @@ export class LogChecker implements StreamHistory {
   readonly #fences: FenceChecker;
   /** Called when a node has acquired a stream. */
   onAcquired: (streamId: number, by: RegistrationName) => void = () => {};
+  /** Called for each applied command, with the time of its row. */
+  onApplied: (command: Command, outcome: Outcome, atMs: number) => void = () => {};
   /** The indexes of the rows that created and removed each stream. */
   readonly #incarnationIndexes = new Map<number, { readonly created: number; readonly removed: number | null }>();
 
@@ -236,6 +238,7 @@ export class LogChecker implements StreamHistory {
         break;
       default:
     }
+    this.onApplied(command, outcome, row.atMs);
   }
 
   #created(command: Extract<Command, { type: "create_stream" }>, createdAt: DatabaseTime): void {

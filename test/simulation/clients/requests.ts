@@ -1,6 +1,7 @@
 /** The requests that actors can send. Each is reported to the model before it is sent and after its response. */
 
 import { PAGE_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import type { RetentionChange } from "../../../src/metadata/commands/retention.ts";
 import type {
   AppendResult,
   CreateRequest,
@@ -141,6 +142,13 @@ export class Requests {
     if (response.kind === "value") this.model.sawTrim(span, offset, response.value.startOffset);
     else if (response.kind === "rejected") this.model.sawRejection(span, response.error, "trim", null);
     return response;
+  }
+
+  async setRetention(name: string, change: RetentionChange): Promise<void> {
+    const span = this.model.begin(name);
+    const subject = { name, detail: ` to ${JSON.stringify(change)}` };
+    const response = await this.client.ask("set retention", subject, (service) => service.setRetention(name, change));
+    if (response.kind === "rejected") this.model.sawRejection(span, response.error, "set retention", null);
   }
 
   async delete(name: string): Promise<ClientResponse<void>> {

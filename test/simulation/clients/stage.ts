@@ -1,5 +1,6 @@
 /** The state that actors share (the world, the stream plans and the requests), and their base classes. */
 
+import type { Retention } from "../../../src/metadata/commands/retention.ts";
 import type { Model } from "../model/model.ts";
 import type { Prng } from "../world/prng.ts";
 import type { World } from "../world/world.ts";
@@ -11,6 +12,8 @@ export interface StreamPlan {
   readonly contentType: string;
   /** The sliding TTL in seconds, or null for none. */
   readonly ttlSeconds: bigint | null;
+  /** The retention that the stream is created with. If absent, it never gets one. */
+  readonly retention?: Retention;
   readonly isDeletable: boolean;
   readonly isClosable: boolean;
   /** The stream to fork from, or null if this is not a fork. */

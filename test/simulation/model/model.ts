@@ -52,6 +52,15 @@ export class Model {
     return batch;
   }
 
+  batchesOf(name: string): readonly Batch[] {
+    return this.#batches.filter((batch) => batch.plan.name === name);
+  }
+
+  /** Whether a record of the batch was seen in any incarnation of its stream. */
+  isPlaced({ plan }: Batch): boolean {
+    return this.history.incarnationsOf(plan.name).some(({ streamId }) => this.stream(streamId).holds(plan.batchId));
+  }
+
   begin(name: string): Span {
     const floors = new Map<number, Floor>();
     for (const incarnation of this.history.incarnationsOf(name)) floors.set(incarnation.streamId, this.stream(incarnation.streamId).floor);

@@ -34,7 +34,7 @@ export class StreamModel {
   readonly #floorListeners = new Set<(floor: Floor) => void>();
   /** True time at which a client first learned of the stream's removal, or null if none has. */
   removalKnownMs: number | null = null;
-  /** The highest offset that any client has requested a trim to. */
+  /** The highest offset that any client has requested a trim to, or that retention has trimmed to. */
   trimRequestedMax = 0;
   /** The time of the latest TTL renewal, in monotonic database time. */
   lastTouchMs: number;

@@ -18,6 +18,7 @@ import { Reader } from "../actors/reader.ts";
 import { RecoveryStriker } from "../actors/recovery-striker.ts";
 import { Remover } from "../actors/remover.ts";
 import { Resizer } from "../actors/resizer.ts";
+import { drawRetention, Retainer } from "../actors/retainer.ts";
 import { ScrubStarter } from "../actors/scrubber.ts";
 import { ServiceOutage } from "../actors/service-outage.ts";
 import { Stopper } from "../actors/stopper.ts";
@@ -57,7 +58,7 @@ export function drawPlans(options: SimulationOptions, prng: Prng): readonly Stre
       sourceName: source.name,
     });
   }
-  return plans;
+  return plans.map((plan) => (prng.chance(options.retentionChance) ? { ...plan, retention: drawRetention(prng) } : plan));
 }
 
 export function createActors(stage: Stage, cluster: Cluster, checker: LogChecker, options: SimulationOptions): readonly Actor[] {
@@ -71,6 +72,7 @@ export function createActors(stage: Stage, cluster: Cluster, checker: LogChecker
     new Toucher(stage, "toucher", thinkMs * 2),
     new Crasher(stage, "crasher", options.crashEveryMs, cluster.nodes, options.powerLossChance),
   ];
+  if (options.retentionChance > 0) actors.push(new Retainer(stage, "retainer", thinkMs * 6));
   for (let i = 0; i < options.appenders; i++) actors.push(new Appender(stage, `appender ${i}`, thinkMs));
   for (let i = 0; i < options.producers; i++) actors.push(new Producer(stage, `producer-${i}`, thinkMs));
   for (let i = 0; i < options.readers; i++) actors.push(new Reader(stage, `reader ${i}`, thinkMs * 2));

@@ -28,6 +28,7 @@ export interface SimulationOptions {
   readonly streamCount: number;
   readonly forkCount: number;
   readonly ttlChance: number;
+  readonly retentionChance: number;
 
   readonly appenders: number;
   readonly producers: number;
@@ -130,6 +131,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     hasLaggingPeer: prng.chance(0.5),
     settling: prng.pick(["early", "late", "never", "never", "never"]),
     keepsPace: prng.chance(0.05),
+    retentionChance: prng.chance(0.5) ? 0 : 0.5,
   };
   // The stand-in peer leaves before a late settling would begin.
   return { ...drawn, settling: drawn.hasLaggingPeer && drawn.settling === "late" ? "early" : drawn.settling, ...fixed };

@@ -22,6 +22,7 @@ import { treatTimeoutAsRejection } from "./late-is-refused.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
+import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { chooseTailStateByCommitOrder } from "./tail-state-by-commit-order.ts";
 import { TombstoneLeaves } from "./tombstone-leaves.ts";
 import { uploadNoPrefix } from "./upload-no-prefix.ts";
@@ -168,6 +169,19 @@ export const VARIANTS: readonly Variant[] = [
     fault: "segments and objects are deleted before the store holds a marker of the command that allows it",
     factory: composeNodeFactory(),
     install: deleteBeforeMarker,
+  },
+  {
+    name: "retention-trims-one-more",
+    fault: "a retention trim also removes the first record inside the limits",
+    factory: composeNodeFactory({ core: trimOneMore }),
+    install: nothing,
+  },
+  {
+    name: "retention-trims-under-old-limits",
+    fault: "a retention trim takes effect although the limits changed while it was in flight",
+    factory: composeNodeFactory({ core: trimUnderOldLimits }),
+    cluster: { options: { retentionChance: 1, thinkMs: 100, database: { ...NO_FAULTS, delayMs: 100 } } },
+    install: nothing,
   },
   {
     name: "no-wal-fence",
