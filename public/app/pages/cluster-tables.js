@@ -1,12 +1,12 @@
 /** The overview's cluster tables: nodes, pending transfers, and recent failovers and moves. */
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatAge, formatBytes, formatCount, formatDuration, formatInstant, formatNumberOf, NO_VALUE } from "../format.js";
+import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatInstant, formatNumberOf, NO_VALUE } from "../format.js";
 import { tablePanel } from "./overview-tables.js";
 
 /** Requests are not sent to a node that has missed heartbeats for this long. */
 const UNRESPONSIVE_MS = 2000;
 
-const STAT_COLUMNS = ["Heartbeat", "Epoch", "Slots", "Streams", "Incoming", "In use", "Not uploaded"];
+const STAT_COLUMNS = ["Heartbeat", "Epoch", "Slots", "Records/s", "Bytes/s", "Streams", "Incoming", "In use", "Not uploaded"];
 
 export function makeNodes() {
   const body = element("tbody");
@@ -30,6 +30,8 @@ function nodeRow([node, { state, label }, heartbeat]) {
     heartbeat,
     String(node.nodeEpoch),
     formatCount(node.slots),
+    formatCompact(node.appendRecordsPerSec),
+    formatBytes(node.appendBytesPerSec),
     formatCount(node.openingCount),
     formatCount(node.placedCount),
     formatCount(node.openStreams),

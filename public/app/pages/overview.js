@@ -14,6 +14,7 @@ import {
 } from "../format.js";
 import { scrubSummary } from "../scrub-summary.js";
 import { nodeState } from "../status-bar.js";
+import { makeBusiestStreams } from "./busiest-streams.js";
 import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
 import { makeErrors, makeLoops } from "./overview-tables.js";
 
@@ -24,6 +25,7 @@ export function showOverview(root, _route, { feed, signal }) {
   const stats = makeTiles(STATS);
   const charts = makeCharts(signal);
   const tables = {
+    busiest: makeBusiestStreams(),
     loops: makeLoops(),
     nodes: makeNodes(),
     transfers: makeTransfers(),
@@ -31,7 +33,7 @@ export function showOverview(root, _route, { feed, signal }) {
     errors: makeErrors(),
     thisNode: makeThisNode(),
   };
-  const { loops, nodes, transfers, history, errors, thisNode } = tables;
+  const { busiest, loops, nodes, transfers, history, errors, thisNode } = tables;
   root.append(
     element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline),
     element("section", { class: "tiles", "aria-label": "Health" }, health.nodes),
@@ -40,6 +42,7 @@ export function showOverview(root, _route, { feed, signal }) {
       { class: "charts", "aria-label": "Traffic in the last ten minutes" },
       charts.map(({ node }) => node),
     ),
+    busiest.node,
     element("section", { class: "tiles small-tiles fact-tiles", "aria-label": "Statistics" }, stats.nodes),
     element(
       "div",

@@ -94,6 +94,8 @@ function coreStats(core: NodeCore): CoreStats {
     openCount: streams.sessionCount,
     waiterCount: streams.waiterCount,
     watchedCount: streams.watchedCount,
+    appendRates: core.traffic,
+    balance: core.balancer.stats,
     engine: engine.stats,
     metadata: metadata.stats,
     objects: metadata.view.objectStats(),

@@ -148,6 +148,22 @@ const STREAMS: readonly MetricDefinition[] = [
   coreGauge("pico_parked_reads", "Live reads waiting for a record", ({ waiterCount }) => waiterCount),
 ];
 
+const BALANCING: readonly MetricDefinition[] = [
+  coreGauge(
+    "pico_traffic_records_per_second",
+    "Records appended per second, as reported to the balancer",
+    ({ appendRates }) => appendRates.recordsPerSec,
+  ),
+  coreGauge(
+    "pico_traffic_bytes_per_second",
+    "Bytes appended per second, as reported to the balancer",
+    ({ appendRates }) => appendRates.bytesPerSec,
+  ),
+  labelled("counter", "pico_balance_moves_total", "Transfers that this node started as the lease holder", ["reason"], ({ core }) =>
+    Object.entries(core?.balance ?? {}).map(([reason, value]) => ({ labels: { reason }, value })),
+  ),
+];
+
 const WAL: readonly MetricDefinition[] = [
   coreHistogram(
     "pico_wal_flush_duration_seconds",
@@ -345,6 +361,7 @@ const PROCESS: readonly MetricDefinition[] = [
 export const METRICS: readonly MetricDefinition[] = [
   ...REQUESTS,
   ...STREAMS,
+  ...BALANCING,
   ...WAL,
   ...UPLOADS,
   ...STORE,

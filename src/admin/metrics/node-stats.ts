@@ -5,8 +5,10 @@ import type { GcStats } from "../../engine/gc/collector.ts";
 import type { ScrubRun } from "../../engine/scrub/report.ts";
 import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
+import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts";
 import type { MetadataStats } from "../../metadata/metadata-log.ts";
 import type { ObjectStats } from "../../metadata/state/object-counts.ts";
+import type { BalanceStats } from "../../ownership/balance/balancer.ts";
 import type { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
 import type { StreamStats } from "../../streams/service/stream-stats.ts";
@@ -31,6 +33,9 @@ export interface CoreStats {
   readonly waiterCount: number;
   /** Streams whose expiry deadlines this node tracks. */
   readonly watchedCount: number;
+  /** This node's recent append rates. */
+  readonly appendRates: AppendRates;
+  readonly balance: Readonly<BalanceStats>;
   readonly engine: EngineStats;
   readonly metadata: MetadataStats;
   readonly objects: ObjectStats;

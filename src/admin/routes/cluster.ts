@@ -51,6 +51,7 @@ const CLUSTER_EXAMPLE: typeof ClusterResponse.static = {
     },
   ],
   moves: [{ fromNode: 1, toNode: 2, streamCount: 60, firstAtMs: 1_760_000_200_000, lastAtMs: 1_760_000_201_300 }],
+  busiestStreams: [{ name: "/orders", streamId: 7, nodeId: 1, appendRecordsPerSec: 1024, appendBytesPerSec: 262_144 }],
 };
 
 export function clusterRoutes(source: AdminService) {

@@ -1,15 +1,13 @@
 /** Response schemas for readiness, the cluster, nodes and streams. They type the node's results and describe them in OpenAPI. */
 import { type TSchema, type TUnsafe, Type as t } from "@sinclair/typebox";
 import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../../lib/limits.ts";
-import { TRAFFIC_WINDOW_MS } from "../../metadata/membership/heartbeat-traffic.ts";
 import { Count, NodeId, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
 import { HeldUntil } from "./gc.ts";
 import { ScrubOutcome } from "./scrub.ts";
+import { BUSIEST_STREAMS_MAX, BusyStreamResponse, Rate } from "./traffic.ts";
 
 /** A name or id that a user chose. A page that shows it must treat it as text, never as markup. */
 const UserText = (description: string) => t.String({ description });
-
-const Rate = (what: string) => t.Number({ minimum: 0, description: `${what} per second, over the last ${TRAFFIC_WINDOW_MS / 1000} s` });
 
 const Registered = t.Boolean({ description: "The node is registered, and its previous incarnation has been recovered" });
 const RespondingNodeId = t.Integer({ description: "Id of the responding node" });
@@ -160,6 +158,10 @@ export const ClusterResponse = t.Object(
         description: `The last ${HISTORY_EVENTS_MAX} moves of streams between two live nodes since this node started, newest first`,
       },
     ),
+    busiestStreams: t.Array(BusyStreamResponse, {
+      maxItems: BUSIEST_STREAMS_MAX,
+      description: `The ${BUSIEST_STREAMS_MAX} streams with the most appends on the nodes that report traffic, busiest first`,
+    }),
   },
   { $id: "Cluster" },
 );
@@ -269,6 +271,8 @@ export const StreamResponse = t.Object(
     kafkaTopic: t.Null({ description: "Always null, because there is no Kafka listener" }),
     ttlSeconds: Nullable(U64("Sliding TTL in seconds, from 0 to 2^64-1, as given at creation"), "if there is none"),
     expiresAtMs: Nullable(Timestamp("Absolute expiry time, as given at creation"), "if there is none"),
+    retentionMs: Nullable(Count("Records older than this many milliseconds are trimmed"), "if there is no such limit"),
+    retentionBytes: Nullable(Count("All but the newest records that hold this many bytes are trimmed"), "if there is no such limit"),
     closed: t.Boolean({ description: "The stream is closed for appends. If another node serves it, this is as of its last upload" }),
     state: OneOf(["opened", "closed"], "`opened` if a node owns the stream"),
     epoch: Count("Starts at 1 and increases with each change of owner"),

@@ -14,6 +14,7 @@ import type { MetricsCollector } from "../metrics/collector.ts";
 import type { ClusterResponse, ReadyResponse } from "../schemas/cluster.ts";
 import type { GcResponse } from "../schemas/gc.ts";
 import type { AdminService } from "./admin-service.ts";
+import { describeBusiestStreams } from "./busiest-streams.ts";
 import { describeNodes, statusLookupOf } from "./nodes.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "./operations.ts";
 import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
@@ -157,6 +158,7 @@ function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps
     pendingTransfers: view === null ? [] : describeTransfers(view),
     failovers: (node?.history.failovers ?? []).map(describeFailover),
     moves: (node?.history.moves ?? []).map(describeMove),
+    busiestStreams: node === null ? [] : describeBusiestStreams(node.metadata.view, (name) => node.trafficOf(name)),
   };
 }
 

@@ -21,6 +21,7 @@ import { rejectStreamUrl } from "../connection/stream-url.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { describeError, isRefusedConnection } from "../framework/format-error.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
+import { fillAddedFields } from "./added-fields.ts";
 import { type AdminSettings, readAdminSettings } from "./flags.ts";
 
 /** ES2026 APIs that the type definitions do not have yet. */
@@ -182,6 +183,7 @@ function readReply<Schema extends TSchema>(schema: Schema, text: string): AdminR
       cause: error,
     });
   }
+  fillAddedFields(schema, body);
   const compiled = TypeCompiler.Compile(schema);
   if (!compiled.Check(body)) {
     const first = compiled.Errors(body).First();

@@ -11,16 +11,16 @@ export const ADMIN_NODES_COMMAND: CommandDefinition = {
   name: "nodes",
   summary: "list the nodes of the cluster",
   description: [
-    "Prints one line per node, ordered by id: its epoch, advertised address and slots, the number of streams it owns (opening), and " +
-      "the number being transferred to it (placed). Notes on stderr report nodes that are not running, a cluster in which no running " +
-      "node accepts streams, and a truncated list.",
+    "Prints one line per node, ordered by id: its epoch, advertised address and slots, the number of streams it owns (opening), the " +
+      "number being transferred to it (placed), and the records and bytes appended per second over the last 10 s (- if unknown). " +
+      "Notes on stderr report nodes that are not running, a cluster in which no running node accepts streams, and a truncated list.",
     "--long adds a second line per node: its state, heartbeat age, streams in use, bytes not yet uploaded, applied command log index, " +
       "and the node it is recovering, if any.",
   ],
   operands: [],
   flags: [defineCallFlag("--long", null, "also show heartbeats and load", null)],
   isClient: false,
-  examples: [{ line: "pico admin nodes", description: "list the nodes and their stream counts" }],
+  examples: [{ line: "pico admin nodes", description: "list the nodes, their stream counts and traffic" }],
   async run(call) {
     const reply = await AdminClient.of(call.values).nodes();
     const isLong = call.values.isOn("--long");
@@ -37,7 +37,8 @@ type Node = (typeof NodesResponse.static)["nodes"][number];
 function describe(node: Node): string {
   const { nodeId, nodeEpoch, advertisedAddress, slots, openingCount, placedCount, local } = node;
   const line = `node=${nodeId} epoch=${nodeEpoch} address=${textOrDash(advertisedAddress)} slots=${slots} opening=${openingCount} placed=${placedCount}`;
-  return local ? `${line} (this node)` : line;
+  const traffic = `recordsPerSec=${node.appendRecordsPerSec ?? "-"} bytesPerSec=${node.appendBytesPerSec ?? "-"}`;
+  return `${line} ${traffic}${local ? " (this node)" : ""}`;
 }
 
 /** Returns the notes for stderr. A dead node looks like an idle one on stdout, whose format scripts rely on. */

@@ -58,7 +58,7 @@ test("cluster, nodes and stream describe a running node", async () => {
   });
   expect(await run(["admin", "nodes", ...at])).toEqual({
     exitCode: 0,
-    output: `node=1 epoch=${epoch} address=${node.pico} slots=1 opening=1 placed=0 (this node)\n`,
+    output: `node=1 epoch=${epoch} address=${node.pico} slots=1 opening=1 placed=0 recordsPerSec=0 bytesPerSec=0 (this node)\n`,
     errors: "",
   });
   const { output } = await run(["admin", "stream", "logs/a b", ...at]);
@@ -111,7 +111,7 @@ test("nodes prints - for a missing address, and notes ended and omitted nodes on
   const nodes = () => ({ nodes: [{ ...node, nodeId: 2, local: false }], nodeCount: 3 });
   expect(await runAgainst({ nodes }, ["nodes"])).toEqual({
     exitCode: 0,
-    output: "node=2 epoch=5 address=- slots=0 opening=0 placed=0\n",
+    output: "node=2 epoch=5 address=- slots=0 opening=0 placed=0 recordsPerSec=- bytesPerSec=-\n",
     errors: "pico: node 2 is not running: it was stopped, or died and was recovered\npico: there are 2 more nodes\n",
   });
 });
@@ -129,13 +129,21 @@ test("unresponsive nodes, fenced nodes and a drain without a target are reported
 
 test("--long adds node status, failovers and stream moves", async () => {
   const status = { heartbeatAgeMs: 412, openStreams: 7, backlogBytes: 4096, appliedIndex: 12, recoveringNode: 3 };
-  const known = { ...UNHEARD_NODE, ...status, nodeId: 2, slots: 1, state: "live" as const };
+  const known = {
+    ...UNHEARD_NODE,
+    ...status,
+    appendRecordsPerSec: 12.5,
+    appendBytesPerSec: 800,
+    nodeId: 2,
+    slots: 1,
+    state: "live" as const,
+  };
   const gone = { ...UNHEARD_NODE, nodeId: 3, slots: 1, state: "fenced" as const };
   expect((await runAgainst({ nodes: () => ({ nodes: [known, gone], nodeCount: 2 }) }, ["nodes", "--long"])).output).toBe(
     [
-      "node=2 epoch=5 address=- slots=1 opening=0 placed=0",
+      "node=2 epoch=5 address=- slots=1 opening=0 placed=0 recordsPerSec=12.5 bytesPerSec=800",
       "  state=live heartbeatAgeMs=412 inUse=7 backlog=4096 appliedIndex=12 recovers=3",
-      "node=3 epoch=5 address=- slots=1 opening=0 placed=0",
+      "node=3 epoch=5 address=- slots=1 opening=0 placed=0 recordsPerSec=- bytesPerSec=-",
       "  state=fenced heartbeatAgeMs=null inUse=null backlog=null appliedIndex=null recovers=-",
       "",
     ].join("\n"),
@@ -185,6 +193,23 @@ test("an invalid response or an error status fails with a one-line explanation",
       output: "",
       errors: expect.stringMatching(errors),
     });
+  }
+});
+
+test("the responses of an earlier version, which lack the newer fields, are accepted", async () => {
+  await using node = await MemoryNode.start();
+  await fetch(`${node.pico}/a`, { method: "PUT" });
+  const added = ["appendRecordsPerSec", "appendBytesPerSec", "busiestStreams", "retentionMs", "retentionBytes"];
+  for (const [words, path, expected] of [
+    [["nodes"], "nodes", " recordsPerSec=- bytesPerSec=- (this node)\n"],
+    [["cluster"], "cluster", "streams=1 "],
+    [["stream", "/a"], "streams/a", "name=/a "],
+  ] as const) {
+    const current: unknown = await (await fetch(`${node.admin}/admin/${path}`)).json();
+    const earlier = JSON.stringify(current, (name, value) => (added.includes(name) ? undefined : value));
+    await using server = serveResponse(200, earlier);
+    const result = await run(["admin", ...words, "--admin-endpoint", server.url]);
+    expect(result).toEqual({ exitCode: 0, output: expect.stringContaining(expected), errors: "" });
   }
 });
 
@@ -501,6 +526,8 @@ const MOVED: Awaited<ReturnType<AdminService["stream"]>> & object = {
   kafkaTopic: null,
   ttlSeconds: null,
   expiresAtMs: null,
+  retentionMs: null,
+  retentionBytes: null,
   closed: false,
   state: "opened",
   epoch: 2,

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import { TestNode } from "../cluster/test-node.ts";
-import { Dashboard, until } from "./dashboard.ts";
+import { Dashboard, HOSTILE, until } from "./dashboard.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
@@ -67,6 +67,41 @@ describeInBrowser("several nodes", () => {
       await page.getByText(/^Node 2 was restarted after a crash; 1 stream recovered by node 2 in \d/).waitFor();
       await second.getByText("live", { exact: true }).waitFor();
       expect(await (await fetch(`${dashboard.picoUrl}/moves?format=raw`)).text()).toBe("kept and added to");
+      await page.close();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "shows another node's traffic, and its busiest stream by name",
+    async () => {
+      const page = await dashboard.open("");
+      await page.setViewportSize({ width: 390, height: 844 });
+      const url = `http://127.0.0.1:${other.ports.pico}`;
+      const name = `/${"long".repeat(30)}${HOSTILE}`;
+      const path = name.split("/").map(encodeURIComponent).join("/");
+      expect((await fetch(url + path, { method: "PUT", headers: { "content-type": "text/plain" } })).status).toBe(201);
+      const busiest = page.getByRole("region", { name: "Busiest streams" });
+      const row = busiest.getByRole("row").filter({ has: page.getByRole("link", { name, exact: true }) });
+      const second = page.getByRole("region", { name: "Nodes" }).getByRole("row").filter({ hasText: url });
+      // Rates cover the last ten seconds, so the appends continue until the page has shown them.
+      const shown = new AbortController();
+      const appending = (async () => {
+        while (!shown.signal.aborted) {
+          await (await fetch(url + path, { method: "POST", headers: { "content-type": "text/plain" }, body: "x".repeat(100) })).text();
+          await Bun.sleep(200);
+        }
+      })();
+      try {
+        await row.locator("td:first-of-type", { hasText: /^2$/ }).waitFor();
+        await second.locator('[data-label="Bytes/s"]', { hasText: /^[1-9]/ }).waitFor();
+        expect(await busiest.evaluate(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)).toBe(0);
+        await row.getByRole("link").click();
+        await page.locator(".record").first().waitFor();
+      } finally {
+        shown.abort();
+        await appending;
+      }
       await page.close();
     },
     TEST_MS_MAX,

@@ -81,7 +81,7 @@ test(
     expect([cluster.owners, cluster.node(1).balancer.stats]).toEqual([owners, moves]);
     for (const [at, name] of BUSY.entries()) {
       const owner = cluster.node(owners[at] ?? 0);
-      expect((await settled(Promise.resolve(owner.streams.head(name)))).tail).toBe(cluster.written.get(name) ?? 0);
+      expect((await settled(Promise.resolve(owner.streams.head(name)))).nextOffset).toBe(cluster.written.get(name) ?? 0);
     }
   },
   TEST_MS,

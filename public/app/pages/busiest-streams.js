@@ -1,0 +1,28 @@
+/** The overview's table of the streams with the most appends in the cluster. */
+import { element, renderWhenChanged } from "../dom.js";
+import { formatBytes, formatCompact, NO_VALUE } from "../format.js";
+import { streamHref } from "../routes.js";
+import { tablePanel } from "./overview-tables.js";
+
+export function makeBusiestStreams() {
+  const body = element("tbody");
+  const panel = tablePanel("Busiest streams", ["Stream", "Node", "Records/s", "Bytes/s"], body, "busiest-table");
+  const show = ({ cluster }) => {
+    if (cluster === null) return;
+    // The page may have been loaded from a newer node than the one that responds.
+    const streams = cluster.busiestStreams ?? [];
+    renderWhenChanged(body, streams, () => streams.map(streamRow));
+    panel.showEmpty(streams.length === 0 ? "No appends in the last 10 s." : null);
+  };
+  return { node: panel.node, show };
+}
+
+function streamRow({ name, nodeId, appendRecordsPerSec, appendBytesPerSec }) {
+  const numbers = [String(nodeId ?? NO_VALUE), formatCompact(appendRecordsPerSec), formatBytes(appendBytesPerSec)];
+  return element(
+    "tr",
+    {},
+    element("th", { scope: "row", class: "mono" }, element("a", { href: streamHref(name) }, name)),
+    numbers.map((text) => element("td", { class: "number" }, text)),
+  );
+}
