@@ -20,7 +20,11 @@ export type {
   PageReadOptions,
   ProducerStamp,
   ReadOptions,
+  Retention,
+  SettingsChanges,
+  StartSearch,
   StreamHandle,
+  StreamSettings,
   StreamState,
 } from "./core/stream-handle.ts";
 export type { BytesInput } from "./core/values.ts";

@@ -4,6 +4,16 @@ import { faultCases } from "./cases/fault-cases.ts";
 import { liveCases } from "./cases/live-cases.ts";
 import { picoCases } from "./cases/pico-cases.ts";
 import { producerCases } from "./cases/producer-cases.ts";
+import { retentionCases } from "./cases/retention-cases.ts";
+import { startCases } from "./cases/start-cases.ts";
 import type { ClientCase } from "./client-suite.ts";
 
-export const clientCases: readonly ClientCase[] = [...picoCases, ...durableCases, ...liveCases, ...producerCases, ...faultCases];
+export const clientCases: readonly ClientCase[] = [
+  ...picoCases,
+  ...durableCases,
+  ...liveCases,
+  ...producerCases,
+  ...faultCases,
+  ...retentionCases,
+  ...startCases,
+];

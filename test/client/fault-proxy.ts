@@ -15,7 +15,7 @@ export type ProxyRule = (request: ProxiedRequest, index: number) => Fault | Prom
 const CORS_HEADERS = {
   "access-control-allow-origin": "*",
   "access-control-allow-headers": "*, authorization",
-  "access-control-allow-methods": "GET, HEAD, PUT, POST, DELETE",
+  "access-control-allow-methods": "GET, HEAD, PUT, POST, PATCH, DELETE",
   "access-control-expose-headers": "*",
 };
 

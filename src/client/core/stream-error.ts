@@ -28,7 +28,7 @@ export type StreamErrorCode =
   | "transport" // no complete response to a request that is safe to retry
   | "redirect" // a redirect that is not followed; facts: `hops`
   | "malformed_answer" // a successful response whose headers or body violate the protocol
-  | "unsupported" // the protocol, or the stream's content type, has no such operation
+  | "unsupported" // the protocol, the server or the stream's content type has no such operation
   | "queue_full" // too many calls are waiting for space in a producer's queue
   | "producer_closed";
 

@@ -6,8 +6,34 @@
 import type { CallOptions } from "./options.ts";
 import type { RetryOptions } from "./retry.ts";
 
-/** Where a read starts: at a position returned by the server, at the first readable record (`"start"`), or after the last (`"tail"`). */
-export type From<Position> = Position | "start" | "tail";
+/**
+ * Where a read starts: at a position returned by the server, at the first readable record (`"start"`), after the last (`"tail"`), or
+ * where the server finds a time or the last records.
+ */
+export type From<Position> = Position | "start" | "tail" | StartSearch;
+
+/** A start that the server looks up. The read fails with `unsupported` if the server cannot. */
+export type StartSearch =
+  /** The first record appended at or after this time, a `Date` or milliseconds since 1970. The tail if there is none yet. */
+  | { readonly since: Date | number }
+  /** This many records before the tail, or the first readable record if there are fewer. */
+  | { readonly last: number };
+
+/** The limits beyond which the server trims a stream's oldest records. A record within both limits is kept. */
+export interface Retention {
+  /** The age limit in milliseconds, or null if there is none. */
+  readonly retentionMs: number | null;
+  /** The size limit in bytes, or null if there is none. */
+  readonly retentionBytes: number | null;
+}
+
+export interface StreamSettings extends Retention {
+  /** 1 for a plain stream. */
+  readonly partitions: number;
+}
+
+/** An absent member keeps its value, and null removes the limit. */
+export type SettingsChanges = Partial<Retention>;
 
 export interface CreateOptions extends CallOptions {
   /**
@@ -19,6 +45,10 @@ export interface CreateOptions extends CallOptions {
   readonly ttlSeconds?: number;
   /** When the stream expires, between the years 1970 and 9999. @default none */
   readonly expiresAt?: Date;
+  /** Trims records that are older than this many milliseconds. @default no limit */
+  readonly retentionMs?: number;
+  /** Trims all but the newest records that hold this many bytes. @default no limit */
+  readonly retentionBytes?: number;
   /** Creates the stream already closed, with `body` as its only content. @default false */
   readonly close?: boolean;
   /**
@@ -28,7 +58,7 @@ export interface CreateOptions extends CallOptions {
   readonly body?: string | Uint8Array;
 }
 
-export interface StreamState<Position> {
+export interface StreamState<Position> extends Retention {
   readonly contentType: string;
   /** The position after the last durable record. */
   readonly tail: Position;
@@ -89,7 +119,7 @@ export interface ReadOptions<Position> extends CallOptions {
 export interface PageReadOptions<Position> extends ReadOptions<Position> {
   /**
    * At the tail, waits for new records. Returns an empty page if the server's long-poll timeout (25 s by default) expires first.
-   * `from` must be a position, not `"start"` or `"tail"`.
+   * `from` must be a position, such as `page.next`.
    * @default false
    */
   readonly wait?: boolean;
@@ -130,6 +160,8 @@ export interface StreamHandle<Position, SomePage extends Page<Position>> {
   readonly name: string;
   create(options?: CreateOptions): Promise<CreateResult<Position>>;
   head(options?: CallOptions): Promise<StreamState<Position>>;
+  settings(options?: CallOptions): Promise<StreamSettings>;
+  updateSettings(changes: SettingsChanges, options?: CallOptions): Promise<StreamSettings>;
   append(data: string | Uint8Array, options?: AppendOptions): Promise<AppendResult<Position>>;
   read(options?: PageReadOptions<Position>): Promise<SomePage>;
   follow(options?: FollowOptions<Position>): AsyncIterable<SomePage>;

@@ -12,6 +12,7 @@ import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
 import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
+import { searchPage } from "../live/start-search.ts";
 import { DurablePage, isJsonType } from "./page.ts";
 
 const EMPTY_ARRAY_BYTES = 2;
@@ -36,6 +37,7 @@ export class DurableLiveSource implements LiveSource<string, DurablePage> {
   }
 
   readPage(from: From<string>, signal: AbortSignal | undefined): Promise<DurablePage> {
+    if (typeof from === "object") return searchPage(from, (parameters) => this.#get(parameters, signal), this.isEmpty);
     return this.#get({ offset: from === "start" ? "-1" : from === "tail" ? "now" : from }, signal);
   }
 
@@ -50,7 +52,7 @@ export class DurableLiveSource implements LiveSource<string, DurablePage> {
     return new SsePages(response, new SseParser(), (data, control) => this.#readEvents(data, control, isBase64));
   }
 
-  async #get(parameters: Readonly<Record<string, string | undefined>>, signal: AbortSignal | undefined): Promise<DurablePage> {
+  async #get(parameters: Readonly<Record<string, string | number | undefined>>, signal: AbortSignal | undefined): Promise<DurablePage> {
     const path = this.#path + queryOf(parameters);
     return this.#readPage(await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal }));
   }

@@ -13,7 +13,9 @@ import type {
   PageReadOptions,
   ProducerStamp,
   ReadOptions,
+  SettingsChanges,
   StreamHandle,
+  StreamSettings,
   StreamState,
 } from "../core/stream-handle.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
@@ -21,6 +23,7 @@ import { normalizeName, pathOf } from "../core/stream-path.ts";
 import { type BytesInput, toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireText } from "../http/headers.ts";
+import { checkRetentionApplied, getSettings, patchSettings, readRetention, retentionHeaders } from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
@@ -96,7 +99,8 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * Creates the stream, or a fork if `fork` is set. Also succeeds if it already exists with the same settings.
    *
    * Errors: `conflict` if it exists with different settings, a fork's content type differs from its source's, or the source was
-   * deleted; `not_found` if the source does not exist; `bad_request` if the fork offset is beyond the source's tail.
+   * deleted; `not_found` if the source does not exist; `bad_request` if the fork offset is beyond the source's tail; `unsupported`
+   * if the server ignored the retention options, and so created the stream without them.
    *
    * @example
    * ```ts
@@ -120,6 +124,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
         "content-type": contentType,
         [NAMES.ttl]: options.ttlSeconds?.toString(),
         [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
+        ...retentionHeaders(NAMES, options),
         [NAMES.closed]: options.close === true ? "true" : undefined,
         [NAMES.forkedFrom]: fork === undefined ? undefined : this.#transport.prefix + pathOf(normalizeName(fork.from)),
         [NAMES.forkOffset]: fork?.offset,
@@ -131,6 +136,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     });
     const state = readOutcome(() => readState(response));
     this.#contentType = state.contentType;
+    checkRetentionApplied(this.name, options, state);
     return { isNew: response.status === 201, ...state };
   }
 
@@ -145,6 +151,24 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     // Only a page has these headers: it either reaches the tail or is cacheable.
     if (headers.has(NAMES.upToDate) || /\bpublic\b/i.test(headers.get("cache-control") ?? "")) throw convertedHeadError();
     return readState(response);
+  }
+
+  /**
+   * Returns the stream's settings.
+   *
+   * Errors: `unsupported` if the server is too old.
+   */
+  settings(options: CallOptions = {}): Promise<StreamSettings> {
+    return getSettings(this.#transport, this.#path, options.signal);
+  }
+
+  /**
+   * Changes the given settings, keeps the others, and returns them all. Records beyond a lowered limit are trimmed permanently.
+   *
+   * Errors: `bad_request` for an invalid value; `unsupported` if the server is too old.
+   */
+  updateSettings(changes: SettingsChanges, options: CallOptions = {}): Promise<StreamSettings> {
+    return patchSettings(this.#transport, this.#path, changes, options.signal);
   }
 
   /**
@@ -346,6 +370,7 @@ function readState({ headers }: HttpResponse): StreamState<string> {
     isClosed: readFlag(headers, NAMES.closed),
     ttlSeconds: readSeconds(headers, NAMES.ttl),
     expiresAtMs: readInstant(headers, NAMES.expiresAt),
+    ...readRetention(NAMES, headers),
   };
 }
 

@@ -21,7 +21,7 @@ const CLIENT_HOPS_MAX = 5;
 const CLIENT_ERROR_BYTES_MAX = 64 * KIB;
 
 export interface HttpRequest {
-  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
+  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "PATCH" | "DELETE";
   /** Path and query, relative to the client's URL. */
   readonly path: string;
   readonly headers?: Readonly<Record<string, string | undefined>>;

@@ -62,10 +62,9 @@ export function readOnePage<Position extends string | number, SomePage extends P
   { from = "start", wait = false, signal }: PageReadOptions<Position>,
 ): Promise<SomePage> {
   if (!wait) return transport.repeat(() => source.readPage(from, signal), signal);
-  if (from === "start" || from === "tail") {
-    return Promise.reject(
-      new StreamError("bad_request", `a read with wait needs a position, not "${from}"; pass page.next or the tail returned by head()`),
-    );
+  if (from === "start" || from === "tail" || typeof from === "object") {
+    const remedy = "pass page.next or the tail returned by head()";
+    return Promise.reject(new StreamError("bad_request", `a read with wait needs a position, not ${JSON.stringify(from)}; ${remedy}`));
   }
   return transport.repeat(() => waitForPage(source, from, signal), signal);
 }
@@ -124,8 +123,8 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
         const page = await this.#attempt();
         if (page === null) continue;
         if (!this.#source.isEmpty(page) || this.#isSteady()) this.#budget.reset();
-        // A Durable Streams response for "tail" has no stream tag, so do one more plain read to get it.
-        const isUntagged = this.#from === "tail" && page.streamTag === null;
+        // A Durable Streams response at the tail may have no stream tag, so do one more plain read to get it.
+        const isUntagged = (this.#from === "tail" || typeof this.#from === "object") && page.streamTag === null;
         this.#from = page.next;
         this.#liveFrom = page.isUpToDate && !isUntagged ? page.next : null;
         return page;

@@ -1,10 +1,11 @@
 /** Parses the Pico protocol's list of streams. */
 import { parseTimestamp } from "../../protocol/wire/rfc3339.ts";
 import { malformed } from "../core/stream-error.ts";
+import type { Retention } from "../core/stream-handle.ts";
 import { isObject, parseJson } from "../core/values.ts";
 import { readInteger } from "./records.ts";
 
-export interface PicoListItem {
+export interface PicoListItem extends Retention {
   readonly name: string;
   readonly contentType: string;
   /** True if the stream is closed. A close appears in the list only after the stream's records have been uploaded. */
@@ -40,6 +41,8 @@ function readItem(item: unknown): PicoListItem {
     // A TTL may be any u64. Rounding one above 2^53 seconds is harmless.
     ttlSeconds: typeof item.ttl === "number" ? item.ttl : null,
     expiresAtMs: typeof item.expires_at === "string" ? parseTimestamp(item.expires_at) : null,
+    retentionMs: item.retention_ms === undefined ? null : readInteger(item, "retention_ms"),
+    retentionBytes: item.retention_bytes === undefined ? null : readInteger(item, "retention_bytes"),
     start: item.start_seq === undefined ? null : readInteger(item, "start_seq"),
     tail: item.next_seq === undefined ? null : readInteger(item, "next_seq"),
   };

@@ -11,6 +11,7 @@ import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
 import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
+import { searchPage } from "../live/start-search.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
 import { type PicoRecord, readBinaryPage, readInteger, readJsonPage } from "./records.ts";
 
@@ -36,6 +37,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
   }
 
   async readPage(from: From<number>, signal: AbortSignal | undefined): Promise<PicoPage> {
+    if (typeof from === "object") return searchPage(from, (parameters) => this.#get(parameters, null, signal), this.isEmpty);
     let seq = from === "start" ? 0 : from;
     for (let tries = 1; ; tries++) {
       try {
@@ -63,9 +65,10 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
     });
   }
 
+  /** `from` is null if the server chooses where the page starts. */
   async #get(
     parameters: Readonly<Record<string, string | number | undefined>>,
-    from: number | "tail",
+    from: number | "tail" | null,
     signal: AbortSignal | undefined,
   ): Promise<PicoPage> {
     const { recordsMax, bytesMax } = this.#options;
@@ -79,10 +82,10 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
 
 type UntaggedPage = Omit<PicoPage, "streamTag">;
 
-function readPage({ status, headers, body }: HttpResponse, from: number | "tail"): UntaggedPage {
+function readPage({ status, headers, body }: HttpResponse, from: number | "tail" | null): UntaggedPage {
   const next = requireNumber(headers, NAMES.nextSeq);
   const records = status === 204 ? [] : readBinaryPage(body);
-  checkContiguous(records, from === "tail" ? next : from, next);
+  checkContiguous(records, from === "tail" ? next : (from ?? next - records.length), next);
   return { records, next, isUpToDate: readFlag(headers, NAMES.upToDate), isEnd: readFlag(headers, NAMES.closed) };
 }
 

@@ -13,7 +13,9 @@ import type {
   FollowOptions,
   PageReadOptions,
   ProducerStamp,
+  SettingsChanges,
   StreamHandle,
+  StreamSettings,
   StreamState,
 } from "../core/stream-handle.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
@@ -21,6 +23,7 @@ import { pathOf } from "../core/stream-path.ts";
 import { toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireNumber } from "../http/headers.ts";
+import { checkRetentionApplied, getSettings, patchSettings, readRetention, retentionHeaders } from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
@@ -90,7 +93,8 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
   /**
    * Creates the stream. Also succeeds if it already exists with the same settings.
    *
-   * Errors: `conflict` if it exists with a different content type, expiry or closed state; `bad_request` for invalid options.
+   * Errors: `conflict` if it exists with a different content type, expiry, retention or closed state; `bad_request` for invalid
+   * options.
    *
    * @example
    * ```ts
@@ -109,13 +113,16 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
         "content-type": options.contentType ?? "application/octet-stream",
         [NAMES.ttl]: options.ttlSeconds?.toString(),
         [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
+        ...retentionHeaders(NAMES, options),
         [NAMES.closed]: options.close === true ? "true" : undefined,
       },
       body: options.body === undefined ? undefined : toBytes(options.body),
       isRepeatable: true,
       signal: options.signal,
     });
-    return { isNew: response.status === 201, ...readOutcome(() => readState(response)) };
+    const state = readOutcome(() => readState(response));
+    checkRetentionApplied(this.name, options, state);
+    return { isNew: response.status === 201, ...state };
   }
 
   /**
@@ -129,6 +136,24 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     // A page never has this header.
     if (!response.headers.has(NAMES.startSeq)) throw convertedHeadError();
     return state;
+  }
+
+  /**
+   * Returns the stream's settings.
+   *
+   * Errors: `unsupported` if the server is too old.
+   */
+  settings(options: CallOptions = {}): Promise<StreamSettings> {
+    return getSettings(this.#transport, this.#path, options.signal);
+  }
+
+  /**
+   * Changes the given settings, keeps the others, and returns them all. Records beyond a lowered limit are trimmed permanently.
+   *
+   * Errors: `bad_request` for an invalid value; `unsupported` if the server is too old.
+   */
+  updateSettings(changes: SettingsChanges, options: CallOptions = {}): Promise<StreamSettings> {
+    return patchSettings(this.#transport, this.#path, changes, options.signal);
   }
 
   /**
@@ -288,6 +313,7 @@ function readState({ headers }: HttpResponse): PicoStreamState {
     isClosed: readFlag(headers, NAMES.closed),
     ttlSeconds: readSeconds(headers, NAMES.ttl),
     expiresAtMs: readInstant(headers, NAMES.expiresAt),
+    ...readRetention(NAMES, headers),
   };
 }
 

@@ -31,6 +31,8 @@ export const picoCases: readonly ClientCase[] = [
           isClosed: false,
           ttlSeconds: 3600,
           expiresAtMs: null,
+          retentionMs: null,
+          retentionBytes: null,
         },
         "created",
       );
@@ -47,7 +49,7 @@ export const picoCases: readonly ClientCase[] = [
       const stream = pico.stream(name);
       await stream.create({ close: true, expiresAt, body: bytes(0, 255) });
       const state = { contentType: "application/octet-stream", start: 0, tail: 1, isClosed: true, ttlSeconds: null };
-      equal({ ...(await stream.head()) }, { ...state, expiresAtMs: expiresAt.getTime() }, "head");
+      equal({ ...(await stream.head()) }, { ...state, expiresAtMs: expiresAt.getTime(), retentionMs: null, retentionBytes: null }, "head");
       const closed = await expectError(stream.append("late"), "closed");
       equal(closed.facts, { tail: 1 }, "error details");
       await expectError(stream.create({ ttlSeconds: 1, expiresAt }), "bad_request");
@@ -245,6 +247,8 @@ export const picoCases: readonly ClientCase[] = [
           isClosed: false,
           ttlSeconds: 60,
           expiresAtMs: null,
+          retentionMs: null,
+          retentionBytes: null,
           start: 0,
           tail: 1,
         },

@@ -1,0 +1,81 @@
+/** Retention and `/_streams/{name}`, the same in both protocols except for the header names. */
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
+import type { CreateOptions, Retention, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
+import { isObject, parseJson } from "../core/values.ts";
+import { readNumber } from "./headers.ts";
+import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";
+
+const RETENTION_LIMITS = ["retentionMs", "retentionBytes"] as const;
+
+type RetentionHeaderNames = Readonly<Record<keyof Retention, string>>;
+
+export function retentionHeaders(names: RetentionHeaderNames, options: CreateOptions): Record<string, string | undefined> {
+  checkLimits(options);
+  return { [names.retentionMs]: options.retentionMs?.toString(), [names.retentionBytes]: options.retentionBytes?.toString() };
+}
+
+export function readRetention(names: RetentionHeaderNames, headers: Headers): Retention {
+  return { retentionMs: readNumber(headers, names.retentionMs), retentionBytes: readNumber(headers, names.retentionBytes) };
+}
+
+/** Throws `unsupported` if the response to a create shows that the server ignored the retention headers. */
+export function checkRetentionApplied(name: string, requested: CreateOptions, reported: Retention): void {
+  if (RETENTION_LIMITS.every((limit) => requested[limit] === undefined || reported[limit] !== null)) return;
+  throw new StreamError("unsupported", `the server does not support retention, so stream ${name} exists without it; upgrade the server`);
+}
+
+export async function getSettings(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<StreamSettings> {
+  return readSettings(await requestSettings(transport, { method: "GET", path, isRepeatable: true, signal }));
+}
+
+export async function patchSettings(
+  transport: Transport,
+  path: string,
+  changes: SettingsChanges,
+  signal: AbortSignal | undefined,
+): Promise<StreamSettings> {
+  checkLimits(changes);
+  const headers = { "content-type": "application/json" };
+  const body = utf8Encoder.encode(JSON.stringify(changes));
+  const response = await requestSettings(transport, { method: "PATCH", path, headers, body, isRepeatable: true, signal });
+  return readOutcome(() => readSettings(response));
+}
+
+/** `request.path` is the stream's own path. */
+async function requestSettings(transport: Transport, request: HttpRequest): Promise<HttpResponse> {
+  try {
+    return await transport.request({ ...request, path: `/_streams${request.path}` });
+  } catch (error) {
+    if (!isStreamError(error, "not_found") && !isStreamError(error, "method_not_allowed")) throw error;
+    // A server without the route also responds with 404. If it is the stream that is missing, this request reports that.
+    await transport.request({ method: "HEAD", path: request.path, isRepeatable: true, signal: request.signal });
+    throw new StreamError("unsupported", "the server does not support stream settings; upgrade it", { cause: error });
+  }
+}
+
+/** JSON turns NaN and Infinity into null, which would remove the limit. */
+function checkLimits(limits: SettingsChanges): void {
+  for (const name of RETENTION_LIMITS) {
+    const value = limits[name] ?? 0;
+    if (!Number.isSafeInteger(value) || value < 0) {
+      throw new StreamError("bad_request", `invalid ${name} ${value}: expected an integer from 0 to 2^53 - 1`);
+    }
+  }
+}
+
+function readSettings({ body }: HttpResponse): StreamSettings {
+  const document = parseJson(new TextDecoder().decode(body));
+  if (!isObject(document) || typeof document.partitions !== "number") throw malformed("the response is not a stream's settings");
+  return {
+    partitions: document.partitions,
+    retentionMs: readLimit(document, "retentionMs"),
+    retentionBytes: readLimit(document, "retentionBytes"),
+  };
+}
+
+function readLimit(document: Readonly<Record<string, unknown>>, name: keyof Retention): number | null {
+  const value = document[name] ?? null;
+  if (value === null || typeof value === "number") return value;
+  throw malformed(`${name} of the stream's settings is not a number`);
+}

@@ -1,0 +1,57 @@
+/** Retention and stream settings, in both protocols. */
+
+import { DurableStreamsClient, PicoClient } from "../../../src/client/index.ts";
+import { equal } from "../../e2e/pico/expect.ts";
+import { PASS } from "../case-stage.ts";
+import { all, type ClientCase, expectError } from "../client-suite.ts";
+
+const DAY_MS = 86_400_000;
+
+export const retentionCases: readonly ClientCase[] = (["pico", "durable"] as const).flatMap((protocol): ClientCase[] => [
+  {
+    name: `${protocol}: create sets retention, and head and the list report it`,
+    async run(context) {
+      const stream = context[protocol].stream(context.name);
+      const limits = { retentionMs: DAY_MS, retentionBytes: 2 ** 40 };
+      const reports = [await stream.create(limits), await stream.head()];
+      const listed = (await all(context.pico.list({ prefix: context.name }))).filter(({ name }) => name === context.name);
+      equal(
+        [...reports, ...listed].map(({ retentionMs, retentionBytes }) => ({ retentionMs, retentionBytes })),
+        [limits, limits, limits],
+        "limits",
+      );
+      equal((await stream.create(limits)).isNew, false, "the same limits");
+      await expectError(stream.create({ retentionMs: DAY_MS }), "conflict");
+    },
+  },
+  {
+    name: `${protocol}: updateSettings keeps an absent limit, removes a null one and rejects an invalid one`,
+    async run(context) {
+      const stream = context[protocol].stream(`${context.name}//a b%2F?ü`);
+      await expectError(stream.settings(), "not_found");
+      await expectError(stream.updateSettings({ retentionMs: 1 }), "not_found");
+      await stream.create({ retentionMs: DAY_MS });
+      equal(await stream.updateSettings({ retentionBytes: 500 }), { partitions: 1, retentionMs: DAY_MS, retentionBytes: 500 }, "added");
+      const removed = { partitions: 1, retentionMs: null, retentionBytes: 500 };
+      equal(await stream.updateSettings({ retentionMs: null }), removed, "removed");
+      for (const retentionBytes of [Number.NaN, Number.POSITIVE_INFINITY, -1, 0.5]) {
+        await expectError(stream.updateSettings({ retentionBytes }), "bad_request");
+      }
+      equal(await stream.settings(), removed, "unchanged");
+    },
+  },
+  {
+    name: `${protocol}: a server without retention causes unsupported, not success or not_found`,
+    async run({ pico, name, proxy }) {
+      await pico.stream(name).create();
+      const { url } = await proxy(protocol, ({ method, target }) => {
+        if (target.startsWith("/_streams/")) return { kind: "answer", status: 404, headers: { "cache-control": "no-store" } };
+        return method === "PUT" ? { kind: "answer", status: 201, headers: { "pico-next-seq": "0", "stream-next-offset": "0" } } : PASS;
+      });
+      const stream = (protocol === "pico" ? new PicoClient({ url }) : new DurableStreamsClient({ url })).stream(name);
+      await expectError(stream.create({ retentionBytes: 500 }), "unsupported");
+      await expectError(stream.settings(), "unsupported");
+      await expectError(stream.updateSettings({ retentionMs: DAY_MS }), "unsupported");
+    },
+  },
+]);
