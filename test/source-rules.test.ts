@@ -41,6 +41,7 @@ const FOLDER_ORDER: readonly string[] = [
   "mirror",
   "streams",
   "streams/sessions",
+  "streams/retention",
   "streams/service",
   "ownership",
   "ownership/balance",

@@ -29,6 +29,7 @@ import { LS_COMMAND } from "./streams/ls.ts";
 import { READ_COMMAND } from "./streams/read.ts";
 import { TAIL_COMMAND } from "./streams/tail.ts";
 import { TRIM_COMMAND } from "./streams/trim.ts";
+import { TOPIC_GROUP } from "./topic/topic.ts";
 import { PROGRAM_COMMIT, PROGRAM_VERSION } from "./version.ts";
 
 const EXIT_CODE_FAILURE = 1;
@@ -46,6 +47,7 @@ const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   CLOSE_COMMAND,
   DELETE_COMMAND,
   TRIM_COMMAND,
+  TOPIC_GROUP,
   ADMIN_GROUP,
   BACKUP_COMMAND,
   RESTORE_COMMAND,
@@ -98,7 +100,7 @@ function createProgram(run: ProgramRun): Command {
   for (const definition of GLOBAL_FLAGS) program.addOption(toOption(definition));
   for (const definition of [...COMMANDS, completionCommand(program)]) {
     if ("commands" in definition) addGroup(program, definition, run);
-    else addCommand(program, definition, definition.isClient ? GLOBAL_FLAGS : [], run);
+    else addCommand(program, definition, [], run);
   }
   program.addHelpText("after", "\nRun pico COMMAND --help for details and examples.");
   return program;
@@ -119,8 +121,9 @@ function addGroup(program: Command, group: CommandGroup, run: ProgramRun): void 
   command.addHelpText("after", `\nRun pico ${name} COMMAND --help for details and examples.`);
 }
 
-/** `shared` holds the flags that are also accepted before the command. Its help lists them as global options. */
-function addCommand(parent: Command, definition: CommandDefinition, shared: readonly FlagDefinition[], run: ProgramRun): void {
+function addCommand(parent: Command, definition: CommandDefinition, groupFlags: readonly FlagDefinition[], run: ProgramRun): void {
+  // These flags are also accepted before the command. Its help lists them as global options.
+  const shared = definition.isClient ? [...GLOBAL_FLAGS, ...groupFlags] : groupFlags;
   const { self } = run;
   const { name, summary, description, operands, flags, examples } = definition;
   const command = parent
@@ -132,7 +135,7 @@ function addCommand(parent: Command, definition: CommandDefinition, shared: read
   const style = { ...helpStyle(self), showGlobalOptions: shared.length > 0 };
   command.configureHelp({ ...style, visibleGlobalOptions: () => shared.map(toOption) });
   for (const operand of operands) {
-    const argument = new Argument(`<${operand.name}>`, operand.help);
+    const argument = new Argument(operand.isOptional === true ? `[${operand.name}]` : `<${operand.name}>`, operand.help);
     command.addArgument(operand.words === undefined ? argument : argument.choices(operand.words));
   }
   for (const flag of flags) command.addOption(toOption(flag));
@@ -141,7 +144,7 @@ function addCommand(parent: Command, definition: CommandDefinition, shared: read
     const known = [...GLOBAL_FLAGS, ...shared, ...flags];
     const given = new Map([...ancestorsOf(command), command].flatMap((one) => [...givenFlags(one, known)]));
     const values = new FlagValues(given, pickVariables(known, self.environment));
-    run.exitCode = await definition.run({ operands: command.processedArgs.map(String), values, self });
+    run.exitCode = await definition.run({ operands: command.args, values, self });
   });
 }
 

@@ -6,7 +6,8 @@ import { join } from "node:path";
 import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
-const COMMANDS = "serve create head append read tail ls close delete trim admin backup restore doctor completion".split(" ");
+const COMMANDS = "serve create head append read tail ls close delete trim topic admin backup restore doctor completion".split(" ");
+const TOPIC_COMMANDS = ["describe", "set"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc".split(" ");
 
 async function run(words: string, options: FakeProcessOptions = {}) {
@@ -23,7 +24,11 @@ test("the help lists every command", async () => {
 });
 
 /** The commands that have their own examples: every command except the groups. */
-const LEAVES = [...COMMANDS.filter((name) => name !== "admin"), ...ADMIN_COMMANDS.map((name) => `admin ${name}`)];
+const LEAVES = [
+  ...COMMANDS.filter((name) => name !== "admin" && name !== "topic"),
+  ...TOPIC_COMMANDS.map((name) => `topic ${name}`),
+  ...ADMIN_COMMANDS.map((name) => `admin ${name}`),
+];
 
 test("the help of a group lists its commands and flags", async () => {
   const { exitCode, output } = await run("admin --help");
@@ -40,7 +45,7 @@ test.each(LEAVES)("%s --help shows its flags and an example, and matches pico he
   const examples = output.split("Examples:\n")[1] ?? "";
   expect(examples).toMatch(new RegExp(`^  # .+\n  .*pico ${name}\\b`));
   expect(output).not.toContain("\u001b");
-  if (name.includes(" ")) expect(output).toContain("--admin-endpoint <URL>");
+  if (name.includes(" ")) expect(output).toContain(name.startsWith("admin") ? "--admin-endpoint <URL>" : "--endpoint <URL>");
   else expect((await run(`help ${name}`)).output).toBe(output);
 });
 
@@ -116,6 +121,10 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico help tr", ["trim"]],
   ["pico read --from ", []],
   ["pico ls --endp", ["--endpoint"]],
+  ["pico read --delimiter n", ["newline", "nul", "none"]],
+  ["pico append --key", ["--key", "--key-field"]],
+  ["pico topic ", [...TOPIC_COMMANDS, "help"]],
+  ["pico topic set --ret", ["--retention", "--retention-bytes"]],
   ["pico admin ", [...ADMIN_COMMANDS, "help"]],
   ["pico admin --json st", ["stream"]],
   ["pico admin nodes --admin", ["--admin-endpoint"]],

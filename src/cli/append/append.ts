@@ -12,6 +12,7 @@ import type { ProgramProcess } from "../framework/program-process.ts";
 import { AppendAcks } from "./acks.ts";
 import { AppendHints } from "./hints.ts";
 import { INPUT_ENCODINGS } from "./input-encoding.ts";
+import { RECORD_FLAGS, readRecordFlags } from "./record-flags.ts";
 import { AppendRun, AppendStopped } from "./run.ts";
 
 /** The size of the producer id pool that all runs share. It is bounded because a stream tracks at most `PRODUCERS_MAX` producers. */
@@ -29,6 +30,7 @@ export const APPEND_COMMAND: CommandDefinition = {
       "line. Memory use is bounded for any input size.",
     "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines and a byte order " +
       "mark are skipped, and anything else stops the command with its line number.",
+    "With --key-field, the input is read as JSON on a stream of any type, and a value without that field stops the command.",
     'Acknowledgements go to stderr, for example "start=0 next=1": the position of the first record, and the position after the last. ' +
       "There is one per record, or with --batch N one per request of up to N records. If stderr is a terminal and stdin is not, a " +
       "progress line and one final acknowledgement are shown instead.",
@@ -37,6 +39,7 @@ export const APPEND_COMMAND: CommandDefinition = {
   ],
   operands: [STREAM_OPERAND],
   flags: [
+    ...RECORD_FLAGS,
     defineCallFlag("--content-type", "TYPE", "content type of the appended data; Durable Streams only", "the stream's type"),
     defineCallFlag("--batch", "NUMBER", `maximum records per acknowledgement, 1 to ${BATCH_RECORDS_MAX}; only 1 over Durable Streams`, 1),
     defineCallFlag("--from-line", "NUMBER", "first line of the input to append, counted from 1", 1),
@@ -51,12 +54,14 @@ export const APPEND_COMMAND: CommandDefinition = {
   isClient: true,
   examples: [
     { line: "echo hello | pico append /logs/app", description: "append one record" },
+    { line: "echo paid | pico append /orders --key o-17 --header source=shop", description: "append a record with a key and a header" },
+    { line: "pico append /orders --key-field customer.id < orders.jsonl", description: "take each record's key from its JSON value" },
     {
       line: "pico append /logs/app --batch 1000 < app.log",
       description: "append a file, with one acknowledgement per 1,000 lines or fewer",
     },
     {
-      line: "tail -F app.log | pico append /logs/app --retry-sec 3600",
+      line: "tail -F app.log | pico append /logs/app --retry-sec 1h",
       description: "follow a file, and wait up to an hour for the server",
     },
   ],
@@ -68,6 +73,7 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   const batchRecordsMax = values.number("--batch", 1, BATCH_RECORDS_MAX) ?? 1;
   const isPico = settings.protocol === "pico";
   if (!isPico && batchRecordsMax > 1) throw unsupported(`--batch ${batchRecordsMax}: Durable Streams takes one message per request`);
+  const { key, headers } = readRecordFlags(values, settings.protocol);
   const contentType = values.text("--content-type")?.text ?? null;
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
   const encoding = values.choice("--encoding", INPUT_ENCODINGS);
@@ -76,6 +82,7 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   const stopping = new AbortController();
   const options: LineOptions = {
     contentType,
+    headers,
     // A stream tracks its producers for days, and at most 10,000 of them, so frequent runs must not use a new id each time. Two runs that
     // draw the same id fence each other in turn, but neither loses a line.
     producerId: `pico-append-${randomBelow(self.random, CLI_PRODUCER_IDS)}`,
@@ -85,7 +92,7 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   };
   const hints = new AppendHints(name, values);
   const open = () => stream.openLines(options);
-  const run = new AppendRun({ input: self.input, encoding, fromLine, allowsEmptyRecords: isPico, hints, acks, open });
+  const run = new AppendRun({ input: self.input, encoding, fromLine, key, allowsEmptyRecords: isPico, hints, acks, open });
   watchSignals(self, run, stopping);
   if (self.input.isTerminal && self.isErrorsTerminal) self.errors.write("type one record per line; press Ctrl-D to finish\n");
   try {

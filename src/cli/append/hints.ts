@@ -46,7 +46,10 @@ export class AppendHints {
   }
 
   #append(inputFlags: string): string {
-    return `pico append ${this.#name}${inputFlags}${this.#repeat("--batch", "--content-type", "--retry-sec")}${this.#serverFlags()}`;
+    const headers = this.#values.list("--header").map(({ text }) => ` --header ${shellQuote(text)}`);
+    const recordFlags = this.#repeat("--key", "--key-field") + headers.join("");
+    const requestFlags = this.#repeat("--batch", "--content-type", "--retry-sec");
+    return `pico append ${this.#name}${inputFlags}${recordFlags}${requestFlags}${this.#serverFlags()}`;
   }
 
   /** The token is a secret, so it is only a placeholder. */

@@ -15,6 +15,7 @@ import { InputLines, type InputOptions } from "./input-lines.ts";
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
 import { JsonValues } from "./json-values.ts";
 import { CLI_LINE_BYTES_MAX } from "./limits.ts";
+import { type KeySource, keyOfValue } from "./record-key.ts";
 
 /** Size of one chunk of input. */
 const CLI_INPUT_BYTES = 256 * KIB;
@@ -37,6 +38,7 @@ export class AppendStopped extends Error {
 
 export interface AppendRunOptions extends InputOptions {
   readonly input: DataInput;
+  readonly key: KeySource;
   readonly hints: AppendHints;
   /** False over Durable Streams, which rejects an empty body and an empty JSON array. */
   readonly allowsEmptyRecords: boolean;
@@ -52,7 +54,7 @@ class Interrupted extends Error {}
 export class AppendRun {
   readonly #options: AppendRunOptions;
   readonly #lines: InputLines;
-  /** Null unless the stream is a JSON stream. */
+  /** Null unless the input is JSON: on a JSON stream, or when keys come from a field. */
   #json: JsonValues | null = null;
   #producer: LineProducer | null = null;
   #writtenCount = 0;
@@ -116,20 +118,23 @@ export class AppendRun {
   async #write(line: Uint8Array): Promise<void> {
     this.#producer ??= await this.#open();
     const lastLine = this.#lines.number;
+    const firstLine = this.#json?.openLine ?? lastLine;
     const record = this.#json === null ? line : this.#json.add(line, lastLine);
     if (record === null) return;
     if (!this.#options.allowsEmptyRecords && (record.length === 0 || this.#json?.isEmptyArray)) {
       const what = record.length === 0 ? "is empty" : "has an empty array";
       throw new InvalidInput(`line ${lastLine} ${what}: Durable Streams has no empty records`, { kind: "skip", lastLine });
     }
+    const source = this.#options.key;
+    const key = "field" in source ? keyOfValue(record, source.field, { firstLine, lastLine }) : source.fixed;
     this.#writtenCount += 1;
     this.#pendingLastLines.push(lastLine);
-    await this.#producer.write(record);
+    await this.#producer.write(record, key);
   }
 
   async #open(): Promise<LineProducer> {
     const { producer, isJson } = await this.#unlessFailed(this.#options.open);
-    if (isJson) this.#json = new JsonValues(CLI_LINE_BYTES_MAX);
+    if (isJson || "field" in this.#options.key) this.#json = new JsonValues(CLI_LINE_BYTES_MAX);
     return producer;
   }
 

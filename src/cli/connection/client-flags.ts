@@ -5,6 +5,7 @@ import type { ClientOptions } from "../../client/core/options.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagAddress, type RawValue } from "../framework/flag-values.ts";
+import { readSeconds } from "../framework/quantities.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 
 export const PROTOCOL_FLAG = defineFlag(
@@ -32,8 +33,8 @@ const RETRY_SECONDS_MAX = 24 * 3600;
 /** For commands that retry through a server outage. */
 export const RETRY_FLAG = defineFlag(
   "--retry-sec",
-  "SECONDS",
-  "how long to retry if the server becomes unavailable after it has responded once; 0 disables retries",
+  "DURATION",
+  "how long to retry, in seconds or as in 10m, if the server becomes unavailable after it has responded once; 0 disables retries",
   RETRY_SECONDS_DEFAULT,
 );
 
@@ -56,7 +57,7 @@ export function readClientSettings(values: FlagValues): ClientSettings {
 }
 
 export function readRetryMs(values: FlagValues): number {
-  return (values.number("--retry-sec", 0, RETRY_SECONDS_MAX) ?? RETRY_SECONDS_DEFAULT) * 1000;
+  return (readSeconds(values, "--retry-sec", RETRY_SECONDS_MAX) ?? RETRY_SECONDS_DEFAULT) * 1000;
 }
 
 export function parseEndpoint(given: RawValue): string {

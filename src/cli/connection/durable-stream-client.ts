@@ -1,15 +1,13 @@
 /** `StreamClient` over Durable Streams, where reads return chunks of bytes and positions are opaque offsets. */
 
+import type { CreateOptions, SettingsChanges, StreamSettings } from "../../client/core/stream-handle.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
 import { type DurablePage, isJsonType } from "../../client/durable-streams/page.ts";
 import type { DurableStream } from "../../client/durable-streams/stream.ts";
-import { EMPTY_BYTES } from "../../lib/bytes.ts";
-import type { RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import type { OutageNotice } from "./outage-notice.ts";
-import { encodeRecordLines } from "./record-lines.ts";
-import type { LineOptions, LineTarget, StreamClient, StreamInfo } from "./stream-client.ts";
+import type { DataChunk, LineOptions, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
 
 /** The offset that means the start of a stream. */
 const START = "-1";
@@ -28,14 +26,21 @@ export class DurableStreamClient implements StreamClient {
     this.#stream = new DurableStreamsClient(toClientOptions(settings)).stream(name);
   }
 
-  async create(contentType: string, ttlSeconds: number | null): Promise<boolean> {
-    const ttl = ttlSeconds === null ? {} : { ttlSeconds };
-    return (await this.#stream.create({ contentType, ...ttl })).isNew;
+  async create(options: CreateOptions): Promise<boolean> {
+    return (await this.#stream.create(options)).isNew;
   }
 
   async head(): Promise<StreamInfo> {
-    const { tail, isClosed, contentType } = await this.#stream.head();
-    return { start: START, next: tail, isClosed, contentType };
+    const { tail, ...state } = await this.#stream.head();
+    return { ...state, start: START, next: tail };
+  }
+
+  settings(): Promise<StreamSettings> {
+    return this.#stream.settings();
+  }
+
+  updateSettings(changes: SettingsChanges): Promise<StreamSettings> {
+    return this.#stream.updateSettings(changes);
   }
 
   async close(): Promise<string> {
@@ -50,25 +55,21 @@ export class DurableStreamClient implements StreamClient {
     return Promise.reject(unsupported("Durable Streams has no trim; use --protocol pico"));
   }
 
-  async *read(from: RawValue | null): AsyncIterable<Uint8Array> {
-    const retrying = this.#retrying();
-    const first = await retrying.read({ from: from?.text ?? START });
-    yield encodePage(first);
-    if (first.isUpToDate || first.isEnd) return;
-    const { next, streamTag } = first;
-    for await (const page of retrying.follow({ from: next, streamTag, live: "off" })) yield encodePage(page);
+  async *read(start: ReadStart, isFollowing: boolean): AsyncIterable<ReadPage> {
+    const from = start === null ? START : "position" in start ? start.position.text : start;
+    for await (const page of this.#retrying().follow({ from, live: isFollowing ? "long-poll" : "off" })) yield* toChunks(page);
   }
 
-  async *tail(isFollowing: boolean): AsyncIterable<Uint8Array> {
+  async *tail(isFollowing: boolean): AsyncIterable<ReadPage> {
     const retrying = this.#retrying();
     let { next: from } = await retrying.read({ from: "tail" });
     if (isFollowing) {
-      for await (const page of retrying.follow({ from })) yield encodePage(page);
+      for await (const page of retrying.follow({ from })) yield* toChunks(page);
       return;
     }
     for (;;) {
       const page = await retrying.read({ from, wait: true });
-      yield encodePage(page);
+      yield* toChunks(page);
       if (page.isUpToDate || page.isEnd || page.next === from) return;
       from = page.next;
     }
@@ -93,8 +94,10 @@ export class DurableStreamClient implements StreamClient {
   }
 }
 
-/** Prints one line per page, because the bytes do not show where one append ends and the next begins. */
-function encodePage(page: DurablePage): Uint8Array {
-  const isEmpty = page.bytes.length === 0 || (page.bytes.length === 2 && isJsonType(page.contentType) && page.text() === "[]");
-  return isEmpty ? EMPTY_BYTES : encodeRecordLines([{ position: page.next, bytes: page.bytes }]);
+/** Returns no chunk for an empty page, and otherwise one. */
+function toChunks(page: DurablePage): readonly DataChunk[] {
+  const { bytes, next } = page;
+  const isJson = isJsonType(page.contentType);
+  const isEmpty = bytes.length === 0 || (bytes.length === 2 && isJson && page.text() === "[]");
+  return isEmpty ? [] : [{ next, bytes, isJson }];
 }

@@ -1,20 +1,19 @@
 /** `StreamClient` over the Pico protocol. */
 
+import type { CreateOptions, SettingsChanges, StreamSettings } from "../../client/core/stream-handle.ts";
 import { pathOf, queryOf } from "../../client/core/stream-path.ts";
 import { isJsonType } from "../../client/durable-streams/page.ts";
 import { requireNumber } from "../../client/http/headers.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { PicoClient } from "../../client/pico/client.ts";
 import { picoError } from "../../client/pico/errors.ts";
-import type { PicoPage } from "../../client/pico/page.ts";
 import type { PicoStream } from "../../client/pico/stream.ts";
 import { MIB, OFFSET_MAX } from "../../lib/limits.ts";
 import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
 import { invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import type { OutageNotice } from "./outage-notice.ts";
-import { encodeRecordLines } from "./record-lines.ts";
-import type { LineOptions, LineTarget, StreamClient, StreamInfo } from "./stream-client.ts";
+import type { LineOptions, LineProducer, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
 
 /** The page size of reads. */
 const CLI_PAGE_BYTES = 1 * MIB;
@@ -35,14 +34,21 @@ export class PicoStreamClient implements StreamClient {
     this.#transport = new Transport(toClientOptions(settings, notice), picoError);
   }
 
-  async create(contentType: string, ttlSeconds: number | null): Promise<boolean> {
-    const ttl = ttlSeconds === null ? {} : { ttlSeconds };
-    return (await this.#stream.create({ contentType, ...ttl })).isNew;
+  async create(options: CreateOptions): Promise<boolean> {
+    return (await this.#stream.create(options)).isNew;
   }
 
   async head(): Promise<StreamInfo> {
-    const { start, tail, isClosed, contentType } = await this.#stream.head();
-    return { start: String(start), next: String(tail), isClosed, contentType };
+    const { tail, ...state } = await this.#stream.head();
+    return { ...state, next: tail };
+  }
+
+  settings(): Promise<StreamSettings> {
+    return this.#stream.settings();
+  }
+
+  updateSettings(changes: SettingsChanges): Promise<StreamSettings> {
+    return this.#stream.updateSettings(changes);
   }
 
   async close(): Promise<string> {
@@ -57,25 +63,21 @@ export class PicoStreamClient implements StreamClient {
     return (await this.#stream.trim(seq)).start;
   }
 
-  async *read(from: RawValue | null): AsyncIterable<Uint8Array> {
-    const bytesMax = CLI_PAGE_BYTES;
-    const first = await this.#retrying.read({ from: from === null ? "start" : parseSeq(from), bytesMax });
-    yield encodePage(first);
-    if (first.isUpToDate || first.isEnd) return;
-    const { next, streamTag } = first;
-    for await (const page of this.#retrying.follow({ from: next, streamTag, live: "off", bytesMax })) yield encodePage(page);
+  read(start: ReadStart, isFollowing: boolean): AsyncIterable<ReadPage> {
+    const from = start === null ? "start" : "position" in start ? parseSeq(start.position) : start;
+    return this.#retrying.follow({ from, live: isFollowing ? "long-poll" : "off", bytesMax: CLI_PAGE_BYTES });
   }
 
-  async *tail(isFollowing: boolean): AsyncIterable<Uint8Array> {
+  async *tail(isFollowing: boolean): AsyncIterable<ReadPage> {
     const bytesMax = CLI_PAGE_BYTES;
     let { tail: from } = await this.#retrying.head();
     if (isFollowing) {
-      for await (const page of this.#retrying.follow({ from, bytesMax })) yield encodePage(page);
+      yield* this.#retrying.follow({ from, bytesMax });
       return;
     }
     for (;;) {
       const page = await this.#retrying.read({ from, wait: true, bytesMax });
-      yield encodePage(page);
+      yield page;
       if (page.isUpToDate || page.isEnd || page.records.length === 0) return;
       from = page.next;
     }
@@ -83,7 +85,7 @@ export class PicoStreamClient implements StreamClient {
 
   async openLines(options: LineOptions): Promise<LineTarget> {
     const isJson = isJsonType(await this.#readContentType(options.signal));
-    const producer = this.#retrying.producer({
+    const records = this.#retrying.producer({
       id: options.producerId,
       isShared: true,
       batchRecordsMax: options.batchRecordsMax,
@@ -91,6 +93,11 @@ export class PicoStreamClient implements StreamClient {
       signal: options.signal,
       onBatch: ({ start, next }, count) => options.onAck({ count, start, next: start === null ? null : String(next) }),
     });
+    const producer: LineProducer = {
+      write: (body, key) => records.write({ key, headers: options.headers, body }),
+      flush: () => records.flush(),
+      close: () => records.close(),
+    };
     return { producer, isJson };
   }
 
@@ -102,10 +109,6 @@ export class PicoStreamClient implements StreamClient {
     requireNumber(headers, PICO_HEADERS.nextSeq);
     return headers.get("content-type") ?? "";
   }
-}
-
-function encodePage({ records }: PicoPage): Uint8Array {
-  return encodeRecordLines(records.map(({ seq, body }) => ({ position: seq, bytes: body })));
 }
 
 function parseSeq(given: RawValue): number {

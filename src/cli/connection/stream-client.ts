@@ -1,27 +1,48 @@
 /** The stream operations that the CLI needs, independent of the protocol. */
+import type { CreateOptions, Retention, SettingsChanges, StartSearch, StreamSettings } from "../../client/core/stream-handle.ts";
+import type { PicoHeaderInput, PicoRecord } from "../../client/pico/records.ts";
 import type { RawValue } from "../framework/flag-values.ts";
 
 export interface StreamClient {
   /** Returns false if the stream already existed with the same settings. */
-  create(contentType: string, ttlSeconds: number | null): Promise<boolean>;
+  create(options: CreateOptions): Promise<boolean>;
   head(): Promise<StreamInfo>;
+  settings(): Promise<StreamSettings>;
+  updateSettings(changes: SettingsChanges): Promise<StreamSettings>;
   /** Returns the position after the last record. */
   close(): Promise<string>;
   /** Returns false if the stream did not exist. */
   delete(): Promise<boolean>;
   /** Returns the first remaining position. Throws if the protocol does not support trimming. */
   trim(seq: number): Promise<number>;
-  /** Yields formatted records up to the tail, one page at a time. Throws `settings` for an invalid position. */
-  read(from: RawValue | null): AsyncIterable<Uint8Array>;
+  /** Yields pages up to the tail or, if `isFollowing`, until the stream ends. Throws `settings` for an invalid position. */
+  read(start: ReadStart, isFollowing: boolean): AsyncIterable<ReadPage>;
   /** Yields new records: until the stream ends if `isFollowing`, and otherwise the first to arrive during one long poll. */
-  tail(isFollowing: boolean): AsyncIterable<Uint8Array>;
+  tail(isFollowing: boolean): AsyncIterable<ReadPage>;
   /** Opens the stream for appends. Throws `not_found` if it does not exist. */
   openLines(options: LineOptions): Promise<LineTarget>;
 }
 
-export interface StreamInfo {
-  readonly start: string;
+/** Null is the oldest record. A position stays unparsed, because its form depends on the protocol. */
+export type ReadStart = { readonly position: RawValue } | StartSearch | null;
+
+export type ReadPage = { readonly records: readonly PicoRecord[] } | DataChunk;
+
+/** One response of Durable Streams, whose bytes do not show where one append ends and the next begins. Never empty. */
+export interface DataChunk {
+  /** The offset after the data. */
   readonly next: string;
+  readonly bytes: Uint8Array;
+  /** Whether the bytes are a JSON array of the appended values. */
+  readonly isJson: boolean;
+}
+
+/** Positions are numbers over the Pico protocol and strings over Durable Streams. */
+export interface StreamInfo extends Retention {
+  readonly start: number | string;
+  readonly next: number | string;
+  readonly ttlSeconds: number | null;
+  readonly expiresAtMs: number | null;
   readonly isClosed: boolean;
   readonly contentType: string;
 }
@@ -29,6 +50,8 @@ export interface StreamInfo {
 export interface LineOptions {
   /** Null means the stream's own type. */
   readonly contentType: string | null;
+  /** Added to every record. Must be empty over Durable Streams. */
+  readonly headers: readonly PicoHeaderInput[];
   readonly producerId: string;
   /** The maximum number of records per request. */
   readonly batchRecordsMax: number;
@@ -53,8 +76,8 @@ export interface LineTarget {
 }
 
 export interface LineProducer {
-  /** Copies the line into the queue. Resolves once the queue has space for it. */
-  write(line: Uint8Array): Promise<void>;
+  /** Copies the line into the queue. Resolves once the queue has space for it. `key` must be null over Durable Streams. */
+  write(line: Uint8Array, key: string | null): Promise<void>;
   /** Resolves when everything written is durable. */
   flush(): Promise<void>;
   close(): Promise<void>;

@@ -10,7 +10,7 @@ export interface CommandDefinition {
   readonly summary: string;
   /** Paragraphs, which the help wraps. */
   readonly description: readonly string[];
-  /** The positional arguments, in order. All are required. */
+  /** The positional arguments, in order. */
   readonly operands: readonly OperandDefinition[];
   readonly flags: readonly FlagDefinition[];
   /** Whether the command calls a stream listener. If so, its help also shows the global flags. */
@@ -25,6 +25,8 @@ export interface OperandDefinition {
   /** The placeholder in the help, such as `STREAM`. */
   readonly name: string;
   readonly help: string;
+  /** Only the last operand can be optional. @default false */
+  readonly isOptional?: boolean;
   /** The allowed values. If omitted, any value is allowed. */
   readonly words?: readonly string[];
 }
@@ -35,7 +37,7 @@ export interface CommandExample {
 }
 
 export interface CommandCall {
-  /** One for each operand. */
+  /** One for each operand that was given. */
   readonly operands: readonly string[];
   /** The values of the command's own flags and the global flags. */
   readonly values: FlagValues;

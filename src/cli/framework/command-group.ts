@@ -10,6 +10,6 @@ export interface CommandGroup {
   readonly description: readonly string[];
   /** Shared by all subcommands, as are their environment variables. */
   readonly flags: readonly FlagDefinition[];
-  /** In help order. */
+  /** In help order. Those that call a stream listener also take the global flags. */
   readonly commands: readonly CommandDefinition[];
 }

@@ -9,6 +9,8 @@ export interface FlagDefinition {
   readonly short?: string;
   /** The placeholder for the value, or null for a switch. A trailing `...` allows several values, and `a|b` lists the choices. */
   readonly value: string | null;
+  /** Whether the flag may be given several times, each with one value. @default false */
+  readonly isRepeatable?: boolean;
   readonly help: string;
   /** The default as shown in the help, or null if there is none. */
   readonly defaultText: string | null;
@@ -47,5 +49,6 @@ export function toOption(definition: FlagDefinition): Option {
   ].flat();
   const note = notes.length === 0 ? "" : ` (${notes.join("; ")})`;
   const option = new Option(`${names}${value === null ? "" : ` <${value}>`}`, `${help}${note}`);
+  if (definition.isRepeatable === true) option.argParser((text, earlier: readonly string[] = []) => [...earlier, text]);
   return group === undefined ? option : option.helpGroup(group);
 }

@@ -86,6 +86,13 @@ export class FlagValues {
     return this.#flags.has(flag);
   }
 
+  /** Throws if the command line has more than one of `flags`. */
+  assertAtMostOne(flags: readonly string[]): void {
+    const [first, second] = flags.filter((flag) => this.isGiven(flag));
+    if (second === undefined) return;
+    throw new PicoError("settings", `${first} cannot be combined with ${second}; use one of them`, { flag: second });
+  }
+
   /** Whether a switch is on. */
   isOn(flag: string): boolean {
     if (this.#flags.has(flag)) return true;

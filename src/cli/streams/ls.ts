@@ -1,15 +1,17 @@
 /** `pico ls`: lists streams. */
 import { PicoClient } from "../../client/pico/client.ts";
 import type { PicoListItem } from "../../client/pico/list.ts";
-import { utf8Encoder } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
 import { LIST_LIMIT_MAX, OFFSET_MAX } from "../../lib/limits.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
-import { toOutputLines, toPlainLine } from "../framework/terminal-text.ts";
+import { toPlainLine } from "../framework/terminal-text.ts";
+import { encodeStreamJson, printLines } from "../output/stream-lines.ts";
 
 export const LS_COMMAND: CommandDefinition = {
   name: "ls",
@@ -18,22 +20,23 @@ export const LS_COMMAND: CommandDefinition = {
     'Prints one line per stream, in byte order of the names, for example "/logs/app start=0 next=3 closed=false". A position is "-" ' +
       "if the responding node does not know it. A note on stderr says when there are more streams. Not available over Durable Streams.",
   ],
-  operands: [],
+  operands: [{ name: "PREFIX", help: "list only names that start with this prefix; the leading slash is optional", isOptional: true }],
   flags: [
-    defineCallFlag("--prefix", "PREFIX", "list only names that start with this prefix", "/"),
+    defineCallFlag("--prefix", "PREFIX", "the prefix as a flag, including its leading slash", "/"),
     defineCallFlag("--limit", "NUMBER", "maximum number of streams to list; 0 means the server's page size", 0),
     defineCallFlag("--after", "NAME", "start after this name", null),
+    defineCallFlag("--json", null, "print one JSON object per line", null),
   ],
   isClient: true,
   examples: [
-    { line: "pico ls --prefix /logs/", description: "list the streams under /logs" },
+    { line: "pico ls /logs/", description: "list the streams under /logs" },
+    { line: "pico ls /logs/ --json | jq -r .name", description: "print only their names" },
     { line: "pico ls --limit 100 --after /logs/app", description: "list the 100 streams after /logs/app" },
   ],
-  async run({ values, self }) {
+  async run({ operands: [operand], values, self }) {
     const settings = readClientSettings(values);
-    const prefix = values.text("--prefix")?.text ?? "/";
+    const prefix = readPrefix(operand, values);
     const after = values.text("--after")?.text;
-    rejectStreamUrl({ text: prefix, origin: "--prefix" }, "stream");
     if (after !== undefined) rejectStreamUrl({ text: after, origin: "--after" }, "stream");
     const limit = values.number("--limit", 0, OFFSET_MAX) ?? 0;
     if (settings.protocol === "ds") throw unsupported("Durable Streams has no stream listing; use --protocol pico");
@@ -48,8 +51,7 @@ export const LS_COMMAND: CommandDefinition = {
         ...(cursor === undefined ? {} : { cursor }),
         ...(after === undefined ? {} : { after }),
       });
-      const lines = utf8Encoder.encode(page.items.map(describe).join(""));
-      await self.output.write(toOutputLines(lines, self.isOutputTerminal));
+      await printLines(self, page.items.map(values.isOn("--json") ? toJson : describe));
       left = left === null ? 0 : left - page.items.length;
       cursor = page.next ?? undefined;
       if (cursor !== undefined && left <= 0)
@@ -61,6 +63,24 @@ export const LS_COMMAND: CommandDefinition = {
   },
 };
 
+function readPrefix(operand: string | undefined, values: FlagValues): string {
+  const flag = values.text("--prefix");
+  if (operand === undefined) {
+    if (flag !== null) rejectStreamUrl(flag, "stream");
+    return flag?.text ?? "/";
+  }
+  if (flag !== null) throw new PicoError("settings", "PREFIX cannot be combined with --prefix; use one of them", { flag: "--prefix" });
+  const given = { text: operand, origin: "PREFIX" };
+  // An unset shell variable must not select every stream.
+  if (operand === "") throw invalidFlagValue(given, "is empty; provide a value or omit it");
+  rejectStreamUrl(given, "stream");
+  return operand.startsWith("/") ? operand : `/${operand}`;
+}
+
+function toJson(item: PicoListItem): string {
+  return encodeStreamJson({ ...item, next: item.tail });
+}
+
 function describe({ name, start, tail, isClosed }: PicoListItem): string {
-  return `${name} start=${start ?? "-"} next=${tail ?? "-"} closed=${isClosed}\n`;
+  return `${name} start=${start ?? "-"} next=${tail ?? "-"} closed=${isClosed}`;
 }

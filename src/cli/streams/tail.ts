@@ -3,8 +3,8 @@ import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/clien
 import { openStream } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
-import { defineCallFlag } from "../framework/flag-definition.ts";
-import { toOutputLines } from "../framework/terminal-text.ts";
+import { printPages } from "../output/record-lines.ts";
+import { FOLLOW_FLAG, FORMAT_FLAGS, LAST_FLAG, readRecordFormat, readStart, SINCE_FLAG } from "./read-flags.ts";
 
 export const TAIL_COMMAND: CommandDefinition = {
   name: "tail",
@@ -12,20 +12,24 @@ export const TAIL_COMMAND: CommandDefinition = {
   description: [
     "Waits for records after the current end of the stream, prints the first ones to arrive in the format of pico read, and exits. " +
       "The wait is limited by the server's long-poll timeout (25 s by default).",
+    "With --last or --since, prints the records from there to the end of the stream instead, and does not wait.",
     "With --follow, continues until the stream is closed, and resumes after a server restart without gaps or duplicates.",
   ],
   operands: [STREAM_OPERAND],
-  flags: [{ ...defineCallFlag("--follow", null, "keep printing until the stream is closed", null), short: "-f" }, RETRY_FLAG],
+  flags: [FOLLOW_FLAG, { ...LAST_FLAG, short: "-n" }, SINCE_FLAG, ...FORMAT_FLAGS, RETRY_FLAG],
   isClient: true,
   examples: [
     { line: "pico tail -f /logs/app", description: "print records as they are appended" },
-    { line: "pico tail -f /logs/app --retry-sec 3600", description: "the same, and wait up to an hour for the server" },
+    { line: "pico tail -f /logs/app --retry-sec 1h", description: "the same, and wait up to an hour for the server" },
+    { line: "pico tail -n 10 -f /logs/app", description: "print the last ten records, then new ones" },
   ],
   async run({ operands: [name = ""], values, self }) {
     const settings = readClientSettings(values);
     const isFollowing = values.isOn("--follow");
+    const start = readStart(values, self.clock.nowMs());
+    const format = readRecordFormat(values, settings.protocol);
     const stream = openStream(settings, name, new OutageNotice(self, readRetryMs(values)));
-    for await (const lines of stream.tail(isFollowing)) await self.output.write(toOutputLines(lines, self.isOutputTerminal));
+    await printPages(self, start === null ? stream.tail(isFollowing) : stream.read(start, isFollowing), format);
     return 0;
   },
 };

@@ -92,7 +92,7 @@ class FakeProducer implements LineProducer {
   }
 }
 
-const DEFAULTS = { hints: new AppendHints("/s", new FlagValues(new Map(), {})), encoding: null, fromLine: 1 };
+const DEFAULTS = { hints: new AppendHints("/s", new FlagValues(new Map(), {})), encoding: null, fromLine: 1, key: { fixed: null } };
 
 function start(allowsEmptyRecords = true, isJson = false) {
   const self = new FakeProcess();

@@ -1,0 +1,76 @@
+/** Prints records in the formats of `pico read` and `pico tail`. */
+import { isUtf8 } from "node:buffer";
+import type { PicoRecord } from "../../client/pico/records.ts";
+import { concatBytes, decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { encodePicoJsonRecord } from "../../protocol/codec/pico-json-batch.ts";
+import type { DataChunk, ReadPage } from "../connection/stream-client.ts";
+import { unsupported } from "../framework/format-error.ts";
+import type { ProgramProcess } from "../framework/program-process.ts";
+import { toOutputLines } from "../framework/terminal-text.ts";
+import { escapeBinary, escapeField } from "./escaped-bytes.ts";
+import { splitJsonArray } from "./json-elements.ts";
+
+export const DELIMITER_NAMES = ["newline", "nul", "none"] as const;
+type DelimiterName = (typeof DELIMITER_NAMES)[number];
+
+export type RecordFormat =
+  | { readonly kind: "plain" | "long" | "json" }
+  /** A null delimiter is a newline wherever the end of a record is known. */
+  | { readonly kind: "raw"; readonly delimiter: DelimiterName | null };
+
+const LINE_END = utf8Encoder.encode("\n");
+const DELIMITERS: Readonly<Record<DelimiterName, Uint8Array>> = { newline: LINE_END, nul: Uint8Array.of(0), none: EMPTY_BYTES };
+
+/** Fetches the next page only after the previous one is written. */
+export async function printPages(self: ProgramProcess, pages: AsyncIterable<ReadPage>, format: RecordFormat): Promise<void> {
+  const isTerminal = self.isOutputTerminal;
+  for await (const page of pages) {
+    const parts = "records" in page ? page.records.flatMap((record) => formatRecord(record, format)) : formatChunk(page, format);
+    const printable = isTerminal ? parts.map((part) => (isUtf8(part) ? part : utf8Encoder.encode(escapeBinary(part)))) : parts;
+    await self.output.write(toOutputLines(concatBytes(printable), isTerminal));
+  }
+}
+
+function formatRecord(record: PicoRecord, format: RecordFormat): readonly Uint8Array[] {
+  switch (format.kind) {
+    case "plain":
+      return plainLine(record.seq, record.body ?? EMPTY_BYTES);
+    case "long":
+      return [utf8Encoder.encode(longLine(record))];
+    case "json":
+      return [utf8Encoder.encode(`${encodePicoJsonRecord({ ...record, offset: record.seq })}\n`)];
+    case "raw":
+      return [record.body ?? EMPTY_BYTES, DELIMITERS[format.delimiter ?? "newline"]];
+  }
+}
+
+function formatChunk({ next, bytes, isJson }: DataChunk, format: RecordFormat): readonly Uint8Array[] {
+  if (format.kind === "json") {
+    const body = decodeUtf8(bytes);
+    return [utf8Encoder.encode(`${JSON.stringify(body === null ? { next, body_b64: bytes.toBase64() } : { next, body })}\n`)];
+  }
+  if (format.kind !== "raw") return plainLine(next, bytes);
+  const { delimiter } = format;
+  if (isJson) return splitJsonArray(bytes).flatMap((value) => [value, DELIMITERS[delimiter ?? "newline"]]);
+  if (delimiter === null || delimiter === "none") return [bytes];
+  throw unsupported(`--delimiter ${delimiter}: Durable Streams shows where records end only in JSON streams; use --protocol pico`);
+}
+
+function plainLine(position: number | string, body: Uint8Array): readonly Uint8Array[] {
+  return isUtf8(body)
+    ? [utf8Encoder.encode(`${position}\t`), body, LINE_END]
+    : [utf8Encoder.encode(`${position}\t<${body.length} bytes>\n`)];
+}
+
+/** Always one line of five tab-separated columns. */
+function longLine({ seq, timestampMs, key, headers, body }: PicoRecord): string {
+  const pairs = headers.map(({ name, value }) => `${escapeField(name)}${value === null ? "" : `=${escapeField(value)}`}`);
+  const columns = [
+    seq,
+    new Date(timestampMs).toISOString(),
+    key === null ? "-" : escapeField(key),
+    pairs.length === 0 ? "-" : pairs.join(","),
+    body === null ? "<null>" : escapeField(body),
+  ];
+  return `${columns.join("\t")}\n`;
+}

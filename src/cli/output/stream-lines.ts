@@ -1,0 +1,36 @@
+/** What `pico head`, `pico ls` and `pico topic` print about a stream. */
+import type { Retention } from "../../client/core/stream-handle.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
+import type { ProgramProcess } from "../framework/program-process.ts";
+import { formatDuration, formatSize } from "../framework/quantities.ts";
+import { toOutputLines } from "../framework/terminal-text.ts";
+
+/** A position is null if the responding node does not know it. */
+export interface StreamSummary extends Retention {
+  readonly name: string;
+  readonly start: number | string | null;
+  readonly next: number | string | null;
+  readonly isClosed: boolean;
+  readonly contentType: string;
+  readonly ttlSeconds: number | null;
+  readonly expiresAtMs: number | null;
+}
+
+export function printLines(self: ProgramProcess, lines: readonly string[]): Promise<void> {
+  const bytes = utf8Encoder.encode(lines.map((line) => `${line}\n`).join(""));
+  return self.output.write(toOutputLines(bytes, self.isOutputTerminal));
+}
+
+/** The line of `head --json` and `ls --json`. */
+export function encodeStreamJson(stream: StreamSummary): string {
+  const { name, start, next, isClosed, contentType, ttlSeconds, expiresAtMs, retentionMs, retentionBytes } = stream;
+  const expiresAt = expiresAtMs === null ? null : formatTimestamp(expiresAtMs);
+  return JSON.stringify({ name, start, next, closed: isClosed, contentType, ttlSeconds, expiresAt, retentionMs, retentionBytes });
+}
+
+/** Uses the names and values of the flags that set the limits. */
+export function describeRetention({ retentionMs, retentionBytes }: Retention): string {
+  const age = retentionMs === null ? "none" : formatDuration(retentionMs);
+  return `retention=${age} retention-bytes=${retentionBytes === null ? "none" : formatSize(retentionBytes)}`;
+}

@@ -1,0 +1,77 @@
+/** The flags that `pico read` and `pico tail` share: where to start, and how to print records. */
+import { PicoError } from "../../lib/errors.ts";
+import { OFFSET_MAX } from "../../lib/limits.ts";
+import { formatTimestamp, parsePicoTimestamp, parseTimestamp } from "../../protocol/wire/rfc3339.ts";
+import type { Protocol } from "../connection/client-flags.ts";
+import type { ReadStart } from "../connection/stream-client.ts";
+import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
+import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
+import { unsupported } from "../framework/format-error.ts";
+import { parseDuration } from "../framework/quantities.ts";
+import { DELIMITER_NAMES, type RecordFormat } from "../output/record-lines.ts";
+
+/** As Unix milliseconds, smaller numbers are before 1974. They are usually Unix seconds, or a duration without its unit. */
+const PLAUSIBLE_UNIX_MS_MIN = 1e11;
+
+export const FOLLOW_FLAG: FlagDefinition = {
+  ...defineCallFlag("--follow", null, "keep printing until the stream is closed", null),
+  short: "-f",
+};
+
+export const LAST_FLAG = defineCallFlag("--last", "NUMBER", "start this many records before the end", null);
+
+export const SINCE_FLAG = defineCallFlag(
+  "--since",
+  "TIME",
+  "start at this time: a duration ago, such as 5m; RFC 3339, such as 2030-01-31T09:00:00Z; or Unix milliseconds",
+  null,
+);
+
+export const FORMAT_FLAGS: readonly FlagDefinition[] = [
+  { ...defineCallFlag("--long", null, "print position, time, key, headers and body, with binary data escaped", null), short: "-l" },
+  defineCallFlag("--json", null, "print one JSON object per record, with binary data in base64", null),
+  defineCallFlag("--raw", null, "print only the bodies, byte for byte unless the output is a terminal", null),
+  defineCallFlag("--delimiter", DELIMITER_NAMES.join("|"), "what --raw prints after each body", "newline"),
+];
+
+/** Throws `settings`. */
+export function readStart(values: FlagValues, nowMs: number): ReadStart {
+  values.assertAtMostOne(["--from", "--last", "--since"]);
+  const position = values.text("--from");
+  if (position !== null) return { position };
+  const last = values.number("--last", 0, OFFSET_MAX);
+  if (last !== null) return { last };
+  const since = values.text("--since");
+  return since === null ? null : { since: parseSince(since, nowMs) };
+}
+
+function parseSince(given: RawValue, nowMs: number): number {
+  const agoMs = parseDuration(given.text.replace(/^-/, ""));
+  if (agoMs !== null) return Math.max(0, Math.floor(nowMs) - agoMs);
+  const isNumber = /^\d+$/.test(given.text);
+  // RFC 3339 also allows lower case, and a space in place of the T.
+  const ms = isNumber ? parsePicoTimestamp(given.text) : parseTimestamp(given.text.toUpperCase().replace(" ", "T"));
+  if (ms === null) {
+    throw invalidFlagValue(
+      given,
+      "is not a time; use a duration such as 5m or 2d, a time with its zone such as 2030-01-31T09:00:00Z, or Unix milliseconds",
+    );
+  }
+  if (isNumber && ms > 0 && ms < PLAUSIBLE_UNIX_MS_MIN) {
+    const remedy = `if it is Unix seconds, write ${ms}000; if it is a duration, add a unit, as in 5m`;
+    throw invalidFlagValue(given, `is ${formatTimestamp(ms)} as Unix milliseconds; ${remedy}`);
+  }
+  return ms;
+}
+
+/** Throws `settings`, or `unsupported` for a format that the protocol cannot fill. */
+export function readRecordFormat(values: FlagValues, protocol: Protocol): RecordFormat {
+  values.assertAtMostOne(["--long", "--json", "--raw"]);
+  const delimiter = values.choice("--delimiter", DELIMITER_NAMES);
+  if (values.isOn("--raw")) return { kind: "raw", delimiter };
+  if (delimiter !== null) throw new PicoError("settings", "--delimiter applies only to --raw; add --raw", { flag: "--delimiter" });
+  if (values.isOn("--json")) return { kind: "json" };
+  if (!values.isOn("--long")) return { kind: "plain" };
+  if (protocol === "ds") throw unsupported("--long: Durable Streams carries no timestamps, keys or headers; use --protocol pico");
+  return { kind: "long" };
+}
