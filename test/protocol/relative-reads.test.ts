@@ -104,7 +104,8 @@ describe.each([
     await events.close();
   });
 
-  test.each(["since=0&last=1", "since=5m", "last=x", "live=sse&since=1893456000", "Since=0"])("%s is rejected", async (query) => {
+  const INVALID = ["since=0&last=1", "seq=0&last=1", "offset=now&last=1", "since=5m", "last=x", "live=sse&since=1893456000", "Since=0"];
+  test.each(INVALID)("%s is rejected", async (query) => {
     expect((await fetch(urlOf(query))).status).toBe(400);
   });
 });
@@ -136,7 +137,7 @@ describe("only Durable Streams", () => {
     expect(await (await get("offset=00000000000000000007&last=1")).text()).toBe("789");
     const rejected = await get("offset=now&since=0");
     expect(rejected.status).toBe(400);
-    expect(await rejected.text()).toContain("parameters offset=now and since");
+    expect(await rejected.text()).toContain("parameters offset and since");
   });
 
   test.each([

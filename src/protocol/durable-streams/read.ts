@@ -49,7 +49,7 @@ function parseRead(
   if (query.isRepeated("offset")) throw new PicoError("bad_request", "parameter offset is given twice", { what: "offset" });
   const offset = query.get("offset");
   const live = query.get("live");
-  const relative = parseRelativePosition(query, offset === "now" ? "offset=now" : null);
+  const relative = parseRelativePosition(query, offset === "now" ? ["offset", "seq"] : ["seq"]);
   // `EventSource` reconnects with its first URL, so the header is newer than the parameter.
   const lastEventId = (live === "sse" && exchange.headers["last-event-id"]) || null;
   if (live !== undefined && offset === undefined && relative === null && lastEventId === null) {

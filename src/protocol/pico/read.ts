@@ -50,7 +50,7 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
   }
   const seq = query.get("seq");
   const live = query.get("live");
-  const relative = parseRelativePosition(query, seq === undefined ? null : "seq");
+  const relative = parseRelativePosition(query, ["seq", "offset"]);
   // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
   const isHeaderPosition = lastEventId !== "" && ((seq === undefined && relative === null) || live === "sse");
   const bytes = readU64("parameter", "bytes", query.get("bytes"));

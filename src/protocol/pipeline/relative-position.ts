@@ -18,23 +18,23 @@ const TIME_FORMATS = "a time from 1970 on, in RFC 3339 (2030-01-31T12:00:00Z) or
 const UNIX_SECONDS = /^([1-9]\d{9})(?:\.(\d+))?$/;
 const DURATION = /^(?:now)?[ -]?(?:[\d.]{1,20} ?(?:ms|[smhdw]|sec|min|(?:second|minute|hour|day|week)s?)){1,5}(?: ago)?$/i;
 
-/**
- * Returns null if the query has neither parameter. `rival` names the protocol's own position parameter if the request has one that
- * cannot be combined with them. Throws `bad_request`.
- */
-export function parseRelativePosition(query: QueryParameters, rival: string | null): SincePosition | LastPosition | null {
+/** Returns null if the query has neither parameter. Throws `bad_request` if it has both, one with any of `rivals`, or an invalid value. */
+export function parseRelativePosition(query: QueryParameters, rivals: readonly string[]): SincePosition | LastPosition | null {
   const since = query.get("since");
   const last = query.get("last");
-  if (since !== undefined && last !== undefined) throw conflictOf("since", "last");
-  if (since !== undefined) {
-    if (rival !== null) throw conflictOf(rival, "since");
-    return { sinceMs: parseSince(since) };
+  if (since === undefined && last === undefined) return null;
+  const [first, second] = [...rivals, "since", "last"].filter((name) => query.get(name) !== undefined);
+  if (second !== undefined) {
+    const message = `parameters ${first} and ${second} both say where the read starts; send only one of them`;
+    throw new PicoError("bad_request", message, { what: second });
   }
-  if (last === undefined) return null;
-  if (rival !== null) throw conflictOf(rival, "last");
-  const count = parseStrictU64(last);
-  if (count !== null) return { lastCount: toCount(count) };
-  throw invalidField("parameter", "last", "a number of records in plain digits (to start at a time, use since)", last);
+  return since === undefined ? { lastCount: parseLast(last ?? "") } : { sinceMs: parseSince(since) };
+}
+
+function parseLast(text: string): number {
+  const count = parseStrictU64(text);
+  if (count !== null) return toCount(count);
+  throw invalidField("parameter", "last", "a number of records in plain digits (to start at a time, use since)", text);
 }
 
 function parseSince(text: string): number {
@@ -55,10 +55,4 @@ function normalizeTime(text: string): string {
     .toUpperCase()
     .replace(/^(.{10}) /, "$1T")
     .replace(/ (\d\d:\d\d)$/, "+$1");
-}
-
-function conflictOf(first: string, second: string): PicoError {
-  return new PicoError("bad_request", `parameters ${first} and ${second} both say where the read starts; send only one of them`, {
-    what: second,
-  });
 }

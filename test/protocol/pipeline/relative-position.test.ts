@@ -5,8 +5,8 @@ import { QueryParameters } from "../../../src/protocol/wire/query.ts";
 
 const NOON_MS = Date.UTC(2030, 0, 31, 12);
 
-function parse(query: string, rival: string | null = null) {
-  return parseRelativePosition(new QueryParameters(query), rival);
+function parse(query: string) {
+  return parseRelativePosition(new QueryParameters(query), ["seq"]);
 }
 
 test.each([
@@ -55,7 +55,7 @@ test.each([
 });
 
 test("another position is rejected only together with since or last", () => {
-  expect(parse("seq=3", "seq")).toBeNull();
-  expect(() => parse("seq=3&since=0", "seq")).toThrow("parameters seq and since");
-  expect(() => parse("seq=3&last=1", "seq")).toThrow("parameters seq and last");
+  expect(parse("seq=3")).toBeNull();
+  expect(() => parse("seq=3&since=0")).toThrow("parameters seq and since");
+  expect(() => parse("seq=3&last=1")).toThrow("parameters seq and last");
 });
