@@ -1,10 +1,13 @@
 /** Schemas for the headers and query parameters of the Durable Streams protocol. */
 import { Type } from "@sinclair/typebox";
+import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
 import {
   ContentTypeField,
   FlagField,
   ProducerIdField,
   RequiredU64Field,
+  RetentionBytesField,
+  RetentionMsField,
   StreamSeqField,
   TextField,
   U64Field,
@@ -19,6 +22,8 @@ export const durableStreamsCreateHeaders = compileFields(
     "content-type": ContentTypeField,
     [NAMES.ttl]: U64Field("Sliding lifetime of the stream in seconds."),
     [NAMES.expiresAt]: TextField("When the stream expires, as an RFC 3339 timestamp."),
+    [NAMES.retentionMs]: RetentionMsField,
+    [NAMES.retentionBytes]: RetentionBytesField,
     [NAMES.closed]: FlagField("Creates the stream closed."),
     [NAMES.forkedFrom]: TextField("Path of the stream to fork."),
     [NAMES.forkOffset]: Type.Optional(
@@ -56,10 +61,11 @@ export const durableStreamsReadQuery = compileFields(
         title: "Where to read from.",
       }),
     ),
+    ...RELATIVE_POSITION_FIELDS,
     live: Type.Optional(
       Type.Union([Type.Literal("long-poll"), Type.Literal("sse")], {
         description: "long-poll or sse",
-        title: "Waits for records, or follows the stream; needs an offset.",
+        title: "Waits for records, or follows the stream; needs offset, since or last.",
       }),
     ),
     cursor: TextField("The cursor from the previous response, so that caches can distinguish live reads."),

@@ -1,6 +1,16 @@
 /** Schemas for the headers and query parameters of the Pico protocol. They validate requests and appear in the OpenAPI document. */
 import { Type } from "@sinclair/typebox";
-import { ContentTypeField, FlagField, ProducerIdField, RequiredU64Field, TextField, U64Field } from "../wire/field-schemas.ts";
+import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
+import {
+  ContentTypeField,
+  FlagField,
+  ProducerIdField,
+  RequiredU64Field,
+  RetentionBytesField,
+  RetentionMsField,
+  TextField,
+  U64Field,
+} from "../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../wire/header-names.ts";
 import { compileFields } from "../wire/schema-check.ts";
 
@@ -10,6 +20,8 @@ export const picoCreateHeaders = compileFields(
     "content-type": ContentTypeField,
     [PICO_HEADERS.ttl]: U64Field("Sliding lifetime of the stream in seconds."),
     [PICO_HEADERS.expiresAt]: TextField("When the stream expires, as a UTC timestamp or in Unix milliseconds."),
+    [PICO_HEADERS.retentionMs]: RetentionMsField,
+    [PICO_HEADERS.retentionBytes]: RetentionBytesField,
     [PICO_HEADERS.closed]: FlagField("Creates the stream closed."),
   }),
 );
@@ -39,6 +51,7 @@ export const picoReadQuery = compileFields(
         title: "Where to read from.",
       }),
     ),
+    ...RELATIVE_POSITION_FIELDS,
     count: U64Field("At most this many records; 0: no limit."),
     bytes: U64Field("At most this many bytes, but at least one record; 0: no limit."),
     format: TextField("json, binary or raw."),
