@@ -20,7 +20,6 @@ import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Retention } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import type { RecordsSize } from "../service/stream-stats.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import { RetentionSchedule, TRIM_INTERVAL_MS_MIN, type Watch } from "./schedule.ts";
 import { findTrimPoint, type TrimPoint } from "./trim-point.ts";
@@ -98,7 +97,7 @@ export class RetentionTrimmer {
   }
 
   /** Counts an append towards the stream's limits once it is settled. A rejected one only causes an early check. */
-  noteAppend(streamId: number, size: RecordsSize, ack: Promise<unknown>): void {
+  noteAppend(streamId: number, size: { readonly count: number; readonly bytes: number }, ack: Promise<unknown>): void {
     // Empty records must lead to a check too.
     const note = () => this.#schedule.noteAppend(streamId, Math.max(size.bytes, size.count), this.#deps.clock.monotonicMs());
     ack.then(note, note);
@@ -127,7 +126,15 @@ export class RetentionTrimmer {
     const { metadata, isOurs } = this.#deps;
     const entry = metadata.view.streamById(streamId);
     if (entry === null || entry.isDeleted || entry.settings.retention === undefined) return null;
-    return isOurs(entry) || (metadata.isLeaseHeld && metadata.view.ownerOf(entry) === null) ? entry : null;
+    return isOurs(entry) || (metadata.view.ownerOf(entry) === null && this.#checkLease()) ? entry : null;
+  }
+
+  /** Returns whether the lease is held. Any change causes a scan, even one that is undone before the next round. */
+  #checkLease(): boolean {
+    const { isLeaseHeld } = this.#deps.metadata;
+    if (isLeaseHeld !== this.#wasLeaseHeld) this.#needsScan = true;
+    this.#wasLeaseHeld = isLeaseHeld;
+    return isLeaseHeld;
   }
 
   #rewatch(streamId: number): void {
@@ -159,8 +166,9 @@ export class RetentionTrimmer {
 
   /** Checks as many streams as fit in one batch of commands. Returns whether more may be due. */
   async #round(): Promise<boolean> {
-    const { clock, metadata } = this.#deps;
-    if (this.#needsScan || metadata.isLeaseHeld !== this.#wasLeaseHeld) await this.#scan();
+    const { clock } = this.#deps;
+    this.#checkLease();
+    if (this.#needsScan) await this.#scan();
     const due: Watch[] = [];
     while (due.length < COMMANDS_PER_BATCH_MAX) {
       const watch = this.#schedule.takeDue(clock.monotonicMs());
@@ -181,7 +189,6 @@ export class RetentionTrimmer {
   async #scan(): Promise<void> {
     const { clock, metadata } = this.#deps;
     this.#needsScan = false;
-    this.#wasLeaseHeld = metadata.isLeaseHeld;
     const slices = new TimeSlicer(clock);
     for (const streamId of metadata.view.streamIdsWithRetention()) {
       if (!this.#schedule.has(streamId) || this.#responsibleFor(streamId) === null) this.#rewatch(streamId);

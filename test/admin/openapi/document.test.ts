@@ -75,16 +75,16 @@ test("the document is valid OpenAPI 3.1", async () => {
 
 test("the document lists exactly the operations that are served", async () => {
   for (const [path, item] of Object.entries(document.paths)) {
-    const isDurableStreams = path === "/{name}";
+    const isDurableStreams = path === "/{name}" || path === "/_streams/{name}";
     const base = isDurableStreams ? listeners.durableStreams : admin.address;
     for (const method of METHODS) {
       // Only a 405 shows that a method is not served, so the stream does not have to exist.
       const { status } = await fetch(base + path.replace("{name}", "not-there").replace("{id}", "7"), { method });
       const isDescribed = method.toLowerCase() in item || (method === "HEAD" && "get" in item);
-      const isRoot = path === "/pico";
+      const isReserved = path === "/pico" || path.endsWith("/_streams/{name}");
       if (isDescribed) expect({ path, method, status }).not.toMatchObject({ status: 405 });
-      // The Pico protocol has its own statuses for unsupported methods on its root.
-      else if (isRoot) expect([400, 404, 405]).toContain(status);
+      // The stream protocols have their own statuses for unsupported methods on paths that are not stream names.
+      else if (isReserved) expect([400, 404, 405]).toContain(status);
       else expect({ path, method, status }).toMatchObject({ status: 405 });
     }
   }

@@ -462,15 +462,16 @@ describe("dead objects", () => {
     await loop.stop();
   });
 
-  test("of one block are emptied by a series of small trims", async () => {
+  test("of one block are not rewritten for a small trim, and are emptied by a later one", async () => {
     const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 40_000 });
     const streamId = await bench.create();
     await bench.upload([namedStream(streamId, 0, 100)]);
     const loop = await started(bench);
-    for (const startOffset of [1, 2, 100]) {
-      await bench.trim(streamId, startOffset);
-      await rounds(bench, 5);
-    }
+    await bench.trim(streamId, 1);
+    await rounds(bench, 5);
+    expect(bench.records()).toBe(100);
+    await bench.trim(streamId, 100);
+    await rounds(bench, 5);
     expect(bench.records()).toBe(0);
     await loop.stop();
   });

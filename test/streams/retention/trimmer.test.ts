@@ -186,6 +186,19 @@ test("a read from the start that a trim overtakes begins at the new start, and a
   expect(await bodies()).toEqual(["b"]);
 });
 
+test("a stream that loses its owner while the lease has briefly lapsed is still trimmed", async () => {
+  const { node, clock, startOffset } = await withStream(byAge(5000), { records: [record("x")] });
+  await settled(node.engine.uploadNow());
+  node.metadata.isLeaseHeld = true;
+  await clock.advance(2000);
+  node.metadata.isLeaseHeld = false;
+  await settled(node.streams.release([(await node.streams.head("/a")).streamId]));
+  node.metadata.isLeaseHeld = true;
+  await clock.advance(10_000);
+  expect(node.metadata.view.streamByName("/a")?.owner).toBeNull();
+  expect(startOffset()).toBe(1);
+});
+
 test("a stream whose search fails is reported and retried, and does not delay the others", async () => {
   const { node, clock, bodies } = await withStream(bySize(1), { records: [record("a"), record("b")] });
   await settled(node.create("/b", { retention: bySize(1), records: [record("a"), record("b")] }));
