@@ -26,7 +26,8 @@ export function keyOfValue(value: Uint8Array, field: string, lines: LineRange): 
   const key = findField(root, field);
   if (typeof key === "boolean" || (typeof key === "string" && key.isWellFormed())) return String(key);
   // Parsing rounds a number above 2^53, which would give different ids the same key.
-  if (typeof key === "number") return String(findField(JSON.parse(quoteNumbers(text)), field));
+  // Data frames and spreadsheets export the id 7 as 7.0, which must not become another key.
+  if (typeof key === "number") return String(findField(JSON.parse(quoteNumbers(text)), field)).replace(/\.0+$/, "");
   const { firstLine, lastLine } = lines;
   const subject = firstLine === lastLine ? `line ${lastLine}` : `the value on lines ${firstLine} to ${lastLine}`;
   throw new InvalidInput(`${subject} ${describeProblem(root, JSON.stringify(field), key)}`, { kind: "skip", lastLine });
