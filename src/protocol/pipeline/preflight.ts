@@ -3,6 +3,8 @@ import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { CONFIG_METHODS, isConfigPath } from "./stream-config.ts";
 
 const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
+/** `/` is not a stream, so it cannot be written to. */
+const ROOT_METHODS = "GET, HEAD, OPTIONS";
 
 /** Without it, a browser repeats the preflight every five seconds. Each request is still checked for its origin. */
 const MAX_AGE_SECONDS = 600;
@@ -22,7 +24,7 @@ export function preflightHeaders(exchange: Exchange, protocolHeaders: string, ex
     .map((name) => name.trim().toLowerCase())
     .filter((name) => HEADER_NAME.test(name) && !known.includes(name));
   return {
-    allow: allowedMethods(exchange),
+    allow: exchange.rawPath === "/" ? ROOT_METHODS : allowedMethods(exchange),
     "cache-control": "no-store",
     "access-control-allow-methods": allowedMethods(exchange),
     "access-control-allow-headers": [protocolHeaders, ...others].join(", "),

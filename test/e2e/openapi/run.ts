@@ -103,25 +103,25 @@ async function tryRun(command: readonly string[]): Promise<string | null> {
 async function targetsOf(ports: { readonly admin: number; readonly durableStreams: number }, seconds: number): Promise<readonly Target[]> {
   const url = `http://127.0.0.1:${ports.admin}`;
   const document = (await (await fetch(`${url}/openapi.json`)).json()) as { paths: Record<string, Record<string, unknown>> };
-  const methods = ["get", "head", "put", "post", "delete"];
+  const methods = ["get", "head", "put", "post", "patch", "delete"];
   const count = (isWanted: (path: string) => boolean) =>
     Object.entries(document.paths).flatMap(([path, item]) =>
       isWanted(path) ? Object.keys(item).filter((key) => methods.includes(key)) : [],
     ).length;
-  const durableStreams = "/{name}";
+  const durableStreams = ["/{name}", "/_streams/{name}"];
   return [
     {
       name: "admin listener",
       url,
-      filter: ["--exclude-path", durableStreams],
-      operations: count((path) => path !== durableStreams),
+      filter: durableStreams.flatMap((path) => ["--exclude-path", path]),
+      operations: count((path) => !durableStreams.includes(path)),
       seconds: Math.ceil((seconds * 2) / 3),
     },
     {
       name: "Durable Streams listener",
       url: `http://127.0.0.1:${ports.durableStreams}`,
-      filter: ["--include-path", durableStreams],
-      operations: count((path) => path === durableStreams),
+      filter: durableStreams.flatMap((path) => ["--include-path", path]),
+      operations: count((path) => durableStreams.includes(path)),
       seconds: Math.ceil(seconds / 3),
     },
   ].map((target) => ({ ...target, filter: [`http://127.0.0.1:${ports.admin}/openapi.json`, ...target.filter] }));

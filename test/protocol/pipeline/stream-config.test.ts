@@ -138,3 +138,9 @@ test("a Pico append with a retention header is rejected with the remedy", async 
   const response = await fetch(pico, { method: "POST", body: "x", headers: { "pico-retention-ms": "1" } });
   expect([response.status, await response.text()]).toEqual([400, expect.stringContaining("PATCH /_streams/{name}")]);
 });
+
+test("the Allow header of OPTIONS depends on the path", async () => {
+  const { pico } = await serve();
+  const allowOf = async (path: string) => (await fetch(new URL(path, pico), { method: "OPTIONS" })).headers.get("allow");
+  expect([await allowOf("/"), await allowOf("/_streams/s")]).toEqual(["GET, HEAD, OPTIONS", "GET, HEAD, PATCH, OPTIONS"]);
+});
