@@ -3,6 +3,7 @@
  * the system must settle. Finally, all streams are read back three times: from the running nodes, after a crash, and from the
  * data objects alone after the WAL has been wiped.
  */
+
 import { messageOf } from "../../src/lib/errors.ts";
 import { checkInvariants } from "../support/state-invariants.ts";
 import { LaggingPeer } from "./actors/lagging-peer.ts";
@@ -12,6 +13,7 @@ import { Client } from "./clients/client.ts";
 import { Requests } from "./clients/requests.ts";
 import type { Stage } from "./clients/stage.ts";
 import { CLUSTER_ID, Cluster, type NodeFactory } from "./cluster/cluster.ts";
+import { restoreSnapshots } from "./cluster/hasten-snapshots.ts";
 import type { SimNode } from "./cluster/sim-node.ts";
 import { Model } from "./model/model.ts";
 import type { StreamIncarnation } from "./model/stream-history.ts";
@@ -58,6 +60,7 @@ export async function runSimulation(
     world.record(error);
   } finally {
     restore();
+    restoreSnapshots();
     run.dispose();
   }
   await new Promise((resolve) => setTimeout(resolve, 0));

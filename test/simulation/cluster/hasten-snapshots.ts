@@ -13,3 +13,8 @@ export function hastenSnapshots(everyCommands: number): void {
     noteApplied.call(this, commandCount * weight);
   };
 }
+
+/** Call this after a run: other test files share the process. */
+export function restoreSnapshots(): void {
+  Snapshotter.prototype.noteApplied = noteApplied;
+}
