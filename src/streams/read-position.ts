@@ -1,7 +1,10 @@
 /** Where a read starts. */
 
-/** `start` is the trim point and `tail` the durable tail. An offset below the first throws `offset_gone`, above the second `bad_request`. */
-export type ReadPosition = number | "start" | "tail" | SincePosition | LastPosition;
+/**
+ * `start` is the trim point and `tail` the durable tail. An offset below the first throws `offset_gone`, above the second `bad_request`.
+ * `default` is `start` on a stream with retention, whose readers expect old records to be gone, and offset 0 on any other.
+ */
+export type ReadPosition = number | "default" | "start" | "tail" | SincePosition | LastPosition;
 
 /** The first record whose timestamp is at least `sinceMs`, or the durable tail if there is none. */
 export interface SincePosition {

@@ -61,7 +61,7 @@ export class FakeStream implements StreamService {
     this.beforeRead?.();
     const info = this.head(request.name);
     if (typeof request.from === "object") throw new Error("since and last are not modelled");
-    const from = request.from === "tail" ? info.nextOffset : request.from === "start" ? 0 : request.from;
+    const from = request.from === "tail" ? info.nextOffset : request.from === "start" || request.from === "default" ? 0 : request.from;
     if (from > info.nextOffset) throw new PicoError("bad_request", "above the tail");
     const first = this.batches.find((batch) => batch.endOffset > from);
     const fit = first?.fit(from, request.recordsMax || first.count, request.bytesMax, PAGE_FRAMING_BYTES_MAX, true) ?? {

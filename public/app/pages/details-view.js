@@ -1,6 +1,6 @@
 /** The Details tab: a stream's owner, producers, forks and data objects. */
 import { element, renderWhenChanged } from "../dom.js";
-import { formatBytes, formatCount, formatInstant, NO_VALUE } from "../format.js";
+import { formatBytes, formatCount, formatDuration, formatInstant, NO_VALUE } from "../format.js";
 import { streamHref } from "../routes.js";
 
 export function showDetailsView(container, { name, stream, signal }) {
@@ -38,8 +38,17 @@ function streamProperties(inspection) {
     ["In data objects", `up to offset ${formatCount(inspection.endOffset)}`],
     ["Live readers", serving === null ? NO_VALUE : formatCount(serving.liveReads)],
     ["Expires", expiry(deadlineMs ?? expiresAtMs, inspection.ttlSeconds)],
+    ["Retention", retention(inspection)],
     ["Transfer", pendingTransfer === null ? "none pending" : `to node ${pendingTransfer.toNode}`],
   ];
+}
+
+function retention({ retentionMs, retentionBytes }) {
+  const limits = [
+    retentionMs === null ? [] : formatDuration(retentionMs),
+    retentionBytes === null ? [] : formatBytes(retentionBytes),
+  ].flat();
+  return limits.length === 0 ? "keeps everything" : limits.join(" or ");
 }
 
 function expiry(atMs, ttlSeconds) {

@@ -94,6 +94,7 @@ function coreStats(core: NodeCore): CoreStats {
     openCount: streams.sessionCount,
     waiterCount: streams.waiterCount,
     watchedCount: streams.watchedCount,
+    retention: streams.retentionStats,
     appendRates: core.traffic,
     balance: core.balancer.stats,
     engine: engine.stats,

@@ -145,6 +145,10 @@ const STREAMS: readonly MetricDefinition[] = [
   ),
   coreGauge("pico_open_streams", "Streams in use on this node", ({ openCount }) => openCount),
   coreGauge("pico_expiring_streams", "Streams whose expiry deadlines this node tracks", ({ watchedCount }) => watchedCount),
+  coreGauge("pico_retention_streams", "Streams with retention that this node trims", ({ retention }) => retention.watchedCount),
+  coreCounter("pico_retention_checks_total", "Checks of a stream against its retention", ({ retention }) => retention.checkCount),
+  coreCounter("pico_retention_trims_total", "Trims by retention", ({ retention }) => retention.trimCount),
+  coreCounter("pico_retention_trimmed_records_total", "Records trimmed by retention", ({ retention }) => retention.trimmedRecords),
   coreGauge("pico_parked_reads", "Live reads waiting for a record", ({ waiterCount }) => waiterCount),
 ];
 

@@ -11,6 +11,7 @@ import type { ObjectStats } from "../../metadata/state/object-counts.ts";
 import type { BalanceStats } from "../../ownership/balance/balancer.ts";
 import type { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
+import type { RetentionStats } from "../../streams/retention/trimmer.ts";
 import type { StreamStats } from "../../streams/service/stream-stats.ts";
 
 export interface CacheStats {
@@ -33,6 +34,7 @@ export interface CoreStats {
   readonly waiterCount: number;
   /** Streams whose expiry deadlines this node tracks. */
   readonly watchedCount: number;
+  readonly retention: RetentionStats;
   /** This node's recent append rates. */
   readonly appendRates: AppendRates;
   readonly balance: Readonly<BalanceStats>;

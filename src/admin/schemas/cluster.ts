@@ -171,7 +171,7 @@ const NO_TRAFFIC_REPORT = "if the node has sent no recent report, or its version
 
 export const NodeResponse = t.Object(
   {
-    nodeId: NodeId("Node id, chosen by the operator"),
+    nodeId: NodeId("Node id. With `--node-id auto`, 0 until the node has registered"),
     nodeEpoch: Count("Epoch of the node's latest registration, which identifies one incarnation"),
     advertisedAddress: Nullable(t.String({ description: "Public URL of the node's stream listener" }), "if it has none"),
     slots: Count("Capacity weight. With 0 the node receives no streams, and its streams move to other nodes"),

@@ -56,7 +56,7 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
   const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes;
   return {
-    from: isHeaderPosition ? readLastEventId(lastEventId) : (relative ?? (seq === undefined ? 0 : readSeq(seq))),
+    from: isHeaderPosition ? readLastEventId(lastEventId) : (relative ?? (seq === undefined ? "default" : readSeq(seq))),
     recordsMax: toCount(readU64("parameter", "count", query.get("count")) ?? 0n),
     bytesMax: bytes === null ? pageBytes : Math.min(toCount(bytes), pageBytesMax),
     pageBytesMax,

@@ -39,7 +39,7 @@ export class CommittedReads implements CommittedService {
     }
     const from = isSincePosition(position)
       ? (await this.engine.findByTime(entry, tail.nextOffset, position.sinceMs)).offset
-      : resolvePosition(position, entry.startOffset, tail.nextOffset);
+      : resolvePosition(position, entry, tail.nextOffset);
     const built = await this.engine.read(entry, { from, end: tail.nextOffset, recordsMax, bytesMax });
     const isUpToDate = built.next >= tail.nextOffset;
     return {

@@ -1,9 +1,12 @@
 /** Resolves the offset at which a read starts. */
 import { PicoError } from "../../lib/errors.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { ReadPosition, SincePosition } from "../read-position.ts";
 
 /** Throws `bad_request` above `tail`, `offset_gone` below `startOffset`. */
-export function resolvePosition(position: Exclude<ReadPosition, SincePosition>, startOffset: number, tail: number): number {
+export function resolvePosition(position: Exclude<ReadPosition, SincePosition>, entry: StreamEntry, tail: number): number {
+  const { startOffset, settings } = entry;
+  if (position === "default") return resolvePosition(settings.retention === undefined ? 0 : "start", entry, tail);
   if (position === "tail") return tail;
   if (position === "start") return startOffset;
   if (typeof position === "object") return Math.max(startOffset, tail - position.lastCount);

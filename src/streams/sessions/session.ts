@@ -276,7 +276,7 @@ export class StreamSession implements AppendState {
     // Another node may already have served this offset: entries that do not fit in a full WAL are committed to data objects first.
     if (typeof request.from === "number" && request.from > durableTail && request.from <= this.tail.nextOffset)
       throw unavailable(`records below offset ${request.from} are still being written`);
-    const from = resolvePosition(request.from, this.entry.startOffset, durableTail);
+    const from = resolvePosition(request.from, this.entry, durableTail);
     const { recordsMax, bytesMax } = request;
     const last = this.#lastPage;
     if (

@@ -59,6 +59,7 @@ const STATS: NodeStats = {
     openCount: 111,
     waiterCount: 112,
     watchedCount: 113,
+    retention: { watchedCount: 901, checkCount: 902, trimCount: 903, trimmedRecords: 904 },
     appendRates: { recordsPerSec: 301.5, bytesPerSec: 302 },
     balance: { traffic: 303, count: 304, drain: 305 },
     engine: {
@@ -137,6 +138,10 @@ const EXPECTED = {
   pico_open_streams: 111,
   pico_parked_reads: 112,
   pico_expiring_streams: 113,
+  pico_retention_streams: 901,
+  pico_retention_checks_total: 902,
+  pico_retention_trims_total: 903,
+  pico_retention_trimmed_records_total: 904,
   pico_traffic_records_per_second: 301.5,
   pico_traffic_bytes_per_second: 302,
   'pico_balance_moves_total{"reason":"traffic"}': 303,
