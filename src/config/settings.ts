@@ -89,6 +89,8 @@ export interface Settings {
    * existed only there are lost. Meant for a single start, when the data cannot be recovered. @default false
    */
   readonly acceptsMissing: boolean;
+  /** `--pause-retention`. @default false */
+  readonly isRetentionPaused?: boolean;
 
   /** The command log is mirrored into the object store, so that `pico restore` can rebuild the database. @default with s3:// and a SQLite file */
   readonly isMirrored: boolean;

@@ -132,6 +132,7 @@ export class NodeCore {
       ids,
       isOwn,
       stats: context.streamStats,
+      isRetentionPaused: settings.isRetentionPaused,
       gate: this.gate,
       takesStreams: this.liveness.takesStreams,
     });

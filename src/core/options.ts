@@ -25,6 +25,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly routing?: RoutingMode;
   /** Accept the loss of a previous incarnation's WAL or of the newest data objects. @default false */
   readonly acceptsMissing?: boolean;
+  /** Trim nothing by retention. @default false */
+  readonly isRetentionPaused?: boolean;
   /** Mirror the command log to the object store. @default false */
   readonly isMirrored?: boolean;
   /** See `MirrorOptions`. */

@@ -351,6 +351,7 @@ function coreSettings(settings: Settings): NodeCoreSettings {
     routing: settings.routing,
     isMirrored: settings.isMirrored,
     acceptsMissing: settings.acceptsMissing,
+    isRetentionPaused: settings.isRetentionPaused ?? false,
     scrubIntervalMs: settings.scrubIntervalSeconds * 1000,
   };
 }

@@ -161,11 +161,12 @@ export class Failover {
     const { log, view } = this.#options;
     const before = this.#stranded;
     this.#stranded = new Map(stranded.map((entry) => [formatRegistration(entry.name), entry]));
-    for (const [registration, { wal }] of this.#stranded) {
+    for (const [registration, { name, wal }] of this.#stranded) {
       if (before.has(registration)) continue;
       log.warn("cannot take over the WAL of a silent node; its streams are unavailable until it returns", {
         registration,
         wal: wal.description,
+        remedy: `start a node with --node-id ${name.nodeId} and that WAL`,
       });
     }
     for (const [registration, { name }] of before) {

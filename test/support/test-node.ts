@@ -27,6 +27,7 @@ import { DirectMetadata } from "./direct-metadata.ts";
 import { silentLog } from "./silent-log.ts";
 
 export interface TestNodeOptions {
+  readonly isRetentionPaused?: boolean;
   readonly clock?: Clock;
   readonly store?: ObjectStore;
   readonly metadata?: DirectMetadata;
@@ -96,7 +97,16 @@ export class TestNode {
     });
     this.ids = new StreamIdAllocator(metadata);
     const isOwn = (name: RegistrationName) => this.own.has(formatRegistration(name));
-    this.streams = new Streams({ clock, log, metadata, engine: this.engine, ids: this.ids, isOwn, gate: options.gate ?? OPEN_GATE });
+    this.streams = new Streams({
+      clock,
+      log,
+      metadata,
+      engine: this.engine,
+      ids: this.ids,
+      isOwn,
+      gate: options.gate ?? OPEN_GATE,
+      isRetentionPaused: options.isRetentionPaused,
+    });
   }
 
   /** Registers the node, recovers the WALs of previous incarnations, and starts serving. */

@@ -113,6 +113,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     ...locations,
     isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
+    isRetentionPaused: values.isOn("--pause-retention"),
     routing: values.choice("--routing", ROUTING_MODES) ?? "redirect",
     ...listeners,
     streamOrigins: { allowedOrigins: values.list("--cors-origin").map(parseOrigin), allowedHosts },

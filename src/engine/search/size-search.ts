@@ -2,7 +2,7 @@
  * Finds the highest offset from which a stream still holds a given number of bytes, by walking back from the tail.
  *
  * A record's size is that of its key, body and headers. It is exact for every record that the search reads: those in the log
- * cache, those at the ends of an object's part, those around the result, and normally all of them for sizes up to 1 MiB. The
+ * cache, those at the ends of an object's part, those around the result, and all of them for sizes up to 64 MiB. The
  * blocks in between are not read. Each counts as its length in the index, minus the framing per record of the last block that
  * was read, minus a margin. So the count is normally up to 3 % too low, which keeps more. It is too high only if those records
  * have much more framing than their neighbours (two bytes per header), and never exceeds what they take in the store.
@@ -19,9 +19,8 @@ import type { ObjectReader } from "../read/object-reader.ts";
 import type { LocatedBatch, StreamReader } from "../read/stream-reader.ts";
 import { type RecordBatchView, RecordCursor } from "../records/record-batch-view.ts";
 
-/** A search for at most this size reads the records, until it has read `EXACT_READ_BYTES_MAX` from data objects. */
-const EXACT_BYTES_MAX = 1 * MIB;
-const EXACT_READ_BYTES_MAX = 4 * MIB;
+/** A search for at most this size reads every record. For more, each new owner of a stream would have to read too much. */
+const EXACT_BYTES_MAX = 64 * MIB;
 /** Allows for longer timestamp deltas and lengths than in the block that was read. The smaller of the two margins applies. */
 const MARGIN_BYTES_PER_RECORD = 4;
 const MARGIN_SHARE = 1 / 32;
@@ -79,6 +78,7 @@ export class SizeSearch {
     private readonly reader: Pick<StreamReader, "locate">,
     private readonly objects: Pick<ObjectReader, "listBlocks">,
     private readonly clock: Clock,
+    private readonly exactBytesMax = EXACT_BYTES_MAX,
   ) {}
 
   /** Searches the offsets from the trim point to `end`, which must be durable. Throws what a read throws. */
@@ -87,7 +87,7 @@ export class SizeSearch {
     const known = (this.#measured.get(streamId) ?? []).toReversed();
     const tally = new Tally(Math.max(startOffset, end), bytes);
     const slices = new TimeSlicer(this.clock);
-    let exactBytesLeft = bytes <= EXACT_BYTES_MAX ? EXACT_READ_BYTES_MAX : 0;
+    const mayEstimate = bytes > this.exactBytesMax;
     while (tally.offset > startOffset && tally.missingBytes > 0) {
       const span = known.at(-1);
       if (span !== undefined && span.to >= tally.offset) {
@@ -99,8 +99,7 @@ export class SizeSearch {
       const located = await this.reader.locate(entry, tally.offset - 1);
       const { batch } = located;
       countRecords(tally, batch, Math.max(floor, batch.baseOffset));
-      if (located.object !== null) exactBytesLeft -= batch.byteLength;
-      if (exactBytesLeft <= 0 && tally.offset > floor && tally.missingBytes > 0) await this.#countBlocks(tally, located, floor);
+      if (mayEstimate && tally.offset > floor && tally.missingBytes > 0) await this.#countBlocks(tally, located, floor);
       await slices.step(batch.byteLength);
     }
     this.#measured.set(streamId, tally.spans);

@@ -60,6 +60,8 @@ export interface StreamsDeps {
   readonly isOwn: (registration: RegistrationName, streamId: number) => boolean;
   /** Where appends and reads are counted. @default new counters */
   readonly stats?: StreamStats | undefined;
+  /** This node trims nothing by retention. @default false */
+  readonly isRetentionPaused?: boolean | undefined;
   /** Holds back responses until ownership is verified. @default OPEN_GATE */
   readonly gate?: OwnershipGate;
   /** Whether a live node, this one or a peer, can take on an unowned stream. @default always true */
@@ -81,6 +83,7 @@ export interface SessionStats {
 
 export class Streams implements StreamService {
   readonly stats: StreamStats;
+  readonly #isRetentionPaused: boolean;
   readonly #clock: Clock;
   readonly #log: Logger;
   readonly #metadata: Metadata;
@@ -102,6 +105,7 @@ export class Streams implements StreamService {
   constructor(deps: StreamsDeps) {
     const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true } = deps;
     this.stats = deps.stats ?? new StreamStats();
+    this.#isRetentionPaused = deps.isRetentionPaused ?? false;
     this.#clock = clock;
     this.#log = log;
     this.#metadata = metadata;
@@ -192,7 +196,8 @@ export class Streams implements StreamService {
   start(): void {
     this.#table.dropProvisional();
     this.#deadlines.start();
-    this.#retention.start();
+    if (this.#isRetentionPaused) this.#log.warn("retention is paused by --pause-retention; this node trims nothing");
+    else this.#retention.start();
     this.#unsubscribe();
     this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {
       this.#deadlines.noteApplied(commands, outcomes);

@@ -30,6 +30,7 @@ test("the defaults apply without flags and variables", () => {
     clusterId: "picomq",
     isMirrored: false,
     acceptsMissing: false,
+    isRetentionPaused: false,
     routing: "redirect",
     dataDirectory: "/home/me/data",
     metadata: { kind: "sqlite-file", path: "/home/me/data/meta.db" },

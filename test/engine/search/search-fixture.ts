@@ -49,7 +49,12 @@ export class SearchFixture {
     }
     const { readers, cache } = readersOf(this.store, blockCacheBytes);
     const reader = new StreamReader(logCache, this.metadata, readers);
-    return { reader, blockCache: cache, sizes: new SizeSearch(reader, readers, this.clock) };
+    return {
+      reader,
+      blockCache: cache, // Estimates from 1 MiB on, so that tests need little data.
+      sizes: new SizeSearch(reader, readers, this.clock, 1024 * 1024),
+      defaultSizes: new SizeSearch(reader, readers, this.clock),
+    };
   }
 
   entry({ streamId }: ModelStream): StreamEntry {

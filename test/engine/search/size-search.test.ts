@@ -91,6 +91,16 @@ describe("SizeSearch", () => {
     expectKept(stream, await fixture.node().sizes.find(fixture.entry(stream), 11_000, 2_000_000), 2_000_000, 1.03);
   });
 
+  test("by default, keeps a stream of a few MiB below its limit whole, however many headers its older records have", async () => {
+    const fixture = new SearchFixture();
+    const stream = await fixture.create();
+    const headers = Array.from({ length: 8 }, () => ({ name: "h", value: new Uint8Array(1) }));
+    for (let batch = 0; batch < 60; batch++) fixture.append(stream, 1, Array(1000).fill({ ...bodyOf(20), headers }));
+    for (let batch = 0; batch < 8; batch++) fixture.append(stream, 1, Array(1000).fill(bodyOf(36)));
+    await fixture.upload();
+    expect(await fixture.node().defaultSizes.find(fixture.entry(stream), 68_000, 2_500_000)).toEqual({ offset: 0, keptBytes: 2_448_000 });
+  });
+
   test("counts the records that another object holds between two blocks", async () => {
     const fixture = new SearchFixture({ blockBytesTarget: 8 * KIB });
     const stream = await fixture.create();

@@ -209,3 +209,13 @@ test("a stream whose search fails is reported and retried, and does not delay th
   await clock.advance(RETRY_MS);
   expect(await bodies()).toEqual(["b"]);
 });
+
+test("a node with retention paused trims nothing, and its limits can still be changed", async () => {
+  const clock = new ManualClock();
+  const node = await settled(new TestNode({ clock, isRetentionPaused: true }).start(1));
+  await settled(node.create("/a", { retention: { ms: 1000, bytes: 0 } }));
+  await settled(node.append("/a", "kept"));
+  await clock.advance(120_000);
+  expect(await settled(node.bodies("/a"))).toEqual(["kept"]);
+  expect((await settled(node.streams.setRetention("/a", { ms: null, bytes: null }))).retention).toBeUndefined();
+});
