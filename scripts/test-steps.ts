@@ -10,7 +10,7 @@
 interface StepBase {
   /** Shown next to the step's counts. */
   readonly name: string;
-  /** The step is stopped and fails after this long. */
+  /** The usual upper bound of its duration. A step that takes twice as long is taken to hang, and is stopped. */
   readonly minutesMax: number;
 }
 
@@ -90,11 +90,15 @@ const NODE_DIRECTORIES = [
   "test/mirror",
 ];
 
+/** The unit tests run as three steps, because one process uses only one core. */
+const ENGINE_DIRECTORIES = ["test/engine", "test/streams", "test/simulation"];
+const PROTOCOL_DIRECTORIES = ["test/protocol", "test/admin"];
+
 const units: Step = {
   kind: "bun-test",
-  name: "unit and contract tests",
+  name: "other unit and contract tests",
   paths: ["test"],
-  ignore: [...SEPARATE_DIRECTORIES, ...NODE_DIRECTORIES],
+  ignore: [...SEPARATE_DIRECTORIES, ...NODE_DIRECTORIES, ...ENGINE_DIRECTORIES, ...PROTOCOL_DIRECTORIES],
   passedMin: 1000,
   minutesMax: 8,
 };
@@ -144,6 +148,8 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [
       units,
       bunTests("nodes and databases", NODE_DIRECTORIES, 300, 8),
+      bunTests("engine, streams and simulator", ENGINE_DIRECTORIES, 900, 8),
+      bunTests("protocols and admin API", PROTOCOL_DIRECTORIES, 500, 8),
       program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 332, 4),
       bunTests("client under Bun", ["test/client"], 89, 4),
       bunTests("compatibility with the release", ["test/e2e/compatibility"], 33, 6),

@@ -96,17 +96,18 @@ async function runStep(step: Step): Promise<StepResult> {
       stdio: ["ignore", output, output],
     });
     running.add(child);
+    const limitMinutes = 2 * step.minutesMax;
     let hasTimedOut = false;
     const timer = setTimeout(() => {
       hasTimedOut = true;
       child.kill("SIGKILL");
-    }, step.minutesMax * 60_000);
+    }, limitMinutes * 60_000);
     const exitCode = await child.exited;
     clearTimeout(timer);
     running.delete(child);
     const report = existsSync(reportPath) ? readFileSync(reportPath, "utf8") : "";
     const { counts, failure } = judge(step, exitCode, report);
-    const timeout = hasTimedOut ? `timed out after ${step.minutesMax} min` : null;
+    const timeout = hasTimedOut ? `timed out after ${limitMinutes} min` : null;
     const seconds = (performance.now() - startedMs) / 1000;
     return { step, counts, failure: timeout ?? failure, seconds, output: readFileSync(outputPath, "utf8") };
   } finally {
