@@ -156,9 +156,10 @@ export class HttpConnection {
 
   /** Returns null until the body is complete. */
   #readBody(headers: Head, bodyAt: number): Buffer | null {
+    // These responses end with their headers, whatever the headers say about a body (RFC 9112, section 6.3).
+    if (this.#method === "HEAD" || headers.status === 204 || headers.status === 304) return Buffer.alloc(0);
     if (headers.get("transfer-encoding") === "chunked") return decodeChunked(this.#joined(), bodyAt);
-    const isBodiless = this.#method === "HEAD" || this.#head?.status === 204 || this.#head?.status === 304;
-    const length = isBodiless ? 0 : Number(headers.get("content-length") ?? 0);
+    const length = Number(headers.get("content-length") ?? 0);
     if (this.#size < bodyAt + length) return null;
     return this.#joined().subarray(bodyAt, bodyAt + length);
   }
