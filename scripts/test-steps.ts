@@ -3,7 +3,7 @@
  * concurrently and are listed longest first, so that no long step is left running alone at the end.
  *
  * - `first` (`npm test`): at most 10 minutes.
- * - `second` (`.ci/run`, after the first): at most 15 minutes more.
+ * - `second` (`.ci/run`, after the first): at most 20 minutes more.
  * - `long` (`npm run test:long`): hours.
  */
 
