@@ -71,6 +71,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/http",
   "client/live",
   "client/producer",
+  "client/topic",
   "client/pico",
   "client/durable-streams",
   "client",

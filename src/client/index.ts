@@ -41,7 +41,6 @@ export {
 } from "./durable-streams/stream.ts";
 export { PicoClient, type PicoListOptions } from "./pico/client.ts";
 export type { PicoListItem, PicoListPage } from "./pico/list.ts";
-// biome-ignore-end lint/performance/noBarrelFile: see above
 export type { PicoPage, PicoPageOptions } from "./pico/page.ts";
 export { type PicoHeader, type PicoHeaderInput, PicoRecord, type PicoRecordInput } from "./pico/records.ts";
 export {
@@ -55,4 +54,20 @@ export {
   PicoStream,
   type PicoStreamState,
 } from "./pico/stream.ts";
+export {
+  PicoTopic,
+  type PicoTopicProducer,
+  type TopicAppendOptions,
+  type TopicFollowOptions,
+  type TopicPartition,
+  type TopicReadOptions,
+  type TopicSegmentReader,
+} from "./pico/topic.ts";
+export { type TopicPage, TopicRecord } from "./pico/topic-page.ts";
 export { Producer, type ProducerLink, type ProducerOptions, type TakenBatch } from "./producer/producer.ts";
+export type { TopicAck, TopicAppendPart, TopicAppendResult } from "./topic/append.ts";
+export type { TopicCreateOptions, TopicCreateResult, TopicDescribeOptions, TopicState } from "./topic/handle.ts";
+export type { TopicDecision, TopicLayout, TopicSegment } from "./topic/layout.ts";
+export { TopicProducer, type TopicProducerOptions } from "./topic/producer.ts";
+export type { TopicKind, TopicPolicy, TopicSettings, TopicSettingsChanges, TopicShape } from "./topic/settings.ts";
+// biome-ignore-end lint/performance/noBarrelFile: see above

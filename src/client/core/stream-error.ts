@@ -13,8 +13,9 @@ export type StreamErrorCode =
   | "conflict"
   | "closed" // facts: `tail`
   | "sequence_gap" // facts: `expectedSeq`, `receivedSeq`
+  | "stale_sequence" // facts: `expectedSeq`, `receivedSeq`
   | "match_failed" // facts: `tail`
-  | "offset_gone" // facts: `start` (Pico)
+  | "offset_gone" // facts: `start` (Pico), or `position` (a topic)
   | "capacity_exceeded"
   | "payload_too_large"
   | "method_not_allowed"
@@ -38,6 +39,14 @@ export interface StreamErrorFacts {
   readonly tail?: number | string;
   /** The first sequence number that is still readable. */
   readonly start?: number;
+  /** The position from which a topic-wide read can continue, past the trimmed records. */
+  readonly position?: string;
+  /** The partition count with which a producer's request must be retried. */
+  readonly partitions?: number;
+  /** True if some parts of an append to a topic are stored, although another part was rejected. */
+  readonly isPartial?: boolean;
+  /** True if a stream handle was used with the name of a topic. */
+  readonly isTopic?: boolean;
   /** The stream's current epoch for this producer. */
   readonly producerEpoch?: number;
   /** The producer sequence number that the stream expects next. */

@@ -20,6 +20,28 @@ export function pathOf(name: string): string {
   return encodeStreamPath(name).replace(/\/\/+/g, (slashes) => `/${"%2F".repeat(slashes.length - 1)}`);
 }
 
+/** Selects one part of a topic. */
+export type PartSelector = { readonly segment: number } | { readonly partition: number };
+
+/** The path of a stream, or of one part of a topic. Throws `bad_request` for an invalid id. */
+export function partPathOf(name: string, part: PartSelector | null): string {
+  for (const [noun, id] of Object.entries(part ?? {})) {
+    if (!Number.isSafeInteger(id) || id < 0) throw new StreamError("bad_request", `invalid ${noun} ${id}: expected an integer, 0 or more`);
+  }
+  return withQuery(pathOf(name), part ?? {});
+}
+
+/** Throws `unsupported` for the path of a part. The server could apply the operation to the whole topic. */
+export function assertWholeStream(path: string, operation: string): void {
+  if (path.includes("?")) throw new StreamError("unsupported", `a segment or partition has no ${operation}; use the topic's handle`);
+}
+
+/** Adds the defined parameters to a path, which may already have a query. */
+export function withQuery(path: string, parameters: Readonly<Record<string, string | number | undefined>>): string {
+  const query = queryOf(parameters);
+  return path + (path.includes("?") ? query.replace("?", "&") : query);
+}
+
 /** Builds `?a=1&b=2` from the defined parameters. Returns an empty string if there are none. */
 export function queryOf(parameters: Readonly<Record<string, string | number | undefined>>): string {
   const parts = Object.entries(parameters).flatMap(([name, value]) =>

@@ -5,7 +5,7 @@ import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
 import type { StreamIdentity } from "../core/stream-identity.ts";
-import { queryOf } from "../core/stream-path.ts";
+import { withQuery } from "../core/stream-path.ts";
 import { isObject, parseJson } from "../core/values.ts";
 import { readFlag, requireText } from "../http/headers.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
@@ -46,14 +46,14 @@ export class DurableLiveSource implements LiveSource<string, DurablePage> {
   }
 
   async openEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<DurablePage>> {
-    const path = this.#path + queryOf({ offset: from, live: "sse", cursor: this.#cursor ?? undefined });
+    const path = withQuery(this.#path, { offset: from, live: "sse", cursor: this.#cursor ?? undefined });
     const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
     const isBase64 = response.headers.get(NAMES.sseDataEncoding)?.toLowerCase() === "base64";
     return new SsePages(response, new SseParser(), (data, control) => this.#readEvents(data, control, isBase64));
   }
 
   async #get(parameters: Readonly<Record<string, string | number | undefined>>, signal: AbortSignal | undefined): Promise<DurablePage> {
-    const path = this.#path + queryOf(parameters);
+    const path = withQuery(this.#path, parameters);
     return this.#readPage(await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal }));
   }
 

@@ -19,11 +19,18 @@ import type {
   StreamState,
 } from "../core/stream-handle.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
-import { normalizeName, pathOf } from "../core/stream-path.ts";
+import { assertWholeStream, normalizeName, type PartSelector, partPathOf, pathOf } from "../core/stream-path.ts";
 import { type BytesInput, toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireText } from "../http/headers.ts";
-import { checkRetentionApplied, getSettings, patchSettings, readRetention, retentionHeaders } from "../http/stream-settings.ts";
+import {
+  checkRetentionApplied,
+  getSettings,
+  patchSettings,
+  readRetention,
+  retentionHeaders,
+  toStreamSettings,
+} from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
@@ -89,9 +96,10 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     /** The stream's name, with a leading slash and without percent-encoding. */
     readonly name: string,
     options: DurableStreamOptions,
+    part: PartSelector | null = null,
   ) {
     this.#transport = transport;
-    this.#path = pathOf(name);
+    this.#path = partPathOf(name, part);
     this.#contentType = options.contentType ?? null;
   }
 
@@ -115,6 +123,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * ```
    */
   async create(options: DurableCreateOptions = {}): Promise<CreateResult<string>> {
+    assertWholeStream(this.#path, "create");
     const { fork } = options;
     const contentType = options.contentType ?? this.#contentType ?? (fork === undefined ? "application/octet-stream" : undefined);
     const response = await this.#transport.request({
@@ -159,7 +168,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * Errors: `unsupported` if the server is too old.
    */
   settings(options: CallOptions = {}): Promise<StreamSettings> {
-    return getSettings(this.#transport, this.#path, options.signal);
+    return getSettings(this.#transport, this.#path, options.signal).then(toStreamSettings);
   }
 
   /**
@@ -168,7 +177,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * Errors: `bad_request` for an invalid value; `unsupported` if the server is too old.
    */
   updateSettings(changes: SettingsChanges, options: CallOptions = {}): Promise<StreamSettings> {
-    return patchSettings(this.#transport, this.#path, changes, options.signal);
+    return patchSettings(this.#transport, this.#path, changes, options.signal).then(toStreamSettings);
   }
 
   /**

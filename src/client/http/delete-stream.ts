@@ -1,5 +1,6 @@
 /** `DELETE`, the same in both protocols. */
 import { isStreamError } from "../core/stream-error.ts";
+import { assertWholeStream } from "../core/stream-path.ts";
 import type { Transport } from "./transport.ts";
 
 /**
@@ -7,6 +8,7 @@ import type { Transport } from "./transport.ts";
  * attempt may have deleted it.
  */
 export async function deleteStream(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<boolean> {
+  assertWholeStream(path, "delete");
   try {
     await transport.request({ method: "DELETE", path, isRepeatable: true, signal });
     return true;

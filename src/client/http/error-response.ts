@@ -51,7 +51,8 @@ export function toStreamError(response: ErrorResponse, parsed: ParsedError): Str
   const { request, status, retryAfterMs } = response;
   const { code, wireCode, facts } = parsed;
   // PicoMQ sends its 503 before doing any work. After a gateway error or a 500, the outcome of a write is unknown.
-  const isOutcomeUnknown = !isRead(request) && (status >= 500 || code === "unavailable") && !isOwnUnavailable(response);
+  const mayHaveFailedLate = (status >= 500 || code === "unavailable") && !isOwnUnavailable(response);
+  const isOutcomeUnknown = !isRead(request) && (mayHaveFailedLate || facts.isPartial === true);
   const message = parsed.message === "" ? `${request.method} ${request.path}: failed with status ${status}` : parsed.message;
   return new StreamError(code, message, {
     status,

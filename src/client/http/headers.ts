@@ -1,6 +1,6 @@
 /** Parses and validates response headers. A missing or invalid value is a protocol violation. */
 import { parseTimestamp } from "../../protocol/wire/rfc3339.ts";
-import { malformed, type StreamError } from "../core/stream-error.ts";
+import { malformed, StreamError } from "../core/stream-error.ts";
 
 const DIGITS = /^\d{1,16}$/;
 
@@ -23,14 +23,25 @@ export function readSeconds(headers: Headers, name: string): number | null {
 
 export function requireNumber(headers: Headers, name: string): number {
   const value = readNumber(headers, name);
-  if (value === null) throw malformed(`the response has no ${name} header; is this the listener of another protocol?`);
+  if (value === null) throw missingHeaderError(headers, name);
   return value;
 }
 
 export function requireText(headers: Headers, name: string): string {
   const value = headers.get(name);
-  if (value === null) throw malformed(`the response has no ${name} header; is this the listener of another protocol?`);
+  if (value === null) throw missingHeaderError(headers, name);
   return value;
+}
+
+/** A response for a whole topic has its protocol's topic version in place of a stream's positions. */
+function missingHeaderError(headers: Headers, name: string): StreamError {
+  if (headers.has(name.replace(/-.*/, "-topic-version"))) return topicError();
+  return malformed(`the response has no ${name} header; is this the listener of another protocol?`);
+}
+
+/** The error for a stream handle whose name is that of a topic. */
+export function topicError(): StreamError {
+  return new StreamError("unsupported", "the name belongs to a topic, not a stream; use PicoClient.topic()", { facts: { isTopic: true } });
 }
 
 /** The error for a HEAD response that has the headers of a page instead of the stream's state. */

@@ -2,8 +2,9 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { CreateOptions, Retention, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
+import { assertWholeStream } from "../core/stream-path.ts";
 import { isObject, parseJson } from "../core/values.ts";
-import { readNumber } from "./headers.ts";
+import { readNumber, topicError } from "./headers.ts";
 import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";
 
 const RETENTION_LIMITS = ["retentionMs", "retentionBytes"] as const;
@@ -11,7 +12,7 @@ const RETENTION_LIMITS = ["retentionMs", "retentionBytes"] as const;
 type RetentionHeaderNames = Readonly<Record<keyof Retention, string>>;
 
 export function retentionHeaders(names: RetentionHeaderNames, options: CreateOptions): Record<string, string | undefined> {
-  checkLimits(options);
+  checkLimits({ retentionMs: options.retentionMs ?? null, retentionBytes: options.retentionBytes ?? null });
   return { [names.retentionMs]: options.retentionMs?.toString(), [names.retentionBytes]: options.retentionBytes?.toString() };
 }
 
@@ -25,8 +26,10 @@ export function checkRetentionApplied(name: string, requested: CreateOptions, re
   throw new StreamError("unsupported", `the server does not support retention, so stream ${name} exists without it; upgrade the server`);
 }
 
-export async function getSettings(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<StreamSettings> {
-  return readSettings(await requestSettings(transport, { method: "GET", path, isRepeatable: true, signal }));
+export type SettingsDocument = Readonly<Record<string, unknown>>;
+
+export async function getSettings(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<SettingsDocument> {
+  return readDocument(await requestSettings(transport, { method: "GET", path, isRepeatable: true, signal }));
 }
 
 export async function patchSettings(
@@ -34,16 +37,17 @@ export async function patchSettings(
   path: string,
   changes: SettingsChanges,
   signal: AbortSignal | undefined,
-): Promise<StreamSettings> {
+): Promise<SettingsDocument> {
   checkLimits(changes);
   const headers = { "content-type": "application/json" };
   const body = utf8Encoder.encode(JSON.stringify(changes));
   const response = await requestSettings(transport, { method: "PATCH", path, headers, body, isRepeatable: true, signal });
-  return readOutcome(() => readSettings(response));
+  return readOutcome(() => readDocument(response));
 }
 
 /** `request.path` is the stream's own path. */
 async function requestSettings(transport: Transport, request: HttpRequest): Promise<HttpResponse> {
+  assertWholeStream(request.path, "settings");
   try {
     return await transport.request({ ...request, path: `/_streams${request.path}` });
   } catch (error) {
@@ -56,17 +60,22 @@ async function requestSettings(transport: Transport, request: HttpRequest): Prom
 
 /** JSON turns NaN and Infinity into null, which would remove the limit. */
 function checkLimits(limits: SettingsChanges): void {
-  for (const name of RETENTION_LIMITS) {
-    const value = limits[name] ?? 0;
+  for (const [name, value] of Object.entries(limits)) {
+    if (value === null || value === undefined) continue;
     if (!Number.isSafeInteger(value) || value < 0) {
       throw new StreamError("bad_request", `invalid ${name} ${value}: expected an integer from 0 to 2^53 - 1`);
     }
   }
 }
 
-function readSettings({ body }: HttpResponse): StreamSettings {
+function readDocument({ body }: HttpResponse): SettingsDocument {
   const document = parseJson(new TextDecoder().decode(body));
-  if (!isObject(document) || typeof document.partitions !== "number") throw malformed("the response is not a stream's settings");
+  if (isObject(document) && (typeof document.partitions === "number" || document.partitions === null)) return document;
+  throw malformed("the response is not a stream's settings");
+}
+
+export function toStreamSettings(document: SettingsDocument): StreamSettings {
+  if (typeof document.partitions !== "number") throw topicError();
   return {
     partitions: document.partitions,
     retentionMs: readLimit(document, "retentionMs"),
@@ -74,7 +83,7 @@ function readSettings({ body }: HttpResponse): StreamSettings {
   };
 }
 
-function readLimit(document: Readonly<Record<string, unknown>>, name: keyof Retention): number | null {
+export function readLimit(document: SettingsDocument, name: string): number | null {
   const value = document[name] ?? null;
   if (value === null || typeof value === "number") return value;
   throw malformed(`${name} of the stream's settings is not a number`);

@@ -24,6 +24,8 @@ export interface HttpRequest {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "PATCH" | "DELETE";
   /** Path and query, relative to the client's URL. */
   readonly path: string;
+  /** Another node's URL, to use in place of the client's. */
+  readonly address?: string | undefined;
   readonly headers?: Readonly<Record<string, string | undefined>>;
   readonly body?: Uint8Array<ArrayBuffer> | undefined;
   /** True if the request is idempotent, and so safe to retry. */
@@ -36,6 +38,7 @@ export interface HttpResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly body: Uint8Array;
+  readonly isRedirected: boolean;
 }
 
 /** A successful response whose body is read incrementally. */
@@ -109,6 +112,12 @@ export class Transport {
     return new RetryBudget({ ...this.retry, ...options }, this.seams);
   }
 
+  /** Returns true if requests may go to this node's URL. The rules are those for the target of a redirect. */
+  isUsableAddress(address: string): boolean {
+    const url = URL.canParse(address) ? new URL(address) : null;
+    return url !== null && isServerUrl(url) && !this.#exposesToken(this.#base, url);
+  }
+
   /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
   async attempt(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
@@ -118,7 +127,7 @@ export class Transport {
       const response = await this.#send(request, deadline.signal, trail);
       // A large page on a slow link would otherwise time out on every attempt.
       const body = await readBody(response, CLIENT_RESPONSE_BYTES_MAX, () => deadline.set(this.#timeoutMs));
-      return { status: response.status, headers: response.headers, body };
+      return { status: response.status, headers: response.headers, body, isRedirected: trail.length > 1 || response.redirected };
     } catch (error) {
       throw this.#failure(error, request, deadline, trail);
     } finally {
@@ -159,7 +168,7 @@ export class Transport {
   /** Follows redirects and returns the final response, or throws if it is an error. Adds each requested URL to `trail`. */
   async #send(request: HttpRequest, signal: AbortSignal, trail: string[]): Promise<Response> {
     const hops: string[] = [];
-    let url = this.#base + request.path;
+    let url = (request.address ?? this.#base) + request.path;
     for (;;) {
       trail.push(url);
       const response = await this.#sendTo(url, request, signal);
@@ -212,10 +221,14 @@ export class Transport {
     if (next === null || !isServerUrl(next)) {
       throw redirectError(`${url} redirected to ${redactUrl(location)}, which is not a valid server URL`, hops);
     }
-    if (this.#token !== null && url.startsWith("https:") && next.protocol === "http:") {
+    if (this.#exposesToken(url, next)) {
       throw redirectError(`a redirect of ${url} to ${next.href} would send the token in clear text`, hops);
     }
     return next.href;
+  }
+
+  #exposesToken(from: string, to: URL): boolean {
+    return this.#token !== null && from.startsWith("https:") && to.protocol === "http:";
   }
 
   async #checked(response: Response, request: HttpRequest): Promise<Response> {

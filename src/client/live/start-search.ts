@@ -15,7 +15,7 @@ export async function searchPage<SomePage>(
   get: (parameters: SearchParameters) => Promise<SomePage>,
   isEmpty: (page: SomePage) => boolean,
 ): Promise<SomePage> {
-  const parameters = toParameters(search);
+  const parameters = toSearchParameters(search);
   const atTail = await get({ last: 0 }).catch((error: unknown) => {
     // Only a read from the start can run into trimmed records.
     throw isStreamError(error, "offset_gone") && error.facts.start !== undefined ? unsupportedSearch() : error;
@@ -24,7 +24,8 @@ export async function searchPage<SomePage>(
   return "last" in parameters && parameters.last === 0 ? atTail : get(parameters);
 }
 
-function toParameters(search: StartSearch): SearchParameters {
+/** Throws `bad_request`. */
+export function toSearchParameters(search: StartSearch): SearchParameters {
   const { since, last }: { readonly since?: Date | number; readonly last?: number } = search;
   if (last !== undefined && since === undefined) {
     if (Number.isSafeInteger(last) && last >= 0) return { last };

@@ -1,10 +1,11 @@
-/** The Pico protocol client: opens streams by name and lists them. */
+/** The Pico protocol client: opens streams and topics by name and lists them. */
 import type { CallOptions, ClientOptions } from "../core/options.ts";
 import { normalizeName, queryOf } from "../core/stream-path.ts";
 import { Transport } from "../http/transport.ts";
 import { picoError } from "./errors.ts";
 import { type PicoListItem, type PicoListPage, readListPage } from "./list.ts";
 import { PicoStream } from "./stream.ts";
+import { PicoTopic } from "./topic.ts";
 
 export interface PicoListOptions extends CallOptions {
   /** Lists only names that start with this literal prefix, including the leading slash. @default "/" */
@@ -46,7 +47,12 @@ export class PicoClient {
     return new PicoStream(this.#transport, normalizeName(name));
   }
 
-  /** Yields all streams whose names start with the prefix, in byte order. Pages are fetched on demand. */
+  /** Like `stream`, but returns the handle of a topic. It also works with a plain stream, which counts as one partition. */
+  topic(name: string): PicoTopic {
+    return new PicoTopic(this.#transport, normalizeName(name));
+  }
+
+  /** Yields all streams and topics whose names start with the prefix, in byte order. Pages are fetched on demand. */
   async *list(options: PicoListOptions = {}): AsyncGenerator<PicoListItem, void, undefined> {
     let cursor: string | undefined;
     do {

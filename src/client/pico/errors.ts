@@ -2,8 +2,9 @@
 import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
-import { tryNumber } from "../http/headers.ts";
+import { readFlag, tryNumber } from "../http/headers.ts";
 import type { ErrorResponse } from "../http/transport.ts";
+import { PICO_TOPIC_HEADERS } from "../topic/header-names.ts";
 
 /** Wire codes that the client passes on unchanged. `internal` is absent because a 413 also uses it, so the status decides. */
 const WIRE_CODES: readonly string[] = [
@@ -17,6 +18,7 @@ const WIRE_CODES: readonly string[] = [
   "conflict",
   "closed",
   "sequence_gap",
+  "stale_sequence",
   "match_failed",
   "offset_gone",
   "capacity_exceeded",
@@ -53,6 +55,9 @@ function readDetails(headers: Headers): StreamErrorFacts {
     producerEpoch: tryNumber(headers, NAMES.producerEpoch),
     expectedSeq: tryNumber(headers, NAMES.expectedSeq),
     receivedSeq: tryNumber(headers, NAMES.receivedSeq),
+    position: headers.get(PICO_TOPIC_HEADERS.position) ?? undefined,
+    partitions: tryNumber(headers, PICO_TOPIC_HEADERS.partitions),
+    isPartial: readFlag(headers, PICO_TOPIC_HEADERS.partial) || undefined,
   };
   return Object.fromEntries(Object.entries(facts).filter(([, value]) => value !== undefined));
 }

@@ -2,8 +2,8 @@
 import { parseTimestamp } from "../../protocol/wire/rfc3339.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
-import { isObject, parseJson } from "../core/values.ts";
-import { readInteger } from "./records.ts";
+import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
+import { shapeOf, type TopicShape } from "../topic/settings.ts";
 
 export interface PicoListItem extends Retention {
   readonly name: string;
@@ -14,9 +14,11 @@ export interface PicoListItem extends Retention {
   readonly ttlSeconds: number | null;
   /** Expiry time in milliseconds since 1970, or null if there is none. */
   readonly expiresAtMs: number | null;
-  /** The first readable sequence number. Like `tail`, null if the stream is not in use on the responding node. */
+  /** The first readable sequence number. Like `tail`, null for a topic, and for a stream that is not in use on the responding node. */
   readonly start: number | null;
   readonly tail: number | null;
+  /** Present only for a topic. `activeCount` is its number of partitions or active segments. */
+  readonly topic?: TopicShape & { readonly activeCount: number };
 }
 
 export interface PicoListPage {
@@ -45,5 +47,13 @@ function readItem(item: unknown): PicoListItem {
     retentionBytes: item.retention_bytes === undefined ? null : readInteger(item, "retention_bytes"),
     start: item.start_seq === undefined ? null : readInteger(item, "start_seq"),
     tail: item.next_seq === undefined ? null : readInteger(item, "next_seq"),
+    ...readTopic(item),
   };
+}
+
+function readTopic(item: Readonly<Record<string, unknown>>): Pick<PicoListItem, "topic"> {
+  const activeCount = readOptionalInteger(item, "partitions") ?? 1;
+  const minSegments = readOptionalInteger(item, "min_segments");
+  const shape = shapeOf(minSegments === null ? activeCount : null, minSegments, readOptionalInteger(item, "max_segments"));
+  return shape.kind === "stream" ? {} : { topic: { ...shape, activeCount } };
 }

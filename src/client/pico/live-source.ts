@@ -4,8 +4,8 @@ import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { isStreamError, malformed } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
 import type { StreamIdentity } from "../core/stream-identity.ts";
-import { queryOf } from "../core/stream-path.ts";
-import { isObject, parseJson } from "../core/values.ts";
+import { withQuery } from "../core/stream-path.ts";
+import { isObject, parseJson, readInteger } from "../core/values.ts";
 import { readFlag, requireNumber } from "../http/headers.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
@@ -13,7 +13,7 @@ import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
 import { searchPage } from "../live/start-search.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
-import { type PicoRecord, readBinaryPage, readInteger, readJsonPage } from "./records.ts";
+import { type PicoRecord, readBinaryPage, readJsonPage } from "./records.ts";
 
 /** Maximum attempts for a read from the start, which may race with further trims. */
 const START_TRIES_MAX = 5;
@@ -55,7 +55,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
   }
 
   async openEvents(from: number, signal: AbortSignal | undefined): Promise<PageEvents<PicoPage>> {
-    const path = this.#path + queryOf({ seq: from, live: "sse" });
+    const path = withQuery(this.#path, { seq: from, live: "sse" });
     const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
     let position = from;
     return new SsePages(response, new SseParser(), (data, control) => {
@@ -72,7 +72,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
     signal: AbortSignal | undefined,
   ): Promise<PicoPage> {
     const { recordsMax, bytesMax } = this.#options;
-    const path = this.#path + queryOf({ ...parameters, format: "binary", count: recordsMax, bytes: bytesMax });
+    const path = withQuery(this.#path, { ...parameters, format: "binary", count: recordsMax, bytes: bytesMax });
     const response = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
     this.#cursor = response.headers.get(NAMES.cursor) ?? this.#cursor;
     this.#identity.note(response.headers);

@@ -4,7 +4,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { decodePicoBinaryPage } from "../../protocol/codec/pico-binary-batch.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
-import { type BytesInput, isObject, parseJson } from "../core/values.ts";
+import { type BytesInput, isObject, parseJson, readInteger } from "../core/values.ts";
 
 export interface PicoHeaderInput {
   readonly name: string;
@@ -100,7 +100,7 @@ export function readJsonPage(text: string): PicoRecord[] {
   return items.map(readJsonRecord);
 }
 
-function readJsonRecord(item: unknown): PicoRecord {
+export function readJsonRecord(item: unknown): PicoRecord {
   if (!isObject(item)) throw malformed("a record is not a JSON object");
   const headers = item.headers ?? [];
   if (!Array.isArray(headers)) throw malformed("the headers of a record are not an array");
@@ -126,10 +126,4 @@ function readBytes(item: Readonly<Record<string, unknown>>, name: string): Uint8
   if (text === null) return null;
   if (typeof text === "string") return utf8Encoder.encode(text);
   throw malformed(`${name} of a record is not a string`);
-}
-
-export function readInteger(item: Readonly<Record<string, unknown>>, name: string): number {
-  const value = item[name];
-  if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;
-  throw malformed(`${name} is not a non-negative integer below 2^53`);
 }

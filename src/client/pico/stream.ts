@@ -19,14 +19,22 @@ import type {
   StreamState,
 } from "../core/stream-handle.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
-import { pathOf } from "../core/stream-path.ts";
+import { assertWholeStream, type PartSelector, partPathOf } from "../core/stream-path.ts";
 import { toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireNumber } from "../http/headers.ts";
-import { checkRetentionApplied, getSettings, patchSettings, readRetention, retentionHeaders } from "../http/stream-settings.ts";
+import {
+  checkRetentionApplied,
+  getSettings,
+  patchSettings,
+  readRetention,
+  retentionHeaders,
+  toStreamSettings,
+} from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
+import { hasSeveralParts, readTopicAppend } from "../topic/append.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
 import { type PicoRecord, type PicoRecordInput, toNewRecord } from "./records.ts";
@@ -85,9 +93,10 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     transport: Transport,
     /** The stream's name, with a leading slash and without percent-encoding. */
     readonly name: string,
+    part: PartSelector | null = null,
   ) {
     this.#transport = transport;
-    this.#path = pathOf(name);
+    this.#path = partPathOf(name, part);
   }
 
   /**
@@ -106,6 +115,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * ```
    */
   async create(options: CreateOptions = {}): Promise<PicoCreateResult> {
+    assertWholeStream(this.#path, "create");
     const response = await this.#transport.request({
       method: "PUT",
       path: this.#path,
@@ -144,7 +154,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * Errors: `unsupported` if the server is too old.
    */
   settings(options: CallOptions = {}): Promise<StreamSettings> {
-    return getSettings(this.#transport, this.#path, options.signal);
+    return getSettings(this.#transport, this.#path, options.signal).then(toStreamSettings);
   }
 
   /**
@@ -153,7 +163,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * Errors: `bad_request` for an invalid value; `unsupported` if the server is too old.
    */
   updateSettings(changes: SettingsChanges, options: CallOptions = {}): Promise<StreamSettings> {
-    return patchSettings(this.#transport, this.#path, changes, options.signal);
+    return patchSettings(this.#transport, this.#path, changes, options.signal).then(toStreamSettings);
   }
 
   /**
@@ -317,8 +327,17 @@ function readState({ headers }: HttpResponse): PicoStreamState {
   };
 }
 
-function readAppend({ headers }: HttpResponse, count: number, producer: ProducerStamp | undefined): PicoAppendResult {
+/** A stream can grow into a topic under a running writer. Its batches then span partitions, and have no single position. */
+function readSpreadAppend(response: HttpResponse, producer: ProducerStamp | undefined): PicoAppendResult {
+  const { parts, isClosed, isDuplicate } = readTopicAppend(response);
+  const next = Math.max(...parts.map((part) => part.next));
+  return { start: null, next, timestampMs: null, isClosed, isDuplicate, producerSeq: producer?.seq ?? null };
+}
+
+function readAppend(response: HttpResponse, count: number, producer: ProducerStamp | undefined): PicoAppendResult {
+  const { headers } = response;
   return readOutcome(() => {
+    if (count > 0 && hasSeveralParts(response)) return readSpreadAppend(response, producer);
     const start = readNumber(headers, NAMES.startSeq);
     return {
       start,

@@ -9,20 +9,23 @@
  * - The first rejection, or an outage that outlasts the retry limits, fails the producer, so nothing is ever sent after a gap. All
  *   unacknowledged records and all later calls reject with that error.
  */
-import { utf8Encoder } from "../../lib/bytes.ts";
-import { BATCH_RECORDS_MAX, OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
-import type { ClientSeams } from "../core/environment.ts";
-import { CLIENT_ATTEMPTS_MAX, PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS, PRODUCER_QUEUE_BYTES } from "../core/limits.ts";
+import {
+  CLIENT_ATTEMPTS_MAX,
+  PRODUCER_BATCH_BYTES,
+  PRODUCER_BATCH_RECORDS,
+  PRODUCER_CALLS_WAITING_MAX,
+  PRODUCER_QUEUE_BYTES,
+} from "../core/limits.ts";
 import type { RetryBudget, RetryOptions } from "../core/retry.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { AppendResult, ProducerStamp } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
+import { epochAbove, generateEpoch, sequenceReusedError } from "./epochs.ts";
+import { checkProducerOptions } from "./option-checks.ts";
 import { ProducerQueue, type QueuedRecord } from "./queue.ts";
 
 /** Default capacity of a producer's queue, in records. */
 const PRODUCER_QUEUE_RECORDS = 10_000;
-/** Maximum number of calls waiting for space in the queue. Further calls are rejected. */
-const PRODUCER_CALLS_WAITING_MAX = 10_000;
 
 export interface ProducerOptions<Result extends TakenBatch = TakenBatch> {
   /** Identifies the writer across restarts: 1 to 1,024 bytes. Concurrent writers need different ids. */
@@ -83,14 +86,6 @@ export interface ProducerLink<Input, Result extends TakenBatch, Ack> {
   ack(result: Result, stamp: ProducerStamp, index: number): Ack;
 }
 
-/** A generated epoch is the current time, in units of 1/1024 ms. */
-const EPOCHS_PER_MS = 1024;
-/** Maximum jitter added to that time. Writers that share an id must not collide, however many start together. */
-const EPOCH_SPREAD_MS = 1;
-const SHARED_EPOCH_SPREAD_MS = 60_000;
-/** A writer with a shared id raises the epoch by a random step of at most this size. */
-const SHARED_EPOCH_STEP_MAX = 2 ** 26;
-
 interface FlushWaiter {
   readonly settledCount: number;
   readonly resolve: () => void;
@@ -118,7 +113,7 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
   readonly #link: ProducerLink<Input, Result, Ack>;
   readonly #transport: Transport;
   readonly #options: ProducerOptions<Result>;
-  readonly #queue: ProducerQueue<Ack>;
+  readonly #queue: ProducerQueue<QueuedRecord<Ack>>;
   /** Reduced after the server or a gateway rejects a batch as too large. */
   #batchBytesMax: number;
   readonly #batchRecordsMax: number;
@@ -147,15 +142,13 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
 
   /** Use the methods of a stream handle instead of calling this constructor. */
   constructor(transport: Transport, link: ProducerLink<Input, Result, Ack>, options: ProducerOptions<Result>) {
-    checkOptions(options);
+    checkProducerOptions(options);
     this.id = options.id;
     this.#transport = transport;
     this.#link = link;
     this.#options = options;
     const isGenerated = options.epoch === undefined && (options.claim === true || this.#isShared);
-    this.#epoch = isGenerated
-      ? generateEpoch(transport.seams, this.#isShared ? SHARED_EPOCH_SPREAD_MS : EPOCH_SPREAD_MS)
-      : (options.epoch ?? 0);
+    this.#epoch = isGenerated ? generateEpoch(transport.seams, this.#isShared) : (options.epoch ?? 0);
     this.#isEpochOurs = isGenerated || options.firstSeq !== undefined;
     this.#nextSeq = options.firstSeq ?? 0;
     this.#batchBytesMax = options.batchBytesMax ?? PRODUCER_BATCH_BYTES;
@@ -354,16 +347,13 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     return this.#raiseEpoch(error.facts.producerEpoch);
   }
 
-  /**
-   * Continues from sequence 0 in an epoch higher than `above`. A random step keeps writers that share an id from choosing the same
-   * one.
-   */
+  /** Continues from sequence 0 in an epoch higher than `above`. */
   #raiseEpoch(above: number): boolean {
     if (this.#claims >= CLIENT_ATTEMPTS_MAX) return false;
-    const step = this.#isShared ? 1 + Math.floor(this.#transport.seams.random.fraction() * SHARED_EPOCH_STEP_MAX) : 1;
-    if (above + step > OFFSET_MAX) return false;
+    const epoch = epochAbove(above, this.#transport.seams.random, this.#isShared);
+    if (epoch === null) return false;
     this.#claims += 1;
-    this.#epoch = above + step;
+    this.#epoch = epoch;
     // Only a randomly chosen epoch can be assumed to be ours.
     this.#isEpochOurs = this.#isShared;
     this.#nextSeq = 0;
@@ -400,38 +390,4 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     this.#flushWaiters = [];
     this.#endLinger?.();
   }
-}
-
-/** Returns an epoch higher than any generated more than `spreadMs` ago, unless the clock was set back. */
-function generateEpoch({ clock, random }: ClientSeams, spreadMs: number): number {
-  return Math.floor((clock.nowMs() + random.fraction() * spreadMs) * EPOCHS_PER_MS);
-}
-
-function sequenceReusedError({ id, epoch, seq }: ProducerStamp, isOutcomeUnknown: boolean): StreamError {
-  const outcome = isOutcomeUnknown
-    ? "possibly by this batch if it was resent in transit: check whether its records are stored before you resend them"
-    : "so this request changed nothing";
-  const message = `sequence ${seq} of epoch ${epoch} of producer ${id} was already used, ${outcome}`;
-  return new StreamError("conflict", `${message}; increase the epoch on each start, and give each writer its own id`, { isOutcomeUnknown });
-}
-
-function checkOptions(options: Omit<ProducerOptions, "onBatch">): void {
-  const { id, epoch = 0, firstSeq = 0, lingerMs = 0 } = options;
-  const size = utf8Encoder.encode(id).length;
-  if (size < 1 || size > PRODUCER_ID_BYTES_MAX) throw invalidOption("id", `a string of 1 to ${PRODUCER_ID_BYTES_MAX} bytes`);
-  if (!isIntegerIn(epoch, 0, OFFSET_MAX)) throw invalidOption("epoch", "a whole number");
-  if (!isIntegerIn(firstSeq, 0, OFFSET_MAX)) throw invalidOption("firstSeq", "a whole number");
-  if (!(lingerMs >= 0 && Number.isFinite(lingerMs))) throw invalidOption("lingerMs", "a number of milliseconds");
-  if (!isIntegerIn(options.batchRecordsMax ?? 1, 1, BATCH_RECORDS_MAX)) throw invalidOption("batchRecordsMax", `1 to ${BATCH_RECORDS_MAX}`);
-  for (const name of ["batchBytesMax", "queueBytesMax", "queueRecordsMax"] as const) {
-    if (!isIntegerIn(options[name] ?? 1, 1, OFFSET_MAX)) throw invalidOption(name, "a whole number above 0");
-  }
-}
-
-function isIntegerIn(value: number, min: number, max: number): boolean {
-  return Number.isSafeInteger(value) && value >= min && value <= max;
-}
-
-function invalidOption(option: string, expected: string): StreamError {
-  return new StreamError("bad_request", `option ${option} of a producer must be ${expected}`);
 }

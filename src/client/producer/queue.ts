@@ -10,8 +10,8 @@ export interface QueuedRecord<Ack> {
   readonly waiter: { resolve(ack: Ack): void; reject(reason: unknown): void } | null;
 }
 
-interface Waiting<Ack> {
-  readonly record: QueuedRecord<Ack>;
+interface Waiting<Item> {
+  readonly record: Item;
   readonly resolve: () => void;
   readonly reject: (reason: unknown) => void;
 }
@@ -22,15 +22,15 @@ export interface QueueLimits {
   readonly waitingMax: number;
 }
 
-export class ProducerQueue<Ack> {
+export class ProducerQueue<Item extends QueuedRecord<never>> {
   readonly #limits: QueueLimits;
-  #records: QueuedRecord<Ack>[] = [];
+  #records: Item[] = [];
   /** Index of the first queued record. Earlier entries have been taken. */
   #first = 0;
   /** Counts records from `add` until `release`. In-flight records are included so that the limit covers all memory. */
   #heldBytes = 0;
   #heldCount = 0;
-  #waiting: Waiting<Ack>[] = [];
+  #waiting: Waiting<Item>[] = [];
 
   constructor(limits: QueueLimits) {
     this.#limits = limits;
@@ -54,7 +54,7 @@ export class ProducerQueue<Ack> {
    * Resolves once the record is queued. A record larger than the whole queue is accepted when nothing else is held. Throws
    * `queue_full` if too many calls are already waiting.
    */
-  add(record: QueuedRecord<Ack>): Promise<void> {
+  add(record: Item): Promise<void> {
     if (this.#waiting.length === 0 && this.#hasCapacity(record)) {
       this.#push(record);
       return Promise.resolve();
@@ -70,7 +70,7 @@ export class ProducerQueue<Ack> {
   }
 
   /** Takes a batch from the front: at least one record, then as many as fit. */
-  take(bytesMax: number, recordsMax: number): QueuedRecord<Ack>[] {
+  take(bytesMax: number, recordsMax: number): Item[] {
     let size = 0;
     let end = this.#first;
     for (const limit = Math.min(this.#records.length, this.#first + recordsMax); end < limit; end++) {
@@ -87,13 +87,13 @@ export class ProducerQueue<Ack> {
   }
 
   /** Returns the most recently taken batch to the front of the queue. */
-  putBack(batch: readonly QueuedRecord<Ack>[]): void {
+  putBack(batch: readonly Item[]): void {
     this.#records = [...batch, ...this.#records.slice(this.#first)];
     this.#first = 0;
   }
 
   /** Frees the capacity of an acknowledged batch and queues waiting records. */
-  release(batch: readonly QueuedRecord<Ack>[]): void {
+  release(batch: readonly Item[]): void {
     for (const { bytes } of batch) this.#heldBytes -= bytes.length;
     this.#heldCount -= batch.length;
     let queuedCount = 0;
@@ -119,12 +119,12 @@ export class ProducerQueue<Ack> {
     for (const { reject } of waiting) reject(reason);
   }
 
-  #hasCapacity({ bytes }: QueuedRecord<Ack>): boolean {
+  #hasCapacity({ bytes }: Item): boolean {
     if (this.#heldCount === 0) return true;
     return this.#heldBytes + bytes.length <= this.#limits.bytesMax && this.#heldCount < this.#limits.recordsMax;
   }
 
-  #push(record: QueuedRecord<Ack>): void {
+  #push(record: Item): void {
     this.#records.push(record);
     this.#heldBytes += record.bytes.length;
     this.#heldCount += 1;

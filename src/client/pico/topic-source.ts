@@ -1,0 +1,128 @@
+/**
+ * Plain, long-poll and SSE reads of a whole topic. Each call makes one attempt.
+ *
+ * A plain stream has no topic-wide positions, so it is read as a stream, with positions that this file makes from its sequence
+ * numbers.
+ */
+import { utf8Decoder } from "../../lib/bytes.ts";
+import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
+import type { From } from "../core/stream-handle.ts";
+import { StreamIdentity } from "../core/stream-identity.ts";
+import { pathOf, withQuery } from "../core/stream-path.ts";
+import { isObject, parseJson } from "../core/values.ts";
+import { readFlag, requireText } from "../http/headers.ts";
+import type { Transport } from "../http/transport.ts";
+import type { LiveSource, PageEvents } from "../live/live-reader.ts";
+import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
+import { type SseEvent, SseParser } from "../live/sse-parser.ts";
+import { toSearchParameters } from "../live/start-search.ts";
+import { PICO_TOPIC_HEADERS as NAMES } from "../topic/header-names.ts";
+import { PicoLiveSource } from "./live-source.ts";
+import type { PicoPage, PicoPageOptions } from "./page.ts";
+import { readBinaryTopicPage, readJsonTopicPage, type TopicPage, TopicRecord } from "./topic-page.ts";
+
+/** `stream:<tag>:<seq>`, with an empty tag if it is unknown. */
+const STREAM_POSITION = /^stream:([^:]*):(\d{1,16})$/;
+
+type Parameters = Readonly<Record<string, string | number>>;
+
+export class TopicLiveSource implements LiveSource<string, TopicPage> {
+  readonly #transport: Transport;
+  readonly #name: string;
+  readonly #path: string;
+  readonly #options: PicoPageOptions;
+
+  constructor(transport: Transport, name: string, options: PicoPageOptions) {
+    this.#transport = transport;
+    this.#name = name;
+    this.#path = pathOf(name);
+    this.#options = options;
+  }
+
+  isEmpty(page: TopicPage): boolean {
+    return page.records.length === 0;
+  }
+
+  async readPage(from: From<string>, signal: AbortSignal | undefined): Promise<TopicPage> {
+    if (typeof from === "string" && from !== "start" && from !== "tail") {
+      const { tag, seq } = parseStreamPosition(from);
+      return seq === null ? this.#get({ position: from }, signal) : this.#readStream(tag, (stream) => stream.readPage(seq, signal));
+    }
+    const parameters = typeof from === "object" ? toSearchParameters(from) : { seq: from === "tail" ? "now" : 0 };
+    const { headers } = await this.#transport.attempt({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
+    return headers.has(NAMES.topicVersion)
+      ? this.#get(parameters, signal)
+      : this.#readStream(null, (stream) => stream.readPage(from, signal));
+  }
+
+  longPoll(from: string, signal: AbortSignal | undefined): Promise<TopicPage> {
+    const { tag, seq } = parseStreamPosition(from);
+    if (seq === null) return this.#get({ position: from, live: "long-poll" }, signal);
+    return this.#readStream(tag, (stream) => stream.longPoll(seq, signal));
+  }
+
+  async openEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<TopicPage>> {
+    const { tag, seq } = parseStreamPosition(from);
+    if (seq !== null) {
+      const events = await this.#stream(tag).openEvents(seq, signal);
+      return { next: () => events.next().then((page) => (page === null ? null : toTopicPage(page))), close: () => events.close() };
+    }
+    const path = withQuery(this.#path, { position: from, live: "sse" });
+    const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
+    return new SsePages(response, new SseParser(), readEvents);
+  }
+
+  async #get(parameters: Parameters, signal: AbortSignal | undefined): Promise<TopicPage> {
+    const { recordsMax, bytesMax } = this.#options;
+    const path = withQuery(this.#path, { ...parameters, format: "binary", count: recordsMax, bytes: bytesMax });
+    const { status, headers, body } = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
+    if (!headers.has(NAMES.position) && headers.has(NAMES.nextSeq)) {
+      throw new StreamError(
+        "bad_request",
+        `${this.#name} is a plain stream, and the position is not one of its own; read it from the start`,
+      );
+    }
+    return {
+      next: requireText(headers, NAMES.position),
+      records: status === 204 ? [] : readBinaryTopicPage(body),
+      isUpToDate: readFlag(headers, NAMES.upToDate),
+      isEnd: readFlag(headers, NAMES.closed),
+      streamTag: null,
+    };
+  }
+
+  async #readStream(tag: string | null, read: (stream: PicoLiveSource) => Promise<PicoPage>): Promise<TopicPage> {
+    try {
+      return toTopicPage(await read(this.#stream(tag)));
+    } catch (error) {
+      if (!isStreamError(error, "offset_gone") || error.facts.start === undefined) throw error;
+      throw error.with({ position: streamPosition(tag, error.facts.start) });
+    }
+  }
+
+  #stream(tag: string | null): PicoLiveSource {
+    return new PicoLiveSource(this.#transport, this.#path, new StreamIdentity(this.#name, tag), this.#options);
+  }
+}
+
+function readEvents(data: SseEvent | null, control: SseEvent): TopicPage {
+  const fields = parseJson(utf8Decoder.decode(control.data));
+  if (!isObject(fields) || typeof fields.position !== "string") throw malformed("a control event has no position");
+  const records = data === null ? [] : readJsonTopicPage(utf8Decoder.decode(data.data));
+  return { records, next: fields.position, isUpToDate: fields.up_to_date === true, isEnd: fields.closed === true, streamTag: null };
+}
+
+function toTopicPage({ records, next, isUpToDate, isEnd, streamTag }: PicoPage): TopicPage {
+  const inPartition = records.map((record) => new TopicRecord(0, record));
+  return { records: inPartition, next: streamPosition(streamTag, next), isUpToDate, isEnd, streamTag: null };
+}
+
+function streamPosition(tag: string | null, seq: number): string {
+  return `stream:${tag ?? ""}:${seq}`;
+}
+
+/** `seq` is null for a position that the server made. */
+function parseStreamPosition(position: string): { readonly tag: string | null; readonly seq: number | null } {
+  const [, tag, seq] = STREAM_POSITION.exec(position) ?? [];
+  return { tag: tag || null, seq: seq === undefined ? null : Number(seq) };
+}

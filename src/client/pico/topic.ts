@@ -1,0 +1,134 @@
+/** A topic over the Pico protocol: one name for several streams, with order per key. */
+import { encodePicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
+import type { CallOptions } from "../core/options.ts";
+import { readOutcome, StreamError } from "../core/stream-error.ts";
+import type { FollowOptions, PageReadOptions, ProducerStamp } from "../core/stream-handle.ts";
+import { pathOf } from "../core/stream-path.ts";
+import { toBytes } from "../core/values.ts";
+import type { Transport } from "../http/transport.ts";
+import { followPages, readOnePage } from "../live/live-reader.ts";
+import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
+import { TopicHandle } from "../topic/handle.ts";
+import { PICO_TOPIC_HEADERS } from "../topic/header-names.ts";
+import { TopicProducer, type TopicProducerOptions } from "../topic/producer.ts";
+import type { PicoPageOptions } from "./page.ts";
+import { type PicoRecordInput, toNewRecord } from "./records.ts";
+import { PicoStream } from "./stream.ts";
+import type { TopicPage, TopicRecord } from "./topic-page.ts";
+import { TopicLiveSource } from "./topic-source.ts";
+
+export interface TopicAppendOptions extends CallOptions {
+  /**
+   * Makes the append idempotent, so the client retries it. Keep one request in flight per id; sequence numbers must increase, and
+   * may have gaps. `producer()` manages all this for you.
+   */
+  readonly producer?: ProducerStamp;
+  /**
+   * The partition count to route by. If you repeat a request with the same `producer`, repeat this too, because the topic may have
+   * grown in between.
+   * @default the current count, which costs one more request if `producer` is set
+   */
+  readonly partitions?: number;
+}
+
+export interface TopicReadOptions extends Omit<PageReadOptions<string>, "streamTag">, PicoPageOptions {}
+
+/** The page size limits apply while catching up and to long polls. With `sse`, the server chooses the page size. */
+export interface TopicFollowOptions extends Omit<FollowOptions<string>, "streamTag">, PicoPageOptions {}
+
+export type PicoTopicProducer = TopicProducer<PicoRecordInput>;
+
+/** One segment as a stream that can be read and trimmed. A sealed segment reads as a closed stream. */
+export type TopicSegmentReader = Pick<PicoStream, "name" | "head" | "read" | "follow" | "records" | "trim">;
+
+/** One partition as a stream. Appends go to it whatever their keys. */
+export type TopicPartition = TopicSegmentReader & Pick<PicoStream, "append" | "producer">;
+
+/**
+ * A handle to one topic, returned by `PicoClient.topic`.
+ *
+ * Methods reject with `StreamError`: `not_found` if the topic does not exist, and `unavailable` or `transport` once the retry limits
+ * are reached.
+ *
+ * @example
+ * ```ts
+ * import { PicoClient } from "picomq/client";
+ *
+ * const topic = new PicoClient({ url: "http://127.0.0.1:4437" }).topic("/payments");
+ * await topic.create({ segments: { min: 1, max: 64 } });
+ * await topic.append([{ key: "o1", body: "authorized" }, { key: "o2", body: "declined" }]);
+ * await topic.split(0);
+ * await topic.append({ key: "o1", body: "captured" });
+ * for await (const record of topic.records({ live: "off" })) console.log(record.segment, record.seq, record.text());
+ * ```
+ */
+export class PicoTopic extends TopicHandle {
+  readonly #transport: Transport;
+
+  /** Use `PicoClient.topic` instead of calling this constructor. */
+  constructor(transport: Transport, name: string) {
+    super(transport, PICO_TOPIC_HEADERS, name);
+    this.#transport = transport;
+  }
+
+  /**
+   * Appends one record, or up to 10,000, each to the segment of its key. Resolves once all are durable. The records for one segment
+   * are stored atomically, but the whole batch is not: if an error has `isOutcomeUnknown`, some may be stored. If the response is
+   * lost, the append is retried only if `producer` is set.
+   *
+   * Errors: `closed`, `payload_too_large`, `capacity_exceeded`, `unknown_outcome`. With `producer`, also `fenced` and `stale_sequence`.
+   */
+  async append(records: PicoRecordInput | readonly PicoRecordInput[], options: TopicAppendOptions = {}): Promise<TopicAppendResult> {
+    const list: readonly PicoRecordInput[] = Array.isArray(records) ? records : [records];
+    if (list.length === 0) throw new StreamError("bad_request", "an append needs a record; to close a topic use close()");
+    const body = toBytes(encodePicoBinaryAppend(list.map(toNewRecord)));
+    const { producer, signal } = options;
+    const partitions = options.partitions ?? (producer === undefined ? null : (await this.head(options)).partitions);
+    const request = { method: "POST", path: pathOf(this.name), headers: appendHeaders(producer, partitions), body, signal } as const;
+    const response = await this.#transport.request({ ...request, isRepeatable: producer !== undefined });
+    return readOutcome(() => readTopicAppend(response));
+  }
+
+  /**
+   * Creates a `TopicProducer`, which writes each record exactly once and each key in order, despite network failures, splits and
+   * merges. It sends nothing until the first record.
+   */
+  producer(options: TopicProducerOptions): PicoTopicProducer {
+    return new TopicProducer(this.#transport, this, toNewRecord, options);
+  }
+
+  /**
+   * Reads one page from all segments. A page can be short, or empty, without being up to date.
+   *
+   * Errors: `offset_gone` if records after `from` were trimmed (`facts.position` continues past them); `bad_request` for a position
+   * of another topic.
+   */
+  read(options: TopicReadOptions = {}): Promise<TopicPage> {
+    return readOnePage(this.#transport, new TopicLiveSource(this.#transport, this.name, options), options);
+  }
+
+  /**
+   * Yields pages from all segments up to their tails, then new ones as they arrive, as `PicoStream.follow` does. Each record is
+   * delivered once and each key in order, across splits, merges and broken connections. Save `page.next` to resume in a later run.
+   *
+   * Errors: those of `read`.
+   */
+  follow(options: TopicFollowOptions = {}): AsyncGenerator<TopicPage, void, undefined> {
+    return followPages(this.#transport, new TopicLiveSource(this.#transport, this.name, options), options);
+  }
+
+  /** Like `follow`, but yields single records. Only pages have positions, so use `follow` if you need to resume. */
+  async *records(options: TopicFollowOptions = {}): AsyncGenerator<TopicRecord, void, undefined> {
+    for await (const page of this.follow(options)) yield* page.records;
+  }
+
+  /** Returns a handle to one segment, or partition, without sending a request. Throws `bad_request` if the id is invalid. */
+  segment(id: number): TopicSegmentReader {
+    return new PicoStream(this.#transport, this.name, { segment: id });
+  }
+
+  /** Returns a handle to one partition without sending a request. Throws `bad_request` if the id is invalid. */
+  partition(id: number): TopicPartition {
+    return new PicoStream(this.#transport, this.name, { partition: id });
+  }
+}

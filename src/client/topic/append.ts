@@ -1,0 +1,118 @@
+/** An append to a topic over the Pico protocol: the request, its response, and where each record went. */
+import { type HashRange, partitionOf } from "../../lib/key-hash.ts";
+import { PICO_BINARY_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
+import { malformed } from "../core/stream-error.ts";
+import type { ProducerStamp } from "../core/stream-handle.ts";
+import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
+import { readFlag, readNumber, requireNumber } from "../http/headers.ts";
+import type { HttpResponse } from "../http/transport.ts";
+import { PICO_TOPIC_HEADERS as NAMES } from "./header-names.ts";
+
+export interface TopicAppendResult {
+  /** One part for each segment that got records. */
+  readonly parts: readonly TopicAppendPart[];
+  /** True if every segment had already accepted this producer request, so nothing was written. */
+  readonly isDuplicate: boolean;
+  readonly isClosed: boolean;
+  /** The version of the layout, or null for a plain stream. */
+  readonly version: number | null;
+}
+
+/** The records of an append that went to one segment. They keep their order, and are stored atomically. */
+export interface TopicAppendPart {
+  /** The id of the segment or partition. */
+  readonly segment: number;
+  /** The sequence number of the first record written, or null if the part was a duplicate. */
+  readonly start: number | null;
+  /** The segment's tail after this part. */
+  readonly next: number;
+  /** The server's timestamp for the records, in milliseconds since 1970. Null if `start` is null. */
+  readonly timestampMs: number | null;
+  /** The segment's key hashes. Null unless the append went to several segments of an elastic topic. */
+  readonly range: HashRange | null;
+}
+
+/** A producer's acknowledgement of a durable record. */
+export interface TopicAck {
+  /** The segment or partition that accepted the record. If `seq` is null, the record may be in one of its ancestors. */
+  readonly segment: number;
+  /** The record's sequence number there. Null if an earlier attempt stored some of the batch, which the server does not report again. */
+  readonly seq: number | null;
+  /** The server's timestamp, in milliseconds since 1970. Null if `seq` is null. */
+  readonly timestampMs: number | null;
+}
+
+/** `partitions` is the count that the server routes by, so that a retry goes the same way even if the topic has grown. */
+export function appendHeaders(producer: ProducerStamp | undefined, partitions: number | null): Record<string, string | undefined> {
+  return {
+    "content-type": PICO_BINARY_BATCH_TYPE,
+    [NAMES.partitions]: partitions?.toString(),
+    [NAMES.producerId]: producer?.id,
+    [NAMES.producerEpoch]: producer?.epoch.toString(),
+    [NAMES.producerSeq]: producer?.seq.toString(),
+  };
+}
+
+export function hasSeveralParts({ headers, body }: HttpResponse): boolean {
+  return body.length > 0 && headers.has(NAMES.topicVersion);
+}
+
+/** Also accepts the response of a plain stream. Throws `malformed_answer`. */
+export function readTopicAppend(response: HttpResponse): TopicAppendResult {
+  const { headers, body } = response;
+  const parts = hasSeveralParts(response) ? readParts(body) : [readOnlyPart(headers)];
+  return {
+    parts,
+    isDuplicate: parts.every(({ start }) => start === null),
+    isClosed: readFlag(headers, NAMES.closed),
+    version: readNumber(headers, NAMES.topicVersion),
+  };
+}
+
+function readOnlyPart(headers: Headers): TopicAppendPart {
+  return {
+    segment: readNumber(headers, NAMES.segment) ?? readNumber(headers, NAMES.partition) ?? 0,
+    start: readNumber(headers, NAMES.startSeq),
+    next: requireNumber(headers, NAMES.nextSeq),
+    timestampMs: readNumber(headers, NAMES.timestamp),
+    range: null,
+  };
+}
+
+function readParts(body: Uint8Array): TopicAppendPart[] {
+  const items = parseJson(new TextDecoder().decode(body));
+  if (!Array.isArray(items) || items.length === 0 || !items.every(isObject)) throw malformed("the response is not a list of parts");
+  return items.map((item) => {
+    const lo = readOptionalInteger(item, "lo");
+    return {
+      segment: readInteger(item, "segment"),
+      start: readOptionalInteger(item, "start_seq"),
+      next: readInteger(item, "next_seq"),
+      timestampMs: readOptionalInteger(item, "timestamp"),
+      range: lo === null ? null : { lo, hi: readInteger(item, "hi") },
+    };
+  });
+}
+
+/** Returns an acknowledgement for each record of a batch, given their hashes in request order. Throws `malformed_answer`. */
+export function acksOf(parts: readonly TopicAppendPart[], hashes: readonly number[], partitions: number | null): TopicAck[] {
+  const holds = ({ segment, range }: TopicAppendPart, hash: number): boolean => {
+    if (parts.length === 1) return true;
+    return range === null ? partitionOf(hash, partitions ?? 1) === segment : range.lo <= hash && hash < range.hi;
+  };
+  const acks = new Array<TopicAck | undefined>(hashes.length);
+  // A merge during the request makes ranges overlap. A part that wrote every record in its range knows their positions.
+  for (const part of parts) {
+    const { segment, start, next, timestampMs } = part;
+    const members: number[] = [];
+    for (const [index, hash] of hashes.entries()) if (holds(part, hash)) members.push(index);
+    for (const [rank, index] of members.entries()) {
+      if (start !== null && next - start === members.length) acks[index] = { segment, seq: start + rank, timestampMs };
+      else acks[index] ??= { segment, seq: null, timestampMs: null };
+    }
+  }
+  return Array.from(acks, (ack) => {
+    if (ack === undefined) throw malformed("the parts in the response do not cover every record of the append");
+    return ack;
+  });
+}

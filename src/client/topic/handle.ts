@@ -1,0 +1,200 @@
+/** The operations on a whole topic that both listeners serve: everything except appends and reads. */
+import { utf8Encoder } from "../../lib/bytes.ts";
+import type { CallOptions } from "../core/options.ts";
+import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
+import type { Retention } from "../core/stream-handle.ts";
+import { pathOf, withQuery } from "../core/stream-path.ts";
+import { deleteStream } from "../http/delete-stream.ts";
+import { readFlag, readNumber, requireText } from "../http/headers.ts";
+import { checkRetentionApplied, getSettings, patchSettings, readRetention, retentionHeaders } from "../http/stream-settings.ts";
+import type { HttpRequest, Transport } from "../http/transport.ts";
+import type { DURABLE_STREAMS_TOPIC_HEADERS, PICO_TOPIC_HEADERS } from "./header-names.ts";
+import { readLayout, type TopicLayout } from "./layout.ts";
+import { shapeOf, type TopicSettings, type TopicSettingsChanges, type TopicShape, toTopicSettings } from "./settings.ts";
+
+type HeaderNames = typeof PICO_TOPIC_HEADERS | typeof DURABLE_STREAMS_TOPIC_HEADERS;
+
+/** Give either `partitions` or `segments`. */
+export interface TopicCreateOptions extends CallOptions {
+  /** Creates a partitioned topic with 2 to 1,024 partitions, or a plain stream for 1. */
+  readonly partitions?: number;
+  /** Creates an elastic topic that splits and merges within these bounds, 1 to 256. A number sets both. */
+  readonly segments?: number | { readonly min: number; readonly max: number };
+  /** @default "application/octet-stream" */
+  readonly contentType?: string;
+  /** Trims records that are older than this many milliseconds. @default no limit */
+  readonly retentionMs?: number;
+  /** Trims all but the newest records that hold this many bytes, in each segment. @default no limit */
+  readonly retentionBytes?: number;
+}
+
+export interface TopicState extends TopicShape, Retention {
+  readonly contentType: string;
+  readonly isClosed: boolean;
+  /** The version of the layout, or null for a plain stream. */
+  readonly version: number | null;
+}
+
+export interface TopicCreateResult extends TopicState {
+  /** False if the topic already existed with the same settings. */
+  readonly isNew: boolean;
+}
+
+export interface TopicDescribeOptions extends CallOptions {
+  /** Leaves out the sealed segments. @default false */
+  readonly activeOnly?: boolean;
+}
+
+export class TopicHandle {
+  readonly #transport: Transport;
+  readonly #names: HeaderNames;
+  readonly #path: string;
+
+  constructor(
+    transport: Transport,
+    names: HeaderNames,
+    /** The topic's name, with a leading slash and without percent-encoding. */
+    readonly name: string,
+  ) {
+    this.#transport = transport;
+    this.#names = names;
+    this.#path = pathOf(name);
+  }
+
+  /**
+   * Creates the topic. Also succeeds if it already exists with the same settings.
+   *
+   * Errors: `conflict` if it exists with other settings; `bad_request` for invalid options; `unsupported` if the server is too old.
+   */
+  async create(options: TopicCreateOptions): Promise<TopicCreateResult> {
+    const { partitions, segments, signal } = options;
+    if ((partitions === undefined) === (segments === undefined)) {
+      throw new StreamError("bad_request", "a topic needs either partitions or segments, such as { segments: { min: 1, max: 64 } }");
+    }
+    const headers = {
+      "content-type": options.contentType ?? "application/octet-stream",
+      [this.#names.partitions]: partitions?.toString(),
+      [this.#names.segments]: typeof segments === "object" ? `${segments.min}..${segments.max}` : segments?.toString(),
+      ...retentionHeaders(this.#names, options),
+    };
+    const response = await this.#transport.request({ method: "PUT", path: this.#path, headers, isRepeatable: true, signal });
+    const state = readOutcome(() => readState(this.#names, response.headers));
+    if (state.kind === "stream" && partitions !== 1) {
+      throw new StreamError("unsupported", `the server does not support topics, so ${this.name} exists as a stream; upgrade the server`);
+    }
+    checkRetentionApplied(this.name, options, state);
+    return { isNew: response.status === 201, ...state };
+  }
+
+  /** Returns the topic's kind, size, content type and retention. */
+  async head({ signal }: CallOptions = {}): Promise<TopicState> {
+    const { headers } = await this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
+    return readState(this.#names, headers);
+  }
+
+  /**
+   * Returns the segments with their key ranges, owners and load, and the latest decisions to split or merge.
+   *
+   * Errors: `unsupported` if the server is too old.
+   */
+  describe({ activeOnly = false, signal }: TopicDescribeOptions = {}): Promise<TopicLayout> {
+    return this.#requestLayout({ method: "GET", path: layoutPath(this.#path, activeOnly), isRepeatable: true, signal });
+  }
+
+  /**
+   * Splits an active segment of an elastic topic in two, and returns the new layout.
+   *
+   * Errors: `not_found` for an unknown segment; `conflict` if it is sealed or the topic has its maximum of segments; `bad_request`
+   * if the topic is not elastic.
+   */
+  split(segment: number, options: CallOptions = {}): Promise<TopicLayout> {
+    return this.#reshape({ split: segment }, [segment], options);
+  }
+
+  /**
+   * Merges two active segments whose key ranges are adjacent, and returns the new layout.
+   *
+   * Errors: as for `split`, with the minimum of segments; `bad_request` if the ranges are not adjacent.
+   */
+  merge(first: number, second: number, options: CallOptions = {}): Promise<TopicLayout> {
+    return this.#reshape({ merge: [first, second] }, [first, second], options);
+  }
+
+  /** Returns the topic's size, retention and policy. */
+  async settings({ signal }: CallOptions = {}): Promise<TopicSettings> {
+    return toTopicSettings(await getSettings(this.#transport, this.#path, signal));
+  }
+
+  /**
+   * Changes the given settings, keeps the others, and returns them all.
+   *
+   * Errors: `bad_request` for an invalid value, fewer partitions, or a setting that this kind of topic does not have.
+   */
+  async updateSettings(changes: TopicSettingsChanges, { signal }: CallOptions = {}): Promise<TopicSettings> {
+    return toTopicSettings(await patchSettings(this.#transport, this.#path, changes, signal));
+  }
+
+  /** Closes every segment permanently; the records stay readable. Closing the topic again succeeds. */
+  async close({ signal }: CallOptions = {}): Promise<void> {
+    const headers = { [this.#names.closed]: "true" };
+    await this.#transport.request({ method: "POST", path: this.#path, headers, isRepeatable: true, signal });
+  }
+
+  /** Deletes the topic. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */
+  delete({ signal }: CallOptions = {}): Promise<boolean> {
+    return deleteStream(this.#transport, this.#path, signal);
+  }
+
+  /** A retry is harmless, because a segment is sealed only once and its id is never reused. */
+  async #reshape(order: object, parents: readonly number[], { signal }: CallOptions): Promise<TopicLayout> {
+    const path = layoutPath(this.#path, false);
+    const headers = { "content-type": "application/json" };
+    const body = utf8Encoder.encode(JSON.stringify(order));
+    try {
+      return await this.#requestLayout({ method: "POST", path, headers, body, isRepeatable: true, signal });
+    } catch (error) {
+      if (!isStreamError(error, "conflict") || !error.isOutcomeUnknown) throw error;
+      // An attempt whose response was lost may have sealed the parents.
+      const layout = await this.#requestLayout({ method: "GET", path, isRepeatable: true, signal });
+      const isChild = (ids: readonly number[]) => ids.length === parents.length && parents.every((id) => ids.includes(id));
+      if (layout.segments.some((segment) => isChild(segment.parents))) return layout;
+      throw error;
+    }
+  }
+
+  async #requestLayout(request: HttpRequest): Promise<TopicLayout> {
+    try {
+      return readLayout((await this.#transport.request(request)).body);
+    } catch (error) {
+      if (request.method !== "GET" || !isStreamError(error, "not_found")) throw error;
+      // A server without the route also responds with 404. If it is the topic that is missing, this request reports that.
+      await this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal: request.signal });
+      throw new StreamError("unsupported", "the server does not support topics; upgrade it", { cause: error });
+    }
+  }
+}
+
+export function layoutPath(topicPath: string, activeOnly: boolean): string {
+  return withQuery(`/_sys/topics${topicPath}`, { state: activeOnly ? "active" : undefined });
+}
+
+function readState(names: HeaderNames, headers: Headers): TopicState {
+  const version = readNumber(headers, names.topicVersion);
+  // Throws if the listener speaks another protocol.
+  if (version === null) requireText(headers, "nextSeq" in names ? names.nextSeq : names.nextOffset);
+  return {
+    ...(version === null ? shapeOf(1, null, null) : readShape(names, headers)),
+    contentType: headers.get("content-type") ?? "application/octet-stream",
+    isClosed: readFlag(headers, names.closed),
+    version,
+    ...readRetention(names, headers),
+  };
+}
+
+function readShape(names: HeaderNames, headers: Headers): TopicShape {
+  const partitions = readNumber(headers, names.partitions);
+  if (partitions !== null) return shapeOf(partitions, null, null);
+  const [, min, max = min] = /^(\d+)(?:\.\.(\d+))?$/.exec(headers.get(names.segments) ?? "") ?? [];
+  if (min === undefined) throw malformed(`the response has neither ${names.partitions} nor a valid ${names.segments} header`);
+  return shapeOf(null, Number(min), Number(max));
+}

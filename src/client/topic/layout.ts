@@ -1,0 +1,127 @@
+/** The document of `/_sys/topics/{name}`: a topic's segments, their owners and the latest decisions. */
+import { malformed } from "../core/stream-error.ts";
+import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
+import type { TopicKind } from "./settings.ts";
+
+export interface TopicLayout {
+  readonly name: string;
+  /** Distinguishes this topic from a later one with the same name. */
+  readonly id: number;
+  readonly kind: TopicKind;
+  /** Increases whenever the topic splits, merges or grows. */
+  readonly version: number;
+  readonly isClosed: boolean;
+  /** Null unless the topic is elastic. */
+  readonly minSegments: number | null;
+  readonly maxSegments: number | null;
+  /** The segments or partitions, ascending by id. */
+  readonly segments: readonly TopicSegment[];
+  /** The number of older sealed segments that `segments` leaves out. */
+  readonly omittedSegments: number;
+  /** The latest splits and merges, and those that were skipped, newest first. */
+  readonly decisions: readonly TopicDecision[];
+}
+
+export interface TopicSegment {
+  readonly id: number;
+  /** A sealed segment takes no appends; its children continue its keys. */
+  readonly state: "active" | "sealed";
+  /** The segment holds the keys whose 32-bit hash is in `[lo, hi)`. Null for a partition. */
+  readonly lo: number | null;
+  readonly hi: number | null;
+  readonly parents: readonly number[];
+  readonly children: readonly number[];
+  /** The id of the node that serves the segment, or null if there is none at the moment. */
+  readonly owner: number | null;
+  /** The owner's URL. Null if there is no owner, or if nodes proxy requests instead of redirecting them. */
+  readonly address: string | null;
+  /** Recent appends, or null if unknown. */
+  readonly load: { readonly recordsPerSec: number; readonly bytesPerSec: number } | null;
+  /** The first readable sequence number. */
+  readonly startSeq: number | null;
+  /** The sequence number after the last record of a sealed segment. */
+  readonly finalSeq: number | null;
+  readonly createdAtMs: number | null;
+  readonly sealedAtMs: number | null;
+  /** Why the split or merge that created the segment happened. */
+  readonly reason: string | null;
+}
+
+export interface TopicDecision {
+  readonly atMs: number;
+  readonly action: "split" | "merge";
+  readonly outcome: "done" | "skipped";
+  readonly segments: readonly number[];
+  /** Empty if the action was skipped. */
+  readonly children: readonly number[];
+  readonly reason: string;
+}
+
+type JsonObject = Readonly<Record<string, unknown>>;
+
+/** Throws `malformed_answer`. */
+export function readLayout(body: Uint8Array): TopicLayout {
+  const document = parseJson(new TextDecoder().decode(body));
+  if (!isObject(document) || typeof document.name !== "string") throw malformed("the response is not a topic's layout");
+  return {
+    name: document.name,
+    id: readInteger(document, "id"),
+    kind: readChoice(document, "kind", ["elastic", "partitioned", "stream"]),
+    version: readOptionalInteger(document, "version") ?? 0,
+    isClosed: document.closed === true,
+    minSegments: readOptionalInteger(document, "minSegments"),
+    maxSegments: readOptionalInteger(document, "maxSegments"),
+    segments: readObjects(document, "segments").map(readSegment),
+    omittedSegments: readOptionalInteger(document, "omittedSegments") ?? 0,
+    decisions: readObjects(document, "decisions").map(readDecision),
+  };
+}
+
+function readSegment(item: JsonObject): TopicSegment {
+  const { owner, address, load, reason } = item;
+  return {
+    id: readInteger(item, "id"),
+    state: readChoice(item, "state", ["active", "sealed"]),
+    lo: readOptionalInteger(item, "lo"),
+    hi: readOptionalInteger(item, "hi"),
+    parents: readIds(item, "parents"),
+    children: readIds(item, "children"),
+    owner: typeof owner === "number" ? owner : null,
+    address: typeof address === "string" ? address : null,
+    load: isObject(load) ? { recordsPerSec: Number(load.recordsPerSec), bytesPerSec: Number(load.bytesPerSec) } : null,
+    startSeq: readOptionalInteger(item, "startSeq"),
+    finalSeq: readOptionalInteger(item, "finalSeq"),
+    createdAtMs: readOptionalInteger(item, "createdAtMs"),
+    sealedAtMs: readOptionalInteger(item, "sealedAtMs"),
+    reason: typeof reason === "string" ? reason : null,
+  };
+}
+
+function readDecision(item: JsonObject): TopicDecision {
+  return {
+    atMs: readInteger(item, "atMs"),
+    action: readChoice(item, "action", ["split", "merge"]),
+    outcome: readChoice(item, "outcome", ["done", "skipped"]),
+    segments: readIds(item, "segments"),
+    children: readIds(item, "children"),
+    reason: typeof item.reason === "string" ? item.reason : "",
+  };
+}
+
+function readChoice<const Choice extends string>(item: JsonObject, name: string, choices: readonly Choice[]): Choice {
+  const choice = choices.find((candidate) => candidate === item[name]);
+  if (choice === undefined) throw malformed(`invalid ${name} ${JSON.stringify(item[name])}: expected one of ${choices.join(", ")}`);
+  return choice;
+}
+
+function readObjects(item: JsonObject, name: string): readonly JsonObject[] {
+  const list = item[name];
+  if (Array.isArray(list) && list.every(isObject)) return list;
+  throw malformed(`${name} is not an array of objects`);
+}
+
+function readIds(item: JsonObject, name: string): readonly number[] {
+  const list = item[name];
+  if (Array.isArray(list) && list.every(Number.isSafeInteger)) return list;
+  throw malformed(`${name} is not an array of segment ids`);
+}

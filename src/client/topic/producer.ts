@@ -1,0 +1,299 @@
+/**
+ * An idempotent, batching writer for a topic. It writes each record exactly once, and each key's records in order.
+ *
+ * - A record passes through the queue, which bounds memory; the backlog, which cuts batches by segment; and a lane, which sends one.
+ * - The first rejection, or an outage that outlasts the retry limits, fails the producer. No further batch starts, and those in
+ *   flight have other keys, so no record is ever stored after a missing one of its key.
+ * - `flush` and `close` report a failure only after the batches in flight have ended, so a successor cannot overtake them.
+ */
+
+import type { NewRecord } from "../../engine/records/record.ts";
+import { hashKey } from "../../lib/key-hash.ts";
+import { PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
+import { encodePicoNewRecord } from "../../protocol/codec/pico-binary-batch.ts";
+import type { ClientTimer } from "../core/environment.ts";
+import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS, PRODUCER_CALLS_WAITING_MAX, PRODUCER_QUEUE_BYTES } from "../core/limits.ts";
+import { readOutcome, StreamError } from "../core/stream-error.ts";
+import type { Transport } from "../http/transport.ts";
+import { checkProducerOptions, invalidOption, isIntegerIn } from "../producer/option-checks.ts";
+import type { ProducerOptions } from "../producer/producer.ts";
+import { ProducerQueue, type QueuedRecord } from "../producer/queue.ts";
+import { acksOf, type TopicAck, type TopicAppendResult } from "./append.ts";
+import { type BacklogRecord, type Batch, TopicBacklog } from "./backlog.ts";
+import type { TopicHandle } from "./handle.ts";
+import type { KeyMap } from "./key-map.ts";
+import { ProducerLanes, type StoredBatch } from "./lanes.ts";
+import { TopicRouter } from "./router.ts";
+
+const LANES_DEFAULT = 16;
+const LANES_MAX = 256;
+/** Enough for a full batch in every lane, and several more behind each. */
+const QUEUE_RECORDS_DEFAULT = 64_000;
+
+type SharedOption = "lingerMs" | "batchBytesMax" | "batchRecordsMax" | "queueBytesMax" | "retry" | "signal";
+
+export interface TopicProducerOptions extends Pick<ProducerOptions, SharedOption> {
+  /** Identifies the writer across restarts: 1 to 1,020 bytes. Its lanes use the producer ids `ID#0`, `ID#1` and so on. */
+  readonly id: string;
+  /**
+   * Must be higher each time the writer starts. Without it the producer claims an epoch, as a stream's producer does with `claim`.
+   * @default derived from the clock
+   */
+  readonly epoch?: number;
+  /** Lets independent writers use this id concurrently, as for a stream's producer. Cannot be combined with `epoch`. @default false */
+  readonly isShared?: boolean;
+  /** Maximum number of requests in flight, 1 to 256. Each needs a producer id, and a segment remembers at most 10,000. @default 16 */
+  readonly lanesMax?: number;
+  /** Maximum records queued or in flight. @default 64000 */
+  readonly queueRecordsMax?: number;
+  /** Called for each request that the topic accepted, with the number of records in it. Requests finish in any order. */
+  readonly onBatch?: (result: TopicAppendResult, count: number) => void;
+}
+
+type PendingRecord = QueuedRecord<TopicAck> & BacklogRecord;
+
+interface FlushWaiter {
+  readonly count: number;
+  readonly resolve: () => void;
+  readonly reject: (reason: unknown) => void;
+}
+
+/**
+ * An idempotent, batching writer, created by `PicoTopic.producer`.
+ *
+ * @example
+ * ```ts
+ * import { PicoClient } from "picomq/client";
+ *
+ * const topic = new PicoClient({ url: "http://127.0.0.1:4437" }).topic("/clicks");
+ * await topic.create({ partitions: 4 });
+ * const producer = topic.producer({ id: "web-1" });
+ * for (let click = 0; click < 1000; click++) await producer.write({ key: `user-${click % 50}`, body: `click ${click}` });
+ * const { segment, seq } = await producer.append({ key: "user-7", body: "logout" }); // waits until it is durable
+ * console.log(`stored in partition ${segment} at ${seq}`);
+ * await producer.close();
+ * ```
+ */
+export class TopicProducer<Input> {
+  readonly id: string;
+  readonly #transport: Transport;
+  readonly #topic: TopicHandle;
+  readonly #toRecord: (input: Input) => NewRecord;
+  readonly #options: TopicProducerOptions;
+  readonly #queue: ProducerQueue<PendingRecord>;
+  readonly #router: TopicRouter;
+  readonly #lanes: ProducerLanes;
+  readonly #onAbort = () => this.#fail(this.#options.signal?.reason);
+  /** Null until the first layout has arrived. */
+  #backlog: TopicBacklog<PendingRecord> | null = null;
+  #inFlightCount = 0;
+  /** Running totals of the records accepted from callers and of those acknowledged. */
+  #acceptedCount = 0;
+  #settledCount = 0;
+  /** The lowest ordinal of a record that has failed. */
+  #firstFailed = Number.POSITIVE_INFINITY;
+  /** Ascending by count. */
+  readonly #flushWaiters: FlushWaiter[] = [];
+  #isDispatchDue = false;
+  /** While this runs, only full batches are sent. */
+  #lingerTimer: ClientTimer | null = null;
+  #failure: { readonly reason: unknown } | null = null;
+  #closed: Promise<void> | null = null;
+
+  /** Use `PicoTopic.producer` instead of calling this constructor. */
+  constructor(transport: Transport, topic: TopicHandle, toRecord: (input: Input) => NewRecord, options: TopicProducerOptions) {
+    checkOptions(options);
+    this.id = options.id;
+    this.#transport = transport;
+    this.#topic = topic;
+    this.#toRecord = toRecord;
+    this.#options = options;
+    this.#queue = new ProducerQueue({
+      bytesMax: options.queueBytesMax ?? PRODUCER_QUEUE_BYTES,
+      recordsMax: options.queueRecordsMax ?? QUEUE_RECORDS_DEFAULT,
+      waitingMax: PRODUCER_CALLS_WAITING_MAX,
+    });
+    this.#router = new TopicRouter(transport, topic.name, { onLayout: (map) => this.#remap(map), onGone: (error) => this.#fail(error) });
+    this.#lanes = new ProducerLanes(transport, this.#router, options);
+    if (options.signal?.aborted) this.#failure = { reason: options.signal.reason };
+    else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
+  }
+
+  /** The current epoch. Unless you supplied it, it may change until the first acknowledgement. */
+  get epoch(): number {
+    return this.#lanes.epoch;
+  }
+
+  /** The number of records accepted but not yet acknowledged. */
+  get pendingCount(): number {
+    return this.#acceptedCount - this.#settledCount;
+  }
+
+  /** The number of records, counted from the first one written, that are all durable. Later records of other keys may be durable too. */
+  get durableCount(): number {
+    const unsorted = this.#queue.count + this.#queue.waitingCount;
+    return Math.min(this.#acceptedCount - unsorted, this.#backlog?.oldestOrdinal ?? 0, this.#firstFailed);
+  }
+
+  /**
+   * Queues a record. Resolves once it is queued, not when it is durable; use `flush` for that. Rejects with `producer_closed`,
+   * `queue_full`, or the error that failed the producer.
+   */
+  async write(input: Input): Promise<void> {
+    await this.#enqueue(input, null);
+  }
+
+  /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
+  append(input: Input): Promise<TopicAck> {
+    return new Promise((resolve, reject) => {
+      this.#enqueue(input, { resolve, reject }).catch(reject);
+    });
+  }
+
+  /** Resolves once all earlier records are durable, without waiting for `lingerMs`. Rejects with the error that failed the producer. */
+  flush(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#flushWaiters.push({ count: this.#acceptedCount, resolve, reject });
+      this.#dispatch();
+      this.#notifyFlushWaiters();
+    });
+  }
+
+  /** Stops accepting records and resolves once all are durable. With `closeTopic`, then closes the topic. Later calls return the same. */
+  close({ closeTopic = false }: { readonly closeTopic?: boolean } = {}): Promise<void> {
+    this.#closed ??= this.#finish(closeTopic);
+    return this.#closed;
+  }
+
+  /** Calls `close` without closing the topic. Supports `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #finish(closeTopic: boolean): Promise<void> {
+    const { signal } = this.#options;
+    try {
+      await this.flush();
+      if (closeTopic) await this.#topic.close(signal === undefined ? {} : { signal });
+    } finally {
+      this.#stopBackgroundWork();
+    }
+  }
+
+  #enqueue(input: Input, waiter: PendingRecord["waiter"]): Promise<void> {
+    if (this.#failure !== null) throw this.#failure.reason;
+    if (this.#closed !== null) throw new StreamError("producer_closed", `producer ${this.id} was closed and accepts no more records`);
+    const record = this.#toRecord(input);
+    const hash = record.key === null ? null : hashKey(record.key);
+    const queued = this.#queue.add({ bytes: encodePicoNewRecord(record), hash, ordinal: this.#acceptedCount, waiter });
+    this.#acceptedCount += 1;
+    if (this.#acceptedCount === 1) this.#router.load(this.#options.retry).catch((error: unknown) => this.#fail(error));
+    this.#scheduleDispatch();
+    return queued;
+  }
+
+  /** Lets more records join the batch, at least until the caller's synchronous code has finished. */
+  #scheduleDispatch(): void {
+    const { lingerMs = 0 } = this.#options;
+    if (lingerMs > 0) {
+      this.#lingerTimer ??= this.#transport.seams.clock.schedule(lingerMs, () => {
+        this.#lingerTimer = null;
+        this.#dispatch();
+      });
+    }
+    if (this.#isDispatchDue) return;
+    this.#isDispatchDue = true;
+    void Promise.resolve().then(() => {
+      this.#isDispatchDue = false;
+      this.#dispatch();
+    });
+  }
+
+  #remap(map: KeyMap): void {
+    const { batchBytesMax: bytesMax = PRODUCER_BATCH_BYTES, batchRecordsMax: recordsMax = PRODUCER_BATCH_RECORDS } = this.#options;
+    if (this.#backlog === null) this.#backlog = new TopicBacklog(map, { bytesMax, recordsMax });
+    else this.#backlog.remap(map);
+    this.#dispatch();
+  }
+
+  #dispatch(): void {
+    const backlog = this.#backlog;
+    if (backlog === null || this.#failure !== null) return;
+    for (const record of this.#queue.take(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)) backlog.add(record);
+    const { lanesMax = LANES_DEFAULT, isShared = false } = this.#options;
+    const isLingering = this.#lingerTimer !== null && this.#flushWaiters.length === 0 && this.#queue.waitingCount === 0;
+    while (this.#inFlightCount < lanesMax) {
+      // Each segment fences by itself. A batch that only some of its segments reject could not be resent in a higher epoch.
+      const batch = backlog.take(isShared ? Number.POSITIVE_INFINITY : lanesMax - this.#inFlightCount, isLingering);
+      if (batch === null) return;
+      void this.#send(backlog, batch);
+    }
+  }
+
+  async #send(backlog: TopicBacklog<PendingRecord>, batch: Batch<PendingRecord>): Promise<void> {
+    const { partitions } = backlog.map;
+    this.#inFlightCount += 1;
+    try {
+      const stored = await this.#lanes.send(batch.records, partitions);
+      if (stored === null && this.#failure !== null) throw this.#failure.reason;
+      if (stored === null) backlog.halve(batch);
+      else this.#settle(backlog, batch, stored, partitions);
+    } catch (error) {
+      // The batch stays in the backlog, where it keeps its keys locked.
+      for (const { waiter } of batch.records) waiter?.reject(error);
+      this.#fail(error);
+    }
+    this.#inFlightCount -= 1;
+    this.#dispatch();
+    this.#notifyFlushWaiters();
+  }
+
+  #settle(backlog: TopicBacklog<PendingRecord>, batch: Batch<PendingRecord>, stored: StoredBatch, partitions: number | null): void {
+    const { records } = batch;
+    if (records.some(({ waiter }) => waiter !== null)) {
+      const hashes = records.map(({ hash }) => hash ?? stored.keylessHash);
+      const acks = readOutcome(() => acksOf(stored.result.parts, hashes, partitions));
+      for (const [index, ack] of acks.entries()) records[index]?.waiter?.resolve(ack);
+    }
+    backlog.settle(batch);
+    this.#settledCount += records.length;
+    if (this.#failure === null) this.#queue.release(records);
+    this.#options.onBatch?.(stored.result, records.length);
+  }
+
+  #notifyFlushWaiters(): void {
+    if (this.#flushWaiters.length === 0) return;
+    if (this.#failure !== null) {
+      if (this.#inFlightCount === 0) for (const { reject } of this.#flushWaiters.splice(0)) reject(this.#failure.reason);
+      return;
+    }
+    const { durableCount } = this;
+    const flushedCount = this.#flushWaiters.filter(({ count }) => count <= durableCount).length;
+    for (const { resolve } of this.#flushWaiters.splice(0, flushedCount)) resolve();
+  }
+
+  #fail(reason: unknown): void {
+    if (this.#failure !== null) return;
+    this.#failure = { reason };
+    this.#firstFailed = this.#acceptedCount - this.#queue.count - this.#queue.waitingCount;
+    this.#queue.fail(reason);
+    for (const { waiter, ordinal } of this.#backlog?.drain() ?? []) {
+      this.#firstFailed = Math.min(this.#firstFailed, ordinal);
+      waiter?.reject(reason);
+    }
+    this.#stopBackgroundWork();
+    this.#notifyFlushWaiters();
+  }
+
+  #stopBackgroundWork(): void {
+    this.#router.stop();
+    this.#lingerTimer?.cancel();
+    this.#options.signal?.removeEventListener("abort", this.#onAbort);
+  }
+}
+
+function checkOptions(options: TopicProducerOptions): void {
+  checkProducerOptions(options, PRODUCER_ID_BYTES_MAX - `#${LANES_MAX - 1}`.length);
+  if (!isIntegerIn(options.lanesMax ?? 1, 1, LANES_MAX)) throw invalidOption("lanesMax", `1 to ${LANES_MAX}`);
+  if (options.isShared === true && options.epoch !== undefined) throw invalidOption("epoch", "omitted if the id is shared");
+}

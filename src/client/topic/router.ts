@@ -1,0 +1,168 @@
+/**
+ * Keeps a topic producer's copy of the layout current, and chooses the node for each request. Any node accepts any append, so a
+ * stale layout costs a hop and nothing else.
+ */
+
+import type { RetryOptions } from "../core/retry.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
+import { pathOf } from "../core/stream-path.ts";
+import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";
+import { layoutPath } from "./handle.ts";
+import { type KeyMap, keyMapOf, SINGLE_STREAM } from "./key-map.ts";
+import { readLayout, type TopicLayout } from "./layout.ts";
+
+/** The layout is fetched at most this often, unless a response shows a version that no earlier one did. */
+const REFRESH_INTERVAL_MS = 250;
+/** An address that gave no response is avoided for this long. */
+const UNREACHABLE_MS = 30_000;
+
+export interface RouterListener {
+  onLayout(map: KeyMap): void;
+  /** The topic was deleted and recreated. */
+  onGone(error: StreamError): void;
+}
+
+/** A node's URL, or undefined for the one that the client was given. */
+type Address = string | undefined;
+
+export class TopicRouter {
+  readonly #transport: Transport;
+  readonly #name: string;
+  readonly #path: string;
+  readonly #listener: RouterListener;
+  readonly #stopped = new AbortController();
+  #map = SINGLE_STREAM;
+  #topicId: number | null = null;
+  /** The usable addresses in the layout. */
+  #addresses: ReadonlySet<string> = new Set();
+  /**
+   * Addresses are used only in a cluster. A single node may advertise one that is wrong for this client, behind a port mapping for
+   * example, and that even leads to another server.
+   */
+  #isCluster = false;
+  /** When each address last gave no response. */
+  readonly #failedMs = new Map<Address, number>();
+  #isRefreshing = false;
+  #refreshedMs = Number.NEGATIVE_INFINITY;
+  /** The highest version that has caused a refresh. */
+  #requestedVersion = -1;
+
+  constructor(transport: Transport, name: string, listener: RouterListener) {
+    this.#transport = transport;
+    this.#name = name;
+    this.#path = pathOf(name);
+    this.#listener = listener;
+  }
+
+  /** Fetches the first layout, with retries. Throws `not_found` if the topic does not exist. */
+  async load(retry: RetryOptions | undefined): Promise<void> {
+    const { signal } = this.#stopped;
+    const budget = this.#transport.budget(retry);
+    for (;;) {
+      try {
+        return await this.#fetchFirstLayout(signal);
+      } catch (error) {
+        await budget.again(error, signal);
+      }
+    }
+  }
+
+  /** Makes one attempt to append, at the owner of `hash` if possible. */
+  async append(hash: number, request: Pick<HttpRequest, "headers" | "body" | "signal">): Promise<HttpResponse> {
+    const owner = this.#map.owners[this.#map.indexOf(hash)]?.address ?? undefined;
+    try {
+      const response = await this.#attempt({ ...request, method: "POST", path: this.#path, isRepeatable: true }, owner);
+      this.#isCluster ||= response.isRedirected;
+      if (response.isRedirected) this.#refresh();
+      return response;
+    } catch (error) {
+      // The segment may have moved to another node.
+      if (isStreamError(error) && error.isRetryable) this.#refresh();
+      throw error;
+    }
+  }
+
+  /** Fetches the layout in the background if a response shows another version. */
+  noteVersion(version: number | null): void {
+    if (version === this.#map.version || this.#isRefreshing) return;
+    if ((version ?? -1) > this.#requestedVersion) this.#refreshedMs = Number.NEGATIVE_INFINITY;
+    this.#requestedVersion = Math.max(this.#requestedVersion, version ?? -1);
+    this.#refresh();
+  }
+
+  /** Aborts any request for the layout. */
+  stop(): void {
+    this.#stopped.abort();
+  }
+
+  async #fetchFirstLayout(signal: AbortSignal): Promise<void> {
+    try {
+      this.#adopt(await this.#fetchLayout());
+    } catch (error) {
+      if (!isStreamError(error, "not_found")) throw error;
+      // A server without topics also responds with 404. If it is the name that is missing, this request reports that.
+      await this.#transport.attempt({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
+      this.#listener.onLayout(SINGLE_STREAM);
+    }
+  }
+
+  async #fetchLayout(): Promise<TopicLayout> {
+    const request = { method: "GET", path: layoutPath(this.#path, true), isRepeatable: true, signal: this.#stopped.signal } as const;
+    return readLayout((await this.#attempt(request, undefined)).body);
+  }
+
+  #refresh(): void {
+    if (this.#isRefreshing || this.#nowMs() - this.#refreshedMs < REFRESH_INTERVAL_MS) return;
+    this.#isRefreshing = true;
+    void this.#fetchLayout()
+      .then((layout) => this.#adopt(layout))
+      // Appends work with the old layout, report any lasting failure themselves, and cause the next refresh.
+      .catch(() => undefined)
+      .finally(() => {
+        this.#isRefreshing = false;
+        this.#refreshedMs = this.#nowMs();
+      });
+  }
+
+  #adopt(layout: TopicLayout): void {
+    this.#topicId ??= layout.id;
+    if (layout.id !== this.#topicId) {
+      this.#listener.onGone(new StreamError("gone", `topic ${this.#name} was deleted and recreated since the producer started`));
+      return;
+    }
+    const map = keyMapOf(layout);
+    // The responding node may lag behind the one that sent the current layout.
+    if ((map.version ?? -1) < (this.#map.version ?? -1)) return;
+    const addresses = new Set(map.owners.flatMap(({ address }) => address ?? []));
+    this.#addresses = new Set([...addresses].filter((address) => this.#transport.isUsableAddress(address)));
+    this.#isCluster ||= addresses.size > 1;
+    for (const address of this.#failedMs.keys()) if (address !== undefined && !addresses.has(address)) this.#failedMs.delete(address);
+    this.#map = map;
+    this.#listener.onLayout(map);
+  }
+
+  async #attempt(request: HttpRequest, preferred: Address): Promise<HttpResponse> {
+    const address = this.#choose(preferred);
+    try {
+      const response = await this.#transport.attempt({ ...request, address });
+      this.#failedMs.delete(address);
+      return response;
+    } catch (error) {
+      if (isStreamError(error, "transport")) this.#failedMs.set(address, this.#nowMs());
+      throw error;
+    }
+  }
+
+  /** Prefers the owner, then the client's own URL, then any other node. If all have failed recently, they take turns. */
+  #choose(owner: Address): Address {
+    if (!this.#isCluster) return undefined;
+    const candidates = [...(owner !== undefined && this.#addresses.has(owner) ? [owner] : []), undefined, ...this.#addresses];
+    const forgottenMs = this.#nowMs() - UNREACHABLE_MS;
+    const failedMs = (address: Address) => Math.max(forgottenMs, this.#failedMs.get(address) ?? forgottenMs);
+    return candidates.reduce((best, address) => (failedMs(address) < failedMs(best) ? address : best));
+  }
+
+  #nowMs(): number {
+    return this.#transport.seams.clock.monotonicMs();
+  }
+}

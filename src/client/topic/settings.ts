@@ -1,0 +1,55 @@
+/** A topic's kind, size, retention and policy. */
+import type { Retention } from "../core/stream-handle.ts";
+import { readLimit, type SettingsDocument } from "../http/stream-settings.ts";
+
+/** A plain stream counts as a topic with one partition. */
+export type TopicKind = "elastic" | "partitioned" | "stream";
+
+export interface TopicShape {
+  readonly kind: TopicKind;
+  /** 1 for a plain stream, and null for an elastic topic. */
+  readonly partitions: number | null;
+  /** The bounds on the number of active segments. Null unless the topic is elastic. */
+  readonly minSegments: number | null;
+  readonly maxSegments: number | null;
+}
+
+/** When an elastic topic splits and merges. Every member is null for other kinds. */
+export interface TopicPolicy {
+  /** A segment splits if its load stays above either rate for `splitAfterMs`. */
+  readonly splitRecordsPerSec: number | null;
+  readonly splitBytesPerSec: number | null;
+  readonly splitAfterMs: number | null;
+  /** Two neighbours merge if their load stays low for this long. */
+  readonly mergeAfterMs: number | null;
+}
+
+/** The size limit of retention applies to each segment. */
+export interface TopicSettings extends TopicShape, Retention, TopicPolicy {}
+
+/** An absent member keeps its value. Null removes a retention limit, and resets a member of the policy to its default. */
+export interface TopicSettingsChanges extends Partial<Retention>, Partial<TopicPolicy> {
+  /** Grows a partitioned topic or a plain stream. This remaps keys, so a key's later records may be in another partition. */
+  readonly partitions?: number;
+  readonly minSegments?: number;
+  readonly maxSegments?: number;
+}
+
+/** `partitions` is null for an elastic topic. */
+export function shapeOf(partitions: number | null, minSegments: number | null, maxSegments: number | null): TopicShape {
+  const kind = partitions === null ? "elastic" : partitions === 1 ? "stream" : "partitioned";
+  return { kind, partitions, minSegments, maxSegments };
+}
+
+export function toTopicSettings(document: SettingsDocument): TopicSettings {
+  const member = (name: keyof TopicSettings) => readLimit(document, name);
+  return {
+    ...shapeOf(member("partitions"), member("minSegments"), member("maxSegments")),
+    retentionMs: member("retentionMs"),
+    retentionBytes: member("retentionBytes"),
+    splitRecordsPerSec: member("splitRecordsPerSec"),
+    splitBytesPerSec: member("splitBytesPerSec"),
+    splitAfterMs: member("splitAfterMs"),
+    mergeAfterMs: member("mergeAfterMs"),
+  };
+}
