@@ -194,14 +194,15 @@ export class TopicProducer<Input> {
 
   /** Lets more records join the batch, at least until the caller's synchronous code has finished. */
   #scheduleDispatch(): void {
-    const { lingerMs = 0 } = this.#options;
+    const { lingerMs = 0, lanesMax = LANES_DEFAULT } = this.#options;
     if (lingerMs > 0) {
       this.#lingerTimer ??= this.#transport.seams.clock.schedule(lingerMs, () => {
         this.#lingerTimer = null;
         this.#dispatch();
       });
     }
-    if (this.#isDispatchDue) return;
+    // If every lane is busy, the next response dispatches.
+    if (this.#isDispatchDue || this.#inFlightCount === lanesMax) return;
     this.#isDispatchDue = true;
     void Promise.resolve().then(() => {
       this.#isDispatchDue = false;
