@@ -18,7 +18,7 @@ import type { RecoveryProgress } from "../engine/recovery/self-recovery.ts";
 import type { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { type RetryPolicy, retry } from "../lib/async/retry.ts";
 import { settlesWithin } from "../lib/clock.ts";
-import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
+import { isPicoError, messageOf, PicoError, unavailable } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { OWNER_SILENCE_MS, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../lib/limits.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
@@ -39,6 +39,7 @@ import { ViewRouter } from "../ownership/view-router.ts";
 import type { OwnershipGate } from "../streams/ownership-gate.ts";
 import { CommittedReads } from "../streams/service/committed-reads.ts";
 import { Streams } from "../streams/service/streams.ts";
+import { Topics } from "../topics/service/topics.ts";
 import { createComponents, type NodeContext } from "./components.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
 import type { NodeDeps } from "./options.ts";
@@ -51,6 +52,14 @@ export const LOST_HISTORY_MARK_MS = 5000;
 
 export type NodePhase = StartPhase | "serving" | "stopping" | "stopped";
 
+async function whenMirrored(mirror: Mirror, index: number): Promise<void> {
+  const isCovered = await mirror.cover(index).catch((error: unknown) => {
+    if (!isPicoError(error)) throw error;
+    throw unavailable("a new topic segment is waiting for the mirror of the command log", { cause: error });
+  });
+  if (!isCovered) throw unavailable("a new topic segment is waiting for the mirror of the command log");
+}
+
 export class NodeCore {
   readonly metadata: MetadataLog;
   /** The copy of the command log in the object store, or null if mirroring is off. */
@@ -58,6 +67,7 @@ export class NodeCore {
   readonly engine: Engine;
   readonly blockCache: BlockCache;
   readonly streams: Streams;
+  readonly topics: Topics;
   readonly committed: CommittedReads;
   readonly router: Router;
   readonly liveness: OwnerLiveness;
@@ -135,6 +145,7 @@ export class NodeCore {
       isRetentionPaused: settings.isRetentionPaused,
       gate: this.gate,
       takesStreams: this.liveness.takesStreams,
+      whenMirrored: mirror === null ? undefined : (index) => whenMirrored(mirror, index),
     });
     this.committed = new CommittedReads(metadata, engine);
     this.router = new ViewRouter({
@@ -156,6 +167,21 @@ export class NodeCore {
     });
     const trafficOf = (name: RegistrationName) => this.trafficOf(name);
     this.balancer = new Balancer({ clock, log, metadata, liveness: this.liveness, trafficOf, isAllowed, onFatal });
+    this.topics = new Topics({
+      clock,
+      random: context.random,
+      log,
+      metadata,
+      streams: this.streams,
+      ids,
+      router: this.router,
+      routing: settings.routing ?? "redirect",
+      liveness: this.liveness,
+      trafficOf,
+      peers: context.peers ?? { send: () => Promise.reject(unavailable("this node cannot reach other nodes")) },
+      stopping: stopping.signal,
+      onFatal,
+    });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,
@@ -164,6 +190,7 @@ export class NodeCore {
       ...this.maintenance.loops,
       ...this.#transfers.loops,
       this.balancer.loop,
+      this.topics.worker.loop,
     ];
     this.#start = new NodeStartup(context, (name) => this.#own.add(formatRegistration(name)));
   }

@@ -8,6 +8,7 @@ import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { RoutingMode } from "../ownership/router.ts";
 import type { StreamStats } from "../streams/service/stream-stats.ts";
+import type { PeerTransport } from "../topics/topic-service.ts";
 
 export interface NodeCoreSettings extends EngineSettings {
   readonly nodeId: number;
@@ -46,6 +47,8 @@ export interface NodeDeps extends Backends {
   readonly settings: NodeCoreSettings;
   /** The metrics exist before the node does, so they supply the counters. */
   readonly streamStats?: StreamStats;
+  /** Reaches the owners of topic segments. @default no other node can be reached */
+  readonly peers?: PeerTransport;
 }
 
 /** Returns true if another process can fence this node and take over its WAL. */

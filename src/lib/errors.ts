@@ -14,6 +14,7 @@ export type ErrorCode =
   | "conflict" // the stream exists with different settings
   | "closed" // append to a closed stream; detail `tail`
   | "sequence_gap" // producer sequence skips ahead; details `expected`, `received`, and `closedAt` (the tail) if the stream is closed
+  | "stale_sequence" // an append to a topic that the producer has already gone past; details `expected`, `received`
   | "fenced" // producer epoch older than the recorded one; detail `producerEpoch`
   | "match_failed" // the condition of an append does not hold; detail `tail`
   | "stream_seq_conflict" // Durable Streams `Stream-Seq` did not increase

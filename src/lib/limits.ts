@@ -35,6 +35,13 @@ export const PRODUCER_IDLE_MS = 7 * 24 * 3600 * 1000;
 /** Offsets, ids and indexes are integers that a double represents exactly. */
 export const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
 
+// Topics.
+export const PARTITIONS_MAX = 1024;
+/** Active segments of an elastic topic. */
+export const TOPIC_SEGMENTS_MAX = 256;
+/** Records in one page of a topic-wide read. */
+export const TOPIC_PAGE_RECORDS_MAX = 10_000;
+
 // Reads.
 /** Default page and SSE chunk (`--max-chunk-size`). */
 export const PAGE_BYTES_DEFAULT = 64 * KIB;

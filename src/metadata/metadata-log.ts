@@ -24,7 +24,7 @@ import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import type { Lease, SqlStore } from "../sql/sql-store.ts";
 import type { CommandRow } from "./apply/apply.ts";
 import type { Command, Outcome } from "./commands/command.ts";
-import { commandVersionOf, storedTypeOf } from "./commands/command-format.ts";
+import { commandVersionOf, type StoredType, storedTypeOf } from "./commands/command-format.ts";
 import { type CommandOf, rejected } from "./commands/outcome.ts";
 import { LOG_POLL_MS } from "./limits.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
@@ -73,6 +73,14 @@ const NO_PROPOSALS = new DurationHistogram();
 
 /** Attempts that `open` makes if the log keeps being truncated past the snapshot it just loaded. */
 const OPEN_TRIES_MAX = 5;
+
+/** What a user was trying to use when one of these commands is rejected because of an older node. */
+const FEATURES: Partial<Readonly<Record<StoredType, string>>> = {
+  create_stream_with_retention: "retention",
+  set_retention: "retention",
+  create_topic: "topics",
+  grow_topic: "topics",
+};
 
 export class MetadataLog implements Metadata {
   readonly #options: MetadataLogOptions;
@@ -275,10 +283,11 @@ export class MetadataLog implements Metadata {
     if (version === 1) return null;
     for (const { name, state, commandVersion } of this.#state.unendedRegistrations()) {
       if (state !== "live" || commandVersion >= version || name.nodeId === this.#membership?.name.nodeId) continue;
-      const isRetention = type === "create_stream_with_retention" || type === "set_retention";
-      const problem = isRetention
-        ? `retention cannot be used yet: node ${name.nodeId} runs an older version`
-        : `${type} rejected: node ${formatRegistration(name)} runs an older version that cannot read this command`;
+      const feature = FEATURES[type];
+      const problem =
+        feature === undefined
+          ? `${type} rejected: node ${formatRegistration(name)} runs an older version that cannot read this command`
+          : `${feature} cannot be used yet: node ${name.nodeId} runs an older version`;
       return new PicoError("unavailable", `${problem}; upgrade it first`, { retryAfterSeconds: 60 });
     }
     return null;

@@ -43,6 +43,7 @@ import { RequestBodies } from "../protocol/http/request-body.ts";
 import { createPicoListener } from "../protocol/pico/listener.ts";
 import type { ProtocolContext } from "../protocol/pipeline/context.ts";
 import { RequestForwarder } from "../protocol/proxy/forwarder.ts";
+import { PeerClient } from "../protocol/proxy/peer-client.ts";
 import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 
@@ -143,11 +144,13 @@ class Node implements RunningNode {
 
   async #startCore(deps: NodeDeps): Promise<NodeCore> {
     const startupDeps = { clock: deps.clock, random: deps.random, log: deps.log, stopping: this.#stopping.signal };
-    const core = await awaitDatabase("--meta-url", () => NodeCore.open(deps), startupDeps);
+    const secret = new ClusterSecret({ sql: deps.sql, ...startupDeps });
+    const peers = new PeerClient(deps.clock, () => secret.value);
+    this.#stopping.signal.addEventListener("abort", () => peers.close(), { once: true });
+    const core = await awaitDatabase("--meta-url", () => NodeCore.open({ ...deps, peers }), startupDeps);
     this.#core = core;
     this.#assertNotStopping();
     void core.failed.then((error) => this.#stopAfterFailure(error));
-    const secret = new ClusterSecret({ sql: deps.sql, ...startupDeps });
     await secret.load();
     this.#assertNotStopping();
     const addresses = this.#startListeners(core, secret);
@@ -214,6 +217,7 @@ class Node implements RunningNode {
     const forwarder = this.#createForwarder(core, bodies, forwardHeaders);
     const context: ProtocolContext = {
       service: core.streams,
+      topics: core.topics,
       committed: core.committed,
       router: core.router,
       gate: core.gate,

@@ -5,6 +5,7 @@
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { decodeBatch } from "../metadata/commands/command-format.ts";
 import { MetadataLog } from "../metadata/metadata-log.ts";
+import { streamsCreatedBy } from "../metadata/state/changed-streams.ts";
 import { type CorruptChunk, findMirror, type MirrorContents, readMirroredLog } from "../mirror/mirror-reader.ts";
 import { mirrorPrefix } from "../mirror/object-format.ts";
 import { mirroredRows, readSnapshotManifest } from "../mirror/snapshot-reader.ts";
@@ -134,7 +135,7 @@ export class RestoredLog {
   #recordCreatedIds(rows: readonly LogRow[]): void {
     for (const row of rows) {
       for (const command of decodeBatch(row.payload, `log row ${row.index}`).commands) {
-        if (command.type === "create_stream") this.#createdIds.add(command.streamId);
+        for (const { streamId } of streamsCreatedBy(command)) this.#createdIds.add(streamId);
       }
     }
   }

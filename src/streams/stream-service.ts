@@ -15,6 +15,7 @@ import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
 import type { ForkOrigin, StreamSettings } from "../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../metadata/commands/retention.ts";
+import type { TopicEntry } from "../metadata/state/topic-entries.ts";
 import type { ReadPosition } from "./read-position.ts";
 
 export type MaybePromise<T> = T | Promise<T>;
@@ -80,6 +81,15 @@ export interface AppendRequest {
   readonly streamSeq: string | null;
   /** For Durable Streams. Rejects the append with `content_type_mismatch` unless this is the stream's MIME type. */
   readonly mimeType: string | null;
+  /** Set if the stream is a topic segment to which these records were routed by key. */
+  readonly routed?: RoutedRecords;
+}
+
+export interface RoutedRecords {
+  /** The segment that was chosen. If the name belongs to another one by now, the append is rejected with `not_found`. */
+  readonly streamId: number;
+  /** The hash of each record, or a single one that all of them share. */
+  readonly hashes: readonly number[];
 }
 
 export interface AppendResult {
@@ -151,6 +161,8 @@ export interface ListItem {
   /** The trim point and the durable tail. Both are null if the stream is not open on this node. */
   readonly startOffset: number | null;
   readonly nextOffset: number | null;
+  /** Absent for a plain stream. */
+  readonly topic?: TopicEntry;
 }
 
 export interface ListResult {

@@ -43,6 +43,8 @@ const NOTHING_COMMITTED: ProtocolContext["committed"] = {
   read: ({ name }) => Promise.reject(notFound(name)),
 };
 
+const NO_TOPICS = { find: () => null, lookUp: () => null } as unknown as ProtocolContext["topics"];
+
 export function testContext(
   service: StreamService,
   stopping: AbortSignal,
@@ -50,6 +52,7 @@ export function testContext(
 ): ProtocolContext {
   return {
     service,
+    topics: NO_TOPICS,
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,
     clock,

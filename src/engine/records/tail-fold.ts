@@ -134,7 +134,9 @@ export class TailFold {
       for (const producerId of evicted) this.#ownProducers.delete(producerId);
       this.#producerSlots += producerSlots([stamp.producerId]) - producerSlots(evicted);
     }
-    this.#ownProducers.set(stamp.producerId, { producerEpoch: stamp.producerEpoch, lastSeq: stamp.seq, lastUsedMs: timestampMs });
+    const { partitionCount } = stamp;
+    const state = { producerEpoch: stamp.producerEpoch, lastSeq: stamp.seq, lastUsedMs: timestampMs };
+    this.#ownProducers.set(stamp.producerId, partitionCount === undefined ? state : { ...state, partitionCount });
   }
 
   /**

@@ -1,7 +1,7 @@
 /**
  * The stored form of a tail state, in WAL entries and in data objects:
  *
- *     u8      version, 1
+ *     u8      version: 2 if a producer needs it, which happens only in a topic, otherwise 1
  *     varint  change number
  *     varint  next offset
  *     varint  timestamp of the last record, ms since 1970
@@ -10,14 +10,17 @@
  *     text    producer id, u64 epoch, u64 sequence of the closing append, if flag 4
  *     varint  count of producers; each:
  *             text producer id, u64 epoch, u64 last sequence, varint last used, ms since 1970
+ *             and in version 2: varint partition count, or 0;
+ *             varint count of written ranges + 1, or 0 for the whole range; each: varint lo, varint hi
  *
  * An unknown version throws `incompatible`; any other invalid content throws `corrupt`.
  */
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
+import type { HashRange } from "../../lib/key-hash.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 
-const TAIL_STATE_VERSION = 1;
+const TAIL_STATE_VERSION_MAX = 2;
 
 const FLAG_CLOSED = 1;
 const FLAG_STREAM_SEQ = 2;
@@ -41,7 +44,8 @@ export function emptyTailState(nextOffset = 0): TailState {
 
 export function encodeTailState(out: ByteWriter, state: TailState): void {
   const { streamSeq, closedBy } = state;
-  out.u8(TAIL_STATE_VERSION);
+  const version = lowestVersionOf(state);
+  out.u8(version);
   out.varint(state.changeNumber);
   out.varint(state.nextOffset);
   out.varint(state.lastTimestampMs);
@@ -54,14 +58,39 @@ export function encodeTailState(out: ByteWriter, state: TailState): void {
     out.bigU64(producer.producerEpoch);
     out.bigU64(producer.lastSeq);
     out.varint(producer.lastUsedMs);
+    if (version >= 2) encodeRouting(out, producer);
   }
+}
+
+function lowestVersionOf({ producers }: TailState): number {
+  for (const { partitionCount, writtenRanges } of producers.values()) {
+    if (partitionCount !== undefined || writtenRanges !== undefined) return 2;
+  }
+  return 1;
+}
+
+function encodeRouting(out: ByteWriter, { partitionCount = 0, writtenRanges }: ProducerState): void {
+  out.varint(partitionCount);
+  out.varint(writtenRanges === undefined ? 0 : writtenRanges.length + 1);
+  for (const { lo, hi } of writtenRanges ?? []) {
+    out.varint(lo);
+    out.varint(hi);
+  }
+}
+
+function decodeRouting(reader: ByteReader): Pick<ProducerState, "partitionCount" | "writtenRanges"> {
+  const partitionCount = reader.varint();
+  const rangeCount = reader.varint() - 1;
+  const writtenRanges: HashRange[] = [];
+  while (writtenRanges.length < rangeCount) writtenRanges.push({ lo: reader.varint(), hi: reader.varint() });
+  return { ...(partitionCount === 0 ? {} : { partitionCount }), ...(rangeCount < 0 ? {} : { writtenRanges }) };
 }
 
 /** Reads one tail state and advances the reader past it. */
 export function decodeTailState(reader: ByteReader): TailState {
   const version = reader.u8();
-  if (version !== TAIL_STATE_VERSION) {
-    const message = `${reader.what}: a tail state has version ${version}, this program reads version ${TAIL_STATE_VERSION}`;
+  if (version === 0 || version > TAIL_STATE_VERSION_MAX) {
+    const message = `${reader.what}: a tail state has version ${version}, this program reads up to version ${TAIL_STATE_VERSION_MAX}`;
     throw new PicoError("incompatible", message, { where: reader.what, version });
   }
   const changeNumber = reader.varint();
@@ -72,7 +101,7 @@ export function decodeTailState(reader: ByteReader): TailState {
   const streamSeq = (flags & FLAG_STREAM_SEQ) !== 0 ? reader.text() : null;
   const closedBy = (flags & FLAG_CLOSED_BY) !== 0 ? decodeProducerStamp(reader) : null;
   const isClosed = (flags & FLAG_CLOSED) !== 0;
-  return { changeNumber, nextOffset, lastTimestampMs, streamSeq, isClosed, closedBy, producers: decodeProducers(reader) };
+  return { changeNumber, nextOffset, lastTimestampMs, streamSeq, isClosed, closedBy, producers: decodeProducers(reader, version) };
 }
 
 export function encodeProducerStamp(out: ByteWriter, stamp: ProducerStamp): void {
@@ -86,13 +115,14 @@ export function decodeProducerStamp(reader: ByteReader): ProducerStamp {
 }
 
 /** The count is untrusted, but each producer consumes bytes, so the loop ends when the input does. */
-function decodeProducers(reader: ByteReader): ReadonlyMap<string, ProducerState> {
+function decodeProducers(reader: ByteReader, version: number): ReadonlyMap<string, ProducerState> {
   const count = reader.varint();
   if (count === 0) return NO_PRODUCERS;
   const producers = new Map<string, ProducerState>();
   for (let i = 0; i < count; i++) {
     const producerId = reader.text();
-    producers.set(producerId, { producerEpoch: reader.bigU64(), lastSeq: reader.bigU64(), lastUsedMs: reader.varint() });
+    const state = { producerEpoch: reader.bigU64(), lastSeq: reader.bigU64(), lastUsedMs: reader.varint() };
+    producers.set(producerId, version >= 2 ? { ...state, ...decodeRouting(reader) } : state);
   }
   if (producers.size !== count)
     throw new PicoError("corrupt", `${reader.what}: a tail state names a producer twice`, { where: reader.what });

@@ -3,6 +3,7 @@
  * upload cut and in every data object that holds the stream, so it can always be rebuilt. Of two tail states, the one with
  * the higher change number is newer.
  */
+import type { HashRange } from "../../lib/key-hash.ts";
 
 /** The last accepted append of a producer. Numbers are u64 on the wire, hence bigint. */
 export interface ProducerState {
@@ -10,6 +11,10 @@ export interface ProducerState {
   readonly lastSeq: bigint;
   /** Server time of the last accepted append. Decides which producer is evicted at `PRODUCERS_MAX`. */
   readonly lastUsedMs: number;
+  /** See `ProducerStamp`. */
+  readonly partitionCount?: number;
+  /** In a topic segment that inherited this state: the parts of its range in which that append was written. Absent means all. */
+  readonly writtenRanges?: readonly HashRange[];
 }
 
 /** A producer append, as named by its headers. */
@@ -17,6 +22,8 @@ export interface ProducerStamp {
   readonly producerId: string;
   readonly producerEpoch: bigint;
   readonly seq: bigint;
+  /** The number of partitions over which the append's records were routed by key. Absent for any other append. */
+  readonly partitionCount?: number;
 }
 
 export interface TailState {

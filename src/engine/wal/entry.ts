@@ -4,13 +4,14 @@
  * sequence of entries:
  *
  *     u32     byte length of the whole entry, this field included
- *     u8      flags: 1 = base, 2 = producer, 4 = Stream-Seq, 8 = closes the stream, 16 = records
+ *     u8      flags: 1 = base, 2 = producer, 4 = Stream-Seq, 8 = closes the stream, 16 = records,
+ *             32 = partition count (only in a WAL segment of version 2)
  *     varint  stream id
  *     varint  change number: the stream's entries count up by one
  *     varint  next offset, after this entry's records
  *     varint  timestamp, ms since 1970
  *             base, if flag 1: the stream's whole tail state before this entry (`tail-state-format.ts`)
- *             producer, if flag 2: text id, u64 epoch, u64 sequence
+ *             producer, if flag 2: text id, u64 epoch, u64 sequence; then varint partition count, if flag 32
  *             text Stream-Seq, if flag 4
  *             a record batch to the end of the entry, if flag 16 (`record-batch-view.ts`)
  *
@@ -32,7 +33,8 @@ const FLAG_PRODUCER = 2;
 const FLAG_STREAM_SEQ = 4;
 const FLAG_CLOSES = 8;
 const FLAG_RECORDS = 16;
-const FLAGS_ALL = FLAG_BASE | FLAG_PRODUCER | FLAG_STREAM_SEQ | FLAG_CLOSES | FLAG_RECORDS;
+const FLAG_PARTITION_COUNT = 32;
+const FLAGS_ALL = FLAG_BASE | FLAG_PRODUCER | FLAG_STREAM_SEQ | FLAG_CLOSES | FLAG_RECORDS | FLAG_PARTITION_COUNT;
 
 const LENGTH_BYTES = 4;
 /** Length and flags. */
@@ -78,7 +80,8 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
       (producer !== null ? FLAG_PRODUCER : 0) |
       (streamSeq !== null ? FLAG_STREAM_SEQ : 0) |
       (head.closes ? FLAG_CLOSES : 0) |
-      (records !== null ? FLAG_RECORDS : 0),
+      (records !== null ? FLAG_RECORDS : 0) |
+      (producer?.partitionCount !== undefined ? FLAG_PARTITION_COUNT : 0),
   );
   out.varint(head.streamId);
   out.varint(head.changeNumber);
@@ -89,6 +92,7 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
     encodeTailState(out, base);
   }
   if (producer !== null) encodeProducerStamp(out, producer);
+  if (producer?.partitionCount !== undefined) out.varint(producer.partitionCount);
   if (streamSeq !== null) out.text(streamSeq);
   const batchStart = records === null ? -1 : out.length;
   if (records instanceof Uint8Array) encodeSingleBody(out, head.nextOffset - 1, head.timestampMs, records);
@@ -142,7 +146,10 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
   const nextOffset = reader.varint();
   const timestampMs = reader.varint();
   const base = (flags & FLAG_BASE) !== 0 ? decodeTailState(reader) : null;
-  const producer = (flags & FLAG_PRODUCER) !== 0 ? decodeProducerStamp(reader) : null;
+  const stamp = (flags & FLAG_PRODUCER) !== 0 ? decodeProducerStamp(reader) : null;
+  const isRouted = (flags & FLAG_PARTITION_COUNT) !== 0;
+  if (isRouted && stamp === null) throw corrupt(what, start, `its flags are ${flags}`);
+  const producer = isRouted && stamp !== null ? { ...stamp, partitionCount: reader.varint() } : stamp;
   const streamSeq = (flags & FLAG_STREAM_SEQ) !== 0 ? reader.text() : null;
   const batch = (flags & FLAG_RECORDS) !== 0 ? new RecordBatchView(body, reader.at) : null;
   if ((batch?.end ?? reader.at) !== end) throw corrupt(what, start, "its fields do not add up to its length");

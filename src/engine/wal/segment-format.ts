@@ -5,7 +5,7 @@
  *  byte  size  field
  *     0     8  checksum64 of the rest: bytes [8, end)
  *     8     4  magic "PICW"
- *    12     2  version, 1
+ *    12     2  version: 2 if an entry may have a partition count (`entry.ts`), otherwise 1
  *    14     1  kind: 1 segment, 2 tombstone
  *    15     1  reserved, 0
  *    16     4  node id, signed
@@ -36,7 +36,7 @@ const TOMBSTONE_BODY_BYTES = 12;
 export const TOMBSTONE_BYTES = SEGMENT_HEADER_BYTES + TOMBSTONE_BODY_BYTES;
 
 const MAGIC = 0x50494357;
-const VERSION = 1;
+const VERSION_MAX = 2;
 const KIND_AT = 14;
 const KIND_SEGMENT = 1;
 const KIND_TOMBSTONE = 2;
@@ -68,8 +68,8 @@ export function reserveSegmentHeader(out: ByteWriter): void {
 }
 
 /** Fills the reserved header in front of the body that is already in `bytes`. */
-export function encodeSegmentHeader(bytes: Uint8Array, marks: SegmentMarks): void {
-  writeHeader(bytes, KIND_SEGMENT, marks);
+export function encodeSegmentHeader(bytes: Uint8Array, marks: SegmentMarks, version = 1): void {
+  writeHeader(bytes, version, KIND_SEGMENT, marks);
 }
 
 /** Encodes the tombstone that `takenBy` writes at `marks.number`. */
@@ -78,7 +78,7 @@ export function encodeTombstone(marks: SegmentMarks, takenBy: RegistrationName):
   const view = new DataView(bytes.buffer);
   view.setInt32(SEGMENT_HEADER_BYTES, takenBy.nodeId);
   view.setBigUint64(SEGMENT_HEADER_BYTES + 4, BigInt(takenBy.nodeEpoch));
-  writeHeader(bytes, KIND_TOMBSTONE, marks);
+  writeHeader(bytes, 1, KIND_TOMBSTONE, marks);
   return bytes;
 }
 
@@ -99,8 +99,8 @@ export function decodeSegment(bytes: Uint8Array, registration: RegistrationName,
   if (checksum !== checksum64(bytes.subarray(CHECKED_FROM))) throw corrupt(where, number, "the checksum does not match");
   if (reader.u32() !== MAGIC) throw corrupt(where, number, "not a WAL segment");
   const version = reader.u16();
-  if (version !== VERSION) {
-    throw new PicoError("incompatible", `${where} has format version ${version}, this program reads ${VERSION}; upgrade PicoMQ`, {
+  if (version === 0 || version > VERSION_MAX) {
+    throw new PicoError("incompatible", `${where} has format version ${version}, this program reads up to ${VERSION_MAX}; upgrade PicoMQ`, {
       where,
     });
   }
@@ -135,7 +135,7 @@ function corrupt(where: string, number: number, what: string): PicoError {
   return new PicoError("corrupt", `${where} is corrupt: ${what}`, { where, number });
 }
 
-function writeHeader(bytes: Uint8Array, kind: number, marks: SegmentMarks): void {
+function writeHeader(bytes: Uint8Array, version: number, kind: number, marks: SegmentMarks): void {
   if (bytes.length > SEGMENT_BYTES_MAX) {
     throw new PicoError("payload_too_large", `a WAL segment of ${bytes.length} bytes exceeds the limit of ${SEGMENT_BYTES_MAX} bytes`, {
       limit: SEGMENT_BYTES_MAX,
@@ -144,7 +144,7 @@ function writeHeader(bytes: Uint8Array, kind: number, marks: SegmentMarks): void
   }
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   view.setUint32(8, MAGIC);
-  view.setUint16(12, VERSION);
+  view.setUint16(12, version);
   view.setUint8(KIND_AT, kind);
   view.setUint8(15, 0);
   view.setInt32(16, marks.registration.nodeId);

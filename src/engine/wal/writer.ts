@@ -107,6 +107,8 @@ interface DurableWaiter {
 }
 
 export class WalWriter {
+  /** The version of the segments that are sent from now on. Raise it before appending an entry that needs a higher one. */
+  formatVersion = 1;
   readonly #options: WalWriterOptions;
   readonly #segmentBytes: number;
   readonly #lingerMs: number;
@@ -341,12 +343,8 @@ export class WalWriter {
       if (this.#failure === null) this.#options.onRetry?.(error);
     };
     try {
-      encodeSegmentHeader(segment.bytes, {
-        registration,
-        number: segment.number,
-        trimPoint: this.#trimPoint,
-        durableNumber: this.#durableNumber,
-      });
+      const marks = { registration, number: segment.number, trimPoint: this.#trimPoint, durableNumber: this.#durableNumber };
+      encodeSegmentHeader(segment.bytes, marks, this.formatVersion);
       const options = { store, registration, clock, random, signal: this.#stopRetries.signal, onRetry, whenNext };
       return await putSegment(options, segment.number, segment.bytes);
     } finally {

@@ -20,8 +20,10 @@ import type { ApplyContext } from "./context.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyCompact, applyDestroy, applyPrepare, applyRemove } from "./object.ts";
 import { applyAcquire, applyFinishTransfer, applyHandOver, applyRelease, applyStartTransfer } from "./ownership.ts";
+import { applyRequestReshape, applyReshape, applySkipReshape } from "./reshape.ts";
 import { applyRetentionTrim, applySetRetention } from "./retention.ts";
 import { applyCreate, applyDelete, applyExpire, applyTrim } from "./stream.ts";
+import { applyCloseSegment, applyConfigureTopic, applyCreateTopic, applyGrowTopic, applyMarkTopic, applyRemoveSegment } from "./topic.ts";
 
 /** A log row with its payload decoded. */
 export interface CommandRow {
@@ -109,6 +111,24 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
       return applyStartTransfer(context, command);
     case "finish_transfer":
       return applyFinishTransfer(context, command);
+    case "create_topic":
+      return applyCreateTopic(context, command);
+    case "grow_topic":
+      return applyGrowTopic(context, command);
+    case "configure_topic":
+      return applyConfigureTopic(context, command);
+    case "mark_topic":
+      return applyMarkTopic(context, command);
+    case "request_reshape":
+      return applyRequestReshape(context, command);
+    case "skip_reshape":
+      return applySkipReshape(context, command);
+    case "reshape":
+      return applyReshape(context, command);
+    case "close_segment":
+      return applyCloseSegment(context, command);
+    case "remove_segment":
+      return applyRemoveSegment(context, command);
     case "prepare_objects":
       return applyPrepare(context, command);
     case "commit":

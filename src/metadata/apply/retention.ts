@@ -14,6 +14,7 @@ import { isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
 export function applySetRetention(context: ApplyContext, command: CommandOf<"set_retention">): Outcome {
   const entry = ownedStream(context, command.streamId);
   if (isRejection(entry)) return entry;
+  if (entry.segment !== undefined) return rejected("topic_state");
   const retention = changeRetention(entry.settings.retention, command.change);
   context.state.putStream({ ...entry, settings: withRetention(entry.settings, retention) });
   return done();

@@ -40,12 +40,13 @@ export function isRejection(found: StreamEntry | Outcome): found is Outcome {
   return "applied" in found;
 }
 
-/** The proposer becomes the owner. A `name_taken` rejection carries `streamId` and `isDeleted` (1 if retained for its forks). */
+/** The proposer becomes the owner. If a stream has the name, the rejection carries its `streamId` and `isDeleted` (0 or 1). */
 export function applyCreate(context: ApplyContext, command: CommandOf<"create_stream">): Outcome {
   const { state, atMs, proposer } = context;
   const taken = state.streamByName(command.name);
   if (taken !== null) return rejected("name_taken", { streamId: taken.streamId, isDeleted: taken.isDeleted ? 1 : 0 });
-  if (state.streamById(command.streamId) !== null || !hasReserved(proposer, command.streamId)) return rejected("id_taken");
+  if (state.topics.byName(command.name) !== null) return rejected("name_taken");
+  if (!areFreeIds(context, [command.streamId])) return rejected("id_taken");
   let startOffset = 0;
   if (command.fork !== null) {
     const source = forkSource(context, command.fork);
@@ -74,6 +75,7 @@ export function applyCreate(context: ApplyContext, command: CommandOf<"create_st
 export function applyDelete(context: ApplyContext, command: CommandOf<"delete_stream">): Outcome {
   const entry = ownedStream(context, command.streamId);
   if (isRejection(entry)) return entry;
+  if (entry.segment !== undefined) return rejected("topic_state");
   dropStream(context.state, entry);
   return done();
 }
@@ -121,7 +123,14 @@ export function dropStream(state: MetadataState, entry: StreamEntry): void {
 /** Returns the source if it exists, the proposer owns it and the fork offset is not trimmed; otherwise null. */
 function forkSource(context: ApplyContext, fork: ForkOrigin): StreamEntry | null {
   const source = ownedStream(context, fork.sourceId);
-  return isRejection(source) || fork.offset < source.startOffset ? null : source;
+  return isRejection(source) || source.segment !== undefined || fork.offset < source.startOffset ? null : source;
+}
+
+/** Whether the ids are distinct, unused, and reserved by the proposer. */
+export function areFreeIds({ state, proposer }: ApplyContext, streamIds: readonly number[]): boolean {
+  const isFree = (streamId: number) =>
+    hasReserved(proposer, streamId) && state.streamById(streamId) === null && state.topics.byId(streamId) === null;
+  return streamIds.every(isFree) && new Set(streamIds).size === streamIds.length;
 }
 
 function hasReserved(proposer: RegistrationEntry, streamId: number): boolean {

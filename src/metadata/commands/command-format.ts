@@ -11,7 +11,6 @@
  * Type numbers are permanent. An unknown type throws `incompatible` and stops the node, because skipping the command would make
  * this node's state diverge from its peers'.
  */
-import { unreachable } from "../../lib/assert.ts";
 import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { CHECKSUM_BYTES, checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -47,9 +46,10 @@ import {
   writeWalLocation,
 } from "./field-format.ts";
 import type { CommandOf } from "./outcome.ts";
+import { readTopicFields, writeTopicFields } from "./topic-command-format.ts";
 
 /** The highest command version that this build reads and writes. */
-export const COMMAND_VERSION = 3;
+export const COMMAND_VERSION = 4;
 
 /** A create with retention is stored as a type of its own, so that every node can still read a create without. */
 export type StoredType = Command["type"] | "create_stream_with_retention";
@@ -62,6 +62,15 @@ const VERSIONS: Partial<Readonly<Record<StoredType, number>>> = {
   create_stream_with_retention: 3,
   set_retention: 3,
   trim_for_retention: 3,
+  create_topic: 4,
+  grow_topic: 4,
+  configure_topic: 4,
+  mark_topic: 4,
+  request_reshape: 4,
+  skip_reshape: 4,
+  reshape: 4,
+  close_segment: 4,
+  remove_segment: 4,
 };
 
 const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
@@ -90,6 +99,15 @@ const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
   compact: 34,
   destroy_objects: 35,
   remove_objects: 36,
+  create_topic: 48,
+  grow_topic: 49,
+  configure_topic: 50,
+  mark_topic: 51,
+  request_reshape: 52,
+  skip_reshape: 53,
+  reshape: 54,
+  close_segment: 55,
+  remove_segment: 56,
 };
 const TYPES = invert(TYPE_NUMBERS);
 
@@ -256,7 +274,7 @@ function writeFields(writer: ByteWriter, command: Command): void {
       writeList(writer, command.objectIds, writeNumber);
       return;
     default:
-      unreachable(command);
+      writeTopicFields(writer, command);
   }
 }
 
@@ -334,7 +352,7 @@ function readFields(reader: ByteReader, type: StoredType): Command {
     case "remove_objects":
       return { type, objectIds: readList(reader, readNumber) };
     default:
-      return unreachable(type);
+      return readTopicFields(reader, type);
   }
 }
 

@@ -8,6 +8,7 @@
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Retention, RetentionChange } from "./retention.ts";
+import type { TopicCommand } from "./topic-commands.ts";
 
 /** Where a registration's WAL is and whether another node can take it over by fencing. */
 export interface WalLocation {
@@ -127,6 +128,7 @@ export type Command =
     }
   | { readonly type: "start_transfer"; readonly streamId: number; readonly toNodeId: number; readonly deadlineMs: number }
   | { readonly type: "finish_transfer"; readonly streamId: number }
+  | TopicCommand
   // Objects.
   | {
       readonly type: "prepare_objects";
@@ -158,7 +160,7 @@ export type RejectionCode =
   | "not_fenced"
   | "already_ended"
   | "wal_position" // end, commit, release, hand-over: not the committed position
-  | "name_taken" // create: the outcome carries `streamId`
+  | "name_taken" // create: a stream or a topic has the name
   | "id_taken"
   | "unknown_stream"
   | "not_owner" // the proposer does not own the stream
@@ -174,6 +176,11 @@ export type RejectionCode =
   | "object_state" // the object is not in the state that the command requires
   | "fork_source" // the source is unknown, deleted, or not owned by the proposer
   | "stale_version" // proposed by a node that does not support the cluster's command version
+  | "topic_state" // the kind or status of the topic, stream or segment does not allow the command
+  | "layout" // the segments or the partition count are not the topic's current ones
+  | "segment_limit" // the topic's minimum or maximum number of segments
+  | "reshape_pending"
+  | "gc_held" // layouts do not change during a GC hold
   | "batch_order"; // out of sequence for its registration: a delayed retry of an older batch
 
 /** The result of applying one command, with any numeric values that the proposer needs. */

@@ -43,6 +43,11 @@ const REJECTION_NUMBERS: Readonly<Record<RejectionCode, number>> = {
   fork_source: 22,
   stale_version: 23,
   batch_order: 24,
+  topic_state: 25,
+  layout: 26,
+  segment_limit: 27,
+  reshape_pending: 28,
+  gc_held: 29,
 };
 const REJECTIONS = invert(REJECTION_NUMBERS);
 

@@ -4,6 +4,7 @@
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Addresses, ForkOrigin, ObjectSummary, Outcome, StreamSettings, WalLocation } from "../commands/command.ts";
+import type { SegmentDetails } from "./topic-entries.ts";
 
 export interface StreamEntry {
   /** Never reused. A stream recreated under the same name gets a new id. */
@@ -27,6 +28,12 @@ export interface StreamEntry {
   /** Deleted, but retained until `forkCount` is 0. The name stays taken, and requests get `gone`. */
   readonly isDeleted: boolean;
   readonly transfer: { readonly toNodeId: number; readonly deadlineMs: number } | null;
+  /** Absent unless the stream is a segment of a topic. */
+  readonly segment?: SegmentDetails;
+}
+
+export interface SegmentEntry extends StreamEntry {
+  readonly segment: SegmentDetails;
 }
 
 export interface RegistrationEntry {

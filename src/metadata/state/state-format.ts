@@ -8,6 +8,7 @@
  * | `r<node id>@<node epoch>` | registration |
  * | `s<stream id>` | stream |
  * | `o<object id>` | data object |
+ * | `t<topic id>` | topic (`topic-format.ts`) |
  *
  * The value does not repeat what is in the key. The functions below define the field order; shared fields and permanent codes
  * are in `../commands/field-format.ts`. An unknown row version or key prefix throws `incompatible`.
@@ -44,10 +45,13 @@ import {
   writeSummary,
   writeWalLocation,
 } from "../commands/field-format.ts";
+import { withRetention } from "../commands/retention.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
+import type { TopicEntry } from "./topic-entries.ts";
+import { readSegmentDetails, readTopicEntry, writeSegmentDetails, writeTopicEntry } from "./topic-format.ts";
 
 /** The latest version of each kind of row. A row is written in the lowest version that can represent it. */
-const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = { counters: 2, node: 1, registration: 1, stream: 2, object: 1 };
+const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = { counters: 2, node: 1, registration: 1, stream: 3, object: 1, topic: 1 };
 
 /** Cluster-wide values, stored in a single row. */
 export interface Counters {
@@ -67,12 +71,13 @@ export type StateRow =
   | { readonly kind: "node"; readonly entry: NodeEntry }
   | { readonly kind: "registration"; readonly entry: RegistrationEntry }
   | { readonly kind: "stream"; readonly entry: StreamEntry }
-  | { readonly kind: "object"; readonly entry: ObjectEntry };
+  | { readonly kind: "object"; readonly entry: ObjectEntry }
+  | { readonly kind: "topic"; readonly entry: TopicEntry };
 
 /** A parsed row key. */
 export type RowName =
   | { readonly kind: "counters" }
-  | { readonly kind: "node" | "stream" | "object"; readonly id: number }
+  | { readonly kind: "node" | "stream" | "object" | "topic"; readonly id: number }
   | { readonly kind: "registration"; readonly name: RegistrationName };
 
 export const COUNTERS_KEY = "c";
@@ -80,6 +85,7 @@ export const nodeKey = (nodeId: number): string => `n${nodeId}`;
 export const registrationKey = (name: RegistrationName): string => `r${formatRegistration(name)}`;
 export const streamKey = (streamId: number): string => `s${streamId}`;
 export const objectRowKey = (objectId: number): string => `o${objectId}`;
+export const topicKey = (topicId: number): string => `t${topicId}`;
 
 const REGISTRATION_STATE_NUMBERS: Readonly<Record<RegistrationEntry["state"], number>> = { live: 1, fenced: 2, ended: 3 };
 const REGISTRATION_STATES = invert(REGISTRATION_STATE_NUMBERS);
@@ -109,6 +115,9 @@ export function encodeRowValue(row: StateRow): Uint8Array {
     case "object":
       writeObjectEntry(writer, row.entry);
       break;
+    case "topic":
+      writeTopicEntry(writer, row.entry);
+      break;
     default:
       unreachable(row);
   }
@@ -118,8 +127,9 @@ export function encodeRowValue(row: StateRow): Uint8Array {
 /** With the lowest possible version, all nodes encode the same bytes, and older builds can still read them. */
 function lowestVersionOf(row: StateRow): number {
   if (row.kind === "counters") return row.entry.gcHeldUntilMs === null ? 1 : 2;
-  if (row.kind === "stream") return row.entry.settings.retention === undefined ? 1 : 2;
-  return 1;
+  if (row.kind !== "stream") return 1;
+  if (row.entry.segment !== undefined) return 3;
+  return row.entry.settings.retention === undefined ? 1 : 2;
 }
 
 /** Throws `incompatible` or `corrupt`, naming the row. */
@@ -152,12 +162,14 @@ function readRow(reader: ByteReader, name: RowName, version: number): StateRow {
       return { kind: "stream", entry: readStreamEntry(reader, name.id, version) };
     case "object":
       return { kind: "object", entry: readObjectEntry(reader, name.id) };
+    case "topic":
+      return { kind: "topic", entry: readTopicEntry(reader, name.id) };
     default:
       return unreachable(name);
   }
 }
 
-const KEY_FORM = /^(?:c|([nso])(-?\d{1,16})|r(-?\d{1,10})@(\d{1,16}))$/;
+const KEY_FORM = /^(?:c|([nsot])(-?\d{1,16})|r(-?\d{1,10})@(\d{1,16}))$/;
 
 /** Throws `incompatible` for an unknown kind of key. */
 export function parseRowKey(key: string): RowName {
@@ -172,7 +184,7 @@ export function parseRowKey(key: string): RowName {
     if (nodeId === undefined) return { kind: "counters" };
     return { kind: "registration", name: { nodeId: Number(nodeId), nodeEpoch: Number(nodeEpoch) } };
   }
-  return { kind: letter === "n" ? "node" : letter === "s" ? "stream" : "object", id: Number(id) };
+  return { kind: letter === "n" ? "node" : letter === "s" ? "stream" : letter === "o" ? "object" : "topic", id: Number(id) };
 }
 
 function writeCounters(writer: ByteWriter, counters: Counters): void {
@@ -245,7 +257,11 @@ function writeStreamEntry(writer: ByteWriter, entry: StreamEntry): void {
     target.i32(transfer.toNodeId);
     target.varint(transfer.deadlineMs);
   });
-  if (entry.settings.retention !== undefined) writeRetention(writer, entry.settings.retention);
+  const { retention = null } = entry.settings;
+  if (entry.segment !== undefined) {
+    writeOptional(writer, retention, writeRetention);
+    writeSegmentDetails(writer, entry.segment);
+  } else if (retention !== null) writeRetention(writer, retention);
 }
 
 function readStreamEntry(reader: ByteReader, streamId: number, version: number): StreamEntry {
@@ -264,7 +280,10 @@ function readStreamEntry(reader: ByteReader, streamId: number, version: number):
     isDeleted: readFlag(reader),
     transfer: readOptional(reader, (source) => ({ toNodeId: source.i32(), deadlineMs: source.varint() })),
   };
-  return version >= 2 ? { ...entry, settings: { ...entry.settings, retention: readRetention(reader) } } : entry;
+  if (version === 1) return entry;
+  if (version === 2) return { ...entry, settings: withRetention(entry.settings, readRetention(reader)) };
+  const settings = withRetention(entry.settings, readOptional(reader, readRetention) ?? undefined);
+  return { ...entry, settings, segment: readSegmentDetails(reader) };
 }
 
 function writeObjectEntry(writer: ByteWriter, entry: ObjectEntry): void {

@@ -32,9 +32,12 @@ import {
   registrationKey,
   type StateRow,
   streamKey,
+  topicKey,
 } from "./state-format.ts";
 import { type HashedRows, StateHash } from "./state-hash.ts";
 import { StreamCounts } from "./stream-counts.ts";
+import type { TopicEntry } from "./topic-entries.ts";
+import { TopicTable } from "./topic-table.ts";
 import type { View } from "./view.ts";
 
 /** Must be the same in every build, so that all nodes start from the same state. */
@@ -61,6 +64,7 @@ export class MetadataState implements View {
   readonly #shrunkStreams = new ShrunkStreams();
   readonly #sharedSettings = new Map<string, StreamSettings>();
   readonly #hash = new StateHash();
+  readonly topics = new TopicTable();
   readonly dirtyRows = new DirtyRows();
 
   get appliedIndex(): number {
@@ -100,8 +104,9 @@ export class MetadataState implements View {
 
   listStreams(prefix: string, after: string | null, limit: number): readonly StreamEntry[] {
     const found: StreamEntry[] = [];
-    if (limit <= 0) return found;
-    for (const streamId of this.#names.idsFrom(prefix, after)) {
+    // Only the hidden names of segments do not begin with a slash.
+    if (limit <= 0 || (prefix !== "" && !prefix.startsWith("/"))) return found;
+    for (const streamId of this.#names.idsFrom(prefix || "/", after)) {
       const entry = this.streamById(streamId);
       assert(entry !== null, "an indexed name refers to a known stream");
       if (entry.isDeleted) continue;
@@ -257,6 +262,8 @@ export class MetadataState implements View {
         return rowOf("stream", this.streamById(name.id));
       case "object":
         return rowOf("object", this.object(name.id));
+      case "topic":
+        return rowOf("topic", this.topics.byId(name.id));
     }
   }
 
@@ -267,6 +274,7 @@ export class MetadataState implements View {
     for (const registration of this.#registrations.all()) yield registrationKey(registration.name);
     for (const { streamId } of this.#streams.values()) yield streamKey(streamId);
     for (const objectId of this.#objects.keys()) yield objectRowKey(objectId);
+    for (const { topicId } of this.topics.all()) yield topicKey(topicId);
   }
 
   /** Returns the count and sum of all rows. They are the same on every node at the same index. */
@@ -295,6 +303,9 @@ export class MetadataState implements View {
         break;
       case "object":
         this.#setObject(row.entry);
+        break;
+      case "topic":
+        this.topics.put(row.entry);
         break;
     }
   }
@@ -338,12 +349,14 @@ export class MetadataState implements View {
 
   putStream(entry: StreamEntry): void {
     const before = this.streamById(entry.streamId);
-    assert(before === null || before.name === entry.name, "a stream keeps its name");
+    const isRenamed = before !== null && before.name !== entry.name;
+    assert(!isRenamed || (before.segment === undefined && entry.segment !== undefined), "a stream is renamed only to become a partition");
     assert(before === null || before.startOffset <= entry.startOffset, "a trim point never decreases");
     assert(entry.forkCount >= 0, "a fork count is not negative");
     this.#touch(streamKey(entry.streamId), rowOf("stream", before));
-    if (before === null) this.#names.add(entry.name, entry.streamId);
-    else this.#shrunkStreams.note(before, entry, (id) => this.streamById(id));
+    if (isRenamed) this.#names.remove(before.name);
+    if (before === null || isRenamed) this.#names.add(entry.name, entry.streamId);
+    if (before !== null) this.#shrunkStreams.note(before, entry, (id) => this.streamById(id));
     this.#setStream(entry);
   }
 
@@ -356,6 +369,17 @@ export class MetadataState implements View {
     this.#streamCounts.change(before, null);
     this.#streams.delete(entry.streamId);
     this.#names.remove(entry.name);
+    this.topics.noteStreamRemoved(before);
+  }
+
+  putTopic(entry: TopicEntry): void {
+    this.#touch(topicKey(entry.topicId), rowOf("topic", this.topics.byId(entry.topicId)));
+    this.topics.put(entry);
+  }
+
+  removeTopic(entry: TopicEntry): void {
+    this.#touch(topicKey(entry.topicId), rowOf("topic", this.topics.byId(entry.topicId)));
+    this.topics.remove(entry);
   }
 
   putObject(entry: ObjectEntry): void {
@@ -384,6 +408,7 @@ export class MetadataState implements View {
     const shared = settings === entry.settings && owner === entry.owner ? entry : { ...entry, settings, owner };
     this.#streams.set(entry.streamId, shared);
     this.#streamCounts.change(before ?? null, shared);
+    this.topics.noteStream(shared);
   }
 
   /** Interns settings, because most streams use one of a few combinations. */

@@ -5,6 +5,7 @@
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
 import type { ObjectStats } from "./object-counts.ts";
+import type { TopicView } from "./topic-table.ts";
 
 export interface View {
   /** Index of the last applied log row. */
@@ -13,14 +14,16 @@ export interface View {
   readonly appliedRowId: string;
   /** Time of the last applied row. */
   readonly appliedAtMs: number;
+  /** Includes the segments of topics. */
   readonly streamCount: number;
+  readonly topics: TopicView;
   /** Database time at which the GC hold (`hold_removal`) expires, or null if there is no hold. */
   readonly gcHeldUntilMs: number | null;
 
   /** Includes deleted streams that are retained for their forks (`isDeleted`). */
   streamByName(name: string): StreamEntry | null;
   streamById(streamId: number): StreamEntry | null;
-  /** Lists streams whose names start with `prefix` and sort after `after`, in UTF-8 byte order. Excludes deleted streams. */
+  /** Lists streams whose names start with `prefix` and follow `after`, in UTF-8 byte order. Excludes deleted ones and segments. */
   listStreams(prefix: string, after: string | null, limit: number): readonly StreamEntry[];
   /** The forks that still need this stream's records, including deleted forks that are retained. */
   forksOf(streamId: number): Iterable<StreamEntry>;

@@ -27,8 +27,11 @@ const STEP_BYTES = 16 * KIB;
 
 /** Runs the encoder of a page: immediately for a small page, in the work queue for a large one. */
 export function runEncoder<T>(work: WorkQueue, page: ReadPage, steps: Steps<T>): MaybePromise<T> {
-  const isSmall = page.next - page.from <= INLINE_RECORDS_MAX && page.sizeBytes <= INLINE_BYTES_MAX;
-  return isSmall ? runInline(steps) : work.run("page", steps);
+  return isSmallPage(page.next - page.from, page.sizeBytes) ? runInline(steps) : work.run("page", steps);
+}
+
+export function isSmallPage(recordCount: number, sizeBytes: number): boolean {
+  return recordCount <= INLINE_RECORDS_MAX && sizeBytes <= INLINE_BYTES_MAX;
 }
 
 /** Calls `visit` for each record, and runs the steps that it returns, if any. */

@@ -33,7 +33,7 @@ export function appendToDurableStream(context: DurableStreamsContext, exchange: 
 }
 
 /** A body as records: one per JSON value for JSON types, else one. A large JSON body is split in the work queue. */
-export function recordsOf({ work }: DurableStreamsContext, body: Uint8Array, mime: string): MaybePromise<NewRecords> {
+export function recordsOf({ work }: Pick<DurableStreamsContext, "work">, body: Uint8Array, mime: string): MaybePromise<NewRecords> {
   if (body.length === 0) return [];
   if (!isJsonMime(mime)) return [{ key: null, headers: NO_HEADERS, body }];
   // The official producers build an array only for application/json. For a +json type they put the values one after another.
@@ -52,11 +52,13 @@ function append(context: DurableStreamsContext, exchange: Exchange, name: string
 }
 
 function submit({ service, clock }: DurableStreamsContext, request: UndecodedAppend, records: NewRecords): Promise<AppendResult> {
-  if (request.mimeType !== null && records.length === 0) {
-    throw new PicoError("bad_request", "body is an empty array: nothing to append", { what: "body" });
-  }
+  if (request.mimeType !== null && records.length === 0) throw emptyArray();
   const result = service.append({ ...request, records });
   return request.producer === null ? result : result.catch((error: unknown) => rethrowUnknownProducerAsGap(clock, error));
+}
+
+export function emptyArray(): PicoError {
+  return new PicoError("bad_request", "body is an empty array: nothing to append", { what: "body" });
 }
 
 /** A new producer's second batch can overtake its first. The official clients retry a gap, but drop a batch that gets 400. */
@@ -66,7 +68,7 @@ async function rethrowUnknownProducerAsGap(clock: Clock, error: unknown): Promis
   throw new PicoError("sequence_gap", error.message, error.details);
 }
 
-function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): UndecodedAppend {
+export function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): UndecodedAppend {
   const close = isFlagSet(headers[DURABLE_STREAMS_HEADERS.closed]);
   const contentType = headers["content-type"];
   const hasBody = body.length > 0;

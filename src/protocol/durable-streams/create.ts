@@ -91,7 +91,7 @@ function readFork(headers: HeaderRecord): CreateRequest["fork"] {
 }
 
 /** Uses the address at which the client reached this node or the forwarding node. Absolute, as clients resolve it without a base. */
-function absoluteLocation(context: DurableStreamsContext, exchange: Exchange, name: string): string {
+export function absoluteLocation(context: DurableStreamsContext, exchange: Exchange, name: string): string {
   const reached = exchange.forwarded?.reachedAt ?? reachedAt(exchange);
   return (reached ?? context.settings.advertisedUrls.durableStreams ?? "http://localhost") + encodeStreamPath(name);
 }

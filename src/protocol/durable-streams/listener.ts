@@ -3,7 +3,7 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { WAITERS_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
 import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
-import { type Exchange, methodNotAllowed } from "../http/exchange.ts";
+import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../http/listener.ts";
 import { isNotModified, preconditionOf } from "../http/preconditions.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../http/response.ts";
@@ -13,16 +13,21 @@ import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
-import { isConfigRequest, notAConfigRequest, routeConfigRequest } from "../pipeline/stream-config.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { notAConfigRequest } from "../topics/config.ts";
+import { createTopic } from "../topics/lifecycle.ts";
+import { routeAgain, routeRequest } from "../topics/routing.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { durableStreamsTailEtag } from "../wire/etag.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
-import { parseStreamName, parseStreamReference, reservedSegmentOf } from "../wire/stream-name.ts";
+import { parseStreamReference, reservedSegmentOf } from "../wire/stream-name.ts";
+import { checkStreamSelector, readShape } from "../wire/topic-headers.ts";
 import { appendToDurableStream } from "./append.ts";
 import type { DurableStreamsContext } from "./context.ts";
-import { createDurableStream } from "./create.ts";
+import { absoluteLocation, createDurableStream } from "./create.ts";
 import { readCommittedDurableStream, readDurableStream } from "./read.ts";
 import { durableStreamsError, durableStreamsOptions, durableStreamsRedirect, durableStreamsResponse, streamHeaders } from "./responses.ts";
+import { appendToDurableTopic, rejectTopicRead } from "./topic.ts";
 
 /** The path reserved for subscriptions (Durable Streams protocol, section 6), which are not supported. */
 const SUBSCRIPTIONS = /^\/__ds(\/|$)/;
@@ -33,21 +38,32 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   const { router, forwarder = null } = base;
   const routed = new OwnerRouting({ router, forwarder, listener: "durableStreams", redirect: durableStreamsRedirect });
 
-  function handle(exchange: Exchange): MaybePromise<Response> {
-    if (exchange.rawPath === "/") return rejectRoot(exchange);
-    if (isConfigRequest(exchange)) return routeConfigRequest(context, routed, exchange, durableStreamsResponse);
-    const name = parseStreamName(exchange.rawPath);
-    const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
-    exchange.gate = base.gate ?? null;
-    const serve = () => (isFork ? dispatchFork(context, routed, exchange, name) : dispatch(context, exchange, name));
-    return routed.route(exchange, name, serve, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
-  }
+  const topicProtocol: TopicProtocol = {
+    context,
+    listener: "durableStreams",
+    names: DURABLE_STREAMS_HEADERS,
+    routing: routed,
+    respond: durableStreamsResponse,
+    locationOf: (exchange, name) => absoluteLocation(context, exchange, name),
+    checkWrite(exchange) {
+      normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
+      rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
+    },
+    serveStream(exchange, name) {
+      const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
+      exchange.gate = base.gate ?? null;
+      const serve = () => (isFork ? dispatchFork(topicProtocol, exchange, name) : dispatch(topicProtocol, exchange, name));
+      return routed.route(exchange, name, serve, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
+    },
+    append: (exchange, topic) => appendToDurableTopic(topicProtocol, exchange, topic),
+    read: (_, topic) => rejectTopicRead(topic),
+  };
 
   const protocol: PipelineProtocol = {
-    handle,
+    handle: (exchange) => (exchange.rawPath === "/" ? rejectRoot(exchange) : routeRequest(topicProtocol, exchange)),
     preflight: durableStreamsOptions,
     errorResponse: (exchange, error) => durableStreamsError(exchange, error, base.log),
-    reroute: (exchange, error) => routed.reroute(exchange, error),
+    reroute: (exchange, error) => routeAgain(topicProtocol, exchange, error),
     forwardHeaders: () => base.forwardHeaders,
   };
   const { settings, clock, observers, onInvariantBroken } = base;
@@ -63,12 +79,15 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   });
 }
 
-function dispatch(context: DurableStreamsContext, exchange: Exchange, name: string): MaybePromise<Response> {
+function checkTarget(exchange: Exchange, name: string): void {
   checkReserved(exchange, name);
-  if (exchange.method === "POST" || exchange.method === "PUT") {
-    normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
-    rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
-  }
+  if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
+}
+
+function dispatch(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+  const { context } = protocol;
+  checkTarget(exchange, name);
+  if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
   switch (exchange.method) {
     case "POST":
       return appendToDurableStream(context, exchange, name);
@@ -77,6 +96,7 @@ function dispatch(context: DurableStreamsContext, exchange: Exchange, name: stri
     case "HEAD":
       return headOfDurableStream(context, exchange, name);
     case "PUT":
+      if (readShape(exchange.headers, DURABLE_STREAMS_HEADERS) !== null) return createTopic(protocol, exchange, name);
       return createDurableStream(context, exchange, name);
     case "DELETE":
       return context.service
@@ -88,18 +108,24 @@ function dispatch(context: DurableStreamsContext, exchange: Exchange, name: stri
 }
 
 async function dispatchCommitted(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
-  checkReserved(exchange, name);
+  checkTarget(exchange, name);
   if (exchange.method === "GET") return markCommitted(await readCommittedDurableStream(context, exchange, name));
   return markCommitted(headResponse(exchange, await context.committed.head(name)));
 }
 
 /** The owner of the source creates a fork. If the fork's name already exists, the owner of that name responds instead. */
-async function dispatchFork(context: DurableStreamsContext, routed: OwnerRouting, exchange: Exchange, name: string): Promise<Response> {
-  const serve = () => dispatch(context, exchange, name);
+async function dispatchFork(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+  const { context, routing } = protocol;
+  const serve = () => dispatch(protocol, exchange, name);
   const sourceName = parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? "");
+  if ((await context.topics.lookUp(sourceName)) !== null) {
+    throw new PicoError("bad_request", `header Stream-Forked-From names the topic ${sourceName}; only a plain stream can be forked`, {
+      what: DURABLE_STREAMS_HEADERS.forkedFrom,
+    });
+  }
   const route = await context.router.route(sourceName, "durableStreams");
   if (route.kind === "here" || (await isTaken(context, name))) return serve();
-  return routed.route(exchange, sourceName, serve);
+  return routing.route(exchange, sourceName, serve);
 }
 
 async function isTaken(context: DurableStreamsContext, name: string): Promise<boolean> {

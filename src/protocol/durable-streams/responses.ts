@@ -12,9 +12,9 @@ import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
 import { formatTimestamp } from "../wire/rfc3339.ts";
 
 const ALLOWED_HEADERS =
-  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read";
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments";
 const EXPOSED_HEADERS =
-  "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
+  "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after";
 
 export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
@@ -81,6 +81,7 @@ function errorHeaders(exchange: Exchange, { errorCode, details, status }: Reject
       break;
     case "bad_request":
     case "sequence_gap":
+    case "stale_sequence":
       if (details.expected === undefined) break;
       head["Producer-Expected-Seq"] = String(details.expected);
       head["Producer-Received-Seq"] = String(details.received);

@@ -45,6 +45,9 @@ export interface Exchange {
   releaseBody: (() => void) | null;
   /** The `Access-Control-Allow-Origin` of the response, or null to send no CORS headers. */
   allowOrigin: string | null;
+  /** The stream or topic that the request is for, once that is known, and the id of the topic that had this name then. */
+  name: string | null;
+  topicId: number | null;
   /** The operation, refined as the request is parsed. Used only for stats. */
   operation: Operation;
   /** The error that the request failed with, if any. Used only for stats. */
@@ -78,6 +81,8 @@ export function openExchange(request: Request, server: Server<unknown> | null): 
     body: null,
     releaseBody: null,
     allowOrigin: null,
+    name: null,
+    topicId: null,
     operation: operationOf(request.method),
     error: undefined,
     gate: null,

@@ -57,16 +57,18 @@ export class RequestBodies {
 
   /**
    * Reads the whole body and stores it in the exchange. It counts against the budget until `dropBody`. Throws
-   * `payload_too_large`, `unavailable` if the budget is exhausted, and `bad_request` for a compressed body.
+   * `payload_too_large`, `unavailable` if the budget is exhausted, and `bad_request` for a compressed body. The body may exceed the
+   * size limit by `extraBytes`.
    */
-  read(exchange: Exchange): MaybePromise<Uint8Array> {
+  read(exchange: Exchange, extraBytes = 0): MaybePromise<Uint8Array> {
     if (exchange.body !== null) return exchange.body;
-    const length = this.#checkedLength(exchange);
+    const bytesMax = this.#bytesMax + extraBytes;
+    const length = this.#checkedLength(exchange, bytesMax);
     if (length === 0) return EMPTY_BYTES;
     if (length !== null && this.#canReserveUpFront(length)) return this.#readWhole(exchange, length);
     // Accessing `body` creates a stream, which costs more than reading most bodies, so the paths above avoid it.
     const { body } = exchange.request;
-    return body === null ? EMPTY_BYTES : this.#readCounted(exchange, body, length);
+    return body === null ? EMPTY_BYTES : this.#readCounted(exchange, body, length, bytesMax);
   }
 
   /**
@@ -78,14 +80,14 @@ export class RequestBodies {
     // The runtime ignores the body of GET and HEAD, and the owner handles DELETE from its headers alone.
     if (method === "GET" || method === "HEAD" || method === "DELETE") return null;
     if (body !== null) return body.length === 0 ? null : { length: body.length, chunks: once(body) };
-    const length = this.#checkedLength(exchange);
+    const length = this.#checkedLength(exchange, this.#bytesMax);
     if (length === 0) return null;
     if (length !== null && this.#canReserveUpFront(length)) return { length, chunks: this.#singleChunk(exchange, length) };
     return request.body === null ? null : { length, chunks: this.#countedChunks(exchange, request.body) };
   }
 
   /** Returns the declared length, or null if there is none. Throws if the headers rule out reading the body. */
-  #checkedLength({ headers }: Exchange): number | null {
+  #checkedLength({ headers }: Exchange, bytesMax: number): number | null {
     const encoding = headers["content-encoding"];
     if (encoding !== undefined && encoding !== "" && encoding.toLowerCase() !== "identity") {
       throw new PicoError("bad_request", "header Content-Encoding: bodies are stored as sent; send this one uncompressed", {
@@ -98,7 +100,7 @@ export class RequestBodies {
         what: "trailer",
       });
     }
-    return this.#lengthOf(headers["content-length"]);
+    return this.#lengthOf(headers["content-length"], bytesMax);
   }
 
   #canReserveUpFront(length: number): boolean {
@@ -106,11 +108,11 @@ export class RequestBodies {
   }
 
   /** Parses `Content-Length`. Returns null if it is absent. */
-  #lengthOf(text: string | undefined): number | null {
+  #lengthOf(text: string | undefined, bytesMax: number): number | null {
     if (text === undefined) return null;
     const length = parseStrictU64(text);
     if (length === null) throw new PicoError("bad_request", "header Content-Length is not a number", { what: "content-length" });
-    if (length > BigInt(this.#bytesMax)) throw tooLarge(this.#bytesMax, Number(length));
+    if (length > BigInt(bytesMax)) throw tooLarge(bytesMax, Number(length));
     return Number(length);
   }
 
@@ -166,7 +168,7 @@ export class RequestBodies {
   }
 
   /** Copies each chunk into one buffer: a retained one-byte chunk would use a hundred times the memory that it is charged for. */
-  async #readCounted(exchange: Exchange, body: ReadableStream<Uint8Array>, length: number | null): Promise<Uint8Array> {
+  async #readCounted(exchange: Exchange, body: ReadableStream<Uint8Array>, length: number | null, bytesMax: number): Promise<Uint8Array> {
     let buffer = EMPTY_BYTES;
     let size = 0;
     exchange.releaseBody = () => {
@@ -174,9 +176,9 @@ export class RequestBodies {
     };
     for await (const chunk of this.#receive(exchange, body)) {
       const end = size + chunk.length;
-      if (end > this.#bytesMax) throw tooLarge(this.#bytesMax, end);
+      if (end > bytesMax) throw tooLarge(bytesMax, end);
       if (end > buffer.length) {
-        const capacity = Math.max(end, Math.min(buffer.length * 2, length ?? this.#bytesMax));
+        const capacity = Math.max(end, Math.min(buffer.length * 2, length ?? bytesMax));
         this.#reserve(capacity - buffer.length);
         const larger = new Uint8Array(capacity);
         larger.set(buffer);

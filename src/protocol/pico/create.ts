@@ -14,7 +14,6 @@ import { decodePicoBody } from "./append.ts";
 import type { PicoContext } from "./context.ts";
 import { picoResponse, stateHeaders } from "./responses.ts";
 import { picoCreateHeaders } from "./schemas.ts";
-import { rejectUnsupportedHeaders } from "./unsupported.ts";
 
 export async function createInPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   const body = await context.bodies.read(exchange);
@@ -24,13 +23,16 @@ export async function createInPico(context: PicoContext, exchange: Exchange, nam
     createConditionally(context.service, exchange.headers, { ...request, records }),
   );
   const head = stateHeaders(info);
-  if (isNew) head.location = (exchange.forwarded ?? exchange).basePath + encodeStreamPath(name);
+  if (isNew) head.location = picoLocation(exchange, name);
   return picoResponse(exchange, isNew ? 201 : 200, null, head);
+}
+
+export function picoLocation(exchange: Exchange, name: string): string {
+  return (exchange.forwarded ?? exchange).basePath + encodeStreamPath(name);
 }
 
 function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
   checkFields(picoCreateHeaders, headers);
-  rejectUnsupportedHeaders(headers);
   const ttlSeconds = readU64("header", PICO_HEADERS.ttl, headers[PICO_HEADERS.ttl]);
   const expiresAtMs = readExpiry(headers[PICO_HEADERS.expiresAt]);
   if (ttlSeconds !== null && expiresAtMs !== null) {

@@ -5,51 +5,85 @@
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
-import { type Exchange, methodNotAllowed } from "../http/exchange.ts";
+import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
-import { isConfigRequest, notAConfigRequest, routeConfigRequest } from "../pipeline/stream-config.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { notAConfigRequest } from "../topics/config.ts";
+import { createTopic } from "../topics/lifecycle.ts";
+import { routeAgain, routeRequest } from "../topics/routing.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { PICO_HEADERS } from "../wire/header-names.ts";
-import { parseStreamName, reservedSegmentOf } from "../wire/stream-name.ts";
+import { reservedSegmentOf } from "../wire/stream-name.ts";
+import { checkStreamSelector, readShape } from "../wire/topic-headers.ts";
 import { appendToPico } from "./append.ts";
 import type { PicoContext } from "./context.ts";
-import { createInPico } from "./create.ts";
+import { createInPico, picoLocation } from "./create.ts";
 import { committedHeadOfPico, deleteFromPico, headOfPico } from "./head-delete.ts";
 import { listPico } from "./list.ts";
 import { readCommittedFromPico, readFromPico } from "./read.ts";
 import { bodylessNotFound, picoError, picoOptions, picoResponse } from "./responses.ts";
-import { rejectUnsupportedPath } from "./unsupported.ts";
+import { appendToPicoTopic } from "./topic-append.ts";
+import { readPicoTopic } from "./topic-read.ts";
+import { rejectUnsupportedHeaders, rejectUnsupportedPath } from "./unsupported.ts";
 
 /** `context` returns null while the node is not serving. */
 export function picoProtocol(context: () => PicoContext | null, log: ProtocolContext["log"]): PipelineProtocol {
+  let cached: TopicProtocol | null = null;
+  const topicProtocol = (current: PicoContext): TopicProtocol => {
+    if (cached?.context !== current) cached = topicProtocolOf(current);
+    return cached;
+  };
   return {
-    handle: (exchange) => handle(context(), exchange),
+    handle(exchange) {
+      const current = context();
+      if (current === null) throw unavailable("this node is starting or stopping");
+      return exchange.rawPath === "/" ? handleRoot(current, exchange) : routeRequest(topicProtocol(current), exchange);
+    },
     preflight: picoOptions,
     errorResponse: (exchange, error) => picoError(exchange, error, log),
-    reroute: (exchange, error) => context()?.routing.reroute(exchange, error) ?? Promise.reject(error),
+    reroute(exchange, error) {
+      const current = context();
+      return current === null ? null : routeAgain(topicProtocol(current), exchange, error);
+    },
     forwardHeaders: () => context()?.forwardHeaders,
   };
 }
 
-function handle(context: PicoContext | null, exchange: Exchange): MaybePromise<Response> {
-  if (context === null) throw unavailable("this node is starting or stopping");
-  if (exchange.rawPath === "/") return handleRoot(context, exchange);
-  if (isConfigRequest(exchange)) return routeConfigRequest(context, context.routing, exchange, picoResponse);
-  const name = parseStreamName(exchange.rawPath);
-  exchange.gate = context.gate ?? null;
-  const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
-  return context.routing.route(exchange, name, () => dispatch(context, exchange, name), committed);
+function topicProtocolOf(context: PicoContext): TopicProtocol {
+  const protocol: TopicProtocol = {
+    context,
+    listener: "pico",
+    names: PICO_HEADERS,
+    routing: context.routing,
+    respond: picoResponse,
+    locationOf: picoLocation,
+    checkWrite(exchange) {
+      normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
+      rejectMisspelledHeaders(exchange.headers, IGNORED_BY_PICO);
+      if (exchange.method === "PUT") rejectUnsupportedHeaders(exchange.headers, PICO_HEADERS.partitions, PICO_HEADERS.segments);
+    },
+    serveStream(exchange, name) {
+      exchange.gate = context.gate ?? null;
+      const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
+      return context.routing.route(exchange, name, () => dispatch(context, protocol, exchange, name), committed);
+    },
+    append: (exchange, topic) => appendToPicoTopic(protocol, exchange, topic),
+    read: (exchange, topic) => readPicoTopic(context, exchange, topic),
+  };
+  return protocol;
 }
 
-function dispatch(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
+function checkTarget(exchange: Exchange, name: string): void {
   const reserved = reservedSegmentOf(name);
   if (reserved !== null) checkReserved(exchange, reserved);
-  if (exchange.method === "POST" || exchange.method === "PUT") {
-    normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
-    rejectMisspelledHeaders(exchange.headers, IGNORED_BY_PICO);
-  }
+  if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
+}
+
+function dispatch(context: PicoContext, protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+  checkTarget(exchange, name);
+  if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
   switch (exchange.method) {
     case "POST":
       return appendToPico(context, exchange, name);
@@ -58,7 +92,9 @@ function dispatch(context: PicoContext, exchange: Exchange, name: string): Maybe
     case "HEAD":
       return headOfPico(context, exchange, name);
     case "PUT":
-      return createInPico(context, exchange, name);
+      return readShape(exchange.headers, PICO_HEADERS) === null
+        ? createInPico(context, exchange, name)
+        : createTopic(protocol, exchange, name);
     case "DELETE":
       return deleteFromPico(context, exchange, name);
     default:
@@ -67,8 +103,7 @@ function dispatch(context: PicoContext, exchange: Exchange, name: string): Maybe
 }
 
 async function dispatchCommitted(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
-  const reserved = reservedSegmentOf(name);
-  if (reserved !== null) checkReserved(exchange, reserved);
+  checkTarget(exchange, name);
   const read = exchange.method === "HEAD" ? committedHeadOfPico : readCommittedFromPico;
   return markCommitted(await read(context, exchange, name));
 }

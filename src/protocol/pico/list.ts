@@ -87,7 +87,9 @@ class ListBody {
 /** Builds the JSON by hand, because a TTL can be any u64, which a JavaScript number cannot represent. */
 function encodeItem(item: ListItem): string {
   const { contentType, ttlSeconds, expiresAtMs, retention } = item.settings;
-  let text = `{"name":${JSON.stringify(item.name)},"content_type":${JSON.stringify(contentType)},"partitions":1,"closed":${item.isClosed}`;
+  let text = `{"name":${JSON.stringify(item.name)},"content_type":${JSON.stringify(contentType)},"partitions":${item.topic?.active.length ?? 1},"closed":${item.isClosed}`;
+  const scaling = item.topic?.scaling ?? null;
+  if (scaling !== null) text += `,"min_segments":${scaling.minSegments},"max_segments":${scaling.maxSegments}`;
   if (ttlSeconds !== null) text += `,"ttl":${ttlSeconds}`;
   if (expiresAtMs !== null) text += `,"expires_at":"${formatTimestamp(expiresAtMs)}"`;
   if (retention !== undefined && retention.ms !== null) text += `,"retention_ms":${retention.ms}`;

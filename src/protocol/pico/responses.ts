@@ -11,9 +11,9 @@ import { PICO_HEADERS } from "../wire/header-names.ts";
 import { formatTimestamp } from "../wire/rfc3339.ts";
 
 const ALLOWED_HEADERS =
-  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Key, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read";
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Key, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments";
 const EXPOSED_HEADERS =
-  "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, etag, content-type, location, retry-after";
+  "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, Pico-Partitions, Pico-Segments, Pico-Partition, Pico-Segment, Pico-Next-Segments, Pico-Topic-Version, Pico-Position, Pico-Partial, etag, content-type, location, retry-after";
 
 export function picoResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
@@ -38,7 +38,8 @@ export function picoError(exchange: Exchange, error: unknown, log: ProtocolConte
   head["content-type"] = "application/json";
   const nextSeq = rejection.details.tail;
   const hasNextSeq = typeof nextSeq === "number" && rejection.errorCode !== "offset_gone";
-  const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}) };
+  const { position } = rejection.details;
+  const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}), position };
   return picoResponse(exchange, rejection.status, JSON.stringify(body), head);
 }
 
@@ -78,12 +79,15 @@ export function bodylessNotFound(): PicoError {
 function errorHeaders(exchange: Exchange, { errorCode, details, status }: Rejection): ResponseHeaders {
   const head: ResponseHeaders = {};
   if (details.tail !== undefined && errorCode !== "offset_gone") head["Pico-Next-Seq"] = String(details.tail);
+  if (details.isPartial === true) head["Pico-Partial"] = "true";
+  if (details.partitions !== undefined) head["Pico-Partitions"] = String(details.partitions);
   switch (errorCode) {
     case "closed":
       head["Pico-Closed"] = "true";
       break;
     case "bad_request":
     case "sequence_gap":
+    case "stale_sequence":
       if (details.expected === undefined) break;
       head["Pico-Expected-Seq"] = String(details.expected);
       head["Pico-Received-Seq"] = String(details.received);
@@ -92,7 +96,8 @@ function errorHeaders(exchange: Exchange, { errorCode, details, status }: Reject
       head["Pico-Producer-Epoch"] = String(details.producerEpoch);
       break;
     case "offset_gone":
-      head["Pico-Start-Seq"] = String(details.start);
+      if (details.position === undefined) head["Pico-Start-Seq"] = String(details.start);
+      else head["Pico-Position"] = String(details.position);
       break;
     case "method_not_allowed":
       head.allow = allowedMethods(exchange);

@@ -3,28 +3,33 @@ import { PicoError } from "../../lib/errors.ts";
 import type { HeaderRecord } from "../http/exchange.ts";
 import type { QueryParameters } from "../wire/query.ts";
 
-/** Headers of schema registry, Kafka, partitions and groups. */
-const UNSUPPORTED_HEADERS = /^pico-(schema|kafka|partition|group|generation|member)/;
-const UNSUPPORTED_PARAMETERS = ["partition", "partitions", "group", "member", "generation"] as const;
+/** Headers of schema registry, Kafka and groups, and those of topics where they have no meaning. */
+const UNSUPPORTED_HEADERS = /^pico-(schema|kafka|partition|segment|group|generation|member)/;
+const TOPIC_HEADERS = /^pico-(partition|segment)/;
+const UNSUPPORTED_PARAMETERS = ["partitions", "group", "member", "generation"] as const;
 
 /** Values that match the server's only behaviour, and are therefore accepted. */
 const HARMLESS: Readonly<Record<string, string>> = {
   "pico-partitions": "1",
   "pico-partition": "0",
   partitions: "1",
-  partition: "0",
 };
 
 export function rejectUnsupportedPath(path: string): never {
   throw new PicoError("not_found", `${path} is reserved for a feature that this server does not support`, { what: "path" });
 }
 
-export function rejectUnsupportedHeaders(headers: HeaderRecord): void {
+/** `allowed` names headers that the caller reads. */
+export function rejectUnsupportedHeaders(headers: HeaderRecord, ...allowed: readonly string[]): void {
   for (const name in headers) {
     if (!name.startsWith("pico-") || !UNSUPPORTED_HEADERS.test(name)) continue;
     const value = headers[name];
     const isOff = name === "pico-schema-validate" && value?.toLowerCase() !== "true";
-    if (value === "" || isOff || value === HARMLESS[name]) continue;
+    if (value === "" || isOff || value === HARMLESS[name] || allowed.includes(name)) continue;
+    if (TOPIC_HEADERS.test(name)) {
+      const remedy = "create a topic with PUT and Pico-Partitions or Pico-Segments, and choose one of its partitions with ?partition=N";
+      throw new PicoError("bad_request", `header ${name} does not apply to this request; ${remedy}`, { what: name });
+    }
     throw new PicoError("bad_request", `header ${name} requests a feature that this server does not support`, { what: name });
   }
 }

@@ -6,6 +6,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Router } from "../../ownership/router.ts";
 import type { OwnershipGate } from "../../streams/ownership-gate.ts";
 import type { CommittedService, StreamService } from "../../streams/stream-service.ts";
+import type { TopicService } from "../../topics/topic-service.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { ForwardHeaders } from "../http/forward-headers.ts";
 import type { RequestBodies } from "../http/request-body.ts";
@@ -35,6 +36,7 @@ export interface ProtocolSettings {
 
 export interface ProtocolContext {
   readonly service: StreamService;
+  readonly topics: TopicService;
   /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;
   readonly router: Router;

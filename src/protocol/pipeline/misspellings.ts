@@ -16,11 +16,14 @@ type HeaderSpellings = readonly (readonly [wrong: string, right: string | null])
 /** Matches a name in any letter case, with or without `_` and `-`. */
 const POSITION_NAME = /^(?:(?:start|next|from)?[_-]?(?:seq|offset)|from|start|position|after|since|last[_-]?event[_-]?id)$/i;
 
+const POSITION_PLACES = { seq: "on the Pico listener", offset: "on the Durable Streams listener", position: "for a whole topic" } as const;
+
 const SHARED_HEADERS = [
   "ttl",
   "expiresAt",
   "retentionMs",
   "retentionBytes",
+  "segments",
   "closed",
   "producerId",
   "producerEpoch",
@@ -29,26 +32,28 @@ const SHARED_HEADERS = [
 
 export const IGNORED_BY_PICO: HeaderSpellings = [
   ...SHARED_HEADERS.map((key) => [DS[key], PICO[key]] as const),
+  [DS.partitions, PICO.partitions],
   [DS.forkedFrom, null],
   [DS.seq, null],
 ];
 
 export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = [
   ...SHARED_HEADERS.map((key) => [PICO[key], DS[key]] as const),
+  [PICO.partitions, DS.partitions],
   [PICO.key, null],
   [PICO.matchSeq, null],
   [PICO.trimSeq, null],
 ];
 
 /** Throws `bad_request` if the query gives its position under another name than `right`, `since` or `last`. */
-export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | "offset"): void {
-  if ([right, "since", "last"].some((name) => query.get(name) !== undefined)) return;
+export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | "offset" | "position"): void {
+  if ([right, "since", "last", ...(right === "position" ? ["seq"] : [])].some((name) => query.get(name) !== undefined)) return;
   for (const name of query.names()) {
     if (!POSITION_NAME.test(name)) continue;
     const given = `${name}=${query.get(name)}`;
     throw new PicoError(
       "bad_request",
-      `unknown parameter ${quoteInput(given)}: on the ${right === "seq" ? "Pico" : "Durable Streams"} listener the position is called ${right}`,
+      `unknown parameter ${quoteInput(given)}: ${POSITION_PLACES[right]} the position is called ${right}`,
       {
         what: name,
       },
@@ -60,6 +65,8 @@ export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | 
 export function rejectMisspelledHeaders(headers: HeaderRecord, spellings: HeaderSpellings): void {
   for (const [wrong, right] of spellings) {
     if (!headers[wrong] || (right !== null && headers[right] !== undefined)) continue;
+    // One partition is what a plain stream has anyway.
+    if (wrong.endsWith("-partitions") && headers[wrong] === "1") continue;
     const otherListener = wrong.startsWith("pico-") ? "Pico listener (--listen)" : "Durable Streams listener (--ds-listen)";
     const remedy = right === null ? "send the request there" : `send the request there, or use ${titleCase(right)}`;
     throw new PicoError("bad_request", `header ${titleCase(wrong)} belongs to the ${otherListener}; ${remedy}`, { what: wrong });

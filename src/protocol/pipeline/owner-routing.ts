@@ -6,7 +6,7 @@
  * it is routed once more.
  */
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import type { ListenerKind, Route, Router } from "../../ownership/router.ts";
+import type { ListenerKind, Route, RouteElsewhere, Router } from "../../ownership/router.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Exchange, targetOf } from "../http/exchange.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
@@ -22,6 +22,15 @@ export interface OwnerRoutingDeps {
 
 export class OwnerRouting {
   constructor(private readonly deps: OwnerRoutingDeps) {}
+
+  /** Whether clients are sent to owners, rather than served through this node. */
+  get redirects(): boolean {
+    return this.deps.forwarder === null;
+  }
+
+  redirect(exchange: Exchange, { address }: RouteElsewhere): Response {
+    return this.deps.redirect(exchange, `${address}${targetOf(exchange)}`);
+  }
 
   /**
    * Calls `serve` if this node owns the stream, and otherwise redirects or forwards. If `serveCommitted` is given, it is used
@@ -88,7 +97,7 @@ export class OwnerRouting {
         // The response comes from another node, which does its own ownership check.
         exchange.gate = null;
         if (this.deps.forwarder !== null) return this.deps.forwarder.forward(exchange, route);
-        return this.deps.redirect(exchange, `${route.address}${targetOf(exchange)}`);
+        return this.redirect(exchange, route);
     }
   }
 }

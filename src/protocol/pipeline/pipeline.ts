@@ -3,7 +3,7 @@
  *
  *  1. The origin check, and the response to a preflight.
  *  2. Authentication. There is none yet; `#admit` marks its place.
- *  3. The protocol's handler. If it finds that another node owns the stream, the request is routed again.
+ *  3. The protocol's handler. If it finds that another node owns the stream, or that the name is a topic, the request is routed again.
  *  4. Any error becomes a response in the protocol's format.
  *  5. The ownership check: a response that reports a stream's state waits until this node is known to still own the stream.
  *  6. The response is counted.
@@ -20,7 +20,6 @@ import type { OriginPolicy } from "../http/origin-policy.ts";
 import type { RequestObserver } from "../http/request-stats.ts";
 import { toRejection } from "../wire/error-table.ts";
 import { checkRequestOrigin } from "./origin-check.ts";
-import { ownedElsewhere } from "./owner-routing.ts";
 
 /** What a protocol, or the admin API, contributes to the pipeline. */
 export interface PipelineProtocol {
@@ -30,8 +29,8 @@ export interface PipelineProtocol {
   errorResponse(exchange: Exchange, error: unknown): Response;
   /** Responds to a web page that is not allowed. @default a `forbidden_origin` error */
   forbiddenOrigin?(exchange: Exchange, reason: string): MaybePromise<Response>;
-  /** Routes a request again after `handle` failed with an `ownedElsewhere` error. Rejects if there is no other node to try. */
-  reroute?(exchange: Exchange, error: unknown): Promise<Response>;
+  /** Routes a request again if `handle` failed only because this node's view was outdated. Returns null if the error stands. */
+  reroute?(exchange: Exchange, error: unknown): Promise<Response> | null;
   /** Recognizes requests that another node forwarded. */
   forwardHeaders?(): ForwardHeaders | undefined;
 }
@@ -80,11 +79,9 @@ export class Pipeline {
   }
 
   #fail(exchange: Exchange, error: unknown, startedMs: number): MaybePromise<Response> {
-    if (this.protocol.reroute === undefined || ownedElsewhere(error) === null) {
-      return this.#send(exchange, this.#errorResponse(exchange, error), startedMs);
-    }
-    return this.protocol
-      .reroute(exchange, error)
+    const rerouted = this.protocol.reroute?.(exchange, error) ?? null;
+    if (rerouted === null) return this.#send(exchange, this.#errorResponse(exchange, error), startedMs);
+    return rerouted
       .catch((lastError: unknown) => this.#errorResponse(exchange, lastError))
       .then((response) => this.#send(exchange, response, startedMs));
   }

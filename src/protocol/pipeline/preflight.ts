@@ -1,6 +1,6 @@
 /** The headers of a response to OPTIONS, which browsers send before a request from another origin. */
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
-import { CONFIG_METHODS, isConfigPath } from "./stream-config.ts";
+import { CONFIG_METHODS, isConfigPath } from "./config-path.ts";
 
 const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
 /** `/` is not a stream, so it cannot be written to. */

@@ -23,6 +23,7 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   conflict: exposed(409, "conflict"),
   closed: exposed(409, "closed"),
   sequence_gap: exposed(409, "sequence_gap"),
+  stale_sequence: exposed(409, "stale_sequence"),
   fenced: exposed(403, "fenced"),
   match_failed: exposed(412, "match_failed"),
   stream_seq_conflict: exposed(409, "conflict"),

@@ -19,6 +19,7 @@ import { OutageLog } from "../../lib/telemetry/outage-log.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Retention } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { streamIdsOf } from "../../metadata/state/changed-streams.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import { RetentionSchedule, TRIM_INTERVAL_MS_MIN, type Watch } from "./schedule.ts";
@@ -32,6 +33,8 @@ const SEARCHES_MAX = 8;
 export const RETRY_MS = 30_000;
 /** Allows for this node's estimate of the database's clock being slightly ahead, which would get a trim rejected. */
 const CLOCK_MARGIN_MS = 100;
+
+const CHANGES_WITHOUT_FREEZE: ReadonlySet<Command["type"]> = new Set(["set_retention", "configure_topic", "trim_for_retention"]);
 
 export interface RetentionTrimmerDeps {
   readonly clock: Clock;
@@ -109,16 +112,17 @@ export class RetentionTrimmer {
       const outcome = outcomes[at];
       if (outcome === undefined || (!outcome.applied && outcome.code !== "expired")) continue;
       if (command.type === "end") this.#needsScan = true;
-      if (!("streamId" in command)) continue;
-      if (command.type === "set_retention" || command.type === "trim_for_retention") this.#updateSession(command.streamId);
-      if (command.type !== "trim_for_retention" && command.type !== "trim_stream") this.#rewatch(command.streamId);
+      for (const streamId of streamIdsOf(command, this.#deps.metadata.view)) {
+        if (CHANGES_WITHOUT_FREEZE.has(command.type)) this.#updateSession(streamId);
+        if (command.type !== "trim_for_retention" && command.type !== "trim_stream") this.#rewatch(streamId);
+      }
     }
   }
 
   #updateSession(streamId: number): void {
     const session = this.#deps.table.byId(streamId);
     const entry = this.#deps.metadata.view.streamById(streamId);
-    if (session !== undefined && entry !== null) session.entry = entry;
+    if (session !== undefined && entry !== null) session.update(entry);
   }
 
   /** Returns the stream if it has retention and this node is responsible for it. */

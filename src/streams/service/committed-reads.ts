@@ -73,7 +73,8 @@ export class CommittedReads implements CommittedService {
   /** Returns the committed tail, or the trim point if that is higher. */
   async #tailOf(entry: StreamEntry): Promise<CommittedTail> {
     const { nextOffset, isClosed } = await this.#uploadedOf(entry);
-    return { nextOffset: Math.max(nextOffset, entry.startOffset), isClosed };
+    const end = Math.max(nextOffset, entry.startOffset);
+    return { nextOffset: end, isClosed: isClosed || end === entry.segment?.seal?.finalOffset };
   }
 
   /** If a fork has uploaded nothing, the records it inherits may not be uploaded either. The source's trim point is ignored. */

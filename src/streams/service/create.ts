@@ -7,9 +7,7 @@
  * record becomes the fork's own first record.
  */
 import type { Engine } from "../../engine/engine.ts";
-import type { EntryCompletion } from "../../engine/log-cache/log-cache.ts";
 import { type NewRecords, PackedRecords } from "../../engine/records/packed-records.ts";
-import { TailFold } from "../../engine/records/tail-fold.ts";
 import type { TailState } from "../../engine/records/tail-state.ts";
 import { emptyTailState } from "../../engine/records/tail-state-format.ts";
 import { assert } from "../../lib/assert.ts";
@@ -23,6 +21,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import { StreamSession } from "../sessions/session.ts";
 import { forkTailState, type SessionTable, settle } from "../sessions/session-table.ts";
 import type { CreateRequest, CreateResult, MaybePromise, StreamInfo } from "../stream-service.ts";
+import { writeFirstEntry } from "./first-entry.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
 import { forkLifetime, matchesSettings } from "./settings-match.ts";
 
@@ -213,35 +212,13 @@ export class StreamCreator {
     if (plan.records.length === 0 && !isClosed) return settle(this.#clock, propose(), name);
     if (this.#metadata.isProposalOverdue) throw unavailable("the database is not responding");
     // The upload of this entry waits until the create is decided, even if the request is gone.
-    const sent = this.#write(plan).then(propose);
+    const sent = writeFirstEntry(this.#engine, plan).then(propose);
     this.#engine.holdUpload(
       streamId,
       sent.then((proposal) => proposal.outcome),
     );
     return sent.then((proposal) => settle(this.#clock, proposal, name));
   }
-
-  /** Resolves when the first entry is durable. The session that opens later finds it in the log cache. */
-  #write(plan: Plan): Promise<void> {
-    const { streamId, records, isClosed } = plan;
-    const tail = new TailFold(plan.tail);
-    return new Promise((resolve, reject) => {
-      const completion = completionOf(resolve, reject);
-      const log = this.#engine.openLog(streamId, plan.tail);
-      const timestampMs = this.#engine.nextTimestampMs(tail);
-      try {
-        this.#engine.append(log, tail, { records, timestampMs, producer: null, streamSeq: null, closes: isClosed }, completion);
-      } finally {
-        // Frees the log now if the append was rejected. Otherwise it is freed with its entry, unless a session adopts it.
-        this.#engine.releaseLog(log);
-      }
-    });
-  }
-}
-
-/** A separate function, because a closure inside `#write` would keep the records in memory. */
-function completionOf(resolve: () => void, reject: (error: Error) => void): EntryCompletion {
-  return (error) => (error === null ? resolve() : reject(error));
 }
 
 /** Describes the stream as created, even if it expires before the response is sent. */
@@ -265,7 +242,7 @@ function forkSettings(request: CreateRequest, source: StreamSettings): StreamSet
   return { contentType: request.contentType ?? source.contentType, ttlSeconds, expiresAtMs };
 }
 
-function describeRetention(retention: Retention | undefined): string {
+export function describeRetention(retention: Retention | undefined): string {
   if (retention === undefined) return "no retention";
   const limits = [retention.ms === null ? [] : `${retention.ms} ms`, retention.bytes === null ? [] : `${retention.bytes} bytes`];
   return `retention ${limits.flat().join(" and ")}`;

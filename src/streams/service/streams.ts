@@ -1,21 +1,14 @@
-/**
- * Implements `StreamService` for one node, on top of the sessions, the engine and the command log.
- *
- * A delete, trim, expiry or release changes a stream's owner or contents through a command. The session is frozen from the
- * moment the command is proposed. Requests wait, for a bounded time, until this node has applied the outcome, so no response
- * is based on state that the command may already have changed. Retention is the exception (`../retention/trimmer.ts`).
- */
+/** Implements `StreamService` for one node, on top of the sessions, the engine and the command log. */
 
 import type { Engine } from "../../engine/engine.ts";
 import type { ProducerState } from "../../engine/records/tail-state.ts";
-import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { WAITERS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
-import type { Command, Outcome, StreamSettings } from "../../metadata/commands/command.ts";
+import type { Outcome, StreamSettings } from "../../metadata/commands/command.ts";
 import type { RetentionChange } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
@@ -29,7 +22,6 @@ import type {
   AppendResult,
   CreateRequest,
   CreateResult,
-  ListItem,
   ListRequest,
   ListResult,
   MaybePromise,
@@ -44,7 +36,10 @@ import type {
 import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
+import { StreamLister } from "./list.ts";
 import { StreamReleaser } from "./release.ts";
+import { SegmentChanges } from "./segment-changes.ts";
+import { SessionChanges } from "./session-changes.ts";
 import { measureRecords, type RecordsSize, StreamStats } from "./stream-stats.ts";
 
 /** The interval between sweeps for idle sessions. */
@@ -66,6 +61,8 @@ export interface StreamsDeps {
   readonly gate?: OwnershipGate;
   /** Whether a live node, this one or a peer, can take on an unowned stream. @default always true */
   readonly takesStreams?: (registration: RegistrationName) => boolean;
+  /** Resolves once the mirror has the command at `index`. Throws `unavailable`. @default there is no mirror */
+  readonly whenMirrored?: ((index: number) => Promise<void>) | undefined;
 }
 
 /** The state of a stream that is open on this node. */
@@ -83,6 +80,7 @@ export interface SessionStats {
 
 export class Streams implements StreamService {
   readonly stats: StreamStats;
+  readonly segments: SegmentChanges;
   readonly #isRetentionPaused: boolean;
   readonly #clock: Clock;
   readonly #log: Logger;
@@ -91,6 +89,8 @@ export class Streams implements StreamService {
   readonly #table: SessionTable;
   readonly #deadlines: StreamDeadlines;
   readonly #retention: RetentionTrimmer;
+  readonly #changes: SessionChanges;
+  readonly #lister: StreamLister;
   readonly #creator: StreamCreator;
   readonly #releaser: StreamReleaser;
   readonly #sweeps: LoopStatsRecorder;
@@ -103,7 +103,7 @@ export class Streams implements StreamService {
   #isAbandoned = false;
 
   constructor(deps: StreamsDeps) {
-    const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true } = deps;
+    const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true, whenMirrored } = deps;
     this.stats = deps.stats ?? new StreamStats();
     this.#isRetentionPaused = deps.isRetentionPaused ?? false;
     this.#clock = clock;
@@ -112,34 +112,35 @@ export class Streams implements StreamService {
     this.#engine = engine;
     this.#isOwn = isOwn;
     this.#gate = gate;
-    this.#table = new SessionTable(clock, metadata, engine, isOwn, takesStreams, gate, {
+    const isOurs = (entry: StreamEntry) => this.#isOurs(entry);
+    const table = new SessionTable(clock, metadata, engine, isOwn, takesStreams, gate, {
+      // A restore that knows a topic promises all its records, so it must know a new segment before that takes any.
+      opening: ({ segment }) => (segment === undefined || segment.addedIndex === 0 ? null : (whenMirrored?.(segment.addedIndex) ?? null)),
       opened: (session) => this.#deadlines.opened(session),
       waitEnded: (session) => this.#waitEnded(session),
       dropped: (session) => this.#deadlines.dropped(session),
       expire: (session) => this.#expire(session),
     });
-    this.#deadlines = new StreamDeadlines({
-      clock,
-      log,
-      metadata,
-      table: this.#table,
-      isOurs: (entry) => this.#isOurs(entry),
-      expire: (streamId) => this.#expireById(streamId),
-    });
-    this.#retention = new RetentionTrimmer({ clock, log, metadata, engine, table: this.#table, isOurs: (entry) => this.#isOurs(entry) });
+    this.#table = table;
+    const changes = new SessionChanges({ clock, metadata, engine, table, isOurs, forget: (streamId) => this.#deadlines.forget(streamId) });
+    this.#changes = changes;
+    this.segments = new SegmentChanges({ clock, metadata, engine, table, ids, changes, use: (name, run) => this.#use(name, run) });
+    this.#lister = new StreamLister({ clock, metadata, table, gate, isExpired: (entry) => this.#deadlines.isExpired(entry) });
+    this.#deadlines = new StreamDeadlines({ clock, log, metadata, table, isOurs, expire: (streamId) => this.#expireById(streamId) });
+    this.#retention = new RetentionTrimmer({ clock, log, metadata, engine, table, isOurs });
     this.#sweeps = new LoopStatsRecorder("session_sweep", SWEEP_MS, clock);
-    this.#creator = new StreamCreator({ clock, metadata, engine, table: this.#table, ids, gated: (operation) => this.#gated(operation) });
+    this.#creator = new StreamCreator({ clock, metadata, engine, table, ids, gated: (operation) => this.#gated(operation) });
     this.#releaser = new StreamReleaser({
       clock,
       log,
       metadata,
       engine,
-      table: this.#table,
+      table,
       takesStreams,
       deadlineMs: (streamId) => this.#deadlines.current(streamId),
-      change: (session, command) => this.#change(session, command),
+      change: (session, command) => this.#changes.change(session, command),
     });
-    this.#unsubscribe = metadata.onApplied((commands) => this.#noteLateCommands(commands));
+    this.#unsubscribe = metadata.onApplied((commands) => this.#changes.noteLateCommands(commands));
   }
 
   /** Whether the stream is open on this node, which implies that no other node owns it. */
@@ -202,7 +203,7 @@ export class Streams implements StreamService {
     this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {
       this.#deadlines.noteApplied(commands, outcomes);
       this.#retention.noteApplied(commands, outcomes);
-      if (sameRegistration(proposer, this.#metadata.registration)) this.#noteReleases(commands, outcomes);
+      if (sameRegistration(proposer, this.#metadata.registration)) this.#changes.noteReleases(commands, outcomes);
     });
     this.#scheduleSweep();
   }
@@ -259,6 +260,7 @@ export class Streams implements StreamService {
 
   #append(request: AppendRequest, size: RecordsSize): Promise<AppendResult> {
     return this.#use(request.name, (session) => {
+      if (request.routed !== undefined && request.routed.streamId !== session.streamId) throw notFound(request.name);
       // A rejected append renews the TTL too.
       this.#deadlines.touch(session);
       // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
@@ -277,7 +279,7 @@ export class Streams implements StreamService {
       const durableTail = session.log.durableOffset;
       const startOffset = offset < BigInt(durableTail) ? Number(offset) : durableTail;
       if (startOffset <= session.entry.startOffset) return { session, change: null };
-      return { session, change: this.#change(session, { type: "trim_stream", streamId: session.streamId, startOffset }) };
+      return { session, change: this.#changes.change(session, { type: "trim_stream", streamId: session.streamId, startOffset }) };
     });
     if (change === null) return this.#gated(() => ({ startOffset: session.entry.startOffset }));
     const outcome = await change;
@@ -303,7 +305,7 @@ export class Streams implements StreamService {
       outcome = await this.#use(name, (session) => {
         const rejection = checkPrecondition(session, precondition);
         if (rejection !== null) return session.reject(rejection);
-        return this.#change(session, { type: "delete_stream", streamId: session.streamId });
+        return this.#changes.change(session, { type: "delete_stream", streamId: session.streamId });
       });
     } catch (error) {
       if (!isPicoError(error, "corrupt") || precondition !== undefined) throw error;
@@ -425,48 +427,7 @@ export class Streams implements StreamService {
   }
 
   list(request: ListRequest): MaybePromise<ListResult> {
-    if (request.isContinuation === true || !this.#hasPeers()) return this.#list(request);
-    const list = () => this.#list(request);
-    return this.#metadata.catchUp().then(list, list);
-  }
-
-  /** Whether a peer exists that may have created streams which are not in this node's view yet. */
-  #hasPeers(): boolean {
-    const { registration, view } = this.#metadata;
-    for (const { name, state } of view.registrations()) if (state !== "ended" && !sameRegistration(name, registration)) return true;
-    return false;
-  }
-
-  /** Adds the next streams to `items`. Yields to the event loop while it skips expired streams, as there can be any number of them. */
-  #list(request: ListRequest, items: ListItem[] = []): MaybePromise<ListResult> {
-    const slices = new TimeSlicer(this.#clock);
-    for (let after = request.after; ; ) {
-      const entries = this.#metadata.view.listStreams(request.prefix, after, request.limit + 1);
-      for (const entry of entries) {
-        if (this.#deadlines.isExpired(entry)) {
-          const pause = slices.step(0);
-          if (pause !== null) return pause.then(() => this.#list({ ...request, after: entry.name }, items));
-          continue;
-        }
-        if (items.length === request.limit) return { items, hasMore: true };
-        items.push(this.#item(entry));
-      }
-      const last = entries.at(-1);
-      if (last === undefined || entries.length <= request.limit) return { items, hasMore: false };
-      after = last.name;
-    }
-  }
-
-  /** Omits the fields that only the owner knows unless the ownership gate is open. */
-  #item(entry: StreamEntry): ListItem {
-    const session = this.#gate.isOpen ? this.#table.byId(entry.streamId) : undefined;
-    return {
-      name: entry.name,
-      settings: entry.settings,
-      isClosed: session?.isDurablyClosed ?? entry.isClosed,
-      startOffset: session === undefined ? null : session.entry.startOffset,
-      nextOffset: session === undefined ? null : session.log.durableOffset,
-    };
+    return this.#lister.list(request);
   }
 
   /** Reopens a stream whose session was dropped after the reader got its last page. */
@@ -480,66 +441,6 @@ export class Streams implements StreamService {
   #isOurs(entry: StreamEntry): boolean {
     const ownership = this.#metadata.view.ownerOf(entry);
     return ownership !== null && this.#isOwn(ownership.owner.name, entry.streamId);
-  }
-
-  /**
-   * Proposes a command that may take the stream away or change what reads return. The session stays frozen until this node has
-   * applied the outcome, however long that takes. The caller waits for a bounded time only.
-   */
-  #change(session: StreamSession, command: Command): Promise<Outcome> {
-    const proposal = this.#metadata.propose(command);
-    const frozen = proposal.outcome.then(
-      () => this.#refresh(session),
-      (error: unknown) => {
-        // `unavailable` means that the command is certainly not in the log. Otherwise the outcome is unknown and the session stays frozen.
-        if (isPicoError(error, "unavailable")) this.#refresh(session);
-        else return new Promise<void>(() => {});
-      },
-    );
-    void frozen.then(() => {
-      if (session.frozen === frozen) session.frozen = null;
-    });
-    session.frozen = frozen;
-    return settle(this.#clock, proposal, session.entry.name);
-  }
-
-  /** Updates the session from the view, or removes it if the stream is deleted or has moved. */
-  #refresh(session: StreamSession): void {
-    const entry = this.#metadata.view.streamById(session.streamId);
-    if (entry !== null && !entry.isDeleted && this.#isOurs(entry)) {
-      session.entry = entry;
-      return;
-    }
-    this.#table.remove(session, entry === null || entry.isDeleted ? "deleted" : "moved");
-    this.#deadlines.forget(session.streamId);
-  }
-
-  /**
-   * Before `start`, reads may be served from a previous incarnation that is not fenced yet. A delete, trim, release or end
-   * that it proposed before it died can still take effect, and no request on this node waits for that outcome.
-   */
-  #noteLateCommands(commands: readonly Command[]): void {
-    for (const command of commands) {
-      if (command.type === "end") {
-        const isInherited = command.successor !== null && sameRegistration(command.successor, this.#metadata.registration);
-        if (!isInherited) for (const session of this.#table.sessions()) this.#refresh(session);
-      } else if ("streamId" in command) {
-        const session = this.#table.byId(command.streamId);
-        if (session !== undefined) this.#refresh(session);
-      }
-    }
-  }
-
-  /** Drops the state of streams that this node released or handed over. It is stale as soon as another node writes to them. */
-  #noteReleases(commands: readonly Command[], outcomes: readonly Outcome[]): void {
-    for (const [at, command] of commands.entries()) {
-      if ((command.type !== "release_stream" && command.type !== "hand_over_stream") || outcomes[at]?.applied !== true) continue;
-      const { streamId } = command;
-      const session = this.#table.byId(streamId);
-      if (session !== undefined) this.#table.remove(session, "moved");
-      this.#deadlines.forget(streamId);
-      this.#engine.forgetLog(streamId);
-    }
   }
 
   async #expireById(streamId: number): Promise<void> {
@@ -565,7 +466,7 @@ export class Streams implements StreamService {
     const { deadlineMs } = session;
     if (deadlineMs === null) return true;
     try {
-      const outcome = await this.#change(session, { type: "expire_stream", streamId: session.streamId, deadlineMs });
+      const outcome = await this.#changes.change(session, { type: "expire_stream", streamId: session.streamId, deadlineMs });
       if (outcome.applied || outcome.code !== "not_due") return false;
       // `apply` may use a later deadline than the session started with, if the previous owner's registration has ended since.
       session.deadlineMs = Math.max(deadlineMs, this.#metadata.view.unownedDeadlineMs(session.entry) ?? 0);

@@ -5,6 +5,7 @@
  * Clients can observe the order of the checks: producer, closed, precondition, match, content type, `Stream-Seq`. For example,
  * a duplicate is acknowledged even if the stream is closed or the match fails.
  */
+import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
 import { closedAt, type ErrorDetails, PicoError } from "../../lib/errors.ts";
 import type { AppendRequest, Precondition, StreamInfo } from "../stream-service.ts";
@@ -21,7 +22,8 @@ export interface AppendState {
 }
 
 export type AppendDecision =
-  | { readonly kind: "write" }
+  /** `records` is given if only these of the request's records are written. */
+  | { readonly kind: "write"; readonly records?: NewRecords }
   /** The append was already accepted. `lastSeq` is the producer's last accepted sequence number. */
   | { readonly kind: "duplicate"; readonly lastSeq: bigint }
   /** A repeated close: nothing is left to do. */
@@ -94,12 +96,11 @@ function decideProducer(state: AppendState, { producerId, producerEpoch, seq }: 
       }),
     );
   }
-  if (producerEpoch < known.producerEpoch) {
-    return reject(
-      new PicoError("fenced", `producer epoch ${producerEpoch} is stale: the current epoch is ${known.producerEpoch}`, {
-        producerEpoch: known.producerEpoch.toString(),
-      }),
-    );
+  if (producerEpoch < known.producerEpoch) return reject(staleEpoch(producerEpoch, known));
+  // Those sequences have gaps, so a lower one does not show that this append was stored.
+  if ((known.partitionCount ?? 1) > 1) {
+    const remedy = "use another producer id, or a higher epoch, to append to a partition directly";
+    return reject(new PicoError("conflict", `producer ${JSON.stringify(producerId)} appends to this topic by key; ${remedy}`));
   }
   if (seq <= known.lastSeq) return { kind: "duplicate", lastSeq: known.lastSeq };
   if (seq === known.lastSeq + 1n) return WRITE;
@@ -110,6 +111,12 @@ function decideProducer(state: AppendState, { producerId, producerEpoch, seq }: 
       ...closeDetails(state),
     }),
   );
+}
+
+export function staleEpoch(producerEpoch: bigint, known: ProducerState): PicoError {
+  return new PicoError("fenced", `producer epoch ${producerEpoch} is stale: the current epoch is ${known.producerEpoch}`, {
+    producerEpoch: known.producerEpoch.toString(),
+  });
 }
 
 /** The Durable Streams protocol reports a closed stream before a sequence error (5.2.1), so the error carries that detail. */

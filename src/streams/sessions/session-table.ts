@@ -39,6 +39,8 @@ export const SESSION_IDLE_MS_MIN = 1000;
 
 /** Callbacks to the table's owner. */
 export interface SessionTableEvents {
+  /** Called before a session is opened, which waits for the result. */
+  opening(entry: StreamEntry): Promise<void> | null;
   /** A session was opened; it has no deadline yet. */
   opened(session: StreamSession): void;
   /** A live read stopped waiting in the session. */
@@ -234,6 +236,8 @@ export class SessionTable {
 
   async #load(entry: StreamEntry): Promise<void> {
     const wasStarted = this.engine.isStarted;
+    const permitted = this.events.opening(entry);
+    if (permitted !== null) await permitted;
     const stored = (await this.engine.tailState(entry.streamId)) ?? (await initialTailState(this.engine, entry));
     // The tail is provisional, and `dropProvisional` has already run.
     if (this.engine.isStarted !== wasStarted) return;
@@ -324,8 +328,8 @@ export class SessionTable {
  * the stored tail only if a WAL was lost and abandoned. An append below the trim point would be invisible to readers and
  * dropped by the next upload. An append below a fork's offset would become part of that fork's history.
  */
-function skipLostOffsets(view: View, { streamId, startOffset }: StreamEntry, stored: TailState): TailState {
-  let nextOffset = Math.max(stored.nextOffset, startOffset);
+function skipLostOffsets(view: View, { streamId, startOffset, segment }: StreamEntry, stored: TailState): TailState {
+  let nextOffset = Math.max(stored.nextOffset, startOffset, segment?.seal?.finalOffset ?? 0);
   for (const { fork } of view.forksOf(streamId)) nextOffset = Math.max(nextOffset, fork?.offset ?? 0);
   return nextOffset === stored.nextOffset ? stored : { ...stored, nextOffset };
 }

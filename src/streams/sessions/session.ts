@@ -21,6 +21,7 @@ import { isSincePosition } from "../read-position.ts";
 import type { AppendRequest, AppendResult, MaybePromise, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
 import { type AppendState, decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
+import { decideKeyedAppend } from "./keyed-append.ts";
 import { resolvePosition } from "./read-position.ts";
 import { WaiterList } from "./waiter-list.ts";
 
@@ -47,7 +48,7 @@ export class StreamSession implements AppendState {
   pendingAppends = 0;
   /** Monotonic time of the last request. */
   lastUsedMs = 0;
-  /** The close is durable. */
+  /** The close is durable, or the stream is a sealed topic segment. */
   #isDurablyClosed: boolean;
   /** Created by the first live read. */
   #waiters: WaiterList | null = null;
@@ -68,12 +69,25 @@ export class StreamSession implements AppendState {
     private readonly onWaitEnded: (session: StreamSession) => void,
   ) {
     this.mimeType = mimeOf(entry.settings.contentType);
-    this.#isDurablyClosed = tail.isClosed;
+    this.#isDurablyClosed = tail.isClosed || this.isSealed;
     log.isHeld = true;
   }
 
   get streamId(): number {
     return this.entry.streamId;
+  }
+
+  /** A sealed topic segment reads as a closed stream and takes no append, whatever its tail state says. */
+  get isSealed(): boolean {
+    return (this.entry.segment?.seal ?? null) !== null;
+  }
+
+  /** Takes the stream's new entry from the view. */
+  update(entry: StreamEntry): void {
+    this.entry = entry;
+    if (!this.isSealed) return;
+    this.#isDurablyClosed = true;
+    this.#wakeReaders();
   }
 
   /** Extends a sliding deadline to one TTL after `atMs` (database time). Never shortens it, even if the clock went backwards. */
@@ -93,7 +107,7 @@ export class StreamSession implements AppendState {
   }
 
   get isClosed(): boolean {
-    return this.tail.isClosed;
+    return this.tail.isClosed || this.isSealed;
   }
 
   get closedBy(): ProducerStamp | null {
@@ -161,12 +175,16 @@ export class StreamSession implements AppendState {
   }
 
   append(request: AppendRequest): Promise<AppendResult> {
-    const decision = decideAppend(this, request);
+    const { routed } = request;
+    // Checked before the producer: the children, not this segment, know whether a retry is a duplicate.
+    if (routed !== undefined && this.isSealed)
+      throw unavailable(`${request.name} is sealed`, { details: { ownedElsewhere: request.name } });
+    const decision = routed === undefined ? decideAppend(this, request) : decideKeyedAppend(this, request, routed.hashes);
     switch (decision.kind) {
       case "write": {
         const timestampMs = this.engine.nextTimestampMs(this.tail);
-        if (this.#hasProducerCapacity(request.producer, timestampMs)) return this.#write(request, timestampMs);
-        return this.reject(tooManyProducers());
+        if (!this.#hasProducerCapacity(request.producer, timestampMs)) return this.reject(tooManyProducers());
+        return this.#write(decision.records === undefined ? request : { ...request, records: decision.records }, timestampMs);
       }
       case "duplicate":
         return this.#whenSafeToRespond().then(() => this.#resultWithoutWrite("duplicate", decision.lastSeq));

@@ -1,0 +1,141 @@
+/** Holds the topics, indexes their segments, and tracks the segments whose owners have something to do. */
+import { assert } from "../../lib/assert.ts";
+import type { SegmentEntry, StreamEntry } from "./entries.ts";
+import { NameIndex } from "./name-index.ts";
+import type { TopicEntry } from "./topic-entries.ts";
+
+/** The part of the view that describes topics. */
+export interface TopicView {
+  readonly size: number;
+  /** Includes a topic that is being deleted. */
+  byName(name: string): TopicEntry | null;
+  byId(topicId: number): TopicEntry | null;
+  all(): Iterable<TopicEntry>;
+  /** Lists topics as `View.listStreams` lists streams. Excludes those that are being deleted. */
+  list(prefix: string, after: string | null, limit: number): readonly TopicEntry[];
+  /** Returns null if the segment was removed or never existed. */
+  segment(topicId: number, segmentId: number): SegmentEntry | null;
+  /** The active and sealed segments, in no particular order. */
+  segmentsOf(topicId: number): Iterable<SegmentEntry>;
+  /** The entries of `topic.active`. `topic` must be current. */
+  activeOf(topic: TopicEntry): readonly SegmentEntry[];
+  /** The topics that are closing or being deleted. */
+  marked(): Iterable<TopicEntry>;
+  /** The segments with a stored reshape request, which may be past its deadline. */
+  requested(): Iterable<SegmentEntry>;
+  /** The sealed segments that have no records left. */
+  drained(): Iterable<SegmentEntry>;
+}
+
+export class TopicTable implements TopicView {
+  readonly #topics = new Map<number, TopicEntry>();
+  /** Every request looks its name up here, which `#names` would do more slowly. */
+  readonly #byName = new Map<string, TopicEntry>();
+  readonly #names = new NameIndex();
+  readonly #marked = new Map<number, TopicEntry>();
+  /** By topic id, then by segment id. */
+  readonly #segments = new Map<number, Map<number, SegmentEntry>>();
+  /** By stream id, as are the next two. */
+  readonly #byStreamId = new Map<number, SegmentEntry>();
+  readonly #requested = new Map<number, SegmentEntry>();
+  readonly #drained = new Map<number, SegmentEntry>();
+
+  get size(): number {
+    return this.#topics.size;
+  }
+
+  byName(name: string): TopicEntry | null {
+    return this.#byName.size === 0 ? null : (this.#byName.get(name) ?? null);
+  }
+
+  byId(topicId: number): TopicEntry | null {
+    return this.#topics.get(topicId) ?? null;
+  }
+
+  all(): Iterable<TopicEntry> {
+    return this.#topics.values();
+  }
+
+  list(prefix: string, after: string | null, limit: number): readonly TopicEntry[] {
+    const found: TopicEntry[] = [];
+    for (const topicId of this.#names.idsFrom(prefix, after)) {
+      if (found.length >= limit) break;
+      const topic = this.byId(topicId);
+      if (topic !== null && topic.status !== "deleting") found.push(topic);
+    }
+    return found;
+  }
+
+  segment(topicId: number, segmentId: number): SegmentEntry | null {
+    return this.#segments.get(topicId)?.get(segmentId) ?? null;
+  }
+
+  segmentsOf(topicId: number): Iterable<SegmentEntry> {
+    return this.#segments.get(topicId)?.values() ?? [];
+  }
+
+  hasSegments(topicId: number): boolean {
+    return this.#segments.has(topicId);
+  }
+
+  activeOf(topic: TopicEntry): readonly SegmentEntry[] {
+    return topic.active.map((streamId) => {
+      const entry = this.#byStreamId.get(streamId);
+      assert(entry !== undefined, "an active segment is known");
+      return entry;
+    });
+  }
+
+  marked(): Iterable<TopicEntry> {
+    return this.#marked.values();
+  }
+
+  requested(): Iterable<SegmentEntry> {
+    return this.#requested.values();
+  }
+
+  drained(): Iterable<SegmentEntry> {
+    return this.#drained.values();
+  }
+
+  put(topic: TopicEntry): void {
+    if (!this.#topics.has(topic.topicId)) this.#names.add(topic.name, topic.topicId);
+    this.#topics.set(topic.topicId, topic);
+    this.#byName.set(topic.name, topic);
+    setIf(this.#marked, topic.topicId, topic, topic.status === "closing" || topic.status === "deleting");
+  }
+
+  remove({ topicId, name }: TopicEntry): void {
+    this.#topics.delete(topicId);
+    this.#byName.delete(name);
+    this.#names.remove(name);
+    this.#marked.delete(topicId);
+  }
+
+  /** Records the new entry of any stream. */
+  noteStream(entry: StreamEntry): void {
+    if (!isSegment(entry)) return;
+    const { topicId, segmentId, request, seal } = entry.segment;
+    this.#segments.set(topicId, (this.#segments.get(topicId) ?? new Map<number, SegmentEntry>()).set(segmentId, entry));
+    this.#byStreamId.set(entry.streamId, entry);
+    setIf(this.#requested, entry.streamId, entry, request !== null);
+    setIf(this.#drained, entry.streamId, entry, seal !== null && entry.startOffset >= seal.finalOffset);
+  }
+
+  noteStreamRemoved({ streamId, segment }: StreamEntry): void {
+    if (segment === undefined) return;
+    const segments = this.#segments.get(segment.topicId);
+    segments?.delete(segment.segmentId);
+    if (segments?.size === 0) this.#segments.delete(segment.topicId);
+    for (const index of [this.#byStreamId, this.#requested, this.#drained]) index.delete(streamId);
+  }
+}
+
+export function isSegment(entry: StreamEntry | null): entry is SegmentEntry {
+  return entry?.segment !== undefined;
+}
+
+function setIf<T>(map: Map<number, T>, key: number, value: T, condition: boolean): void {
+  if (condition) map.set(key, value);
+  else map.delete(key);
+}

@@ -1,0 +1,53 @@
+/** Encodes the records of a topic-wide read. They look like a stream's, and also name their segment. */
+import type { StoredRecord } from "../../engine/records/record.ts";
+import { ByteWriter } from "../../lib/bytes.ts";
+import { KIB } from "../../lib/limits.ts";
+import { encodePicoBinaryRecord } from "./pico-binary-batch.ts";
+import { encodePicoJsonRecord } from "./pico-json-batch.ts";
+import type { Steps } from "./work-queue.ts";
+
+/** As version 1 (`pico-binary-batch.ts`), with a u32 segment id before each record. */
+const BINARY_VERSION = 2;
+/** One step of an encoder ends after this many records or body bytes. */
+const STEP_RECORDS = 128;
+const STEP_BYTES = 16 * KIB;
+
+type Records = readonly { readonly segmentId: number; readonly record: StoredRecord }[];
+
+export function* encodeTopicJson(records: Records): Steps<string> {
+  const items: string[] = [];
+  yield* visit(records, (segmentId, record) => void items.push(`{"segment":${segmentId},${encodePicoJsonRecord(record).slice(1)}`));
+  return `[${items.join(",")}]`;
+}
+
+export function* encodeTopicBinary(records: Records): Steps<Uint8Array> {
+  const out = new ByteWriter(1024);
+  out.u8(BINARY_VERSION);
+  out.u32(records.length);
+  yield* visit(records, (segmentId, record) => {
+    out.u32(segmentId);
+    encodePicoBinaryRecord(out, record);
+  });
+  return out.written();
+}
+
+/** The bodies, one after another. */
+export function* encodeTopicRaw(records: Records): Steps<Uint8Array> {
+  const out = new ByteWriter(1024);
+  yield* visit(records, (_, { body }) => body !== null && out.bytes(body));
+  return out.written();
+}
+
+function* visit(records: Records, add: (segmentId: number, record: StoredRecord) => unknown): Steps<void> {
+  let count = 0;
+  let bytes = 0;
+  for (const { segmentId, record } of records) {
+    add(segmentId, record);
+    count += 1;
+    bytes += record.body?.length ?? 0;
+    if (count < STEP_RECORDS && bytes < STEP_BYTES) continue;
+    count = 0;
+    bytes = 0;
+    yield;
+  }
+}

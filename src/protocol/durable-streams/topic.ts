@@ -1,0 +1,39 @@
+/** Appends to a whole topic. This protocol has no keys, so each request goes to one segment, and its offsets are that segment's. */
+import { PicoError } from "../../lib/errors.ts";
+import { segmentNoun, type TopicEntry } from "../../metadata/state/topic-entries.ts";
+import type { Exchange } from "../http/exchange.ts";
+import { writeToTopic } from "../topics/append.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { padOffset } from "../wire/etag.ts";
+import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
+import { checkFields } from "../wire/schema-check.ts";
+import { emptyArray, readAppendRequest, recordsOf } from "./append.ts";
+import { durableStreamsResponse } from "./responses.ts";
+import { durableStreamsAppendHeaders } from "./schemas.ts";
+
+export async function appendToDurableTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
+  const { context } = protocol;
+  const body = await context.bodies.read(exchange);
+  checkFields(durableStreamsAppendHeaders, exchange.headers);
+  const { producer, mimeType, close, streamSeq } = readAppendRequest(exchange.headers, topic.name, body);
+  if (streamSeq !== null) {
+    throw new PicoError("bad_request", `header Stream-Seq orders the appends to one stream, and ${topic.name} is a topic; leave it out`, {
+      what: DURABLE_STREAMS_HEADERS.seq,
+    });
+  }
+  const records = mimeType === null ? [] : await recordsOf(context, body, mimeType);
+  if (mimeType !== null && records.length === 0) throw emptyArray();
+  return writeToTopic(protocol, exchange, topic, { records, producer, mimeType, close }, ([part], head) => {
+    if (part !== undefined) head["Stream-Next-Offset"] = padOffset(part.result.nextOffset);
+    // For a producer, the status distinguishes new data from a duplicate.
+    return durableStreamsResponse(exchange, producer !== null && part?.result.kind === "appended" ? 200 : 204, null, head);
+  });
+}
+
+export function rejectTopicRead(topic: TopicEntry): never {
+  const noun = segmentNoun(topic);
+  const remedy = `add ?${noun}=N with an id from /_sys/topics${topic.name}, or read the whole topic on the Pico listener`;
+  throw new PicoError("bad_request", `${topic.name} is a topic, and this protocol's offsets belong to one ${noun}; ${remedy}`, {
+    what: noun,
+  });
+}

@@ -1,0 +1,60 @@
+/** `POST /{topic}`: appends records by key, and closes the topic. */
+import { PicoError } from "../../lib/errors.ts";
+import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
+import type { StoredPart } from "../../topics/topic-service.ts";
+import type { Exchange, HeaderRecord } from "../http/exchange.ts";
+import { readProducer } from "../http/header-values.ts";
+import { writeToTopic } from "../topics/append.ts";
+import { needsSegment } from "../topics/routing.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { isFlagSet } from "../wire/field-schemas.ts";
+import { PICO_HEADERS } from "../wire/header-names.ts";
+import { U64_MAX } from "../wire/integers.ts";
+import { checkFields } from "../wire/schema-check.ts";
+import { decodePicoBody } from "./append.ts";
+import { picoResponse } from "./responses.ts";
+import { picoAppendHeaders } from "./schemas.ts";
+import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
+
+export async function appendToPicoTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
+  const { bodies, work } = protocol.context;
+  const { headers } = exchange;
+  const body = await bodies.read(exchange);
+  checkHeaders(headers, topic);
+  const producer = readProducer(headers, PICO_HEADERS, U64_MAX);
+  const close = isFlagSet(headers[PICO_HEADERS.closed]);
+  const records = await decodePicoBody(work, headers, body);
+  if (records.length === 0 && !close) {
+    throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the topic", { what: "body" });
+  }
+  return writeToTopic(protocol, exchange, topic, { records, producer, mimeType: null, close }, (parts, head) => {
+    if (parts.length > 1) {
+      head["content-type"] = "application/json";
+      return picoResponse(exchange, 200, JSON.stringify(parts.map((part) => describePart(part, topic))), head);
+    }
+    const result = parts[0]?.result;
+    if (result !== undefined) head["Pico-Next-Seq"] = String(result.nextOffset);
+    if (result !== undefined && result.startOffset !== null) {
+      head["Pico-Start-Seq"] = String(result.startOffset);
+      head["Pico-Timestamp"] = String(result.timestampMs);
+    }
+    return picoResponse(exchange, 200, null, head);
+  });
+}
+
+function checkHeaders(headers: HeaderRecord, topic: TopicEntry): void {
+  checkFields(picoAppendHeaders, headers);
+  rejectUnsupportedHeaders(headers, PICO_HEADERS.partitions);
+  rejectRetentionHeaders(headers);
+  if (headers[PICO_HEADERS.trimSeq]) throw needsSegment(topic, "header Pico-Trim-Seq");
+  if (!headers[PICO_HEADERS.matchSeq]) return;
+  if (topic.scaling === null) throw needsSegment(topic, "header Pico-Match-Seq");
+  throw new PicoError("bad_request", `header Pico-Match-Seq does not apply to ${topic.name}: an elastic topic has no single tail`, {
+    what: PICO_HEADERS.matchSeq,
+  });
+}
+
+function describePart({ segmentId, lo, hi, result }: StoredPart, { scaling }: TopicEntry): object {
+  const part = { segment: segmentId, start_seq: result.startOffset, next_seq: result.nextOffset, timestamp: result.timestampMs };
+  return scaling === null ? part : { ...part, lo, hi };
+}

@@ -1,0 +1,96 @@
+/** The event stream of a whole topic. Each page is a data event and a control event, whose id is the position after the page. */
+import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
+import { isPicoError } from "../../lib/errors.ts";
+import type { MaybePromise } from "../../streams/stream-service.ts";
+import type { TopicPage, TopicReadRequest, TopicService } from "../../topics/topic-service.ts";
+import { isSmallPage } from "../codec/page-encoding.ts";
+import { writeSseEvent } from "../codec/sse-encoder.ts";
+import { encodeTopicJson } from "../codec/topic-page.ts";
+import { runInline, type Steps, takeTurn, type WorkQueue } from "../codec/work-queue.ts";
+import type { EventSource, NextChunk, ReserveBytes } from "../live/live-reads.ts";
+
+/** Runs the encoder of a page: immediately for a small page, in the work queue for a large one. */
+export function encodePage<T>(work: WorkQueue, page: TopicPage, steps: Steps<T>): MaybePromise<T> {
+  return isSmallPage(page.records.length, page.sizeBytes) ? runInline(steps) : work.run("page", steps);
+}
+
+export class TopicEvents implements EventSource {
+  /** The first page, until it is sent. It is sent even if it is empty, because it reports the reader's position. */
+  #first: TopicPage | null;
+  /** The last page that was read, without its records. */
+  #last: TopicPage;
+  #isWoken = false;
+  #waiting: AbortController | null = null;
+
+  constructor(
+    private readonly deps: { readonly topics: TopicService; readonly work: WorkQueue },
+    private readonly request: TopicReadRequest,
+    first: TopicPage,
+    private readonly durationMs: number,
+  ) {
+    this.#first = first;
+    this.#last = { ...first, records: [] };
+  }
+
+  next(wake: () => void, reserve: ReserveBytes): MaybePromise<NextChunk> {
+    const first = this.#first;
+    this.#first = null;
+    if (first !== null) return this.#send(first, reserve).catch((error: unknown) => this.#keepFirst(first, error));
+    if (this.#last.isEnd) return null;
+    return this.#last.isUpToDate && !this.#isWoken ? this.#wait(wake) : this.#readNext(wake, reserve);
+  }
+
+  stopWaiting(): void {
+    this.#waiting?.abort();
+  }
+
+  #keepFirst(first: TopicPage, error: unknown): never {
+    this.#first = first;
+    throw error;
+  }
+
+  /** Wakes the stream in a later turn, by when it knows that it is waiting. */
+  #wait(wake: () => void): "wait" {
+    const waiting = new AbortController();
+    this.#waiting = waiting;
+    const { topics, work } = this.deps;
+    void topics.wait(this.#last, this.request.listener, this.durationMs, waiting.signal).then(async () => {
+      await takeTurn(work);
+      this.#isWoken = true;
+      if (!waiting.signal.aborted) wake();
+    });
+    return "wait";
+  }
+
+  /** After `unavailable` this is called again. After any other expected error the stream ends, and the reconnect reports it. */
+  async #readNext(wake: () => void, reserve: ReserveBytes): Promise<NextChunk> {
+    const { topics, work } = this.deps;
+    if (!this.#last.isUpToDate) await takeTurn(work);
+    let page: TopicPage;
+    try {
+      page = await topics.read({ ...this.request, from: { position: this.#last.position } });
+    } catch (error) {
+      if (!isPicoError(error) || error.code === "unavailable") throw error;
+      return null;
+    }
+    if (page.records.length > 0 || page.isEnd || !this.#last.isUpToDate) return this.#send(page, reserve);
+    this.#last = page;
+    this.#isWoken = false;
+    return this.#wait(wake);
+  }
+
+  async #send(page: TopicPage, reserve: ReserveBytes): Promise<Uint8Array> {
+    const { records, position, isUpToDate, isEnd } = page;
+    reserve(page.sizeBytes);
+    const out = new ByteWriter(1024);
+    if (records.length > 0) {
+      writeSseEvent(out, "data", position, utf8Encoder.encode(await encodePage(this.deps.work, page, encodeTopicJson(records))));
+    }
+    const control = { position, up_to_date: isUpToDate, ...(isEnd ? { closed: true } : {}) };
+    writeSseEvent(out, "control", position, utf8Encoder.encode(JSON.stringify(control)));
+    reserve(out.length);
+    this.#last = { ...page, records: [] };
+    this.#isWoken = false;
+    return out.written();
+  }
+}

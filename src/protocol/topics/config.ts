@@ -1,0 +1,131 @@
+/** `GET` and `PATCH /_streams/{name}`: the configuration as a JSON document. A stream's owner serves it, and any node a topic's. */
+import { PicoError } from "../../lib/errors.ts";
+import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
+import type { StreamSettings } from "../../metadata/commands/command.ts";
+import type { Scaling } from "../../metadata/commands/topic-commands.ts";
+import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
+import type { MaybePromise } from "../../streams/stream-service.ts";
+import { DEFAULT_POLICY } from "../../topics/service/lifecycle.ts";
+import type { TopicChange } from "../../topics/topic-service.ts";
+import type { Exchange } from "../http/exchange.ts";
+import { NO_STORE } from "../http/response.ts";
+import { CONFIG_PATH, isConfigPath } from "../pipeline/config-path.ts";
+import { RETENTION_LIMIT_DESCRIPTION } from "../wire/field-schemas.ts";
+import { quoteInput } from "../wire/quote-input.ts";
+import { parseStreamName } from "../wire/stream-name.ts";
+import { invalidMember, isWholeNumber, parseObject } from "./json-object.ts";
+import type { TopicProtocol } from "./topic-protocol.ts";
+
+const PATCH_EXAMPLE = '{"retentionMs": 3600000}';
+const NO_CHANGE: TopicChange = { retention: {}, scaling: {}, partitions: null };
+
+/** Requests with other methods are rejected like those for any reserved name. */
+export function isConfigRequest({ rawPath, method }: Exchange): boolean {
+  return isConfigPath(rawPath) && (method === "GET" || method === "HEAD" || method === "PATCH");
+}
+
+/** The error for any other request under `/_streams`. */
+export function notAConfigRequest(): PicoError {
+  return new PicoError("not_found", "use GET or PATCH /_streams/{name} to read or change a stream's configuration", { what: "path" });
+}
+
+export function configNameOf({ rawPath }: Exchange): string {
+  return parseStreamName(rawPath.slice(CONFIG_PATH.length));
+}
+
+export function serveStreamConfig(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+  const { service, topics, gate = null } = protocol.context;
+  if (exchange.method === "GET") exchange.operation = "head";
+  exchange.gate = gate;
+  return protocol.routing.route(exchange, name, async () => {
+    const change = await readChange(protocol, exchange);
+    const [member] = Object.keys(change.scaling);
+    if (member !== undefined) {
+      await service.head(name);
+      throw new PicoError("bad_request", `${member} applies only to elastic topics, and ${name} is a plain stream`, { what: member });
+    }
+    if ((change.partitions ?? 1) > 1) return topicResponse(protocol, exchange, await topics.configure(name, change));
+    const isChange = Object.keys(change.retention).length > 0;
+    const settings = isChange ? await service.setRetention(name, change.retention) : (await service.head(name)).settings;
+    return configResponse(protocol, exchange, settings, 1, null);
+  });
+}
+
+export async function serveTopicConfig(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+  if (exchange.method === "GET") exchange.operation = "head";
+  return topicResponse(protocol, exchange, await protocol.context.topics.configure(name, await readChange(protocol, exchange)));
+}
+
+function topicResponse(protocol: TopicProtocol, exchange: Exchange, { settings, scaling, active }: TopicEntry): Response {
+  return configResponse(protocol, exchange, settings, scaling === null ? active.length : null, scaling);
+}
+
+function configResponse(
+  protocol: TopicProtocol,
+  exchange: Exchange,
+  { retention }: StreamSettings,
+  partitions: number | null,
+  scaling: Scaling | null,
+): Response {
+  const document = {
+    kafkaTopic: null,
+    partitions,
+    retentionMs: retention?.ms ?? null,
+    retentionBytes: retention?.bytes ?? null,
+    ...scaling,
+  };
+  return protocol.respond(exchange, 200, JSON.stringify(document), { "content-type": "application/json", "cache-control": NO_STORE });
+}
+
+/** Throws `bad_request` unless every member is valid. */
+async function readChange({ context }: TopicProtocol, exchange: Exchange): Promise<TopicChange> {
+  if (exchange.method !== "PATCH") return NO_CHANGE;
+  const body = await context.bodies.read(exchange);
+  if (exchange.headers["if-match"] !== undefined || exchange.headers["if-none-match"] !== undefined) {
+    throw new PicoError("bad_request", "a stream's configuration has no ETag; leave out If-Match and If-None-Match", { what: "if-match" });
+  }
+  return Object.entries(parseObject(body, PATCH_EXAMPLE)).reduce((change, [member, value]) => withMember(change, member, value), NO_CHANGE);
+}
+
+function withMember(change: TopicChange, member: string, value: unknown): TopicChange {
+  switch (member) {
+    case "retentionMs":
+      return { ...change, retention: { ...change.retention, ms: readLimit(member, value) } };
+    case "retentionBytes":
+      return { ...change, retention: { ...change.retention, bytes: readLimit(member, value) } };
+    case "partitions":
+      // An elastic topic's document has null here, and can be sent back as it is.
+      if (value === null || isWholeNumber(value, 1, PARTITIONS_MAX)) return { ...change, partitions: value };
+      throw invalidMember(member, `a whole number from 1 to ${PARTITIONS_MAX}`, value);
+    case "minSegments":
+    case "maxSegments":
+      if (isWholeNumber(value, 1, TOPIC_SEGMENTS_MAX)) return { ...change, scaling: { ...change.scaling, [member]: value } };
+      throw invalidMember(member, `a whole number from 1 to ${TOPIC_SEGMENTS_MAX}`, value);
+    case "splitRecordsPerSec":
+    case "splitBytesPerSec":
+    case "splitAfterMs":
+    case "mergeAfterMs":
+      return { ...change, scaling: { ...change.scaling, [member]: readPolicy(member, value) } };
+    case "kafkaTopic":
+      if (value !== null) throw invalidMember(member, "null, because this server does not support the Kafka protocol", value);
+      return change;
+    default: {
+      const known = `retentionMs, retentionBytes and partitions can be changed, and for an elastic topic minSegments, maxSegments, ${Object.keys(DEFAULT_POLICY).join(", ")}`;
+      throw new PicoError("bad_request", `unknown member ${quoteInput(member)}; ${known}`, { what: "body" });
+    }
+  }
+}
+
+function readLimit(member: string, value: unknown): number | null {
+  if (value === null) return null;
+  // `Math.abs` turns -0 into 0.
+  if (isWholeNumber(value)) return Math.abs(value);
+  throw invalidMember(member, `${RETENTION_LIMIT_DESCRIPTION}, or null for no limit`, value);
+}
+
+function readPolicy(member: keyof typeof DEFAULT_POLICY, value: unknown): number {
+  const min = member.endsWith("Ms") ? 0 : 1;
+  if (value === null) return DEFAULT_POLICY[member];
+  if (isWholeNumber(value, min)) return Math.abs(value);
+  throw invalidMember(member, `a whole number from ${min} to 2^53-1, or null for the default of ${DEFAULT_POLICY[member]}`, value);
+}

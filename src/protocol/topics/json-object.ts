@@ -1,0 +1,44 @@
+/** Reads the small JSON objects that change a stream's configuration or a topic's layout. */
+import { decodeUtf8 } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { KIB } from "../../lib/limits.ts";
+import { quoteInput } from "../wire/quote-input.ts";
+
+const BODY_BYTES_MAX = 16 * KIB;
+
+/** Throws `bad_request`, showing `example`. The content type is ignored, so that `curl -d` works. */
+export function parseObject(body: Uint8Array, example: string): object {
+  if (body.length > BODY_BYTES_MAX) {
+    throw new PicoError("payload_too_large", `the body has ${body.length} bytes, the limit is ${BODY_BYTES_MAX}`, {
+      limit: BODY_BYTES_MAX,
+    });
+  }
+  const text = decodeUtf8(body);
+  if (text === null) throw new PicoError("bad_request", `the body is not UTF-8; send JSON such as ${example}`, { what: "body" });
+  const value = parseJson(text);
+  if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
+  throw new PicoError("bad_request", `the body must be a JSON object such as ${example}; it is ${quoteInput(text)}`, { what: "body" });
+}
+
+/** Returns undefined if the text is not JSON. */
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+export function isWholeNumber(value: unknown, min = 0, max = Number.MAX_SAFE_INTEGER): value is number {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= min && value <= max;
+}
+
+export function invalidMember(member: string, expected: string, value: unknown): PicoError {
+  return new PicoError("bad_request", `${member} must be ${expected}; it is ${describe(value)}`, { what: member });
+}
+
+function describe(value: unknown): string {
+  if (typeof value === "string") return `the string ${quoteInput(value)}`;
+  if (Array.isArray(value)) return "a list";
+  return typeof value === "object" && value !== null ? "an object" : String(value);
+}

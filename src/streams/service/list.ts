@@ -1,0 +1,72 @@
+/** Lists streams and topics by name, from the view. Works on any node. */
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { refreshView } from "../../metadata/log/refresh-view.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { sortKeyOf } from "../../metadata/state/name-index.ts";
+import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
+import type { OwnershipGate } from "../ownership-gate.ts";
+import type { SessionTable } from "../sessions/session-table.ts";
+import type { ListItem, ListRequest, ListResult, MaybePromise } from "../stream-service.ts";
+
+export interface StreamListerDeps {
+  readonly clock: Clock;
+  readonly metadata: Metadata;
+  readonly table: SessionTable;
+  readonly gate: OwnershipGate;
+  readonly isExpired: (entry: StreamEntry) => boolean;
+}
+
+export class StreamLister {
+  constructor(private readonly deps: StreamListerDeps) {}
+
+  list(request: ListRequest): MaybePromise<ListResult> {
+    const refreshed = request.isContinuation === true ? null : refreshView(this.deps.metadata);
+    return refreshed === null ? this.#list(request) : refreshed.then(() => this.#list(request));
+  }
+
+  /** Adds the next streams to `items`. Yields to the event loop while it skips expired streams, as there can be any number of them. */
+  #list(request: ListRequest, items: ListItem[] = []): MaybePromise<ListResult> {
+    const slices = new TimeSlicer(this.deps.clock);
+    for (let after = request.after; ; ) {
+      const entries = this.#entries(request.prefix, after, request.limit + 1);
+      for (const entry of entries) {
+        if ("streamId" in entry && this.deps.isExpired(entry)) {
+          const pause = slices.step(0);
+          if (pause !== null) return pause.then(() => this.#list({ ...request, after: entry.name }, items));
+          continue;
+        }
+        if (items.length === request.limit) return { items, hasMore: true };
+        items.push("streamId" in entry ? this.#streamItem(entry) : topicItem(entry));
+      }
+      const last = entries.at(-1);
+      if (last === undefined || entries.length <= request.limit) return { items, hasMore: false };
+      after = last.name;
+    }
+  }
+
+  #entries(prefix: string, after: string | null, limit: number): readonly (StreamEntry | TopicEntry)[] {
+    const { view } = this.deps.metadata;
+    const streams = view.listStreams(prefix, after, limit);
+    const topics = view.topics.list(prefix, after, limit);
+    if (topics.length === 0) return streams;
+    return [...streams, ...topics].sort((left, right) => (sortKeyOf(left.name) < sortKeyOf(right.name) ? -1 : 1)).slice(0, limit);
+  }
+
+  /** Omits the fields that only the owner knows unless the ownership gate is open. */
+  #streamItem(entry: StreamEntry): ListItem {
+    const session = this.deps.gate.isOpen ? this.deps.table.byId(entry.streamId) : undefined;
+    return {
+      name: entry.name,
+      settings: entry.settings,
+      isClosed: session?.isDurablyClosed ?? entry.isClosed,
+      startOffset: session === undefined ? null : session.entry.startOffset,
+      nextOffset: session === undefined ? null : session.log.durableOffset,
+    };
+  }
+}
+
+function topicItem(topic: TopicEntry): ListItem {
+  return { name: topic.name, settings: topic.settings, isClosed: topic.status === "closed", startOffset: null, nextOffset: null, topic };
+}

@@ -1,0 +1,60 @@
+/** What a node asks of the owner of some segments, which may be the node itself. Each request has a part per segment. */
+import type { NewRecords } from "../../engine/records/packed-records.ts";
+import type { StoredRecord } from "../../engine/records/record.ts";
+import type { ProducerStamp } from "../../engine/records/tail-state.ts";
+import type { PicoError } from "../../lib/errors.ts";
+import type { AppendResult, RoutedRecords } from "../../streams/stream-service.ts";
+
+export interface SegmentPart {
+  readonly streamId: number;
+}
+
+export interface AppendPart extends RoutedRecords {
+  readonly records: NewRecords;
+}
+
+export interface ReadPart extends SegmentPart {
+  readonly from: number;
+}
+
+export interface SegmentRequests {
+  readonly append: { readonly parts: readonly AppendPart[]; readonly producer: ProducerStamp | null; readonly mimeType: string | null };
+  /** The limits are for all parts together. */
+  readonly read: { readonly parts: readonly ReadPart[]; readonly recordsMax: number; readonly bytesMax: number };
+  /** Finds the first record at or after `sinceMs`, or the durable tail if that is null. */
+  readonly locate: { readonly parts: readonly SegmentPart[]; readonly sinceMs: number | null };
+  /** Returns when any part has something new, or after `timeoutMs`. */
+  readonly wait: { readonly parts: readonly ReadPart[]; readonly timeoutMs: number };
+}
+
+export type SegmentOperation = keyof SegmentRequests;
+
+/** Consecutive records of one segment, from the requested offset on. */
+export interface SegmentRun {
+  readonly records: readonly StoredRecord[];
+  /** No record that follows the run, in this segment or its descendants, is older than this. Null if none is known to follow. */
+  readonly horizonMs: number | null;
+  /** The run reaches the durable tail. */
+  readonly isUpToDate: boolean;
+  /** True for a sealed segment too. */
+  readonly isClosed: boolean;
+  readonly isSealed: boolean;
+}
+
+export interface SegmentValues {
+  readonly append: AppendResult;
+  readonly read: SegmentRun;
+  readonly locate: { readonly offset: number; readonly isSealed: boolean };
+  readonly wait: null;
+}
+
+export type PartResult<Value> =
+  | { readonly kind: "done"; readonly value: Value }
+  /** Nothing was done, because the segment has moved or been sealed, trimmed or removed. The view tells what to do instead. */
+  | { readonly kind: "outdated" }
+  | { readonly kind: "failed"; readonly error: PicoError };
+
+/** One result per part, in order. */
+export type PartResults<Operation extends SegmentOperation> = readonly PartResult<SegmentValues[Operation]>[];
+
+export const OUTDATED: PartResult<never> = { kind: "outdated" };

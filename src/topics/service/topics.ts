@@ -1,0 +1,128 @@
+/** Implements `TopicService` for one node, on top of its streams, the router and the command log. */
+import type { Clock } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { refreshView } from "../../metadata/log/refresh-view.ts";
+import type { TrafficReport } from "../../metadata/membership/heartbeat-traffic.ts";
+import type { SegmentEntry } from "../../metadata/state/entries.ts";
+import { segmentName, segmentNoun, type TopicEntry } from "../../metadata/state/topic-entries.ts";
+import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
+import type { ListenerKind, Router, RoutingMode } from "../../ownership/router.ts";
+import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
+import type { Streams } from "../../streams/service/streams.ts";
+import { gone } from "../../streams/sessions/session-table.ts";
+import type { MaybePromise } from "../../streams/stream-service.ts";
+import { requireTopic } from "../find-topic.ts";
+import { TopicReader } from "../read/reader.ts";
+import { TopicWaits } from "../read/waits.ts";
+import { Dispatcher } from "../segments/dispatcher.ts";
+import { LocalSegments } from "../segments/local-segments.ts";
+import type { PeerTransport, TopicLayout, TopicService } from "../topic-service.ts";
+import { ViewWatch } from "../view-watch.ts";
+import { TopicAppender } from "./appender.ts";
+import { describeStream, describeTopic } from "./layout.ts";
+import { TopicLifecycle } from "./lifecycle.ts";
+import { reshapeByHand } from "./manual-reshape.ts";
+import { SegmentWorker } from "./segment-worker.ts";
+
+export interface TopicsDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly metadata: Metadata;
+  readonly streams: Streams;
+  readonly ids: StreamIdAllocator;
+  readonly router: Router;
+  readonly routing: RoutingMode;
+  readonly liveness: OwnerLiveness;
+  readonly trafficOf: (name: RegistrationName) => TrafficReport | null;
+  readonly peers: PeerTransport;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+  readonly onFatal: (error: unknown) => void;
+}
+
+export class Topics implements TopicService {
+  /** Its loop must run while the node is serving. */
+  readonly worker: SegmentWorker;
+  readonly create: TopicService["create"];
+  readonly configure: TopicService["configure"];
+  readonly reshape: TopicService["reshape"];
+  readonly close: TopicService["close"];
+  readonly delete: TopicService["delete"];
+  readonly append: TopicService["append"];
+  readonly read: TopicService["read"];
+  readonly wait: TopicService["wait"];
+  readonly servePeer: TopicService["servePeer"];
+  readonly #deps: TopicsDeps;
+
+  constructor(deps: TopicsDeps) {
+    const { clock, metadata, streams } = deps;
+    const { view } = metadata;
+    this.#deps = deps;
+    const watch = new ViewWatch(metadata, clock);
+    const local = new LocalSegments({ ...deps, view });
+    const dispatcher = new Dispatcher({ ...deps, local, isInUse: (streamId) => streams.isNeeded(streamId) });
+    const lifecycle = new TopicLifecycle({ ...deps, watch, changes: streams.segments });
+    const appender = new TopicAppender({ ...deps, dispatcher });
+    const reader = new TopicReader({ clock, metadata, dispatcher });
+    const waits = new TopicWaits({ ...deps, view, watch, dispatcher });
+    this.worker = new SegmentWorker({ ...deps, changes: streams.segments, cut: (entry) => local.cut(entry) });
+    this.create = (request) => lifecycle.create(request);
+    this.configure = (name, change) => lifecycle.configure(name, change);
+    this.reshape = (name, segmentIds) => reshapeByHand({ ...deps, watch }, name, segmentIds);
+    this.close = (name) => lifecycle.close(name);
+    this.delete = (name) => lifecycle.delete(name);
+    this.append = (request) => appender.append(request);
+    this.read = (request) => reader.read(request);
+    this.wait = (page, listener, timeoutMs, signal) => waits.wait(page, listener, timeoutMs, signal);
+    this.servePeer = (message, signal) => dispatcher.serve(message, signal);
+  }
+
+  find(name: string): TopicEntry | null {
+    return this.#deps.metadata.view.topics.byName(name);
+  }
+
+  findSegment(topicId: number, segmentId: number): SegmentEntry | null {
+    return this.#deps.metadata.view.topics.segment(topicId, segmentId);
+  }
+
+  lookUp(name: string): MaybePromise<TopicEntry | null> {
+    const { metadata } = this.#deps;
+    const topic = this.find(name);
+    if (topic === null ? metadata.view.streamByName(name) !== null : topic.status !== "deleting") return topic;
+    return refreshView(metadata)?.then(() => this.find(name)) ?? topic;
+  }
+
+  async head(name: string): Promise<TopicEntry> {
+    await refreshView(this.#deps.metadata);
+    return requireTopic(this.#deps.metadata.view, name);
+  }
+
+  async describe(name: string, listener: ListenerKind, isActiveOnly: boolean): Promise<TopicLayout> {
+    const { metadata, trafficOf, routing } = this.#deps;
+    const { view } = metadata;
+    await refreshView(metadata);
+    const sources = { view, trafficOf, listener: routing === "redirect" ? listener : null };
+    const stream = view.streamByName(name);
+    if (stream?.isDeleted) throw gone(name);
+    return stream === null ? describeTopic(sources, requireTopic(view, name), isActiveOnly) : describeStream(sources, stream);
+  }
+
+  segment(name: string, segmentId: number): MaybePromise<SegmentEntry> {
+    const { view } = this.#deps.metadata;
+    const found = view.topics.segment(requireTopic(view, name).topicId, segmentId);
+    if (found !== null) return found;
+    return this.head(name).then((topic) => {
+      const entry = view.topics.segment(topic.topicId, segmentId);
+      if (entry !== null) return entry;
+      if (segmentId < topic.nextSegmentId)
+        throw new PicoError("gone", `${segmentName(topic, segmentId)} has been removed, as it had no records left`);
+      const noun = segmentNoun(topic);
+      throw new PicoError("not_found", `topic ${name} has no ${noun} ${segmentId}; its highest ${noun} is ${topic.nextSegmentId - 1}`);
+    });
+  }
+}
