@@ -6,6 +6,7 @@ import { picoCases } from "./cases/pico-cases.ts";
 import { producerCases } from "./cases/producer-cases.ts";
 import { retentionCases } from "./cases/retention-cases.ts";
 import { startCases } from "./cases/start-cases.ts";
+import { topicCases } from "./cases/topic-cases.ts";
 import type { ClientCase } from "./client-suite.ts";
 
 export const clientCases: readonly ClientCase[] = [
@@ -16,4 +17,5 @@ export const clientCases: readonly ClientCase[] = [
   ...faultCases,
   ...retentionCases,
   ...startCases,
+  ...topicCases,
 ];

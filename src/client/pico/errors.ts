@@ -4,7 +4,6 @@ import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/str
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { readFlag, tryNumber } from "../http/headers.ts";
 import type { ErrorResponse } from "../http/transport.ts";
-import { PICO_TOPIC_HEADERS } from "../topic/header-names.ts";
 
 /** Wire codes that the client passes on unchanged. `internal` is absent because a 413 also uses it, so the status decides. */
 const WIRE_CODES: readonly string[] = [
@@ -55,9 +54,9 @@ function readDetails(headers: Headers): StreamErrorFacts {
     producerEpoch: tryNumber(headers, NAMES.producerEpoch),
     expectedSeq: tryNumber(headers, NAMES.expectedSeq),
     receivedSeq: tryNumber(headers, NAMES.receivedSeq),
-    position: headers.get(PICO_TOPIC_HEADERS.position) ?? undefined,
-    partitions: tryNumber(headers, PICO_TOPIC_HEADERS.partitions),
-    isPartial: readFlag(headers, PICO_TOPIC_HEADERS.partial) || undefined,
+    position: headers.get(NAMES.position) ?? undefined,
+    partitions: tryNumber(headers, NAMES.partitions),
+    isPartial: readFlag(headers, NAMES.partial) || undefined,
   };
   return Object.fromEntries(Object.entries(facts).filter(([, value]) => value !== undefined));
 }

@@ -5,6 +5,7 @@
  * numbers.
  */
 import { utf8Decoder } from "../../lib/bytes.ts";
+import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
@@ -16,7 +17,6 @@ import type { LiveSource, PageEvents } from "../live/live-reader.ts";
 import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
 import { toSearchParameters } from "../live/start-search.ts";
-import { PICO_TOPIC_HEADERS as NAMES } from "../topic/header-names.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
 import { readBinaryTopicPage, readJsonTopicPage, type TopicPage, TopicRecord } from "./topic-page.ts";

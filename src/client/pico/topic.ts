@@ -1,5 +1,6 @@
 /** A topic over the Pico protocol: one name for several streams, with order per key. */
 import { encodePicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
+import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { readOutcome, StreamError } from "../core/stream-error.ts";
 import type { FollowOptions, PageReadOptions, ProducerStamp } from "../core/stream-handle.ts";
@@ -9,7 +10,6 @@ import type { Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
 import { TopicHandle } from "../topic/handle.ts";
-import { PICO_TOPIC_HEADERS } from "../topic/header-names.ts";
 import { TopicProducer, type TopicProducerOptions } from "../topic/producer.ts";
 import type { PicoPageOptions } from "./page.ts";
 import { type PicoRecordInput, toNewRecord } from "./records.ts";
@@ -67,7 +67,7 @@ export class PicoTopic extends TopicHandle {
 
   /** Use `PicoClient.topic` instead of calling this constructor. */
   constructor(transport: Transport, name: string) {
-    super(transport, PICO_TOPIC_HEADERS, name);
+    super(transport, PICO_HEADERS, name);
     this.#transport = transport;
   }
 

@@ -1,5 +1,6 @@
 /** The operations on a whole topic that both listeners serve: everything except appends and reads. */
 import { utf8Encoder } from "../../lib/bytes.ts";
+import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../protocol/wire/header-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
@@ -8,11 +9,10 @@ import { deleteStream } from "../http/delete-stream.ts";
 import { readFlag, readNumber, requireText } from "../http/headers.ts";
 import { checkRetentionApplied, getSettings, patchSettings, readRetention, retentionHeaders } from "../http/stream-settings.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
-import type { DURABLE_STREAMS_TOPIC_HEADERS, PICO_TOPIC_HEADERS } from "./header-names.ts";
 import { readLayout, type TopicLayout } from "./layout.ts";
 import { shapeOf, type TopicSettings, type TopicSettingsChanges, type TopicShape, toTopicSettings } from "./settings.ts";
 
-type HeaderNames = typeof PICO_TOPIC_HEADERS | typeof DURABLE_STREAMS_TOPIC_HEADERS;
+type HeaderNames = typeof PICO_HEADERS | typeof DURABLE_STREAMS_HEADERS;
 
 /** Give either `partitions` or `segments`. */
 export interface TopicCreateOptions extends CallOptions {
