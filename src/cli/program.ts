@@ -116,6 +116,16 @@ function addGroup(program: Command, group: CommandGroup, run: ProgramRun): void 
     .helpOption("-h, --help", "print this help")
     .helpCommand("help [COMMAND]", "print help for a command");
   configure(command, run, `pico ${name}`);
+  for (const [tried, advice] of group.misplaced ?? []) {
+    command
+      .command(tried, { hidden: true })
+      .helpOption(false)
+      .allowUnknownOption()
+      .allowExcessArguments()
+      .action(() => {
+        throw new PicoError("settings", `unknown command 'pico ${name} ${tried}'; ${advice}`, { flag: tried });
+      });
+  }
   for (const flag of flags) command.addOption(toOption(flag));
   for (const definition of commands) addCommand(command, definition, flags, run);
   command.addHelpText("after", `\nRun pico ${name} COMMAND --help for details and examples.`);

@@ -7,7 +7,7 @@ import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
 const COMMANDS = "serve create head append read tail ls close delete trim topic admin backup restore doctor completion".split(" ");
-const TOPIC_COMMANDS = ["describe", "set"];
+const TOPIC_COMMANDS = ["describe", "split", "merge", "set"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc".split(" ");
 
 async function run(words: string, options: FakeProcessOptions = {}) {
@@ -125,6 +125,7 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico append --key", ["--key", "--key-field"]],
   ["pico topic ", [...TOPIC_COMMANDS, "help"]],
   ["pico topic set --ret", ["--retention", "--retention-bytes"]],
+  ["pico create --seg", ["--segments"]],
   ["pico admin ", [...ADMIN_COMMANDS, "help"]],
   ["pico admin --json st", ["stream"]],
   ["pico admin nodes --admin", ["--admin-endpoint"]],

@@ -1,7 +1,8 @@
 /** The limits of the client and the command line agree with each other and with the server's. */
 import { expect, test } from "bun:test";
-import { CLI_PRODUCER_IDS } from "../../src/cli/append/append.ts";
+import { CLI_PRODUCER_IDS, CLI_TOPIC_PRODUCER_IDS } from "../../src/cli/append/append.ts";
 import { CLI_QUEUE_BYTES } from "../../src/cli/connection/pico-stream-client.ts";
+import { CLI_TOPIC_LANES } from "../../src/cli/connection/topic-lines.ts";
 import {
   CLIENT_RESPONSE_BYTES_MAX,
   CLIENT_SILENCE_MS,
@@ -43,6 +44,7 @@ test("the CLI's queue can fill one batch while another is in flight", () => {
 
 test("the CLI uses at most a quarter of a stream's producer ids", () => {
   expect(CLI_PRODUCER_IDS).toBeLessThanOrEqual(PRODUCERS_MAX / 4);
+  expect(CLI_TOPIC_PRODUCER_IDS * CLI_TOPIC_LANES).toBeLessThanOrEqual(PRODUCERS_MAX / 4);
 });
 
 test("a full producer batch is within the server's record limit", () => {

@@ -23,6 +23,8 @@ export class AppendAcks {
   #readBytes = 0;
   #first: number | null = null;
   #next: string | null = null;
+  /** True if the records were routed by key, and so have no single range of positions. */
+  #isRouted = false;
   #rate: { readonly atMs: number; readonly bytes: number; readonly perSecond: number };
 
   constructor(self: ProgramProcess, batchRecordsMax: number) {
@@ -51,7 +53,8 @@ export class AppendAcks {
   recordAck(acked: AckedLines): void {
     if (this.#count === 0) this.#first = acked.start;
     this.#count += acked.count;
-    this.#next = acked.next;
+    this.#isRouted = acked.segment !== undefined;
+    this.#next = this.#isRouted ? null : acked.next;
     if (this.#isSummarized) this.progress.show(() => this.#describe());
     else this.#self.errors.write(this.#isPerRecord ? lineForEach(acked) : lineFor(acked));
   }
@@ -60,7 +63,8 @@ export class AppendAcks {
   finish(): void {
     this.progress.clear();
     if (!this.#isSummarized || this.#count === 0) return;
-    this.#self.errors.write(lineFor({ count: this.#count, start: this.#first, next: this.#next }));
+    const range = lineFor({ count: this.#count, start: this.#first, next: this.#next });
+    this.#self.errors.write(this.#isRouted ? `records=${this.#count}\n` : range);
     const elapsedMs = this.#self.clock.monotonicMs() - this.#startedMs;
     if (elapsedMs < SUMMARY_MS_MIN) return;
     const rate = formatBytes((this.#readBytes * 1000) / elapsedMs);
@@ -83,14 +87,19 @@ export class AppendAcks {
   }
 }
 
-function lineFor({ start, next }: AckedLines): string {
-  return `start=${start ?? "-"} next=${next ?? "-"}\n`;
+function segmentOf({ segment }: AckedLines): string {
+  return segment === undefined ? "" : `segment=${segment ?? "-"} `;
+}
+
+function lineFor(acked: AckedLines): string {
+  const { start, next } = acked;
+  return `${segmentOf(acked)}start=${start ?? "-"} next=${next ?? "-"}\n`;
 }
 
 function lineForEach(acked: AckedLines): string {
   const { count, start } = acked;
   if (start === null) return lineFor(acked).repeat(count);
   let lines = "";
-  for (let seq = start; seq < start + count; seq++) lines += `start=${seq} next=${seq + 1}\n`;
+  for (let seq = start; seq < start + count; seq++) lines += `${segmentOf(acked)}start=${seq} next=${seq + 1}\n`;
   return lines;
 }

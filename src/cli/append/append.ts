@@ -8,7 +8,8 @@ import type { LineOptions } from "../connection/stream-client.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { formatError, unsupported } from "../framework/format-error.ts";
-import type { ProgramProcess } from "../framework/program-process.ts";
+import { EXIT_CODE_INTERRUPTED, type ProgramProcess } from "../framework/program-process.ts";
+import { PARTITION_FLAG, readPart } from "../streams/part-flags.ts";
 import { AppendAcks } from "./acks.ts";
 import { AppendHints } from "./hints.ts";
 import { INPUT_ENCODINGS } from "./input-encoding.ts";
@@ -17,9 +18,8 @@ import { AppendRun, AppendStopped } from "./run.ts";
 
 /** The size of the producer id pool that all runs share. It is bounded because a stream tracks at most `PRODUCERS_MAX` producers. */
 export const CLI_PRODUCER_IDS = 1024;
-
-/** The shell's exit code for a process ended by SIGINT. */
-const EXIT_CODE_INTERRUPTED = 130;
+/** The pool for topics is smaller, because a run uses several ids. */
+export const CLI_TOPIC_PRODUCER_IDS = 256;
 
 export const APPEND_COMMAND: CommandDefinition = {
   name: "append",
@@ -34,12 +34,15 @@ export const APPEND_COMMAND: CommandDefinition = {
     'Acknowledgements go to stderr, for example "start=0 next=1": the position of the first record, and the position after the last. ' +
       "There is one per record, or with --batch N one per request of up to N records. If stderr is a terminal and stdin is not, a " +
       "progress line and one final acknowledgement are shown instead.",
+    "In a topic, a record goes to the segment or partition of its key, and only the records of one key keep their order. Records " +
+      'without a key go to any segment. Acknowledgements name it, as in "segment=3 start=0 next=1", and may arrive out of order.',
     "If a response is lost, the request is retried without creating duplicates, even across a server restart. On failure, the command " +
       "reports how many lines are durable and how to resume. Running it again from the beginning appends everything again.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
     ...RECORD_FLAGS,
+    { ...PARTITION_FLAG, help: "append to this partition of a topic, whatever the keys" },
     defineCallFlag("--content-type", "TYPE", "content type of the appended data; Durable Streams only", "the stream's type"),
     defineCallFlag("--batch", "NUMBER", `maximum records per acknowledgement, 1 to ${BATCH_RECORDS_MAX}; only 1 over Durable Streams`, 1),
     defineCallFlag("--from-line", "NUMBER", "first line of the input to append, counted from 1", 1),
@@ -78,7 +81,7 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
   const encoding = values.choice("--encoding", INPUT_ENCODINGS);
   const acks = new AppendAcks(self, batchRecordsMax);
-  const stream = openStream(settings, name, new OutageNotice(self, readRetryMs(values), acks.progress));
+  const stream = openStream(settings, name, new OutageNotice(self, readRetryMs(values), acks.progress), readPart(values));
   const stopping = new AbortController();
   const options: LineOptions = {
     contentType,
@@ -86,6 +89,7 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
     // A stream tracks its producers for days, and at most 10,000 of them, so frequent runs must not use a new id each time. Two runs that
     // draw the same id fence each other in turn, but neither loses a line.
     producerId: `pico-append-${randomBelow(self.random, CLI_PRODUCER_IDS)}`,
+    topicProducerId: `pico-append-${randomBelow(self.random, CLI_TOPIC_PRODUCER_IDS)}`,
     batchRecordsMax: batchRecordsMax === 1 ? BATCH_RECORDS_MAX : batchRecordsMax,
     signal: stopping.signal,
     onAck: (acked) => acks.recordAck(acked),

@@ -19,7 +19,7 @@ export class AppendHints {
 
   /** The command that prints the stream from `position`, or from its start if that is null. */
   read(position: string | null): string {
-    return `pico read ${this.#name}${position === null ? "" : ` --from ${shellQuote(position)}`}${this.#serverFlags()}`;
+    return `pico read ${this.#name}${position === null ? "" : ` --from ${shellQuote(position)}`}${this.#repeat("--partition")}${this.#serverFlags()}`;
   }
 
   /** The command that appends the same input from `line` on. */
@@ -47,7 +47,7 @@ export class AppendHints {
 
   #append(inputFlags: string): string {
     const headers = this.#values.list("--header").map(({ text }) => ` --header ${shellQuote(text)}`);
-    const recordFlags = this.#repeat("--key", "--key-field") + headers.join("");
+    const recordFlags = this.#repeat("--key", "--key-field", "--partition") + headers.join("");
     const requestFlags = this.#repeat("--batch", "--content-type", "--retry-sec");
     return `pico append ${this.#name}${inputFlags}${recordFlags}${requestFlags}${this.#serverFlags()}`;
   }

@@ -139,7 +139,7 @@ export class AppendRun {
   }
 
   #advanceResumeLine(): void {
-    const pendingCount = this.#writtenCount - this.#options.acks.count;
+    const pendingCount = this.#writtenCount - this.#durableCount;
     const lastLine = this.#pendingLastLines.splice(0, this.#pendingLastLines.length - pendingCount).at(-1);
     if (lastLine !== undefined) this.#resumeLine = lastLine + 1;
   }
@@ -188,6 +188,7 @@ export class AppendRun {
       return `; the stream was deleted or recreated during the run, along with ${formatCount(acks.count, this.#recordNoun)}`;
     }
     const [lastLine] = this.#pendingLastLines;
+    if (this.#producer?.durableCount !== undefined && this.#pendingLastLines.length > 1) return this.#describeFailedTopicRun(failure);
     // A rejection shows that the batch was not stored; a lost response or a forced stop shows nothing.
     const isUnknown = lastLine !== undefined && (!isStreamError(failure) || failure.isOutcomeUnknown);
     const durable = `${this.#describeDurable()}${isUnknown ? `, and more may be: ${hints.read(acks.next)} shows them` : ""}`;
@@ -199,12 +200,28 @@ export class AppendRun {
     return `${durable}${this.#resumeHint()}`;
   }
 
+  /** Several requests were in flight, so the durable lines need not be consecutive. */
+  #describeFailedTopicRun(failure: unknown): string {
+    const laterCount = this.#options.acks.count - this.#durableCount;
+    const isRejected = isStreamError(failure) && !failure.isOutcomeUnknown;
+    const known = laterCount === 0 ? "" : `, and ${formatCount(laterCount, `later ${this.#recordNoun}`)} with other keys`;
+    const durable = `${this.#describeDurable()}${known}${isRejected ? "" : ", and more may be"}`;
+    if (isStreamError(failure, "closed")) return durable;
+    const mayRepeat = laterCount > 0 || !isRejected;
+    return `${durable}; to resume${mayRepeat ? ", which appends those again" : ""}: ${this.#options.hints.resume(this.#resumeLine)}`;
+  }
+
+  /** The number of records, from the first one on, that are all durable. */
+  get #durableCount(): number {
+    return this.#producer?.durableCount?.() ?? this.#options.acks.count;
+  }
+
   get #recordNoun(): string {
     return this.#json === null ? "line" : "value";
   }
 
   #describeDurable(): string {
-    const { count } = this.#options.acks;
+    const count = this.#durableCount;
     const noun = this.#recordNoun;
     return count > 1 ? `; ${count} ${noun}s are durable` : `; ${count === 0 ? "no" : 1} ${noun} is durable`;
   }

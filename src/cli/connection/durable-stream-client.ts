@@ -1,13 +1,18 @@
 /** `StreamClient` over Durable Streams, where reads return chunks of bytes and positions are opaque offsets. */
 
-import type { CreateOptions, SettingsChanges, StreamSettings } from "../../client/core/stream-handle.ts";
-import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
+import type { CreateOptions } from "../../client/core/stream-handle.ts";
+import type { PartSelector } from "../../client/core/stream-path.ts";
+import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { type DurablePage, isJsonType } from "../../client/durable-streams/page.ts";
-import type { DurableStream } from "../../client/durable-streams/stream.ts";
+import { DurableStream } from "../../client/durable-streams/stream.ts";
+import { Transport } from "../../client/http/transport.ts";
+import { TopicHandle } from "../../client/topic/handle.ts";
+import { DURABLE_STREAMS_HEADERS } from "../../protocol/wire/header-names.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import type { DataChunk, LineOptions, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
+import { requireTopic } from "./topic-detection.ts";
 
 /** The offset that means the start of a stream. */
 const START = "-1";
@@ -16,31 +21,25 @@ export class DurableStreamClient implements StreamClient {
   readonly #settings: ClientSettings;
   readonly #name: string;
   readonly #notice: OutageNotice | null;
+  readonly #part: PartSelector | null;
   /** Does not retry. */
   readonly #stream: DurableStream;
 
-  constructor(settings: ClientSettings, name: string, notice: OutageNotice | null) {
+  constructor(settings: ClientSettings, name: string, notice: OutageNotice | null, part: PartSelector | null) {
     this.#settings = settings;
     this.#name = name;
     this.#notice = notice;
-    this.#stream = new DurableStreamsClient(toClientOptions(settings)).stream(name);
+    this.#part = part;
+    this.#stream = new DurableStream(new Transport(toClientOptions(settings), durableStreamsError), name, {}, part);
   }
 
   async create(options: CreateOptions): Promise<boolean> {
     return (await this.#stream.create(options)).isNew;
   }
 
-  async head(): Promise<StreamInfo> {
-    const { tail, ...state } = await this.#stream.head();
+  async head(signal?: AbortSignal): Promise<StreamInfo> {
+    const { tail, ...state } = await this.#stream.head(signal === undefined ? {} : { signal });
     return { ...state, start: START, next: tail };
-  }
-
-  settings(): Promise<StreamSettings> {
-    return this.#stream.settings();
-  }
-
-  updateSettings(changes: SettingsChanges): Promise<StreamSettings> {
-    return this.#stream.updateSettings(changes);
   }
 
   async close(): Promise<string> {
@@ -76,8 +75,7 @@ export class DurableStreamClient implements StreamClient {
   }
 
   async openLines(options: LineOptions): Promise<LineTarget> {
-    // Not HEAD, which a cache may turn into a different request.
-    const { contentType } = await this.#retrying().read({ from: "tail", signal: options.signal });
+    const contentType = await this.#readContentType(options.signal);
     const producer = this.#retrying(options.contentType ?? contentType).messageProducer({
       id: options.producerId,
       isShared: true,
@@ -87,10 +85,24 @@ export class DurableStreamClient implements StreamClient {
     return { producer, isJson: isJsonType(contentType) };
   }
 
+  /** Uses HEAD only for a topic, which cannot be read as a whole. A cache may turn HEAD into a different request. */
+  async #readContentType(signal: AbortSignal): Promise<string> {
+    try {
+      return (await this.#retrying().read({ from: "tail", signal })).contentType;
+    } catch (error) {
+      const topic = new TopicHandle(this.#retryingTransport(), DURABLE_STREAMS_HEADERS, this.#name);
+      if (this.#part !== null) throw error;
+      return (await requireTopic(error, topic)).contentType;
+    }
+  }
+
   /** Returns a handle that retries within the limits of the outage notice. */
   #retrying(contentType?: string): DurableStream {
-    const client = new DurableStreamsClient(toClientOptions(this.#settings, this.#notice));
-    return client.stream(this.#name, contentType === undefined ? {} : { contentType });
+    return new DurableStream(this.#retryingTransport(), this.#name, contentType === undefined ? {} : { contentType }, this.#part);
+  }
+
+  #retryingTransport(): Transport {
+    return new Transport(toClientOptions(this.#settings, this.#notice), durableStreamsError);
   }
 }
 

@@ -1,18 +1,49 @@
-/** Opens a stream with the client of the chosen protocol. */
+/** Opens a stream or a topic with the client of the chosen protocol. */
 import { isStreamError } from "../../client/core/stream-error.ts";
+import { normalizeName, type PartSelector } from "../../client/core/stream-path.ts";
+import { durableStreamsError } from "../../client/durable-streams/errors.ts";
+import { Transport } from "../../client/http/transport.ts";
+import { PicoClient } from "../../client/pico/client.ts";
+import type { PicoTopic } from "../../client/pico/topic.ts";
+import { TopicHandle } from "../../client/topic/handle.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { ClientSettings } from "./client-flags.ts";
+import { DURABLE_STREAMS_HEADERS } from "../../protocol/wire/header-names.ts";
+import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import { DurableStreamClient } from "./durable-stream-client.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import { PicoStreamClient } from "./pico-stream-client.ts";
 import type { StreamClient } from "./stream-client.ts";
 import { rejectStreamUrl } from "./stream-url.ts";
 
-/** With `notice`, reads and appends retry through outages. Throws `settings` for an invalid stream name. */
-export function openStream(settings: ClientSettings, name: string, notice: OutageNotice | null): StreamClient {
+/**
+ * Opens a stream, or one part of a topic. With `notice`, reads and appends retry through outages. Throws `settings` for an invalid
+ * stream name.
+ */
+export function openStream(
+  settings: ClientSettings,
+  name: string,
+  notice: OutageNotice | null,
+  part: PartSelector | null = null,
+): StreamClient {
+  const Client = settings.protocol === "pico" ? PicoStreamClient : DurableStreamClient;
+  return new Client(settings, parseName(name), notice, part);
+}
+
+/** The handle does not retry. Throws `settings` for an invalid name. */
+export function openTopic(settings: ClientSettings, name: string): TopicHandle {
+  if (settings.protocol === "pico") return openPicoTopic(settings, name, null);
+  return new TopicHandle(new Transport(toClientOptions(settings), durableStreamsError), DURABLE_STREAMS_HEADERS, parseName(name));
+}
+
+/** Only the Pico protocol reads a topic as a whole. */
+export function openPicoTopic(settings: ClientSettings, name: string, notice: OutageNotice | null): PicoTopic {
+  return new PicoClient(toClientOptions(settings, notice)).topic(parseName(name));
+}
+
+function parseName(name: string): string {
   rejectStreamUrl({ text: name, origin: "STREAM" }, "stream");
   try {
-    return settings.protocol === "pico" ? new PicoStreamClient(settings, name, notice) : new DurableStreamClient(settings, name, notice);
+    return normalizeName(name);
   } catch (error) {
     throw isStreamError(error, "bad_request") ? new PicoError("settings", error.message, { flag: "STREAM" }, error) : error;
   }

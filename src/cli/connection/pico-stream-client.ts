@@ -1,22 +1,25 @@
 /** `StreamClient` over the Pico protocol. */
 
-import type { CreateOptions, SettingsChanges, StreamSettings } from "../../client/core/stream-handle.ts";
-import { pathOf, queryOf } from "../../client/core/stream-path.ts";
+import type { CreateOptions } from "../../client/core/stream-handle.ts";
+import { type PartSelector, partPathOf, withQuery } from "../../client/core/stream-path.ts";
 import { isJsonType } from "../../client/durable-streams/page.ts";
 import { requireNumber } from "../../client/http/headers.ts";
 import { Transport } from "../../client/http/transport.ts";
-import { PicoClient } from "../../client/pico/client.ts";
 import { picoError } from "../../client/pico/errors.ts";
-import type { PicoStream } from "../../client/pico/stream.ts";
+import { PicoStream } from "../../client/pico/stream.ts";
+import { PicoTopic } from "../../client/pico/topic.ts";
 import { MIB, OFFSET_MAX } from "../../lib/limits.ts";
 import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
 import { invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
+import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import type { LineOptions, LineProducer, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
+import { isTopicError, requireTopic } from "./topic-detection.ts";
+import { openTopicLines } from "./topic-lines.ts";
 
 /** The page size of reads. */
-const CLI_PAGE_BYTES = 1 * MIB;
+export const CLI_PAGE_BYTES = 1 * MIB;
 /** The size of the append queue: a few requests, so that one can fill while another is in flight. */
 export const CLI_QUEUE_BYTES = 4 * MIB;
 
@@ -27,28 +30,22 @@ export class PicoStreamClient implements StreamClient {
   readonly #retrying: PicoStream;
   /** Retries as `#retrying` does. */
   readonly #transport: Transport;
+  readonly #path: string;
 
-  constructor(settings: ClientSettings, name: string, notice: OutageNotice | null) {
-    this.#stream = new PicoClient(toClientOptions(settings)).stream(name);
-    this.#retrying = notice === null ? this.#stream : new PicoClient(toClientOptions(settings, notice)).stream(name);
+  constructor(settings: ClientSettings, name: string, notice: OutageNotice | null, part: PartSelector | null) {
     this.#transport = new Transport(toClientOptions(settings, notice), picoError);
+    this.#stream = new PicoStream(new Transport(toClientOptions(settings), picoError), name, part);
+    this.#retrying = new PicoStream(this.#transport, name, part);
+    this.#path = partPathOf(name, part);
   }
 
   async create(options: CreateOptions): Promise<boolean> {
     return (await this.#stream.create(options)).isNew;
   }
 
-  async head(): Promise<StreamInfo> {
-    const { tail, ...state } = await this.#stream.head();
+  async head(signal?: AbortSignal): Promise<StreamInfo> {
+    const { tail, ...state } = await this.#stream.head(signal === undefined ? {} : { signal });
     return { ...state, next: tail };
-  }
-
-  settings(): Promise<StreamSettings> {
-    return this.#stream.settings();
-  }
-
-  updateSettings(changes: SettingsChanges): Promise<StreamSettings> {
-    return this.#stream.updateSettings(changes);
   }
 
   async close(): Promise<string> {
@@ -84,7 +81,13 @@ export class PicoStreamClient implements StreamClient {
   }
 
   async openLines(options: LineOptions): Promise<LineTarget> {
-    const isJson = isJsonType(await this.#readContentType(options.signal));
+    const topic = new PicoTopic(this.#transport, this.#stream.name);
+    const contentType = await this.#readContentType(options.signal).catch(async (error: unknown) => {
+      if (isTopicError(error)) return null;
+      if ((await requireTopic(error, topic)).kind !== "elastic") throw error;
+      throw unsupported(`${topic.name} has segments, which take records only by key; omit --partition`);
+    });
+    if (contentType === null) return openTopicLines(topic, options);
     const records = this.#retrying.producer({
       id: options.producerId,
       isShared: true,
@@ -98,20 +101,22 @@ export class PicoStreamClient implements StreamClient {
       flush: () => records.flush(),
       close: () => records.close(),
     };
-    return { producer, isJson };
+    return { producer, isJson: isJsonType(contentType) };
   }
 
   /** Uses a raw read at the tail, which has the stream's type and no body. A cache may turn HEAD into a read of another type. */
   async #readContentType(signal: AbortSignal): Promise<string> {
-    const path = pathOf(this.#stream.name) + queryOf({ seq: "now", format: "raw" });
+    const path = withQuery(this.#path, { seq: "now", format: "raw" });
     const { headers } = await this.#transport.request({ method: "GET", path, isRepeatable: true, signal });
-    // Throws if the endpoint speaks another protocol.
+    // Throws for a topic, and if the endpoint speaks another protocol.
     requireNumber(headers, PICO_HEADERS.nextSeq);
     return headers.get("content-type") ?? "";
   }
 }
 
 function parseSeq(given: RawValue): number {
+  const [, segment, inSegment] = /^(\d+):(\d+)$/.exec(given.text) ?? [];
+  if (segment !== undefined) throw invalidFlagValue(given, `is not a sequence number; use --segment ${segment} --from ${inSegment}`);
   const seq = /^\d+$/.test(given.text) ? Number(given.text) : Number.NaN;
   if (!(seq <= OFFSET_MAX)) throw invalidFlagValue(given, `is not a sequence number from 0 to ${OFFSET_MAX}`);
   return seq;

@@ -1,14 +1,12 @@
 /** The stream operations that the CLI needs, independent of the protocol. */
-import type { CreateOptions, Retention, SettingsChanges, StartSearch, StreamSettings } from "../../client/core/stream-handle.ts";
+import type { CreateOptions, Retention, StartSearch } from "../../client/core/stream-handle.ts";
 import type { PicoHeaderInput, PicoRecord } from "../../client/pico/records.ts";
 import type { RawValue } from "../framework/flag-values.ts";
 
 export interface StreamClient {
   /** Returns false if the stream already existed with the same settings. */
   create(options: CreateOptions): Promise<boolean>;
-  head(): Promise<StreamInfo>;
-  settings(): Promise<StreamSettings>;
-  updateSettings(changes: SettingsChanges): Promise<StreamSettings>;
+  head(signal?: AbortSignal): Promise<StreamInfo>;
   /** Returns the position after the last record. */
   close(): Promise<string>;
   /** Returns false if the stream did not exist. */
@@ -53,15 +51,19 @@ export interface LineOptions {
   /** Added to every record. Must be empty over Durable Streams. */
   readonly headers: readonly PicoHeaderInput[];
   readonly producerId: string;
+  /** The id for a topic, whose producer uses `CLI_TOPIC_LANES` ids that start with this one. */
+  readonly topicProducerId: string;
   /** The maximum number of records per request. */
   readonly batchRecordsMax: number;
   readonly signal: AbortSignal;
   readonly onAck: (acked: AckedLines) => void;
 }
 
-/** A request that the server acknowledged. */
+/** A request that the server acknowledged, or the part of one that went to one segment of a topic. */
 export interface AckedLines {
   readonly count: number;
+  /** Absent unless the records were routed by key. Null if the ack of a duplicate does not report it. */
+  readonly segment?: number | null;
   /** The position of the first record, or null if the protocol or the ack of a duplicate does not report it. */
   readonly start: number | null;
   /** The position after the last record, or null if the ack of a duplicate does not report it. */
@@ -81,4 +83,6 @@ export interface LineProducer {
   /** Resolves when everything written is durable. */
   flush(): Promise<void>;
   close(): Promise<void>;
+  /** Present if lines become durable out of order, as in a topic. Returns how many lines, from the first one on, are all durable. */
+  durableCount?(): number;
 }

@@ -12,4 +12,6 @@ export interface CommandGroup {
   readonly flags: readonly FlagDefinition[];
   /** In help order. Those that call a stream listener also take the global flags. */
   readonly commands: readonly CommandDefinition[];
+  /** Subcommands that users of similar tools will try, each with the advice to print instead. */
+  readonly misplaced?: ReadonlyMap<string, string>;
 }

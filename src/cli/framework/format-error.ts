@@ -2,10 +2,14 @@
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { errnoOf } from "../../storage/file/errors.ts";
+import { shellQuote } from "./shell-quote.ts";
 import { toPlainLine } from "./terminal-text.ts";
 
 /** Codes for a missing or unusable response, as opposed to an error that the server reported. */
 const TRANSPORT_CODES: readonly StreamErrorCode[] = ["transport", "redirect", "malformed_answer"];
+
+/** The server's advice for a trimmed position. `remedyOf` gives the flag instead. */
+const POSITION_ADVICE = /; continue from the position in this response$/;
 
 export function describeError(error: unknown): string {
   return isStreamError(error) ? describeStreamError(error) : messageOf(error);
@@ -16,7 +20,7 @@ function describeStreamError(error: StreamError): string {
   // The runtime's message for a refused connection is unhelpful.
   const message = isRefusedConnection(error)
     ? error.message.replace(/: (ECONNREFUSED|Unable to connect|fetch failed).*$/s, ": connection refused")
-    : (missingStream(error) ?? error.message);
+    : (missingStream(error) ?? error.message.replace(POSITION_ADVICE, ""));
   const retryAfterSeconds = Math.ceil((facts.retryAfterMs ?? 0) / 1000);
   const code = wireCode ?? (TRANSPORT_CODES.includes(error.code) ? "transport" : error.code);
   return [
@@ -50,8 +54,11 @@ export function formatError(error: unknown): string {
   return `pico: ${toPlainLine(describeError(error))}${remedyOf(error)}`;
 }
 
-/** Returns the advice for a refused connection, or "" for any other error. */
+/** Returns the advice for a refused connection or a trimmed position of a topic, or "" for any other error. */
 export function remedyOf(error: unknown): string {
+  if (isStreamError(error, "offset_gone") && error.facts.position !== undefined) {
+    return `; to skip the trimmed records, use --position ${toPlainLine(shellQuote(error.facts.position))}`;
+  }
   const isRefused = isStreamError(error) && isRefusedConnection(error);
   return isRefused ? "; start a server with pico serve, or select another one with --endpoint" : "";
 }

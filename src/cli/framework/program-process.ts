@@ -6,6 +6,9 @@ import type { LogDestination } from "../../lib/telemetry/log.ts";
 import type { StartNode } from "../../node/node.ts";
 import type { Environment } from "./flag-values.ts";
 
+/** The shell's exit code for a process ended by SIGINT. */
+export const EXIT_CODE_INTERRUPTED = 130;
+
 /** The part of the process that `pico serve` needs. */
 export interface ServeProcess {
   /** Writes one line to stdout. */

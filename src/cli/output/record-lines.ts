@@ -1,6 +1,7 @@
 /** Prints records in the formats of `pico read` and `pico tail`. */
 import { isUtf8 } from "node:buffer";
 import type { PicoRecord } from "../../client/pico/records.ts";
+import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { concatBytes, decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { encodePicoJsonRecord } from "../../protocol/codec/pico-json-batch.ts";
 import type { DataChunk, ReadPage } from "../connection/stream-client.ts";
@@ -21,27 +22,35 @@ export type RecordFormat =
 const LINE_END = utf8Encoder.encode("\n");
 const DELIMITERS: Readonly<Record<DelimiterName, Uint8Array>> = { newline: LINE_END, nul: Uint8Array.of(0), none: EMPTY_BYTES };
 
-/** Fetches the next page only after the previous one is written. */
-export async function printPages(self: ProgramProcess, pages: AsyncIterable<ReadPage>, format: RecordFormat): Promise<void> {
+/** Resolves once the page is written. */
+export async function printPage(self: ProgramProcess, page: ReadPage, format: RecordFormat): Promise<void> {
   const isTerminal = self.isOutputTerminal;
-  for await (const page of pages) {
-    const parts = "records" in page ? page.records.flatMap((record) => formatRecord(record, format)) : formatChunk(page, format);
-    const printable = isTerminal ? parts.map((part) => (isUtf8(part) ? part : utf8Encoder.encode(escapeBinary(part)))) : parts;
-    await self.output.write(toOutputLines(concatBytes(printable), isTerminal));
-  }
+  const parts = "records" in page ? page.records.flatMap((record) => formatRecord(record, format)) : formatChunk(page, format);
+  const printable = isTerminal ? parts.map((part) => (isUtf8(part) ? part : utf8Encoder.encode(escapeBinary(part)))) : parts;
+  await self.output.write(toOutputLines(concatBytes(printable), isTerminal));
 }
 
 function formatRecord(record: PicoRecord, format: RecordFormat): readonly Uint8Array[] {
   switch (format.kind) {
     case "plain":
-      return plainLine(record.seq, record.body ?? EMPTY_BYTES);
+      return plainLine(positionOf(record), record.body ?? EMPTY_BYTES);
     case "long":
       return [utf8Encoder.encode(longLine(record))];
     case "json":
-      return [utf8Encoder.encode(`${encodePicoJsonRecord({ ...record, offset: record.seq })}\n`)];
+      return [utf8Encoder.encode(`${jsonOf(record)}\n`)];
     case "raw":
       return [record.body ?? EMPTY_BYTES, DELIMITERS[format.delimiter ?? "newline"]];
   }
+}
+
+/** `17`, or `3:17` for a record of segment 3 in a topic-wide read. */
+function positionOf(record: PicoRecord): number | string {
+  return record instanceof TopicRecord ? `${record.segment}:${record.seq}` : record.seq;
+}
+
+function jsonOf(record: PicoRecord): string {
+  const json = encodePicoJsonRecord({ ...record, offset: record.seq });
+  return record instanceof TopicRecord ? `{"segment":${record.segment},${json.slice(1)}` : json;
 }
 
 function formatChunk({ next, bytes, isJson }: DataChunk, format: RecordFormat): readonly Uint8Array[] {
@@ -63,10 +72,11 @@ function plainLine(position: number | string, body: Uint8Array): readonly Uint8A
 }
 
 /** Always one line of five tab-separated columns. */
-function longLine({ seq, timestampMs, key, headers, body }: PicoRecord): string {
+function longLine(record: PicoRecord): string {
+  const { timestampMs, key, headers, body } = record;
   const pairs = headers.map(({ name, value }) => `${escapeField(name)}${value === null ? "" : `=${escapeField(value)}`}`);
   const columns = [
-    seq,
+    positionOf(record),
     new Date(timestampMs).toISOString(),
     key === null ? "-" : escapeField(key),
     pairs.length === 0 ? "-" : pairs.join(","),

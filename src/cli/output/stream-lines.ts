@@ -1,5 +1,6 @@
 /** What `pico head`, `pico ls` and `pico topic` print about a stream. */
 import type { Retention } from "../../client/core/stream-handle.ts";
+import type { TopicShape } from "../../client/topic/settings.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
@@ -15,6 +16,8 @@ export interface StreamSummary extends Retention {
   readonly contentType: string;
   readonly ttlSeconds: number | null;
   readonly expiresAtMs: number | null;
+  /** Absent for a plain stream. */
+  readonly topic?: TopicShape;
 }
 
 export function printLines(self: ProgramProcess, lines: readonly string[]): Promise<void> {
@@ -26,7 +29,13 @@ export function printLines(self: ProgramProcess, lines: readonly string[]): Prom
 export function encodeStreamJson(stream: StreamSummary): string {
   const { name, start, next, isClosed, contentType, ttlSeconds, expiresAtMs, retentionMs, retentionBytes } = stream;
   const expiresAt = expiresAtMs === null ? null : formatTimestamp(expiresAtMs);
-  return JSON.stringify({ name, start, next, closed: isClosed, contentType, ttlSeconds, expiresAt, retentionMs, retentionBytes });
+  const fields = { name, start, next, closed: isClosed, contentType, ttlSeconds, expiresAt, retentionMs, retentionBytes };
+  return JSON.stringify({ ...fields, ...stream.topic });
+}
+
+/** `partitions=8` or `segments=1..64`, like the flags of `pico create`. */
+export function describeShape({ partitions, minSegments, maxSegments }: TopicShape): string {
+  return partitions === null ? `segments=${minSegments}..${maxSegments}` : `partitions=${partitions}`;
 }
 
 /** Uses the names and values of the flags that set the limits. */

@@ -1,24 +1,29 @@
 /** `pico create`: creates a stream if it does not exist. */
+import { PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
-import { openStream } from "../connection/open-stream.ts";
+import { openStream, openTopic } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { readSeconds } from "../framework/quantities.ts";
 import { readRetentionFlags, retentionFlags } from "./retention-flags.ts";
+import { readShapeFlags, shapeFlags } from "./shape-flags.ts";
 
 const CONTENT_TYPE_DEFAULT = "application/octet-stream";
 
 export const CREATE_COMMAND: CommandDefinition = {
   name: "create",
-  summary: "create a stream",
+  summary: "create a stream or topic",
   description: [
     'Prints "created=true" on stderr, or "created=false" if the stream already exists with the same settings. Fails if it exists with ' +
       "different settings.",
     "Retention trims a stream's oldest records, and pico topic set changes it later. A TTL deletes the whole stream.",
+    "A topic spreads one name over several streams, on any nodes, and keeps order per key. With --partitions it has a fixed number " +
+      "of them, as in Kafka. With --segments it splits and merges with its load.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
+    ...shapeFlags("create a topic with this many partitions", "create a topic that splits and merges within these bounds"),
     defineCallFlag("--content-type", "TYPE", "content type of the stream's data", CONTENT_TYPE_DEFAULT),
     defineCallFlag("--ttl", "DURATION", "delete the stream after this long without a read or append: seconds, or as in 1h", "never"),
     ...retentionFlags("none"),
@@ -28,17 +33,27 @@ export const CREATE_COMMAND: CommandDefinition = {
     { line: "pico create /logs/app --content-type text/plain", description: "create a text stream" },
     { line: "pico create /sessions/42 --ttl 1h", description: "create a stream that expires after an hour without activity" },
     { line: "pico create /events --retention 7d --retention-bytes 10GiB", description: "keep a week of records, but at most 10 GiB" },
+    { line: "pico create /orders --segments 1..64", description: "create a topic that scales with its load" },
+    { line: "pico create /clicks --partitions 8 --retention 1d", description: "create a topic with eight partitions" },
   ],
   async run({ operands: [name = ""], values, self }) {
     const contentType = values.text("--content-type")?.text ?? CONTENT_TYPE_DEFAULT;
     const ttlSeconds = readSeconds(values, "--ttl", OFFSET_MAX);
     const { retentionMs = null, retentionBytes = null } = readRetentionFlags(values);
-    const isNew = await openStream(readClientSettings(values), name, null).create({
+    const settings = readClientSettings(values);
+    const shape = readShapeFlags(values);
+    const common = {
       contentType,
-      ...(ttlSeconds === null ? {} : { ttlSeconds }),
       ...(retentionMs === null ? {} : { retentionMs }),
       ...(retentionBytes === null ? {} : { retentionBytes }),
-    });
+    };
+    const isTopic = shape !== null && !("partitions" in shape && shape.partitions === 1);
+    if (isTopic && ttlSeconds !== null) {
+      throw new PicoError("settings", "--ttl does not apply to topics; use --retention to limit the age of records", { flag: "--ttl" });
+    }
+    const isNew = isTopic
+      ? (await openTopic(settings, name).create({ ...common, ...shape })).isNew
+      : await openStream(settings, name, null).create({ ...common, ...(ttlSeconds === null ? {} : { ttlSeconds }) });
     self.errors.write(`created=${isNew}\n`);
     return 0;
   },

@@ -5,7 +5,7 @@ import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-def
 
 export const DELETE_COMMAND: CommandDefinition = {
   name: "delete",
-  summary: "delete a stream and its records",
+  summary: "delete a stream or topic and its records",
   description: [
     'Prints "deleted=true" on stderr, or "deleted=false" if the stream did not exist; both count as success. Does not ask for ' +
       "confirmation, and cannot be undone.",

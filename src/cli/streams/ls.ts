@@ -11,14 +11,15 @@ import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
-import { encodeStreamJson, printLines } from "../output/stream-lines.ts";
+import { describeShape, encodeStreamJson, printLines } from "../output/stream-lines.ts";
 
 export const LS_COMMAND: CommandDefinition = {
   name: "ls",
-  summary: "list streams",
+  summary: "list streams and topics",
   description: [
     'Prints one line per stream, in byte order of the names, for example "/logs/app start=0 next=3 closed=false". A position is "-" ' +
       "if the responding node does not know it. A note on stderr says when there are more streams. Not available over Durable Streams.",
+    'A topic takes one line, for example "/orders partitions=8 closed=false" or "/orders segments=1..64 active=3 closed=false".',
   ],
   operands: [{ name: "PREFIX", help: "list only names that start with this prefix; the leading slash is optional", isOptional: true }],
   flags: [
@@ -81,6 +82,8 @@ function toJson(item: PicoListItem): string {
   return encodeStreamJson({ ...item, next: item.tail });
 }
 
-function describe({ name, start, tail, isClosed }: PicoListItem): string {
+function describe({ name, start, tail, isClosed, topic }: PicoListItem): string {
+  if (topic !== undefined)
+    return `${name} ${describeShape(topic)}${topic.kind === "elastic" ? ` active=${topic.activeCount}` : ""} closed=${isClosed}`;
   return `${name} start=${start ?? "-"} next=${tail ?? "-"} closed=${isClosed}`;
 }

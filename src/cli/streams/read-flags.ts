@@ -27,6 +27,13 @@ export const SINCE_FLAG = defineCallFlag(
   null,
 );
 
+export const POSITION_FLAG = defineCallFlag(
+  "--position",
+  "POSITION",
+  "continue a read of a whole topic from the position that it printed",
+  null,
+);
+
 export const FORMAT_FLAGS: readonly FlagDefinition[] = [
   { ...defineCallFlag("--long", null, "print position, time, key, headers and body, with binary data escaped", null), short: "-l" },
   defineCallFlag("--json", null, "print one JSON object per record, with binary data in base64", null),
@@ -36,7 +43,7 @@ export const FORMAT_FLAGS: readonly FlagDefinition[] = [
 
 /** Throws `settings`. */
 export function readStart(values: FlagValues, nowMs: number): ReadStart {
-  values.assertAtMostOne(["--from", "--last", "--since"]);
+  values.assertAtMostOne(["--from", "--last", "--since", "--position"]);
   const position = values.text("--from");
   if (position !== null) return { position };
   const last = values.number("--last", 0, OFFSET_MAX);

@@ -1,18 +1,19 @@
 /** `pico read`: prints the records of a stream up to its tail. */
-import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
-import { openStream } from "../connection/open-stream.ts";
-import { OutageNotice } from "../connection/outage-notice.ts";
+import { RETRY_FLAG } from "../connection/client-flags.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { printPages } from "../output/record-lines.ts";
-import { FOLLOW_FLAG, FORMAT_FLAGS, LAST_FLAG, readRecordFormat, readStart, SINCE_FLAG } from "./read-flags.ts";
+import { PART_FLAGS } from "./part-flags.ts";
+import { printRecords } from "./print-records.ts";
+import { FOLLOW_FLAG, FORMAT_FLAGS, LAST_FLAG, POSITION_FLAG, SINCE_FLAG } from "./read-flags.ts";
 
 export const READ_COMMAND: CommandDefinition = {
   name: "read",
-  summary: "print the records of a stream",
+  summary: "print the records of a stream or topic",
   description: [
     "Prints one line per record: its position, a tab, and its text, or <N bytes> if it is not UTF-8. Stops at the end of the stream, " +
       "unless --follow is given. --long and --json also show timestamps, keys, headers and binary bodies.",
+    'A topic is read as a whole, each key in order, with SEGMENT:SEQUENCE in the first column. At the end, or on Ctrl-C, "position=..." ' +
+      "on stderr is the value for --position that continues the read. --segment or --partition reads one part like a stream.",
     "Over Durable Streams, each line holds one server response, and its position is the offset after that data.",
     "If the server restarts, the command resumes after the last record it printed.",
   ],
@@ -21,6 +22,8 @@ export const READ_COMMAND: CommandDefinition = {
     defineCallFlag("--from", "POSITION", "where to start: a sequence number, or an offset over Durable Streams", "the oldest record"),
     LAST_FLAG,
     SINCE_FLAG,
+    POSITION_FLAG,
+    ...PART_FLAGS,
     FOLLOW_FLAG,
     ...FORMAT_FLAGS,
     RETRY_FLAG,
@@ -32,13 +35,7 @@ export const READ_COMMAND: CommandDefinition = {
     { line: "pico read /logs/app --since 5m -f", description: "print the last five minutes, then new records as they arrive" },
     { line: "pico read /orders --last 10 --long", description: "print the last ten records with their times, keys and headers" },
     { line: "pico read /orders --raw | jq .total", description: "pass only the bodies to another program" },
+    { line: "pico read /orders --partition 3 --from 100", description: "read one partition of a topic" },
   ],
-  async run({ operands: [name = ""], values, self }) {
-    const settings = readClientSettings(values);
-    const start = readStart(values, self.clock.nowMs());
-    const format = readRecordFormat(values, settings.protocol);
-    const stream = openStream(settings, name, new OutageNotice(self, readRetryMs(values)));
-    await printPages(self, stream.read(start, values.isOn("--follow")), format);
-    return 0;
-  },
+  run: (call) => printRecords(call, "start"),
 };

@@ -2,26 +2,39 @@
 import { PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
-import { openStream } from "../connection/open-stream.ts";
+import { openStream, openTopic } from "../connection/open-stream.ts";
+import { requireTopic } from "../connection/topic-detection.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { PART_FLAGS, partRequired, readPart } from "./part-flags.ts";
 
 export const TRIM_COMMAND: CommandDefinition = {
   name: "trim",
   summary: "delete the records before a sequence number",
   description: [
     'Prints the first remaining position on stderr, for example "trimmed start=1000". The start never moves backwards or past the end ' +
-      "of the stream. Not available over Durable Streams.",
+      "of the stream. A topic is trimmed one segment or partition at a time. Not available over Durable Streams.",
   ],
   operands: [STREAM_OPERAND],
-  flags: [defineCallFlag("--seq", "SEQUENCE", "sequence number of the first record to keep (required)", null)],
+  flags: [defineCallFlag("--seq", "SEQUENCE", "sequence number of the first record to keep (required)", null), ...PART_FLAGS],
   isClient: true,
-  examples: [{ line: "pico trim /logs/app --seq 1000", description: "delete records 0 to 999" }],
+  examples: [
+    { line: "pico trim /logs/app --seq 1000", description: "delete records 0 to 999" },
+    { line: "pico trim /orders --partition 3 --seq 1000", description: "the same in one partition of a topic" },
+  ],
   async run({ operands: [name = ""], values, self }) {
     const seq = values.number("--seq", 0, OFFSET_MAX);
     if (seq === null)
       throw new PicoError("settings", "--seq is required; pass the sequence number of the first record to keep", { flag: "--seq" });
-    self.errors.write(`trimmed start=${await openStream(readClientSettings(values), name, null).trim(seq)}\n`);
+    const settings = readClientSettings(values);
+    const part = readPart(values);
+    try {
+      self.errors.write(`trimmed start=${await openStream(settings, name, null, part).trim(seq)}\n`);
+    } catch (error) {
+      if (part !== null) throw error;
+      const topic = openTopic(settings, name);
+      throw partRequired(topic.name, await requireTopic(error, topic), "--seq counts within one of them");
+    }
     return 0;
   },
 };

@@ -1,31 +1,72 @@
-/** `pico topic describe`: prints a topic's settings. */
-import type { StreamSettings } from "../../client/core/stream-handle.ts";
-import { normalizeName } from "../../client/core/stream-path.ts";
-import { readClientSettings } from "../connection/client-flags.ts";
-import { openStream } from "../connection/open-stream.ts";
-import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+/** `pico topic describe`: prints a topic's settings, segments and latest decisions. */
+import type { TopicLayout } from "../../client/topic/layout.ts";
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { type ClientSettings, readClientSettings } from "../connection/client-flags.ts";
+import { openStream, openTopic } from "../connection/open-stream.ts";
+import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { describeRetention, printLines } from "../output/stream-lines.ts";
+import { printLines } from "../output/stream-lines.ts";
+import { decisionTable, layoutJson, type SegmentExtent, segmentTable } from "./layout-lines.ts";
+import { settingsJson, settingsLines } from "./settings-lines.ts";
 
-export const SETTINGS_JSON_FLAG = defineCallFlag("--json", null, "print the settings as a JSON object", null);
+const EXTENT_REQUESTS_MAX = 8;
+/** The command must stay useful while an owner does not respond. */
+const EXTENTS_WAIT_MS = 5000;
 
 export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
   name: "describe",
-  summary: "print the settings",
-  description: ['Prints one line, for example "name=/orders partitions=1 retention=7d retention-bytes=none".'],
+  summary: "print the settings, and each segment with its key range, owner and load",
+  description: [
+    'Prints the settings, for example "name=/orders partitions=8 retention=7d retention-bytes=none". For a plain stream, that is all.',
+    "For a topic, a table follows with each partition or active segment: its share of the keys, the node that owns it, its recent " +
+      'appends per second, and its first and next sequence numbers. A "-" is unknown. The latest splits and merges come last, with ' +
+      "their reasons, including those that were skipped.",
+  ],
   operands: [STREAM_OPERAND],
-  flags: [SETTINGS_JSON_FLAG],
+  flags: [
+    { ...defineCallFlag("--all", null, "also list the sealed segments, which splits and merges leave behind", null), short: "-a" },
+    defineCallFlag("--json", null, "print everything as one JSON object", null),
+  ],
   isClient: true,
-  examples: [{ line: "pico topic describe /orders", description: "show how long the stream keeps its records" }],
-  async run(call) {
-    const [name = ""] = call.operands;
-    await printSettings(call, await openStream(readClientSettings(call.values), name, null).settings());
+  examples: [
+    { line: "pico topic describe /orders", description: "show how the topic is spread, and why" },
+    { line: "pico topic describe /orders --json | jq '.segments[].owner'", description: "print the owner of each segment" },
+  ],
+  async run({ operands: [operand = ""], values, self }) {
+    const client = readClientSettings(values);
+    const topic = openTopic(client, operand);
+    const isJson = values.isOn("--json");
+    const settings = await topic.settings();
+    const [json, lines] = [settingsJson(topic.name, settings), settingsLines(topic.name, settings)];
+    if (settings.kind === "stream") {
+      await printLines(self, isJson ? [JSON.stringify(json)] : lines);
+      return 0;
+    }
+    const layout = await topic.describe({ activeOnly: !values.isOn("--all") });
+    const extents = await readExtents(client, layout, self.clock);
+    if (isJson) {
+      const segments = layout.segments.map((segment) => ({ ...segment, start: null, next: null, ...extents.get(segment.id) }));
+      await printLines(self, [JSON.stringify({ ...json, ...layoutJson(layout), segments })]);
+      return 0;
+    }
+    const tables = [segmentTable(layout, extents), decisionTable(layout.decisions)].filter((table) => table.length > 0);
+    await printLines(self, [...lines, ...(layout.isClosed ? ["closed=true"] : []), ...tables.flatMap((table) => ["", ...table])]);
     return 0;
   },
 };
 
-export function printSettings({ operands: [operand = ""], values, self }: CommandCall, settings: StreamSettings): Promise<void> {
-  const name = normalizeName(operand);
-  if (values.isOn("--json")) return printLines(self, [JSON.stringify({ name, ...settings })]);
-  return printLines(self, [`name=${name} partitions=${settings.partitions} ${describeRetention(settings)}`]);
+/** Only its owner knows where a segment ends. The result lacks the segments whose owners failed to respond in time. */
+async function readExtents(client: ClientSettings, layout: TopicLayout, clock: Clock): Promise<ReadonlyMap<number, SegmentExtent>> {
+  const extents = new Map<number, SegmentExtent>();
+  const deadline = new AbortController();
+  const timer = clock.schedule(EXTENTS_WAIT_MS, () => deadline.abort());
+  await mapConcurrently(layout.segments, EXTENT_REQUESTS_MAX, async ({ id }) => {
+    const info = await openStream(client, layout.name, null, { segment: id })
+      .head(deadline.signal)
+      .catch(() => null);
+    if (info !== null) extents.set(id, { start: info.start, next: info.next });
+  });
+  timer.cancel();
+  return extents;
 }

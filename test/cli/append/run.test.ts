@@ -239,6 +239,23 @@ test("a producer failure ends the run while the input is idle, and the message s
   }
 });
 
+test("if lines became durable out of order, the run resumes at the first missing one and warns of duplicates", async () => {
+  for (const [isOutcomeUnknown, more] of [
+    [false, ""],
+    [true, ", and more may be"],
+  ] as const) {
+    const { run, input, producer, acks } = start();
+    Object.assign(producer, { durableCount: () => 1 });
+    const ended = stopped(run.run());
+    input.give("a\nb\nc\nd\n");
+    await turn();
+    acks.recordAck({ count: 2, segment: 3, start: 0, next: "2" });
+    producer.fail(new StreamError("unavailable", "later", { isOutcomeUnknown }));
+    const resume = "to resume, which appends those again: pico append /s --from-line 2 < FILE";
+    expect((await ended).message).toBe(`unavailable: later; 1 line is durable, and 1 later line with other keys${more}; ${resume}`);
+  }
+});
+
 test("a second interrupt while the server is down still counts as an interrupt", async () => {
   const { run, input, producer } = start();
   producer.hasCapacity = false;

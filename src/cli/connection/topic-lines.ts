@@ -1,0 +1,50 @@
+/** Appends lines to a topic through the keyed producer. */
+import { PRODUCER_BATCH_BYTES } from "../../client/core/limits.ts";
+import { isJsonType } from "../../client/durable-streams/page.ts";
+import type { PicoTopic } from "../../client/pico/topic.ts";
+import type { TopicAppendResult } from "../../client/topic/append.ts";
+import type { AckedLines, LineOptions, LineProducer, LineTarget } from "./stream-client.ts";
+
+/** The most requests in flight, and so the most producer ids that one run uses. */
+export const CLI_TOPIC_LANES = 8;
+
+export async function openTopicLines(topic: PicoTopic, options: LineOptions): Promise<LineTarget> {
+  const { signal, headers } = options;
+  const { contentType } = await topic.head({ signal });
+  const records = topic.producer({
+    id: options.topicProducerId,
+    isShared: true,
+    lanesMax: CLI_TOPIC_LANES,
+    batchRecordsMax: options.batchRecordsMax,
+    signal,
+    onBatch: (result, count) => {
+      for (const acked of toAcks(result, count)) options.onAck(acked);
+    },
+  });
+  const producer: LineProducer = {
+    async write(body, key) {
+      // A line that may be too large is sent while nothing else is pending, so that a rejection identifies it.
+      const isLarge = body.length > PRODUCER_BATCH_BYTES;
+      const written = isLarge ? writeAlone({ key, headers, body }) : records.write({ key, headers, body });
+      // After a failure, `flush` rejects once the requests in flight have ended. Only then is it known what is durable.
+      await written.catch((error: unknown) => records.flush().then(() => Promise.reject(error)));
+    },
+    flush: () => records.flush(),
+    close: () => records.close(),
+    durableCount: () => records.durableCount,
+  };
+  async function writeAlone(record: Parameters<typeof records.append>[0]): Promise<void> {
+    await records.flush();
+    await records.append(record);
+  }
+  return { producer, isJson: isJsonType(contentType) };
+}
+
+/** Returns one ack for each part that was written, and one for all records that an earlier attempt had stored. */
+function toAcks({ parts }: TopicAppendResult, count: number): readonly AckedLines[] {
+  const written = parts.flatMap(({ segment, start, next }) =>
+    start === null ? [] : [{ segment, start, next: String(next), count: next - start }],
+  );
+  const duplicateCount = written.reduce((left, part) => left - part.count, count);
+  return duplicateCount > 0 ? [...written, { segment: null, start: null, next: null, count: duplicateCount }] : written;
+}

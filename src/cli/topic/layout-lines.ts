@@ -1,0 +1,87 @@
+/** Draws a topic's segments as a table, and lists its latest decisions. */
+import type { TopicDecision, TopicLayout, TopicSegment } from "../../client/topic/layout.ts";
+import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { HASH_SPACE } from "../../lib/key-hash.ts";
+import { toPlainLine } from "../framework/terminal-text.ts";
+
+const BAR_CELLS = 32;
+const DECISIONS_SHOWN_MAX = 10;
+
+/** Where a segment starts and ends: sequence numbers, or offsets over Durable Streams. */
+export interface SegmentExtent {
+  readonly start: number | string;
+  readonly next: number | string;
+}
+
+type Column = readonly [heading: string, cell: (segment: TopicSegment) => string | number | null | undefined];
+
+/** Active segments come first, in the order of their key ranges. `extents` may lack any segment; without it the columns are left out. */
+export function segmentTable(layout: TopicLayout, extents: ReadonlyMap<number, SegmentExtent> | null): readonly string[] {
+  const active = layout.segments.filter(({ state }) => state === "active").sort((left, right) => (left.lo ?? 0) - (right.lo ?? 0));
+  const sealed = layout.segments.filter(({ state }) => state === "sealed").reverse();
+  const keyColumns: readonly Column[] = [
+    ["SEGMENT", ({ id }) => id],
+    ["KEY RANGE", drawRange],
+    ["SHARE", describeShare],
+  ];
+  const extentColumns: readonly Column[] = [
+    ["START", ({ id }) => extents?.get(id)?.start],
+    ["NEXT", ({ id }) => extents?.get(id)?.next],
+  ];
+  const stateColumn: Column = ["STATE", ({ state, children }) => (state === "active" ? state : `sealed -> ${children.join(",")}`)];
+  const columns: readonly Column[] = [
+    ...(layout.kind === "elastic" ? keyColumns : [["PARTITION", ({ id }) => id] satisfies Column]),
+    ["OWNER", ({ owner }) => owner],
+    ["RECORDS/S", ({ load }) => load && Math.round(load.recordsPerSec)],
+    ["BYTES/S", ({ load }) => load && formatBytes(Math.round(load.bytesPerSec)).replace("bytes", "B")],
+    ...(extents === null ? [] : extentColumns),
+    ...(sealed.length === 0 ? [] : [stateColumn]),
+  ];
+  const rows = [...active, ...sealed].map((segment) => columns.map(([, cell]) => String(cell(segment) ?? "-")));
+  const omitted = layout.omittedSegments === 0 ? [] : [`and ${formatCount(layout.omittedSegments, "older sealed segment")}`];
+  return [...align([columns.map(([heading]) => heading), ...rows]), ...omitted];
+}
+
+/** Returns no lines if there are no decisions. */
+export function decisionTable(decisions: readonly TopicDecision[]): readonly string[] {
+  if (decisions.length === 0) return [];
+  const rows = decisions
+    .slice(0, DECISIONS_SHOWN_MAX)
+    .map((decision) => [
+      new Date(decision.atMs).toISOString().replace(/\.\d+/, ""),
+      describeDecision(decision),
+      toPlainLine(decision.reason),
+    ]);
+  return align([["TIME", "DECISION", "REASON"], ...rows]);
+}
+
+function describeDecision({ action, outcome, segments, children }: TopicDecision): string {
+  return outcome === "done" ? `${action} ${segments.join(",")} -> ${children.join(",")}` : `did not ${action} ${segments.join(",")}`;
+}
+
+/** Marks the segment's part of the hash space, with at least one cell. */
+function drawRange({ lo, hi }: TopicSegment): string {
+  const first = Math.min(BAR_CELLS - 1, Math.round(((lo ?? 0) / HASH_SPACE) * BAR_CELLS));
+  const end = Math.max(first + 1, Math.round(((hi ?? 0) / HASH_SPACE) * BAR_CELLS));
+  return `[${".".repeat(first)}${"#".repeat(end - first)}${".".repeat(BAR_CELLS - end)}]`;
+}
+
+function describeShare({ lo, hi }: TopicSegment): string {
+  const percent = (((hi ?? 0) - (lo ?? 0)) / HASH_SPACE) * 100;
+  return percent < 0.05 ? "<0.1%" : `${percent.toFixed(1)}%`;
+}
+
+function align(rows: readonly (readonly string[])[]): string[] {
+  const widths = (rows[0] ?? []).map((_, index) => Math.max(...rows.map((row) => row[index]?.length ?? 0)));
+  return rows.map((row) =>
+    row
+      .map((cell, index) => cell.padEnd(widths[index] ?? 0))
+      .join("  ")
+      .trimEnd(),
+  );
+}
+
+/** The layout for `--json`. */
+export function layoutJson({ isClosed, ...layout }: TopicLayout): Readonly<Record<string, unknown>> {
+  return { ...layout, closed: isClosed };
+}
