@@ -13,6 +13,8 @@ const CLUSTER_EXAMPLE: typeof ClusterResponse.static = {
   registered: true,
   appliedIndex: 12,
   streamCount: 1,
+  topicCount: 0,
+  segmentCount: 0,
   objectCount: 3,
   streamSetObjectCount: 2,
   streamObjectCount: 1,
@@ -51,7 +53,7 @@ const CLUSTER_EXAMPLE: typeof ClusterResponse.static = {
     },
   ],
   moves: [{ fromNode: 1, toNode: 2, streamCount: 60, firstAtMs: 1_760_000_200_000, lastAtMs: 1_760_000_201_300 }],
-  busiestStreams: [{ name: "/orders", streamId: 7, nodeId: 1, appendRecordsPerSec: 1024, appendBytesPerSec: 262_144 }],
+  busiestStreams: [{ name: "/orders", streamId: 7, topic: null, nodeId: 1, appendRecordsPerSec: 1024, appendBytesPerSec: 262_144 }],
 };
 
 export function clusterRoutes(source: AdminService) {

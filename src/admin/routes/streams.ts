@@ -1,7 +1,9 @@
-/** Describes one stream from the metadata and its data objects. */
+/** Describes one stream, or one segment of a topic, from the metadata and its data objects. */
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
+import { queryOf } from "../../protocol/http/exchange.ts";
 import { parseStreamName } from "../../protocol/wire/stream-name.ts";
+import { exchangeOf } from "../http/api-request.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { NAME_PARAMETER } from "../openapi/shared.ts";
 import { StreamResponse } from "../schemas/cluster.ts";
@@ -11,6 +13,7 @@ import type { AdminService } from "../service/admin-service.ts";
 const STREAM_EXAMPLE = {
   name: "/orders/live",
   streamId: 7,
+  topic: null,
   ownerNodeId: 1,
   ownerAdvertisedAddress: "http://127.0.0.1:4437",
   ownerLocal: true,
@@ -47,26 +50,47 @@ const StreamParams = t.Object(
   { noValidate: true },
 );
 
+const StreamQuery = t.Object({
+  segment: t.Optional(
+    t.String({
+      pattern: "^[0-9]{1,10}$",
+      description: "Id of the segment or partition to inspect. Required if the name is a topic's.",
+      examples: ["0"],
+      error: "send the id of a segment or partition",
+    }),
+  ),
+});
+
 export function streamRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get(
     "/admin/streams/:name",
-    async ({ params, status }) => {
+    async ({ params, query, status }) => {
       const name = parseStreamName(`/${params.name}`);
-      return (await source.stream(name)) ?? status(404, { error: `there is no stream ${name}` });
+      const segmentId = query.segment === undefined ? null : Number(query.segment);
+      return (await source.stream(name, segmentId)) ?? status(404, { error: `there is no stream ${name}` });
     },
     {
       params: StreamParams,
+      query: StreamQuery,
+      // As in the Pico protocol, the first value of a repeated parameter counts. Elysia would take the last.
+      transform(context) {
+        context.query = queryOf(exchangeOf(context.request)).pick(["segment"]);
+      },
       response: {
         200: response(StreamResponse, "The stream", STREAM_EXAMPLE),
-        400: failure("The name is invalid", 'stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),
-        404: failure("No stream has this name", "there is no stream /orders/live"),
+        400: failure(
+          "The name or `segment` is invalid, or the name is a topic's and `segment` is missing",
+          'stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8',
+        ),
+        404: failure("No stream or topic has this name, or the topic has no such segment", "there is no stream /orders/live"),
         503: unavailable("The metadata is not loaded yet, or the object store does not respond"),
       },
       detail: {
         summary: "Inspect a stream",
         description:
           "Returns the stream's metadata, which of its records are in data objects, and its state on this node if it is served here. " +
-          "It neither opens the stream nor takes ownership of it. It reads from the object store, so it is slow if the store is.",
+          "It neither opens the stream nor takes ownership of it. It reads from the object store, so it is slow if the store is. " +
+          "A topic is inspected one segment at a time; `/_sys/topics/{name}` lists them.",
       },
     },
   );

@@ -1,4 +1,4 @@
-/** Moves one stream to another node. */
+/** Moves one stream, or one segment of a topic, to another node. */
 import { Elysia } from "elysia";
 import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
 import { quoteInput } from "../../protocol/wire/quote-input.ts";
@@ -15,18 +15,22 @@ export function transferRoutes(source: AdminService) {
       const stream = body.stream.startsWith("/") ? body.stream : `/${body.stream}`;
       // No stream can have a name this long. Shortening it keeps the response from growing with the request.
       if (stream.length > STREAM_NAME_BYTES_MAX) return status(404, { error: `there is no stream ${quoteInput(stream)}` });
-      return status(202, await source.transfer({ stream, toNode: body.toNode }));
+      const { segment, toNode } = body;
+      return status(202, await source.transfer(segment === undefined ? { stream, toNode } : { stream, segment, toNode }));
     },
     {
       ...jsonBody(TransferRequest, {
-        description: "The stream and the target node",
+        description: "The stream, or the topic and one of its segments, and the target node",
         example: { stream: "/orders/live", toNode: 2 },
         ifEmpty: { send: '{"stream": NAME, "toNode": NODE}' },
       }),
       response: {
         202: response(TransferResponse, "The transfer has started", { stream: "/orders/live", streamId: 7, toNode: 2, pending: true }),
-        400: failure("The body is invalid, or the node cannot be the target", "node 2 has 0 slots; give it some with set-slots first"),
-        404: failure("No stream has this name", "there is no stream /orders/live"),
+        400: failure(
+          "The body is invalid, the name is a topic's and `segment` is missing, or the node cannot be the target",
+          "node 2 has 0 slots; give it some with set-slots first",
+        ),
+        404: failure("No stream or topic has this name, or the topic has no such segment", "there is no stream /orders/live"),
         409: failure("The stream is already moving to another node", "stream /orders/live is already being transferred to node 3"),
         413: BODY_TOO_LARGE,
         503: unavailable(
@@ -37,7 +41,8 @@ export function transferRoutes(source: AdminService) {
         summary: "Move a stream to another node",
         description:
           "The owner uploads its pending records of the stream and releases it, and the target takes it over. Clients are sent to the target after a short wait. " +
-          "A transfer that does not complete within 30 s is cancelled, and the stream stays with its owner. Repeating the request during the transfer returns the same response.",
+          "A transfer that does not complete within 30 s is cancelled, and the stream stays with its owner. Repeating the request during the transfer returns the same response. " +
+          "A topic moves one segment or partition at a time.",
       },
     },
   );

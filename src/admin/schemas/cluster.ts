@@ -4,6 +4,7 @@ import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../../lib/limits.ts";
 import { Count, NodeId, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
 import { HeldUntil } from "./gc.ts";
 import { ScrubOutcome } from "./scrub.ts";
+import { TopicOfStream } from "./topic.ts";
 import { BUSIEST_STREAMS_MAX, BusyStreamResponse, Rate } from "./traffic.ts";
 
 /** A name or id that a user chose. A page that shows it must treat it as text, never as markup. */
@@ -54,7 +55,9 @@ export const ClusterResponse = t.Object(
     advertisedAddress: t.String({ description: "Public URL of this node's stream listener" }),
     registered: Registered,
     appliedIndex: Count("Last applied row of the command log"),
-    streamCount: Count("Streams, including deleted ones that are retained for their forks"),
+    streamCount: Count("Streams, including the segments of topics, and deleted streams that are retained for their forks"),
+    topicCount: Count("Partitioned and elastic topics"),
+    segmentCount: Count("Their partitions and segments, active or sealed. Each also counts as a stream"),
     objectCount: Count("Live data objects"),
     streamSetObjectCount: Count("Live data objects at level 0"),
     streamObjectCount: Count("Live compacted data objects"),
@@ -262,6 +265,7 @@ export const StreamResponse = t.Object(
   {
     name: UserText("Stream name as stored, not percent-encoded"),
     streamId: Count("Never reused; a stream that is recreated under the same name gets a new id"),
+    topic: TopicOfStream,
     ownerNodeId: t.Integer({
       description: "The node that would serve a request now: the owner, the target of a transfer, or this node if the stream is unowned",
     }),

@@ -2,6 +2,7 @@
 import { type TNumber, Type as t } from "@sinclair/typebox";
 import { TRAFFIC_WINDOW_MS } from "../../metadata/membership/heartbeat-traffic.ts";
 import { Count, NodeId, Nullable } from "./common.ts";
+import { TopicOfStream } from "./topic.ts";
 
 /** Maximum number of streams in the list of the busiest. */
 export const BUSIEST_STREAMS_MAX = 10;
@@ -13,6 +14,7 @@ export function Rate(what: string): TNumber {
 export const BusyStreamResponse = t.Object({
   name: t.String({ description: "Stream name as stored, not percent-encoded" }),
   streamId: Count("Stream id"),
+  topic: TopicOfStream,
   nodeId: Nullable(NodeId("Id of the owner"), "if the stream is unowned"),
   appendRecordsPerSec: Rate("Records appended"),
   appendBytesPerSec: Rate("Bytes appended"),

@@ -2,11 +2,16 @@
 import { Type as t } from "@sinclair/typebox";
 import { SLOTS_MAX } from "../../lib/limits.ts";
 import { Count, NodeId } from "./common.ts";
+import { SegmentId } from "./topic.ts";
 
 /** Unknown fields are ignored. */
 export const TransferRequest = t.Object(
   {
-    stream: t.String({ minLength: 1, description: "Stream name as stored, not percent-encoded. A missing leading slash is added" }),
+    stream: t.String({
+      minLength: 1,
+      description: "Stream or topic name as stored, not percent-encoded. A missing leading slash is added",
+    }),
+    segment: t.Optional(SegmentId),
     toNode: NodeId("Id of the target node"),
   },
   { $id: "TransferOrder" },
@@ -14,7 +19,8 @@ export const TransferRequest = t.Object(
 
 export const TransferResponse = t.Object(
   {
-    stream: t.String({ description: "Stream name" }),
+    stream: t.String({ description: "Stream or topic name" }),
+    segment: t.Optional(Count("Id of the segment or partition, if the request has one")),
     streamId: Count("Stream id"),
     toNode: NodeId("Id of the target node"),
     pending: t.Literal(true, {

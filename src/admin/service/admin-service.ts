@@ -16,9 +16,9 @@ export interface AdminService {
   nodes(): typeof NodesResponse.static;
   /**
    * Returns null if no stream has the name. Throws `unavailable` until the metadata is loaded. It reads the stream's
-   * data objects, so it also rejects with `corrupt` and with the store's errors.
+   * data objects, so it also rejects with `corrupt` and with the store's errors. A topic needs `segmentId`: see `findStream`.
    */
-  stream(name: string): Promise<typeof StreamResponse.static | null>;
+  stream(name: string, segmentId: number | null): Promise<typeof StreamResponse.static | null>;
   scrub(): Static<typeof ScrubResponse>;
   /** Returns null if a scrub is already running. Throws `unavailable` while the node is not serving. */
   startScrub(request: Static<typeof StartScrubRequest>): Static<typeof ScrubResponse> | null;
@@ -32,8 +32,8 @@ export interface AdminService {
    * This method and the next two change the cluster, and resolve once this node has applied the change. They reject with:
    *
    * - `unavailable` while the node is not serving, and any error of proposing a command;
-   * - `not_found` for an unknown stream or node;
-   * - `bad_request` for a node that cannot be the target;
+   * - `not_found` for an unknown stream, segment or node;
+   * - `bad_request` for a node that cannot be the target, or a topic without a segment;
    * - `conflict` if another transfer is pending, or the node to remove has not ended.
    */
   transfer(request: Static<typeof TransferRequest>): Promise<Static<typeof TransferResponse>>;

@@ -4,6 +4,7 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { type AppendRates, type TrafficReport, weightOf } from "../../metadata/membership/heartbeat-traffic.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { BUSIEST_STREAMS_MAX, type BusyStreamResponse } from "../schemas/traffic.ts";
+import { topicOf } from "./topic-segments.ts";
 
 export function describeBusiestStreams(
   view: View,
@@ -25,6 +26,7 @@ export function describeBusiestStreams(
     busiest.push({
       name: entry.name,
       streamId,
+      topic: topicOf(view, entry),
       nodeId: view.ownerOf(entry)?.owner.name.nodeId ?? null,
       appendRecordsPerSec: Math.round(rates.recordsPerSec * 10) / 10,
       appendBytesPerSec: rates.bytesPerSec,

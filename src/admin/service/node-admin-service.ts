@@ -19,6 +19,7 @@ import { describeNodes, statusLookupOf } from "./nodes.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "./operations.ts";
 import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
 import { describeStream } from "./stream.ts";
+import { findStream } from "./topic-segments.ts";
 
 export interface AdminServiceDeps {
   readonly settings: Settings;
@@ -70,10 +71,10 @@ export function createAdminService(deps: AdminServiceDeps): AdminService {
       if (!outcome.applied) throw unavailable(`the GC hold was rejected (${outcome.code})`);
       return describeHold(node);
     },
-    stream: async (name) => {
+    stream: async (name, segmentId) => {
       const node = core();
       if (node === null) throw starting();
-      const entry = node.metadata.view.streamByName(name);
+      const entry = findStream(node.metadata.view, name, segmentId);
       return entry === null ? null : describeStream(entry, node, { nodeId: settings.nodeId, address: advertisedAddress() });
     },
   };
@@ -135,6 +136,8 @@ function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps
     registered: node?.isReady ?? false,
     appliedIndex: view?.appliedIndex ?? 0,
     streamCount: view?.streamCount ?? 0,
+    topicCount: view?.topics.size ?? 0,
+    segmentCount: view?.topics.segmentCount ?? 0,
     objectCount: live,
     streamSetObjectCount: uploaded,
     streamObjectCount: live - uploaded,

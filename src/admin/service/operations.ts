@@ -13,6 +13,7 @@ import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import type { NodeResponse } from "../schemas/cluster.ts";
 import type { RemovedNodeResponse, TransferRequest, TransferResponse } from "../schemas/transfer.ts";
 import { describeNode, type StatusLookup } from "./nodes.ts";
+import { findStream } from "./topic-segments.ts";
 
 type OperationDeps = Pick<NodeCore, "metadata" | "liveness">;
 
@@ -22,11 +23,17 @@ export async function requestTransfer(
   clock: Clock,
   request: Static<typeof TransferRequest>,
 ): Promise<Static<typeof TransferResponse>> {
-  const { stream: name, toNode } = request;
+  const { stream: name, segment, toNode } = request;
   await metadata.catchUp();
-  const entry = metadata.view.streamByName(name);
+  const entry = findStream(metadata.view, name, segment ?? null);
   if (entry === null || entry.isDeleted) throw new PicoError("not_found", `there is no stream ${name}`, { name });
-  const response = { stream: name, streamId: entry.streamId, toNode, pending: true as const };
+  const response = {
+    stream: name,
+    ...(segment === undefined ? {} : { segment }),
+    streamId: entry.streamId,
+    toNode,
+    pending: true as const,
+  };
   if (isAlreadyPending(metadata, entry, toNode)) return response;
   await assertTarget(metadata.view, liveness, clock, toNode);
   await assertOwner(metadata.view, liveness, clock, entry);
@@ -35,7 +42,7 @@ export async function requestTransfer(
   if (outcome.applied) return response;
   const now = metadata.view.streamById(entry.streamId);
   if (outcome.code === "transfer_pending" && now !== null && isAlreadyPending(metadata, now, toNode)) return response;
-  throw transferError(name, toNode, outcome.code, now);
+  throw transferError(entry, toNode, outcome.code, now);
 }
 
 /** Whether a transfer of the stream to `toNode` is already pending. */
@@ -58,7 +65,7 @@ async function assertOwner(view: View, liveness: OwnerLiveness, clock: Clock, en
   if (ownership === null || ownership.recovering) return;
   const { name } = ownership.owner;
   if (await waitForHeartbeat(clock, () => liveness.isServing(name))) return;
-  throw unavailable(`node ${name.nodeId} cannot release stream ${entry.name} now: it is unresponsive or not serving`);
+  throw unavailable(`node ${name.nodeId} cannot release ${labelOf(entry)} now: it is unresponsive or not serving`);
 }
 
 /** Polls `condition` for a short time, because a node that has just started serving only shows it in its next heartbeat. */
@@ -75,14 +82,20 @@ function unknownTarget(nodeId: number): PicoError {
   return new PicoError("bad_request", `there is no live node ${nodeId} to move a stream to`, { what: "toNode" });
 }
 
-function transferError(name: string, toNode: number, code: string, now: StreamEntry | null): PicoError {
-  if (code === "unknown_stream") return new PicoError("not_found", `there is no stream ${name}`, { name });
+/** A segment's name already says what it is. */
+function labelOf({ name, segment }: StreamEntry): string {
+  return segment === undefined ? `stream ${name}` : name;
+}
+
+function transferError(entry: StreamEntry, toNode: number, code: string, now: StreamEntry | null): PicoError {
+  const label = labelOf(entry);
+  if (code === "unknown_stream") return new PicoError("not_found", `there is no ${label}`, { name: entry.name });
   if (code === "unknown_node") return unknownTarget(toNode);
-  if (code === "owned") return new PicoError("bad_request", `node ${toNode} already owns stream ${name}`, { what: "toNode" });
+  if (code === "owned") return new PicoError("bad_request", `node ${toNode} already owns ${label}`, { what: "toNode" });
   if (code === "transfer_pending") {
-    return new PicoError("conflict", `stream ${name} is already being transferred to node ${now?.transfer?.toNodeId ?? "(unknown)"}`);
+    return new PicoError("conflict", `${label} is already being transferred to node ${now?.transfer?.toNodeId ?? "(unknown)"}`);
   }
-  if (code === "owner_in_recovery") return unavailable(`stream ${name} is in recovery`);
+  if (code === "owner_in_recovery") return unavailable(`${label} is in recovery`);
   return unavailable(`the transfer was rejected (${code})`);
 }
 

@@ -9,6 +9,7 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { SessionStats, Streams } from "../../streams/service/streams.ts";
 import type { StreamResponse } from "../schemas/cluster.ts";
+import { topicOf } from "./topic-segments.ts";
 
 type Description = typeof StreamResponse.static;
 
@@ -42,6 +43,7 @@ export async function describeStream(
   return {
     name: entry.name,
     streamId,
+    topic: topicOf(view, entry),
     ...describeOwner(metadata, entry, local),
     contentType: settings.contentType,
     kafkaTopic: null,

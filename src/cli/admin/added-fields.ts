@@ -8,6 +8,9 @@ const ADDED_FIELDS: Readonly<Record<string, unknown>> = {
   busiestStreams: [],
   retentionMs: null,
   retentionBytes: null,
+  topic: null,
+  topicCount: 0,
+  segmentCount: 0,
 };
 
 /** Sets each added field that `schema` has and `value` lacks, in nested objects and arrays too. */

@@ -75,8 +75,9 @@ export class AdminClient {
   }
 
   /** Throws `settings` for an invalid stream name. */
-  stream(name: string): Promise<AdminReply<Static<typeof StreamResponse>>> {
-    return this.#call(StreamResponse, { method: "GET", path: `/admin/streams${streamPath(name)}` });
+  stream(name: string, segment: number | null): Promise<AdminReply<Static<typeof StreamResponse>>> {
+    const query = segment === null ? "" : `?segment=${segment}`;
+    return this.#call(StreamResponse, { method: "GET", path: `/admin/streams${streamPath(name)}${query}` });
   }
 
   scrub(): Promise<AdminReply<Static<typeof ScrubResponse>>> {
@@ -98,7 +99,7 @@ export class AdminClient {
     return this.#call(
       TransferResponse,
       { method: "POST", path: "/admin/transfer", ...jsonBody({ ...request, stream }) },
-      `stream ${shellQuote(stream)}`,
+      `stream ${shellQuote(stream)}${request.segment === undefined ? "" : ` --segment ${request.segment}`}`,
     );
   }
 

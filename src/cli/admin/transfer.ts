@@ -1,4 +1,5 @@
-/** `pico admin transfer`: moves a stream to another node. */
+/** `pico admin transfer`: moves a stream, or one segment of a topic, to another node. */
+import type { TransferResponse } from "../../admin/schemas/transfer.ts";
 import { sleep } from "../../lib/clock.ts";
 import { NODE_ID_MAX, NODE_ID_MIN, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
@@ -7,6 +8,7 @@ import { requireNumber } from "../framework/flag-values.ts";
 import { AdminClient } from "./client.ts";
 import { ADMIN_POLL_MS } from "./limits.ts";
 import { printReply } from "./output.ts";
+import { readSegment, SEGMENT_FLAG } from "./segment-flag.ts";
 
 export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
   name: "transfer",
@@ -14,26 +16,32 @@ export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
   description: [
     "The owner uploads the stream's pending records and releases it. The target node then takes over, and clients are routed to it. " +
       'Prints "transfer accepted" on stderr, and with --wait also "transfer complete". A transfer that does not complete within 30 s is ' +
-      "abandoned, and the stream stays with its owner.",
+      "abandoned, and the stream stays with its owner. A topic moves one segment or partition at a time, with --segment.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
     defineCallFlag("--to-node", "NUMBER", "id of the target node (required)", null),
+    SEGMENT_FLAG,
     defineCallFlag("--wait", null, "wait up to 30 s for the transfer to complete", null),
   ],
   isClient: false,
-  examples: [{ line: "pico admin transfer /logs/app --to-node 2 --wait", description: "move the stream to node 2 and wait for it" }],
+  examples: [
+    { line: "pico admin transfer /logs/app --to-node 2 --wait", description: "move the stream to node 2 and wait for it" },
+    { line: "pico admin transfer /orders --segment 3 --to-node 2", description: "move one segment of a topic" },
+  ],
   async run(call) {
     const [name = ""] = call.operands;
     const { values, self } = call;
     const toNode = requireNumber(values, "--to-node", NODE_ID_MIN, NODE_ID_MAX);
+    const segment = readSegment(values);
     const client = AdminClient.of(values);
-    const reply = await client.transfer({ stream: name, toNode });
+    const reply = await client.transfer(segment === null ? { stream: name, toNode } : { stream: name, segment, toNode });
     const { stream, streamId } = reply.body;
-    self.errors.write(`transfer accepted stream=${stream} id=${streamId} to=${toNode}\n`);
+    self.errors.write(`transfer accepted stream=${stream}${segment === null ? "" : ` segment=${segment}`} id=${streamId} to=${toNode}\n`);
     if (values.isOn("--wait")) {
-      const failure = await awaitTransfer(call, client, stream, toNode);
-      self.errors.write(failure === null ? "transfer complete\n" : `pico: stream ${stream} ${failure}; see pico admin stream\n`);
+      const failure = await awaitTransfer(call, client, reply.body);
+      const label = segment === null ? `stream ${stream}` : `segment ${segment} of ${stream}`;
+      self.errors.write(failure === null ? "transfer complete\n" : `pico: ${label} ${failure}; see pico admin stream\n`);
       if (failure !== null) return 1;
     }
     await printReply(call, reply, () => []);
@@ -42,12 +50,13 @@ export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
 };
 
 /** Polls until the transfer ends or times out. Returns null on success, and otherwise a description of the failure. */
-async function awaitTransfer({ self }: CommandCall, client: AdminClient, stream: string, toNode: number): Promise<string | null> {
+async function awaitTransfer({ self }: CommandCall, client: AdminClient, transfer: typeof TransferResponse.static): Promise<string | null> {
+  const { stream, segment = null, toNode } = transfer;
   const deadlineMs = self.clock.monotonicMs() + TRANSFER_TIMEOUT_MS;
   for (;;) {
     // Sleep before the first poll too: a load balancer may send it to a node that has not applied the transfer yet.
     await sleep(self.clock, ADMIN_POLL_MS);
-    const { pendingTransfer, nodeId } = (await client.stream(stream)).body;
+    const { pendingTransfer, nodeId } = (await client.stream(stream, segment)).body;
     if (pendingTransfer?.toNode !== toNode) {
       return nodeId === toNode ? null : `is not on node ${toNode}: the transfer was abandoned, or the stream has moved again`;
     }

@@ -7,6 +7,8 @@ import type { TopicEntry } from "./topic-entries.ts";
 /** The part of the view that describes topics. */
 export interface TopicView {
   readonly size: number;
+  /** The active and sealed segments of all topics. */
+  readonly segmentCount: number;
   /** Includes a topic that is being deleted. */
   byName(name: string): TopicEntry | null;
   byId(topicId: number): TopicEntry | null;
@@ -42,6 +44,10 @@ export class TopicTable implements TopicView {
 
   get size(): number {
     return this.#topics.size;
+  }
+
+  get segmentCount(): number {
+    return this.#byStreamId.size;
   }
 
   byName(name: string): TopicEntry | null {

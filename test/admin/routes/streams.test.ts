@@ -8,6 +8,7 @@ const requested: string[] = [];
 const STREAM: typeof StreamResponse.static = {
   name: "/here",
   streamId: 1,
+  topic: null,
   ownerNodeId: 1,
   ownerAdvertisedAddress: "",
   ownerLocal: true,
@@ -70,6 +71,10 @@ test("an invalid stream name returns 400", async () => {
     expect(response.status).toBe(400);
     expect(await response.json()).toEqual({ error: expect.any(String) });
   }
+});
+
+test("an invalid segment returns 400", async () => {
+  for (const segment of ["x", "-1", "1.5", "1".repeat(11)]) expect((await get(`/admin/streams/here?segment=${segment}`)).status).toBe(400);
 });
 
 test("integers above 2^53 keep all their digits", async () => {

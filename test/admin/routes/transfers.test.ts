@@ -65,6 +65,8 @@ test("an invalid transfer body returns 400, an unknown stream 404, and a conflic
     { stream: 1, toNode: 2 },
     { stream: "/a", toNode: "2" },
     { stream: "/a", toNode: 1.5 },
+    { stream: "/a", toNode: 2, segment: "3" },
+    { stream: "/a", toNode: 2, segment: -1 },
   ]) {
     expect([body, (await send("POST", "/admin/transfer", body)).status, received]).toEqual([body, 400, []]);
   }

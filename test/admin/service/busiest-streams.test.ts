@@ -19,7 +19,7 @@ test("a stream that moved is listed once, with its new owner, while each node sh
   await append(second, "/moved", "x".repeat(200));
   await group.clock.advance(2000);
   const { streamId } = entryOf(first, "/moved");
-  expect(busiestOn(first)).toEqual([{ name: "/moved", streamId, nodeId: 2, appendRecordsPerSec: 0.2, appendBytesPerSec: 30 }]);
+  expect(busiestOn(first)).toEqual([{ name: "/moved", streamId, topic: null, nodeId: 2, appendRecordsPerSec: 0.2, appendBytesPerSec: 30 }]);
   expect(describeNodes(first.metadata, 1, statusLookupOf(first, group.clock)).nodes).toMatchObject([
     { appendRecordsPerSec: 0.1, appendBytesPerSec: 10 },
     { appendRecordsPerSec: 0.1, appendBytesPerSec: 20 },

@@ -474,6 +474,27 @@ test("transfer reports acceptance, and with --wait --json completion followed by
   expect(await runAgainst(source, ["transfer", "/a"])).toMatchObject({ exitCode: 2, errors: expect.stringContaining("--to-node") });
 });
 
+test("transfer and stream pass --segment on, and print it after the topic's name", async () => {
+  const requests: unknown[] = [];
+  const source: Partial<AdminService> = {
+    transfer: async (request) => ({ ...request, streamId: 7, pending: true }),
+    stream: async (...request) => {
+      requests.push(request);
+      return { ...MOVED, name: "segment 3 of /orders", topic: { name: "/orders", segment: 3 }, nodeId: 2 };
+    },
+  };
+  expect(await runAgainst(source, ["transfer", "/orders", "--segment", "3", "--to-node", "2", "--wait"])).toMatchObject({
+    exitCode: 0,
+    errors: "transfer accepted stream=/orders segment=3 id=7 to=2\ntransfer complete\n",
+  });
+  expect((await runAgainst(source, ["stream", "/orders", "--segment", "3"])).output).toStartWith("name=/orders segment=3 id=");
+  expect(requests).toEqual([
+    ["/orders", 3],
+    ["/orders", 3],
+  ]);
+  expect((await runAgainst(source, ["stream", "/orders", "--segment", "x"])).exitCode).toBe(2);
+});
+
 test("transfer --wait fails immediately if the transfer ends with the stream on another node", async () => {
   const source: Partial<AdminService> = {
     transfer: async ({ toNode }) => ({ stream: "/logs/app", streamId: 7, toNode, pending: true }),
@@ -519,6 +540,7 @@ test("set-slots and remove-node report the node, support --json and reject inval
 const MOVED: Awaited<ReturnType<AdminService["stream"]>> & object = {
   name: "/logs/app",
   streamId: 7,
+  topic: null,
   ownerNodeId: 2,
   ownerAdvertisedAddress: "",
   ownerLocal: false,
