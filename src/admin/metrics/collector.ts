@@ -4,6 +4,7 @@ import type { NodeCore } from "../../core/node-core.ts";
 import type { LogCache } from "../../engine/log-cache/log-cache.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { TopicView } from "../../metadata/state/topic-table.ts";
 import { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
 import { StreamStats } from "../../streams/service/stream-stats.ts";
@@ -11,7 +12,7 @@ import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";
 import { METRICS } from "./definitions.ts";
-import type { CacheStats, CoreStats, NodeStats } from "./node-stats.ts";
+import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
 import { countOpenFiles } from "./open-files.ts";
 import { PrometheusRenderer } from "./prometheus.ts";
 import type { RecentErrorLogger } from "./recent-errors.ts";
@@ -95,6 +96,8 @@ function coreStats(core: NodeCore): CoreStats {
     waiterCount: streams.waiterCount,
     watchedCount: streams.watchedCount,
     retention: streams.retentionStats,
+    topics: topicCounts(metadata.view.topics),
+    reshapes: core.topics.worker.stats,
     appendRates: core.traffic,
     balance: core.balancer.stats,
     engine: engine.stats,
@@ -107,6 +110,10 @@ function coreStats(core: NodeCore): CoreStats {
     compaction: compaction.stats,
     loops: core.loops,
   };
+}
+
+function topicCounts({ size, segmentCount, sealedCount }: TopicView): TopicCounts {
+  return { count: size, segments: { active: segmentCount - sealedCount, sealed: sealedCount } };
 }
 
 function logCacheStats({ sizeBytes, sizeBytesMax, entryCount, hitCount, missCount, evictionCount }: LogCache): CacheStats {

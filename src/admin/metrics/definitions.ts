@@ -140,7 +140,7 @@ const STREAMS: readonly MetricDefinition[] = [
   counter("pico_read_bytes_total", "Key, body and header bytes in pages built for readers", ({ streams }) => streams.readBytes),
   coreGauge(
     "pico_streams",
-    "Streams in the cluster, including deleted ones that are retained for their forks",
+    "Streams in the cluster, including the segments of topics, and deleted streams that are retained for their forks",
     ({ streamCount }) => streamCount,
   ),
   coreGauge("pico_open_streams", "Streams in use on this node", ({ openCount }) => openCount),
@@ -150,6 +150,20 @@ const STREAMS: readonly MetricDefinition[] = [
   coreCounter("pico_retention_trims_total", "Trims by retention", ({ retention }) => retention.trimCount),
   coreCounter("pico_retention_trimmed_records_total", "Records trimmed by retention", ({ retention }) => retention.trimmedRecords),
   coreGauge("pico_parked_reads", "Live reads waiting for a record", ({ waiterCount }) => waiterCount),
+];
+
+const TOPICS: readonly MetricDefinition[] = [
+  coreGauge("pico_topics", "Partitioned and elastic topics in the cluster", ({ topics }) => topics.count),
+  labelled("gauge", "pico_topic_segments", "Segments and partitions of all topics in the cluster", ["state"], ({ core }) =>
+    Object.entries(core?.topics.segments ?? {}).map(([state, value]) => ({ labels: { state }, value })),
+  ),
+  coreCounter("pico_topic_splits_total", "Segments that this node split", ({ reshapes }) => reshapes.split),
+  coreCounter("pico_topic_merges_total", "Pairs of segments that this node merged", ({ reshapes }) => reshapes.merge),
+  coreCounter(
+    "pico_topic_skipped_reshapes_total",
+    "Requested splits and merges that this node skipped",
+    ({ reshapes }) => reshapes.skipped,
+  ),
 ];
 
 const BALANCING: readonly MetricDefinition[] = [
@@ -365,6 +379,7 @@ const PROCESS: readonly MetricDefinition[] = [
 export const METRICS: readonly MetricDefinition[] = [
   ...REQUESTS,
   ...STREAMS,
+  ...TOPICS,
   ...BALANCING,
   ...WAL,
   ...UPLOADS,

@@ -13,6 +13,7 @@ import type { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
 import type { RetentionStats } from "../../streams/retention/trimmer.ts";
 import type { StreamStats } from "../../streams/service/stream-stats.ts";
+import type { ReshapeStats } from "../../topics/service/segment-worker.ts";
 
 export interface CacheStats {
   /** Bytes cached, including overhead. `bytesMax` is the limit. */
@@ -25,6 +26,12 @@ export interface CacheStats {
   readonly evictions: number;
 }
 
+/** The topics of the whole cluster. Partitions count as active segments. */
+export interface TopicCounts {
+  readonly count: number;
+  readonly segments: Readonly<Record<"active" | "sealed", number>>;
+}
+
 /** The statistics that exist once the metadata is loaded. */
 export interface CoreStats {
   readonly streamCount: number;
@@ -35,6 +42,8 @@ export interface CoreStats {
   /** Streams whose expiry deadlines this node tracks. */
   readonly watchedCount: number;
   readonly retention: RetentionStats;
+  readonly topics: TopicCounts;
+  readonly reshapes: Readonly<ReshapeStats>;
   /** This node's recent append rates. */
   readonly appendRates: AppendRates;
   readonly balance: Readonly<BalanceStats>;

@@ -9,6 +9,8 @@ export interface TopicView {
   readonly size: number;
   /** The active and sealed segments of all topics. */
   readonly segmentCount: number;
+  /** The sealed ones among them. */
+  readonly sealedCount: number;
   /** Includes a topic that is being deleted. */
   byName(name: string): TopicEntry | null;
   byId(topicId: number): TopicEntry | null;
@@ -37,8 +39,9 @@ export class TopicTable implements TopicView {
   readonly #marked = new Map<number, TopicEntry>();
   /** By topic id, then by segment id. */
   readonly #segments = new Map<number, Map<number, SegmentEntry>>();
-  /** By stream id, as are the next two. */
+  /** By stream id, as are the next three. */
   readonly #byStreamId = new Map<number, SegmentEntry>();
+  readonly #sealed = new Map<number, SegmentEntry>();
   readonly #requested = new Map<number, SegmentEntry>();
   readonly #drained = new Map<number, SegmentEntry>();
 
@@ -48,6 +51,10 @@ export class TopicTable implements TopicView {
 
   get segmentCount(): number {
     return this.#byStreamId.size;
+  }
+
+  get sealedCount(): number {
+    return this.#sealed.size;
   }
 
   byName(name: string): TopicEntry | null {
@@ -124,6 +131,7 @@ export class TopicTable implements TopicView {
     const { topicId, segmentId, request, seal } = entry.segment;
     this.#segments.set(topicId, (this.#segments.get(topicId) ?? new Map<number, SegmentEntry>()).set(segmentId, entry));
     this.#byStreamId.set(entry.streamId, entry);
+    setIf(this.#sealed, entry.streamId, entry, seal !== null);
     setIf(this.#requested, entry.streamId, entry, request !== null);
     setIf(this.#drained, entry.streamId, entry, seal !== null && entry.startOffset >= seal.finalOffset);
   }
@@ -133,7 +141,7 @@ export class TopicTable implements TopicView {
     const segments = this.#segments.get(segment.topicId);
     segments?.delete(segment.segmentId);
     if (segments?.size === 0) this.#segments.delete(segment.topicId);
-    for (const index of [this.#byStreamId, this.#requested, this.#drained]) index.delete(streamId);
+    for (const index of [this.#byStreamId, this.#sealed, this.#requested, this.#drained]) index.delete(streamId);
   }
 }
 

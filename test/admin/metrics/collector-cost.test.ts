@@ -82,6 +82,38 @@ test("20 concurrent scrapes of 10,000 streams scan no streams and call neither t
   core.abandon();
 }, 60_000);
 
+test("topics and segments are counted without a scan, through splits, merges and a delete", async () => {
+  const { core, watch } = await startWatched();
+  const { topics } = core.metadata.view;
+  const scrape = async () => {
+    const walks = [spyOn(topics, "all"), spyOn(topics, "segmentsOf"), spyOn(topics, "activeOf")];
+    const text = await watch.metrics();
+    expect(walks.flatMap(({ mock }) => mock.calls)).toEqual([]);
+    for (const walk of walks) walk.mockRestore();
+    return text.split("\n").filter((line) => line.startsWith("pico_topic"));
+  };
+  const create = { contentType: "text/plain", retention: undefined };
+  await settled(core.topics.create({ ...create, name: "/fixed", shape: { partitions: 5 } }));
+  await settled(core.topics.create({ ...create, name: "/elastic", shape: { minSegments: 1, maxSegments: 4 } }));
+  for (const segmentIds of [[0], [1], [3, 4]]) await settled(core.topics.reshape("/elastic", segmentIds));
+  expect(await scrape()).toEqual([
+    "pico_topics 2",
+    'pico_topic_segments{state="active"} 7',
+    'pico_topic_segments{state="sealed"} 4',
+    "pico_topic_splits_total 2",
+    "pico_topic_merges_total 1",
+    "pico_topic_skipped_reshapes_total 0",
+  ]);
+  await settled(core.topics.delete("/elastic"));
+  expect((await scrape()).slice(0, 3)).toEqual([
+    "pico_topics 1",
+    'pico_topic_segments{state="active"} 5',
+    'pico_topic_segments{state="sealed"} 0',
+  ]);
+  watch.stop();
+  core.abandon();
+});
+
 test("sampling adds no database or store calls", async () => {
   const watched = await startWatched();
   const alone = await startWatched();
