@@ -49,6 +49,7 @@ const FOLDER_ORDER: readonly string[] = [
   "topics/segments",
   "topics/read",
   "topics/service",
+  "topics/policy",
   "protocol/wire",
   "protocol/codec",
   "protocol/http",

@@ -39,6 +39,7 @@ import { ViewRouter } from "../ownership/view-router.ts";
 import type { OwnershipGate } from "../streams/ownership-gate.ts";
 import { CommittedReads } from "../streams/service/committed-reads.ts";
 import { Streams } from "../streams/service/streams.ts";
+import { Autoscaler } from "../topics/policy/autoscaler.ts";
 import { Topics } from "../topics/service/topics.ts";
 import { createComponents, type NodeContext } from "./components.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
@@ -191,6 +192,7 @@ export class NodeCore {
       ...this.#transfers.loops,
       this.balancer.loop,
       this.topics.worker.loop,
+      new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
     this.#start = new NodeStartup(context, (name) => this.#own.add(formatRegistration(name)));
   }

@@ -10,7 +10,7 @@ export const TRAFFIC_STREAMS_MAX = 100;
 /** Maximum size of the encoded streams. A heartbeat's whole payload must fit in 4 KiB. */
 const TRAFFIC_STREAMS_BYTES_MAX = 3500;
 /** This many appended bytes count as much as one record. */
-const BYTES_PER_RECORD = 1024;
+export const BYTES_PER_RECORD = 1024;
 
 export interface AppendRates {
   readonly recordsPerSec: number;
