@@ -5,6 +5,7 @@
 import { type Clock, settlesWithin } from "../lib/clock.ts";
 import type { Command } from "../metadata/commands/command.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
+import { streamIdsOf } from "../metadata/state/changed-streams.ts";
 
 /** Commands that can end a registration, and with it any transfer to or from that node. */
 const MEMBERSHIP_COMMANDS: ReadonlySet<Command["type"]> = new Set(["register", "fence", "end", "remove_node"]);
@@ -47,8 +48,8 @@ export class TransferWait {
     this.metadata.onApplied((commands) => {
       if (this.#waits.size === 0) return;
       for (const command of commands) {
-        if ("streamId" in command) this.#wake(command.streamId);
-        else if (MEMBERSHIP_COMMANDS.has(command.type)) for (const streamId of [...this.#waits.keys()]) this.#wake(streamId);
+        const changed = MEMBERSHIP_COMMANDS.has(command.type) ? [...this.#waits.keys()] : streamIdsOf(command, this.metadata.view);
+        for (const streamId of changed) this.#wake(streamId);
       }
     });
   }

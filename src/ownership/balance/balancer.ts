@@ -24,6 +24,7 @@ import { LISTENER_KINDS } from "../router.ts";
 import type { BalanceNode } from "./balance-node.ts";
 import { type ClusterTraffic, combineReports, type TrafficSample } from "./cluster-traffic.ts";
 import { type BalanceBounds, type Move, planCountMoves } from "./count-plan.ts";
+import { creditSuccessors, reshapingSegments } from "./segment-traffic.ts";
 import { TrafficHistory } from "./traffic-history.ts";
 import { countLimitsOf, planTrafficMoves, type StreamMove, TRAFFIC_MOVES_MAX } from "./traffic-plan.ts";
 
@@ -63,6 +64,14 @@ interface Backoff {
   readonly lengthMs: number;
 }
 
+/** What one round plans with. */
+interface Situation {
+  readonly nodes: readonly BalanceNode[];
+  readonly traffic: ClusterTraffic;
+  /** The node id of each segment that is left alone because of a split or merge, by stream id. */
+  readonly reshaping: ReadonlyMap<number, number>;
+}
+
 export class Balancer {
   readonly loop: BackgroundLoop;
   readonly stats: BalanceStats = { traffic: 0, count: 0, drain: 0 };
@@ -75,6 +84,8 @@ export class Balancer {
   /** The serving nodes as last seen, and the monotonic time at which that set last changed. */
   #members = "";
   #membersSinceMs = 0;
+  /** Whether a segment was split or merged since the last round. Its children are then placed without waiting for a sample. */
+  #hasReshaped = false;
 
   constructor(options: BalancerOptions) {
     this.#options = options;
@@ -95,6 +106,7 @@ export class Balancer {
     for (const [at, command] of commands.entries()) {
       if (outcomes[at]?.applied !== true) continue;
       if (command.type === "start_transfer") this.#noteTransfer(command.streamId);
+      else if (command.type === "reshape") this.#hasReshaped = true;
       else if (command.type === "resize") this.#history.endCooldowns();
       else if (command.type === "release_stream" || command.type === "hand_over_stream" || command.type === "register")
         this.#backoffs.delete(nodeId);
@@ -127,7 +139,8 @@ export class Balancer {
     const mayBalance = this.#checkMembersStable() && !isGcHeld(metadata);
     // Every node samples, so that a new lease holder can plan at once.
     const sample = this.#sample();
-    const isNewSample = this.#history.record(sample, clock.monotonicMs());
+    const hasNews = this.#history.record(sample, clock.monotonicMs()) || this.#hasReshaped;
+    this.#hasReshaped = false;
     if (!isAllowed() || !metadata.isDatabaseClockSteady) return false;
     const { pending, stale } = this.#transfers();
     await this.#propose(stale);
@@ -137,10 +150,20 @@ export class Balancer {
     };
     const nodes = this.#nodes(pending);
     if (nodes.length < 2) return false;
-    const traffic = combineReports([...this.#history.samples, sample], (streamId) => this.#placeOf(streamId));
-    const mayMoveBusy = isNewSample && this.#history.isComplete && bounds.moveMax >= TRAFFIC_MOVES_MAX;
-    if (mayMoveBusy && (await this.#evenOutTraffic(nodes, traffic))) return true;
-    return this.#evenOutCounts(nodes, traffic, bounds);
+    const situation = this.#situation(nodes, [...this.#history.samples, sample]);
+    const mayMoveBusy = hasNews && this.#history.isComplete && bounds.moveMax >= TRAFFIC_MOVES_MAX;
+    if (mayMoveBusy && (await this.#evenOutTraffic(situation))) return true;
+    return this.#evenOutCounts(situation, bounds);
+  }
+
+  #situation(nodes: readonly BalanceNode[], samples: readonly TrafficSample[]): Situation {
+    const { view } = this.#options.metadata;
+    const reshaping = new Map<number, number>();
+    for (const streamId of reshapingSegments(view, samples)) {
+      const nodeId = this.#placeOf(streamId);
+      if (nodeId !== null) reshaping.set(streamId, nodeId);
+    }
+    return { nodes, traffic: combineReports(creditSuccessors(view, samples), (streamId) => this.#placeOf(streamId)), reshaping };
   }
 
   #sample(): TrafficSample {
@@ -154,11 +177,11 @@ export class Balancer {
   }
 
   /** Returns whether it moved any stream. */
-  async #evenOutTraffic(nodes: readonly BalanceNode[], traffic: ClusterTraffic): Promise<boolean> {
+  async #evenOutTraffic({ nodes, traffic, reshaping }: Situation): Promise<boolean> {
     const { metadata, clock, log } = this.#options;
     const nowMs = clock.monotonicMs();
     const mayMove = (streamId: number) =>
-      metadata.view.streamById(streamId)?.transfer === null && !this.#history.isCoolingDown(streamId, nowMs);
+      metadata.view.streamById(streamId)?.transfer === null && !reshaping.has(streamId) && !this.#history.isCoolingDown(streamId, nowMs);
     const moves = planTrafficMoves(nodes, traffic, mayMove);
     for (const move of moves) log.info("moving a busy stream to even out traffic", { ...move });
     const started = await this.#start(moves);
@@ -168,11 +191,12 @@ export class Balancer {
   }
 
   /** Also drains nodes. Returns whether more streams may need to move. */
-  async #evenOutCounts(nodes: readonly BalanceNode[], traffic: ClusterTraffic, bounds: BalanceBounds): Promise<boolean> {
-    const moves = planCountMoves(nodes, bounds, countLimitsOf(nodes, traffic));
+  async #evenOutCounts({ nodes, traffic, reshaping }: Situation, bounds: BalanceBounds): Promise<boolean> {
+    const moves = planCountMoves(nodes, bounds, countLimitsOf(nodes, traffic, reshaping));
     if (moves.length === 0) return false;
     const draining = new Set(nodes.filter(({ slots }) => slots === 0).map(({ nodeId }) => nodeId));
-    const found = await this.#findStreams(moves, (streamId, nodeId) => draining.has(nodeId) || !traffic.busy.has(streamId));
+    const isPinned = (streamId: number) => traffic.busy.has(streamId) || reshaping.has(streamId);
+    const found = await this.#findStreams(moves, (streamId, nodeId) => draining.has(nodeId) || !isPinned(streamId));
     for (const move of moves) this.#options.log.info("moving streams to another node", { ...move });
     for (const { fromNodeId } of await this.#start(found)) this.stats[draining.has(fromNodeId) ? "drain" : "count"] += 1;
     return true;

@@ -73,14 +73,20 @@ export function planTrafficMoves(
 
 /**
  * Keeps the plan for counts from undoing this one. It may move only quiet streams. Where those add up to real traffic, they may go
- * only to a node that has clearly less.
+ * only to a node that has clearly less. `staying` has the node ids of any other streams that must not move, by stream id.
  */
-export function countLimitsOf(nodes: readonly BalanceNode[], traffic: ClusterTraffic): CountLimits {
+export function countLimitsOf(
+  nodes: readonly BalanceNode[],
+  traffic: ClusterTraffic,
+  staying: ReadonlyMap<number, number> = new Map(),
+): CountLimits {
   const loads = loadsOf(nodes, traffic);
-  const busyCounts = new Map<number, number>();
-  for (const { nodeId } of traffic.busy.values()) busyCounts.set(nodeId, (busyCounts.get(nodeId) ?? 0) + 1);
+  const pinned = new Map(staying);
+  for (const [streamId, { nodeId }] of traffic.busy) pinned.set(streamId, nodeId);
+  const pinnedCounts = new Map<number, number>();
+  for (const nodeId of pinned.values()) pinnedCounts.set(nodeId, (pinnedCounts.get(nodeId) ?? 0) + 1);
   return {
-    pinnedCount: (nodeId) => busyCounts.get(nodeId) ?? 0,
+    pinnedCount: (nodeId) => pinnedCounts.get(nodeId) ?? 0,
     allows: (fromNodeId, toNodeId) => {
       const [from, to] = [loads.get(fromNodeId), loads.get(toNodeId)];
       // About half of the quiet streams move when two nodes are evened out.

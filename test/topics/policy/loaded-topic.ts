@@ -4,6 +4,7 @@ import { hashKey } from "../../../src/lib/key-hash.ts";
 import type { Scaling } from "../../../src/metadata/commands/topic-commands.ts";
 import type { SegmentEntry } from "../../../src/metadata/state/entries.ts";
 import type { TopicEntry } from "../../../src/metadata/state/topic-entries.ts";
+import type { BalanceStats } from "../../../src/ownership/balance/balancer.ts";
 import { NodeGroup, ownerOf } from "../../ownership/node-group.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { record } from "../../support/test-node.ts";
@@ -46,6 +47,11 @@ export class LoadedTopic {
     const widthOn = (nodeId: number) =>
       this.active.reduce((sum, { name, segment }) => sum + (ownerOf(this.first, name) === nodeId ? segment.hi - segment.lo : 0), 0);
     return nodes.map((_, at) => (widthOn(at + 1) / 2 ** 32) * nodes.length);
+  }
+
+  /** Transfers that the balancer has started, by reason. */
+  get moves(): BalanceStats {
+    return { ...this.first.balancer.stats };
   }
 
   async configure(scaling: Partial<Scaling>): Promise<void> {
