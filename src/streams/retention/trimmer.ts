@@ -21,8 +21,10 @@ import type { Retention } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { streamIdsOf } from "../../metadata/state/changed-streams.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { isSegment } from "../../metadata/state/topic-table.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import { RetentionSchedule, TRIM_INTERVAL_MS_MIN, type Watch } from "./schedule.ts";
+import { SealedSegments } from "./sealed-segments.ts";
 import { findTrimPoint, type TrimPoint } from "./trim-point.ts";
 
 /** The interval between looks at the schedule. There is no pause while more streams are due. */
@@ -65,6 +67,7 @@ export class RetentionTrimmer {
   readonly loopStats: LoopStatsRecorder;
   readonly #deps: RetentionTrimmerDeps;
   readonly #schedule = new RetentionSchedule();
+  readonly #sealed: SealedSegments;
   readonly #outage: OutageLog;
   readonly #totals = { checkCount: 0, trimCount: 0, trimmedRecords: 0 };
   /** Set when this node may have gained or lost any number of streams at once. */
@@ -74,8 +77,15 @@ export class RetentionTrimmer {
   #isStopped = false;
 
   constructor(deps: RetentionTrimmerDeps) {
-    const { clock, log } = deps;
+    const { clock, log, engine, metadata } = deps;
     this.#deps = deps;
+    this.#sealed = new SealedSegments({
+      clock,
+      view: metadata.view,
+      engine,
+      schedule: this.#schedule,
+      tailOf: (entry) => this.#tailOf(entry),
+    });
     this.loopStats = new LoopStatsRecorder("retention", TICK_MS, clock);
     this.#outage = new OutageLog({
       log,
@@ -100,9 +110,12 @@ export class RetentionTrimmer {
   }
 
   /** Counts an append towards the stream's limits once it is settled. A rejected one only causes an early check. */
-  noteAppend(streamId: number, size: { readonly count: number; readonly bytes: number }, ack: Promise<unknown>): void {
+  noteAppend({ streamId, segment }: StreamEntry, size: { readonly count: number; readonly bytes: number }, ack: Promise<unknown>): void {
     // Empty records must lead to a check too.
-    const note = () => this.#schedule.noteAppend(streamId, Math.max(size.bytes, size.count), this.#deps.clock.monotonicMs());
+    const note = () => {
+      this.#schedule.noteAppend(streamId, Math.max(size.bytes, size.count), this.#deps.clock.monotonicMs());
+      if (segment !== undefined) this.#sealed.noteChange(segment.topicId);
+    };
     ack.then(note, note);
   }
 
@@ -112,6 +125,7 @@ export class RetentionTrimmer {
       const outcome = outcomes[at];
       if (outcome === undefined || (!outcome.applied && outcome.code !== "expired")) continue;
       if (command.type === "end") this.#needsScan = true;
+      if (command.type === "commit" || command.type === "reshape") this.#sealed.noteCommit();
       for (const streamId of streamIdsOf(command, this.#deps.metadata.view)) {
         if (CHANGES_WITHOUT_FREEZE.has(command.type)) this.#updateSession(streamId);
         if (command.type !== "trim_for_retention" && command.type !== "trim_stream") this.#rewatch(streamId);
@@ -173,6 +187,7 @@ export class RetentionTrimmer {
     const { clock } = this.#deps;
     this.#checkLease();
     if (this.#needsScan) await this.#scan();
+    this.#sealed.forgetLimits();
     const due: Watch[] = [];
     while (due.length < COMMANDS_PER_BATCH_MAX) {
       const watch = this.#schedule.takeDue(clock.monotonicMs());
@@ -217,13 +232,20 @@ export class RetentionTrimmer {
     // An append that a stalled WAL has failed may still become durable, and nothing would report that.
     const mayGrow = session !== undefined && !session.isSettled && engine.isStalled;
     const cutoffMs = retention.ms === null ? null : metadata.databaseTimeAgoMs(retention.ms + CLOCK_MARGIN_MS);
-    const end = session?.log.durableOffset ?? (await engine.tailState(streamId))?.nextOffset ?? entry.fork?.offset ?? 0;
-    const point = await findTrimPoint(engine, { entry, retention, end, cutoffMs });
+    const isSealed = isSegment(entry) && entry.segment.seal !== null;
+    const bytes = isSealed && retention.bytes !== null ? await this.#sealed.limitOf(entry, retention.bytes) : retention.bytes;
+    const point = await findTrimPoint(engine, { entry, retention: { ...retention, bytes }, end: await this.#tailOf(entry), cutoffMs });
     const isDue = point.startOffset > entry.startOffset;
     this.#schedule.noteChecked(watch, point, isDue, clock.monotonicMs());
+    if (isSealed && bytes !== null && bytes > 0) this.#sealed.noteChecked(watch, entry.segment.topicId);
     if (mayGrow) this.#schedule.checkBy(watch, clock.monotonicMs() + RETRY_MS);
     this.#outage.succeeded();
     return isDue ? { watch, point } : null;
+  }
+
+  async #tailOf({ streamId, fork }: StreamEntry): Promise<number> {
+    const { table, engine } = this.#deps;
+    return table.byId(streamId)?.log.durableOffset ?? (await engine.tailState(streamId))?.nextOffset ?? fork?.offset ?? 0;
   }
 
   /** Waits for the outcome however long that takes, so trims do not pile up while the database is unavailable. */

@@ -266,7 +266,7 @@ export class Streams implements StreamService {
       // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
       if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
       const ack = session.append(request);
-      if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.streamId, size, ack);
+      if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.entry, size, ack);
       return this.#deadlines.touchUntilAcked(session, ack);
     });
   }
