@@ -71,7 +71,7 @@ describe("costly requests", () => {
     const [own] = node.metadata.view.registrations();
     if (own === undefined) throw new Error("the node is not registered");
     const peer = { ...own, name: { nodeId: own.name.nodeId + 1, nodeEpoch: 1 } };
-    using _peers = spyOn(node.metadata.view, "registrations").mockImplementation(() => [own, peer].values());
+    using _peers = spyOn(node.metadata.view, "unendedRegistrations").mockImplementation(() => [own, peer].values());
     using catchUp = spyOn(node.metadata, "catchUp");
     expect(((await (await served(fetch(`${pico}/`))).json()) as List).items).toHaveLength(NAMES.length);
     expect(catchUp).toHaveBeenCalledTimes(1);

@@ -10,6 +10,7 @@ import type { HttpListener } from "../../src/protocol/http/listener.ts";
 import { RequestBodies } from "../../src/protocol/http/request-body.ts";
 import { createPicoListener } from "../../src/protocol/pico/listener.ts";
 import type { ProtocolContext } from "../../src/protocol/pipeline/context.ts";
+import { NO_TOPICS } from "../support/test-listener.ts";
 import { FakeStream } from "./fake-streams.ts";
 
 const open: HttpListener[] = [];
@@ -35,6 +36,7 @@ function unread(): Promise<never> {
 function start(create: (context: ProtocolContext) => HttpListener, setup: Setup = {}) {
   const listener = create({
     service: setup.stream ?? new FakeStream("/s"),
+    topics: NO_TOPICS,
     committed: NOTHING_COMMITTED,
     router: { route: setup.route ?? (() => ({ kind: "here" })), isLost: () => false },
     clock: systemClock,

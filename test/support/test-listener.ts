@@ -43,7 +43,8 @@ const NOTHING_COMMITTED: ProtocolContext["committed"] = {
   read: ({ name }) => Promise.reject(notFound(name)),
 };
 
-const NO_TOPICS = { find: () => null, lookUp: () => null } as unknown as ProtocolContext["topics"];
+/** For tests of plain streams. */
+export const NO_TOPICS = { find: () => null, lookUp: () => null } as unknown as ProtocolContext["topics"];
 
 export function testContext(
   service: StreamService,

@@ -23,7 +23,7 @@ import type { Cut } from "../segments/load-sample.ts";
 /** Interval of the fallback poll. Applied commands wake the loop. */
 const POLL_MS = 1000;
 const TASKS_MAX = 256;
-/** A sealed segment that never had a record stays in the layout for this long, unless retention is shorter, so that it can be seen. */
+/** One of a topic's first segments that is sealed without a record can still be seen for this long, unless retention is shorter. */
 const EMPTY_SEGMENT_KEPT_MS = 10 * 60_000;
 
 /** The rejections of a reshape that a retry would meet again. */
@@ -96,8 +96,8 @@ export class SegmentWorker {
     return open.length > 0 ? open : active.slice(0, 1);
   }
 
-  #isOldEnough({ segment: { seal }, settings }: SegmentEntry): boolean {
-    if (seal === null || seal.finalOffset > 0) return true;
+  #isOldEnough({ segment: { seal, parents }, settings }: SegmentEntry): boolean {
+    if (seal === null || seal.finalOffset > 0 || parents.length > 0) return true;
     return (
       this.deps.metadata.databaseNowMs() - seal.atMs >= Math.min(settings.retention?.ms ?? EMPTY_SEGMENT_KEPT_MS, EMPTY_SEGMENT_KEPT_MS)
     );
