@@ -65,8 +65,9 @@ export async function scanWals(options: RestoreOptions, log: RestoredLog): Promi
     }
   }
   const isDeleted = deletedIds(view, log.createdIds);
+  // A split or merge writes the first state of its children before its command, so the WAL may know streams without records.
   const lostStreams = [...records]
-    .filter(([streamId]) => !isDeleted(streamId))
+    .filter(([streamId, count]) => count > 0 && !isDeleted(streamId))
     .map(([streamId, count]) => ({ streamId, records: count }))
     .sort((left, right) => left.streamId - right.streamId);
   const describe = ({ name, wal: { description } }: RegistrationEntry) =>
