@@ -72,8 +72,12 @@ export class TopicRouter {
     const owner = this.#map.owners[this.#map.indexOf(hash)]?.address ?? undefined;
     try {
       const response = await this.#attempt({ ...request, method: "POST", path: this.#path, isRepeatable: true }, owner);
-      this.#isCluster ||= response.isRedirected;
-      if (response.isRedirected) this.#refresh();
+      if (response.isRedirected) {
+        this.#isCluster = true;
+        // Either the owner is reachable again, or the segment has moved.
+        if (owner !== undefined) this.#failedMs.delete(owner);
+        this.#refresh();
+      }
       return response;
     } catch (error) {
       // The segment may have moved to another node.

@@ -122,6 +122,29 @@ describe("routing", () => {
     expect(topic.appends.map(({ origin }) => origin)).toEqual([B, ENDPOINT, ENDPOINT, A]);
   });
 
+  test("a redirect makes the producer fetch the layout and go to the new owner", async () => {
+    const topic = new ScriptedTopic("partitioned", [A, A]);
+    const producer = topic.handle.producer({ id: "p" });
+    await producer.write({ key: "a" });
+    const first = await topic.next();
+    topic.addresses = [B, B];
+    first.reject(307, "", { location: `${B}/t` });
+    await topic.acceptAll();
+    await Promise.all([producer.append({ key: "a" }), topic.acceptAll()]);
+    expect(topic.appends.map(({ origin }) => origin)).toEqual([ENDPOINT, B, B]);
+  });
+
+  test("an owner that was unreachable is used again once a redirect reaches it", async () => {
+    const topic = new ScriptedTopic("partitioned", [A, B]);
+    const producer = topic.handle.producer({ id: "p" });
+    await producer.write({ key: keyIn(1, 2) });
+    (await topic.next()).lose();
+    (await topic.next()).reject(307, "", { location: `${B}/t` });
+    await topic.acceptAll();
+    await Promise.all([producer.append({ key: keyIn(1, 2) }), topic.acceptAll()]);
+    expect(topic.appends.map(({ origin }) => origin)).toEqual([B, ENDPOINT, B, B]);
+  });
+
   test.each([[[A, A]], [[null, null]], [["ftp://a.test", "nonsense"]]])("the addresses %j are not used", async (addresses) => {
     const topic = new ScriptedTopic("partitioned", addresses);
     await writeKeys(topic.handle.producer({ id: "p" }), 10);

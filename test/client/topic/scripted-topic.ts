@@ -29,9 +29,10 @@ export class ScriptedTopic {
   readonly clock = new InstantClock();
   readonly handle: PicoTopic;
   id = 1;
+  /** Changing an address moves a segment, which does not change the version. */
+  addresses: readonly (string | null)[] = [];
   #version = 0;
   #kind = "stream";
-  #addresses: readonly (string | null)[] = [];
 
   /** The topic has one segment or partition for each address. */
   constructor(kind: "elastic" | "partitioned" | "stream", addresses: readonly (string | null)[]) {
@@ -43,7 +44,7 @@ export class ScriptedTopic {
   reshape(kind: "elastic" | "partitioned" | "stream", addresses: readonly (string | null)[]): void {
     this.#version += 1;
     this.#kind = kind;
-    this.#addresses = addresses;
+    this.addresses = addresses;
   }
 
   /** Lets the client run until it waits for a response. It uses no real timer or socket, so a few turns of the event loop suffice. */
@@ -94,9 +95,9 @@ export class ScriptedTopic {
   };
 
   #layout(): object {
-    const bound = (index: number) => (this.#kind === "elastic" ? Math.floor((HASH_SPACE * index) / this.#addresses.length) : null);
-    const segments = this.#addresses.map((address, id) => {
-      const owner = this.#addresses.indexOf(address);
+    const bound = (index: number) => (this.#kind === "elastic" ? Math.floor((HASH_SPACE * index) / this.addresses.length) : null);
+    const segments = this.addresses.map((address, id) => {
+      const owner = this.addresses.indexOf(address);
       return { id, state: "active", lo: bound(id), hi: bound(id + 1), parents: [], children: [], owner, address };
     });
     return { name: "/t", id: this.id, kind: this.#kind, version: this.#version, segments, decisions: [] };
