@@ -7,6 +7,11 @@ import type { AckedLines, LineOptions, LineProducer, LineTarget } from "./stream
 
 /** The most requests in flight, and so the most producer ids that one run uses. */
 export const CLI_TOPIC_LANES = 8;
+/**
+ * The input runs at most two windows of this many lines ahead of the oldest line that is not durable. If one segment is down, that
+ * bounds the lines that a resumed run appends again.
+ */
+const WINDOW_LINES = 25_000;
 
 export async function openTopicLines(topic: PicoTopic, options: LineOptions): Promise<LineTarget> {
   const { signal, headers } = options;
@@ -21,8 +26,16 @@ export async function openTopicLines(topic: PicoTopic, options: LineOptions): Pr
       for (const acked of toAcks(result, count)) options.onAck(acked);
     },
   });
+  let lineCount = 0;
+  let previousWindow: Promise<unknown> = Promise.resolve();
   const producer: LineProducer = {
     async write(body, key) {
+      lineCount += 1;
+      if (lineCount % WINDOW_LINES === 0) {
+        await previousWindow;
+        // The write below reports a failure.
+        previousWindow = records.flush().catch(() => undefined);
+      }
       // A line that may be too large is sent while nothing else is pending, so that a rejection identifies it.
       const isLarge = body.length > PRODUCER_BATCH_BYTES;
       const written = isLarge ? writeAlone({ key, headers, body }) : records.write({ key, headers, body });
