@@ -46,11 +46,18 @@ export interface SegmentWorkerDeps {
 /** What this node has done as an owner since it started. */
 export type ReshapeStats = Record<ReshapeAction | "skipped", number>;
 
+interface Task {
+  /** The view's index when the task started. */
+  readonly index: number;
+  /** A round has found work for the segment in a later view. */
+  isOutdated: boolean;
+}
+
 export class SegmentWorker {
   readonly loop: BackgroundLoop;
   readonly stats: ReshapeStats = { split: 0, merge: 0, skipped: 0 };
-  /** The stream ids that have a task in flight, each with whether a later round found work for it too. */
-  readonly #tasks = new Map<number, boolean>();
+  /** The tasks in flight, by stream id. */
+  readonly #tasks = new Map<number, Task>();
   #hasWork = false;
 
   constructor(private readonly deps: SegmentWorkerDeps) {
@@ -108,16 +115,19 @@ export class SegmentWorker {
     const { metadata, log, onFatal } = this.deps;
     const { streamId, name } = entry;
     const isResponsible = metadata.view.ownerOf(entry) === null ? metadata.isLeaseHeld : this.#isOwn(entry);
-    if (this.#tasks.has(streamId)) this.#tasks.set(streamId, true);
-    if (!isResponsible || this.#tasks.has(streamId) || this.#tasks.size >= TASKS_MAX) return;
-    this.#tasks.set(streamId, false);
+    const index = metadata.view.appliedIndex;
+    const running = this.#tasks.get(streamId);
+    // A task may end without any I/O. Repeating it on the same view would be an endless loop that blocks the node.
+    if (running !== undefined && running.index < index) running.isOutdated = true;
+    if (!isResponsible || running !== undefined || this.#tasks.size >= TASKS_MAX) return;
+    this.#tasks.set(streamId, { index, isOutdated: false });
     void task()
       .catch((error: unknown) => {
         if (isPicoError(error)) log.debug("failed to change a topic segment; will retry", { stream: name, error });
         else onFatal(error);
       })
       .then(() => {
-        if (this.#tasks.get(streamId) === true) this.loop.wake();
+        if (this.#tasks.get(streamId)?.isOutdated === true) this.loop.wake();
         this.#tasks.delete(streamId);
       });
   }
