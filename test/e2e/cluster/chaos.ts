@@ -23,6 +23,7 @@ import { SuiteVerdicts } from "../../support/test-report.ts";
 import { ClusterLoad } from "./cluster-load.ts";
 import { OwnerLosses } from "./owner-losses.ts";
 import { PostgresCluster } from "./postgres-cluster.ts";
+import { problemsOf } from "./problems-of.ts";
 
 const STREAMS = 24;
 /** Longer than any timeout of the nodes. */
@@ -100,14 +101,6 @@ async function main(mode: string, seconds: number, seed: number): Promise<number
 
 function isMode(mode: string): mode is keyof typeof MODES {
   return Object.hasOwn(MODES, mode);
-}
-
-async function problemsOf(work: () => Promise<readonly string[]>): Promise<readonly string[]> {
-  try {
-    return await work();
-  } catch (error) {
-    return [error instanceof Error ? error.message : String(error)];
-  }
 }
 
 async function killNodes({ cluster, losses, random, endMs }: Scenario): Promise<readonly string[]> {

@@ -35,10 +35,15 @@ export class ClusterClient {
     while (performance.now() - startedMs < limitMs) {
       const response = await this.#attempt(request);
       if (response !== null && !isRetryable("pico", response)) return response;
-      this.#at = (this.#at + 1) % this.#ports.length;
+      this.switchNode();
       await Bun.sleep(PAUSE_MS);
     }
     throw new Error(`${request.method} ${request.path}: no node responded for ${limitMs} ms`);
+  }
+
+  /** Sends the next attempt to the next node. */
+  switchNode(): void {
+    this.#at = (this.#at + 1) % this.#ports.length;
   }
 
   /** Returns null if there is no response. */

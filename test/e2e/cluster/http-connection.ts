@@ -11,7 +11,7 @@ export interface HttpResponse {
 }
 
 export interface HttpRequest {
-  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
+  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "PATCH" | "DELETE";
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
@@ -167,7 +167,7 @@ export class HttpConnection {
 
 function encodeRequest({ method, path, headers = {}, body = "" }: HttpRequest): Buffer {
   const all: Record<string, string> = { host: "127.0.0.1", ...headers };
-  if (method === "PUT" || method === "POST") all["content-length"] = String(Buffer.byteLength(body));
+  if (method === "PUT" || method === "POST" || method === "PATCH") all["content-length"] = String(Buffer.byteLength(body));
   let head = `${method} ${path} HTTP/1.1\r\n`;
   for (const name in all) head += `${name}: ${all[name]}\r\n`;
   return typeof body === "string" ? Buffer.from(`${head}\r\n${body}`) : Buffer.concat([Buffer.from(`${head}\r\n`), body]);

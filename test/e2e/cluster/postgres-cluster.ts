@@ -2,7 +2,7 @@
 import { copyFileSync, mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { NodeProcess } from "./node-process.ts";
+import type { NodeProcess, Program } from "./node-process.ts";
 import { TestNode } from "./test-node.ts";
 
 export interface ClusterOptions {
@@ -12,6 +12,8 @@ export interface ClusterOptions {
   readonly storage: string;
   /** Variables added to the nodes' environment. */
   readonly environment?: Readonly<Record<string, string>>;
+  /** What the nodes run at first. @default the executable under test */
+  readonly program?: Program;
   /** @default 3 */
   readonly size?: number;
   /** Returns additional flags for a node. */
@@ -24,8 +26,10 @@ export class PostgresCluster implements AsyncDisposable {
     private readonly flagsOf: (nodeId: number) => readonly string[],
   ) {}
 
-  static async start({ metadata, storage, environment, size = 3, flagsOf = () => [] }: ClusterOptions): Promise<PostgresCluster> {
+  static async start(options: ClusterOptions): Promise<PostgresCluster> {
+    const { metadata, storage, environment, program, size = 3, flagsOf = () => [] } = options;
     const nodes = await Promise.all(Array.from({ length: size }, () => TestNode.create(undefined, environment)));
+    for (const node of nodes) node.program = program ?? node.program;
     const cluster = new PostgresCluster(nodes, (nodeId) => ["--meta-url", metadata, "--storage", storage, ...flagsOf(nodeId)]);
     try {
       for (const at of nodes.keys()) await cluster.spawn(at + 1).ready();

@@ -12,6 +12,8 @@ export class TestNode {
   readonly folder: string;
   readonly dataDirectory: string;
   readonly ports: Ports;
+  /** What the next start runs. */
+  program = program;
   #process: NodeProcess | null = null;
   readonly #connection: HttpConnection;
   readonly #durableStreams: HttpConnection;
@@ -45,7 +47,7 @@ export class TestNode {
   }
 
   spawn(...flags: readonly string[]): NodeProcess {
-    const { ports, dataDirectory, logPath, environment } = this;
+    const { program, ports, dataDirectory, logPath, environment } = this;
     this.#process = NodeProcess.spawn({ program, ports, dataDirectory, logPath, flags, environment });
     return this.#process;
   }
@@ -64,7 +66,7 @@ export class TestNode {
 
   /** Runs a startup that is expected to fail, by default with this node's directory and ports. */
   failToStart({ dataDirectory = this.dataDirectory, ports = this.ports, flags = [] }: FailedStartOptions = {}): Promise<FailedStart> {
-    return failedStart({ program, dataDirectory, ports, flags });
+    return failedStart({ program: this.program, dataDirectory, ports, flags });
   }
 
   /** Sends a request to the Pico listener. Rejects if there is no response. */

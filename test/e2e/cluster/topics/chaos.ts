@@ -1,0 +1,151 @@
+/**
+ * Runs three nodes on a real Postgres and MinIO, with keyed idempotent producers and topic-wide readers on an elastic topic and a
+ * partitioned one. Segments are split, merged, added and moved throughout, while nodes are killed, paused and restarted.
+ *
+ *   bun test/e2e/cluster/topics/chaos.ts [--seconds N] [--seed N]
+ *
+ * Every reader must get each acknowledged record exactly once, and each key of the elastic topic in order. A run lasts until each
+ * kind of fault has occurred, even if that takes longer than `--seconds`. Pauses are printed, but have no limit short of a hang.
+ */
+import { readFileSync } from "node:fs";
+import { parseArgs } from "node:util";
+import { isMinioThere, startMinio } from "../../../../scripts/minio.ts";
+import { isPostgresThere, startPostgres } from "../../../../scripts/postgres.ts";
+import { closeWithoutMinio } from "../../../support/minio-suite.ts";
+import { closeWithoutPostgres } from "../../../support/postgres-suite.ts";
+import { SeededRandom } from "../../../support/seeded-random.ts";
+import { SuiteVerdicts } from "../../../support/test-report.ts";
+import { describeTimes } from "../describe-times.ts";
+import { eventually } from "../eventually.ts";
+import { PostgresCluster } from "../postgres-cluster.ts";
+import { problemsOf } from "../problems-of.ts";
+import { FAULTS, NodeFaults } from "./node-faults.ts";
+import { Operator, SEGMENTS_MAX } from "./operator.ts";
+import { TopicLoad } from "./topic-load.ts";
+import { TopicRequests } from "./topic-requests.ts";
+
+const NAMES = { elastic: "/elastic", partitioned: "/partitioned" };
+const FIRST_PARTITIONS = 2;
+const CALM_MS_MAX = 3000;
+const PROGRESS_MS_MAX = 120_000;
+
+const { values } = parseArgs({
+  options: {
+    seconds: { type: "string", default: "30" },
+    seed: { type: "string", default: String(Date.now() % 1_000_000) },
+  },
+});
+
+process.exit(await main(Number(values.seconds), Number(values.seed)));
+
+async function main(seconds: number, seed: number): Promise<number> {
+  if (!(seconds > 0) || !Number.isInteger(seed)) {
+    console.error("--seconds must be greater than 0, and --seed must be an integer");
+    return 2;
+  }
+  console.log(`topic chaos: --seconds ${seconds} --seed ${seed}`);
+  if (!isMinioThere()) return closeWithoutMinio();
+  if (!isPostgresThere()) return closeWithoutPostgres();
+  const verdicts = new SuiteVerdicts();
+  const minio = await startMinio();
+  // This test does not simulate power loss.
+  const database = await startPostgres(null, ["fsync=off"]);
+  try {
+    await using cluster = await PostgresCluster.start({
+      metadata: database.url(),
+      storage: minio.uri("/chaos"),
+      environment: minio.environment,
+      // With frequent uploads, a new owner finds the producers' marks in data objects as well as in the WAL.
+      flagsOf: (nodeId) => ["--wal-upload-interval-ms", "3000", "--routing", nodeId === 3 ? "proxy" : "redirect"],
+    });
+    await run(cluster, verdicts, seconds, seed);
+    verdicts.judge("the nodes logged no unexpected errors", loggedErrors(cluster));
+    if (verdicts.failed > 0) console.log(`logs of the nodes are kept in ${cluster.keepLogs()}`);
+  } finally {
+    await database.stop();
+    await minio.stop();
+  }
+  return verdicts.close();
+}
+
+async function run(cluster: PostgresCluster, verdicts: SuiteVerdicts, seconds: number, seed: number): Promise<void> {
+  const ports = cluster.portsFrom(1);
+  using elastic = new TopicRequests(ports, NAMES.elastic);
+  using partitioned = new TopicRequests(ports, NAMES.partitioned);
+  await elastic.create({ "pico-segments": `1..${SEGMENTS_MAX}` });
+  await partitioned.create({ "pico-partitions": String(FIRST_PARTITIONS) });
+  const loads = [
+    new TopicLoad({ ports, name: NAMES.elastic, httpProducers: 6, isGrowing: false, seed }),
+    new TopicLoad({ ports, name: NAMES.partitioned, httpProducers: 2, isGrowing: true, seed }),
+  ];
+  const operator = new Operator(cluster, new SeededRandom(seed + 1), NAMES);
+  const faults = new NodeFaults(cluster, new SeededRandom(seed + 2));
+  const scenario = { cluster, loads, operator, faults, random: new SeededRandom(seed + 3) };
+  verdicts.judge("the cluster recovers from each fault", await problemsOf(() => injectFaults(scenario, seconds)));
+  await operator.stop();
+  verdicts.judge("reshapes and moves got only valid responses", operator.problems);
+  for (const load of loads) {
+    const { name } = load.options;
+    await load.stop();
+    verdicts.judge(`${name}: producers and live readers saw each record once`, load.problems);
+    verdicts.judge(`${name}: all records are readable through each node`, await problemsOf(() => verify(cluster, load)));
+    console.log(`${name}: ${load.ledger.acknowledgedCount} records; a batch waited ${describeTimes(load.waitsMs)}`);
+  }
+  // A split uses two ids and adds a segment; a merge uses one id and removes a segment.
+  const { segments } = await elastic.layout();
+  const splits = (Math.max(...segments.map(({ id }) => id)) + segments.length - 1) / 3;
+  const growths = (await partitioned.layout()).segments.length - FIRST_PARTITIONS;
+  console.log(
+    `${splits} splits, ${splits - segments.length + 1} merges, ${growths} growths, ${operator.moveCount} moves requested by hand`,
+  );
+  console.log(`faults: ${[...faults.counts].map(([fault, count]) => `${fault}: ${count}`).join(", ")}`);
+}
+
+interface Scenario {
+  readonly cluster: PostgresCluster;
+  readonly loads: readonly TopicLoad[];
+  readonly operator: Operator;
+  readonly faults: NodeFaults;
+  readonly random: SeededRandom;
+}
+
+async function injectFaults(scenario: Scenario, seconds: number): Promise<readonly string[]> {
+  const { cluster, faults, random } = scenario;
+  const endMs = performance.now() + seconds * 1000;
+  await untilProgress(scenario);
+  for (let round = 0; round < FAULTS.length || performance.now() < endMs; round++) {
+    await Bun.sleep(random.below(CALM_MS_MAX));
+    await faults.restartFenced();
+    await faults.inject(FAULTS[round] ?? random.pick(FAULTS), 1 + random.below(cluster.nodes.length));
+    await untilProgress(scenario);
+  }
+  return [];
+}
+
+/** Waits for a reshape, a move and an acknowledgement for each producer. Throws if a client has failed. */
+async function untilProgress({ loads, operator, faults }: Scenario): Promise<void> {
+  const sinceMs = performance.now();
+  const { reshapeCount, moveCount } = operator;
+  const hasProgressed = async () => {
+    if ([operator, ...loads].some(({ problems }) => problems.length > 0)) throw new Error("the run ended early, because a client failed");
+    await faults.restartFenced();
+    return (
+      operator.reshapeCount > reshapeCount && operator.moveCount > moveCount && loads.every((load) => load.isAcknowledgedSince(sinceMs))
+    );
+  };
+  await eventually("appends, reshapes and moves continue", hasProgressed, PROGRESS_MS_MAX);
+}
+
+async function verify(cluster: PostgresCluster, { options, ledger }: TopicLoad): Promise<readonly string[]> {
+  for (const at of cluster.nodes.keys()) {
+    using topic = new TopicRequests(cluster.portsFrom(at + 1), options.name);
+    await topic.verify(ledger, !options.isGrowing);
+  }
+  return [];
+}
+
+/** A lost node leaves the outcome of some appends unknown, and the nodes log those. */
+function loggedErrors(cluster: PostgresCluster): readonly string[] {
+  const lines = cluster.nodes.flatMap(({ logPath }) => readFileSync(logPath, "utf8").split("\n"));
+  return lines.filter((line) => line.includes('"level":"error"') && !/fenced|"code":"(unknown_outcome|durability)"/.test(line));
+}
