@@ -305,6 +305,7 @@ export class NodeCore {
   async #end(): Promise<void> {
     // Upload most of the backlog while still accepting appends, so that they are rejected only briefly.
     await this.engine.uploadNow();
+    await this.topics.drain();
     this.#stopLoops();
     const lastNumber = await this.engine.stop();
     // This node is giving up ownership, so it must not serve streams from here on.

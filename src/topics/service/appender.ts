@@ -3,11 +3,14 @@
  *
  * Invariant: a segment that gets any record of a producer's request gets all of that request's records in its range. It then
  * remembers the request for its whole range, so a record that was left out could never be added.
+ *
+ * Once a part is stored, a client without a producer cannot retry the request. So from then on this node retries the parts whose
+ * owners are unavailable, and it finishes its appends before it stops.
  */
 import { type NewRecords, PackedRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
-import type { Clock } from "../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { HASH_SPACE, hashKey, hashKeyless, partitionOf, rangeIndexOf } from "../../lib/key-hash.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -24,6 +27,8 @@ export interface TopicAppenderDeps {
   readonly metadata: Pick<Metadata, "view" | "catchUp">;
   readonly router: Router;
   readonly dispatcher: Dispatcher;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
 }
 
 /** The active segments. Only what never changes in their entries may be used. */
@@ -42,14 +47,41 @@ export interface Assignment {
 const TRANSIENT_CODES: ReadonlySet<string> = new Set(["unavailable", "storage_failed", "storage_full", "database_failed", "fenced_node"]);
 /** The errors that leave it open whether the part is stored. */
 const UNCERTAIN_CODES: ReadonlySet<string> = new Set(["durability", "unknown_outcome"]);
+/** How long a graceful stop waits for the appends in flight. */
+const DRAIN_MS_MAX = 5000;
 
 export class TopicAppender {
   readonly #targets = new WeakMap<TopicEntry, Targets>();
+  #inFlightCount = 0;
+  /** Null until `drain` is called. Aborts when no append is left. */
+  #drained: AbortController | null = null;
 
   constructor(private readonly deps: TopicAppenderDeps) {}
 
   async append(request: TopicAppendRequest): Promise<TopicAppendResult> {
-    const { clock, metadata, dispatcher } = this.deps;
+    if (this.#drained !== null) throw unavailable("this node is stopping");
+    this.#inFlightCount += 1;
+    try {
+      return await this.#append(request);
+    } finally {
+      this.#finishOne();
+    }
+  }
+
+  /** Rejects new appends, and waits for those in flight for a limited time. Parts from other nodes are still served. */
+  async drain(): Promise<void> {
+    const { clock, stopping } = this.deps;
+    this.#drained = new AbortController();
+    if (this.#inFlightCount > 0) await sleep(clock, DRAIN_MS_MAX, AbortSignal.any([this.#drained.signal, stopping]));
+  }
+
+  #finishOne(): void {
+    this.#inFlightCount -= 1;
+    if (this.#inFlightCount === 0) this.#drained?.abort();
+  }
+
+  async #append(request: TopicAppendRequest): Promise<TopicAppendResult> {
+    const { clock, metadata, dispatcher, stopping } = this.deps;
     const { name, records, mimeType, listener } = request;
     const hashes = this.#hashesOf(request);
     let topic = requireTopic(metadata.view, name);
@@ -69,23 +101,28 @@ export class TopicAppender {
       const parts = assignments.map(({ entry, indexes }) => ({ streamId: entry.streamId, ...select(records, hashes, indexes) }));
       const results = await dispatcher.send("append", { parts, producer, mimeType }, listener);
       const returned = new Set<number>();
+      const isAnyStored = stored.length > 0 || results.some(({ kind }) => kind === "done");
+      let outage: PicoError | null = null;
       for (const [at, { entry, indexes }] of assignments.entries()) {
         const result = results[at];
         const { segmentId, lo, hi } = entry.segment;
         if (result?.kind === "done") stored.push({ segmentId, lo, hi, result: result.value });
-        else if (result?.kind === "failed") errors.push(result.error);
-        else for (const index of indexes) returned.add(index);
+        else if (result?.kind === "failed" && !(isAnyStored && result.error.code === "unavailable")) errors.push(result.error);
+        else {
+          if (result?.kind === "failed") outage = result.error;
+          for (const index of indexes) returned.add(index);
+        }
       }
       if (errors.length === 0 && returned.size === 0)
         return { kind: "stored", topic: metadata.view.topics.byId(topic.topicId) ?? topic, parts: stored };
       try {
-        if (errors.length === 0 && !(await reroutes.next())) throw keepsMoving(name);
+        if (errors.length === 0 && (stopping.aborted || !(await reroutes.next()))) throw outage ?? keepsMoving(name);
         if (errors.length === 0) topic = currentTopic(metadata.view, topic);
       } catch (error) {
         if (!isPicoError(error)) throw error;
         errors.push(error);
       }
-      if (errors.length > 0) throw failureOf(name, errors, stored.length > 0);
+      if (errors.length > 0) throw failureOf(name, errors, isAnyStored);
       assignments = this.assign(topic, partitionCount, hashes, returned, producer !== null);
     }
   }

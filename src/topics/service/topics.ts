@@ -48,6 +48,8 @@ export interface TopicsDeps {
 export class Topics implements TopicService {
   /** Its loop must run while the node is serving. */
   readonly worker: SegmentWorker;
+  /** Call before a graceful stop. See `TopicAppender.drain`. */
+  readonly drain: () => Promise<void>;
   readonly create: TopicService["create"];
   readonly configure: TopicService["configure"];
   readonly reshape: TopicService["reshape"];
@@ -71,6 +73,7 @@ export class Topics implements TopicService {
     const reader = new TopicReader({ clock, metadata, dispatcher });
     const waits = new TopicWaits({ ...deps, view, watch, dispatcher });
     this.worker = new SegmentWorker({ ...deps, changes: streams.segments, cut: (entry) => local.cut(entry) });
+    this.drain = () => appender.drain();
     this.create = (request) => lifecycle.create(request);
     this.configure = (name, change) => lifecycle.configure(name, change);
     this.reshape = (name, segmentIds) => reshapeByHand({ ...deps, watch }, name, segmentIds);
