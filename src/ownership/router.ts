@@ -24,6 +24,8 @@ export interface RouteElsewhere {
   readonly kind: "elsewhere";
   readonly address: string;
   readonly node: RegistrationName;
+  /** Set if the node runs a version without retention and topics. */
+  readonly isOlderVersion?: true;
 }
 
 export interface Router {

@@ -16,6 +16,7 @@ import { LruMap } from "../lib/collections/lru-map.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
 import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS } from "../lib/limits.ts";
 import { isTransferPending } from "../metadata/apply/ownership.ts";
+import { commandVersionOf } from "../metadata/commands/command-format.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../metadata/state/entries.ts";
 import { servesClientsOf } from "./failover-plan.ts";
@@ -171,7 +172,8 @@ export class ViewRouter implements Router {
     const address = owner.addresses[listener];
     if (address === null) return unavailable(`${ownedBy}, which has no listener for this protocol`);
     if (address === this.#ownAddress(listener)) return unavailable(`${ownedBy}, which is advertised under this node's own address`);
-    return { kind: "elsewhere", address, node: owner.name };
+    const route = { kind: "elsewhere", address, node: owner.name } as const;
+    return owner.commandVersion < commandVersionOf("create_topic") ? { ...route, isOlderVersion: true } : route;
   }
 
   #ownAddress(listener: ListenerKind): string | null {

@@ -10,6 +10,7 @@ import type { ListenerKind, Route, RouteElsewhere, Router } from "../../ownershi
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Exchange, targetOf } from "../http/exchange.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
+import { newerFeatureOf } from "./newer-features.ts";
 
 export interface OwnerRoutingDeps {
   readonly router: Router;
@@ -94,11 +95,19 @@ export class OwnerRouting {
         if (exchange.forwarded !== null) {
           throw unavailable("the stream has moved, and this request was already forwarded once");
         }
+        if (route.isOlderVersion) this.#rejectNewerFeatures(exchange, route);
         // The response comes from another node, which does its own ownership check.
         exchange.gate = null;
         if (this.deps.forwarder !== null) return this.deps.forwarder.forward(exchange, route);
         return this.redirect(exchange, route);
     }
+  }
+
+  #rejectNewerFeatures(exchange: Exchange, { node }: RouteElsewhere): void {
+    const feature = newerFeatureOf(exchange, this.deps.listener);
+    if (feature === null) return;
+    const message = `${feature} cannot be used yet: node ${node.nodeId} runs an older version; upgrade it first`;
+    throw new PicoError("unavailable", message, { retryAfterSeconds: 60 });
   }
 }
 

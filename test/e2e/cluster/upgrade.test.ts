@@ -1,0 +1,106 @@
+/** Three real nodes of the release are upgraded one at a time, under appends, reads and creates. */
+import { expect, test } from "bun:test";
+import { describeOnMinio } from "../../support/minio.ts";
+import { describeOnPostgres } from "../../support/postgres.ts";
+import { extractRelease, isReleaseThere, RELEASE_MISSING } from "../compatibility/release.ts";
+import { ClusterLoad } from "./cluster-load.ts";
+import { eventually } from "./eventually.ts";
+import type { HttpRequest } from "./http-connection.ts";
+import type { Program } from "./node-process.ts";
+import { PostgresCluster } from "./postgres-cluster.ts";
+import { program } from "./test-node.ts";
+import { settingsRequest } from "./topics/topic-requests.ts";
+import { WrittenTopic } from "./topics/written-topic.ts";
+
+const TEST_MS = 400_000;
+const START_MS_MAX = 90_000;
+const STREAMS = 6;
+const LAST_NODE = 3;
+const OLDER_VERSION = /cannot be used yet: node \d runs an older version; upgrade it first/;
+
+const isSkipped = !isReleaseThere() && process.env.CI === undefined;
+if (isSkipped) console.log(`skipped: rolling upgrade: ${RELEASE_MISSING}`);
+
+/** Restarts a node with another program, and waits until every stream takes appends again. */
+async function replace(cluster: PostgresCluster, load: ClusterLoad, nodeId: number, next: Program): Promise<void> {
+  const node = cluster.node(nodeId);
+  expect(await node.process.stop()).toBe(0);
+  node.program = next;
+  await cluster.spawn(nodeId).ready(START_MS_MAX);
+  const readyMs = performance.now();
+  await Promise.all(load.producers.map((producer) => producer.acknowledgedSince(readyMs)));
+}
+
+/** Sends the request to an upgraded node, follows its redirects, and waits out any 503 that has another reason than the version. */
+async function expectRejected(cluster: PostgresCluster, request: HttpRequest, allowedStatus: number | null = null): Promise<void> {
+  const { method, path, headers = {}, body = null } = request;
+  let [status, text] = [0, ""];
+  await eventually(`${method} ${path} gets a final response`, async () => {
+    const response = await fetch(`http://127.0.0.1:${cluster.node(1).ports.pico}${path}`, { method, headers, body });
+    [status, text] = [response.status, await response.text()];
+    return status !== 503 || OLDER_VERSION.test(text);
+  });
+  if (status !== allowedStatus) expect([request, status, text]).toEqual([request, 503, expect.stringMatching(OLDER_VERSION)]);
+}
+
+/** `streams` exist, on old and new nodes. */
+async function expectFeaturesRejected(cluster: PostgresCluster, streams: readonly string[]): Promise<void> {
+  for (const header of [{ "pico-partitions": "4" }, { "pico-segments": "1..4" }, { "pico-retention-ms": "60000" }]) {
+    const headers = { "content-type": "text/plain", ...header };
+    await expectRejected(cluster, { method: "PUT", path: "/new", headers });
+    // An upgraded owner reports the different settings. The release would ignore the header and respond with 200.
+    for (const path of streams) await expectRejected(cluster, { method: "PUT", path, headers }, 409);
+  }
+  for (const name of streams) {
+    for (const change of [{ partitions: 4 }, { retentionMs: 60_000 }]) await expectRejected(cluster, settingsRequest(name, change));
+    // An upgraded owner rejects this value. The release would ignore it and read from the start.
+    for (const query of ["since=x", "last=x"]) await expectRejected(cluster, { method: "GET", path: `${name}?${query}` }, 400);
+  }
+  expect((await cluster.node(1).send({ method: "HEAD", path: "/new" })).status).toBe(404);
+}
+
+describeOnPostgres("a cluster of the release", (server) => {
+  describeOnMinio("on a bucket", (minio) => {
+    test.skipIf(isSkipped)(
+      "loses nothing in a rolling upgrade, rejects new features until its end, and then refuses the release",
+      async () => {
+        using release = await extractRelease();
+        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/upgrade") };
+        await using cluster = await PostgresCluster.start({ ...locations, program: release.program });
+        using orders = new WrittenTopic(cluster.portsFrom(LAST_NODE), "/orders");
+        await orders.create({});
+        await orders.write();
+        const load = await ClusterLoad.start(cluster, STREAMS);
+        const streams = [orders.name, ...load.producers.map(({ stream }) => stream)];
+        try {
+          await replace(cluster, load, 1, program);
+          await expectFeaturesRejected(cluster, streams);
+          // Nothing that the release cannot read has been written, so the way back is still open.
+          await replace(cluster, load, 1, release.program);
+          for (const nodeId of [1, 2]) await replace(cluster, load, nodeId, program);
+          await expectFeaturesRejected(cluster, streams);
+          await replace(cluster, load, LAST_NODE, program);
+
+          await orders.send(settingsRequest(orders.name, { partitions: 4, retentionMs: 86_400_000 }), 200);
+          await orders.retryLastWrite({ "pico-partitions": "1" });
+          await orders.write();
+          expect(await orders.activeIds()).toEqual([0, 1, 2, 3]);
+        } finally {
+          await load.stop();
+        }
+        expect(load.problems).toEqual([]);
+
+        const last = cluster.node(LAST_NODE);
+        expect(await last.process.stop()).toBe(0);
+        last.program = release.program;
+        const flags = ["--node-id", String(LAST_NODE), "--meta-url", locations.metadata, "--storage", locations.storage];
+        const { exitCode, errors } = await last.failToStart({ flags });
+        expect([exitCode, errors]).toEqual([1, expect.stringMatching(/^pico: .+; run a newer one/)]);
+
+        expect(await load.verify(1)).toEqual([]);
+        expect(await orders.verify(orders.ledger, false)).toBe(orders.ledger.acknowledgedCount);
+      },
+      TEST_MS,
+    );
+  });
+});
