@@ -8,12 +8,11 @@
  * of 100 B per second, at random intervals. The nodes share a SQLite database and a directory as their store. Exits with 1 if the
  * streams are not spread within 60 s, if one moves in the `--watch` seconds after that, or if a record is lost.
  */
-import { join } from "node:path";
 import { parseArgs } from "node:util";
 import type { ClusterResponse, NodesResponse, StreamResponse } from "../src/admin/schemas/cluster.ts";
+import { type BenchNode, fetchJson, LocalCluster } from "./lib/local-cluster.ts";
 import { renderTable } from "./lib/report.ts";
-import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
-import { ourServer } from "./lib/subjects.ts";
+import { sum } from "./lib/statistics.ts";
 
 const NODE_IDS = [1, 2, 3];
 const RECORD = "x".repeat(100);
@@ -21,12 +20,6 @@ const SPREAD_MS_GOAL = 60_000;
 const POLL_MS = 250;
 /** A writer gives up on an append after this long. */
 const APPEND_MS_MAX = 60_000;
-
-interface BenchNode {
-  readonly server: ServerProcess;
-  readonly pico: string;
-  readonly admin: string;
-}
 
 interface Writer {
   readonly name: string;
@@ -44,31 +37,11 @@ const { values } = parseArgs({
   },
 });
 const streamCount = Number(values.streams);
-const directory = makeTempDirectory();
-const nodes: BenchNode[] = [];
-try {
-  for (const nodeId of NODE_IDS) nodes.push(await startNode(nodeId));
-  process.exitCode = (await measure()) ? 0 : 1;
-} finally {
-  await Promise.all(nodes.map(({ server }) => server.kill()));
-  removeDirectory(directory);
-}
-
-async function startNode(nodeId: number): Promise<BenchNode> {
-  const at = (path: string) => join(directory, path);
-  const stores = ["--storage", `1@file://${at("objects")}`, "--wal", `2@file://${at(`wal-${nodeId}`)}`];
-  const flags = ["--node-id", String(nodeId), "--meta-url", `sqlite:${at("meta.db")}`, ...stores];
-  const subject = ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source, flags });
-  const prepared = await subject.prepare(at(`data-${nodeId}`));
-  const { pico } = prepared.endpoints;
-  if (pico === null) throw new Error("the server has no Pico listener");
-  return { server: await ServerProcess.start(prepared, at(`log-${nodeId}`)), pico, admin: new URL(prepared.probe.url).origin };
-}
+await using cluster = await LocalCluster.start({ nodeCount: NODE_IDS.length, fromSource: values.source });
+process.exitCode = (await measure(cluster)) ? 0 : 1;
 
 /** Returns whether the goals were met. */
-async function measure(): Promise<boolean> {
-  const [first] = nodes;
-  if (first === undefined) throw new Error("no node is running");
+async function measure({ nodes, first }: LocalCluster): Promise<boolean> {
   const names = Array.from({ length: streamCount }, (_, at) => `/busy/${at}`);
   for (const name of names) {
     for (const [at, { pico }] of nodes.entries()) await createStream(at === 0 ? pico + name : `${pico}/idle-${at}${name}`);
@@ -79,7 +52,6 @@ async function measure(): Promise<boolean> {
   const watched = watch(first, names).finally(() => stop.abort());
   const [{ spreadMs, moves, laterMoves, rates }] = await Promise.all([watched, writing]);
 
-  const sum = (numbers: readonly number[]) => numbers.reduce((total, each) => total + each, 0);
   const stored = await Promise.all(names.map((name) => tailOf(first.pico + name)));
   const isComplete = writers.every(({ acknowledged }, at) => stored[at] === acknowledged);
   console.log(
@@ -99,9 +71,9 @@ async function measure(): Promise<boolean> {
 
 async function watch({ admin }: BenchNode, names: readonly string[]) {
   const startedMs = performance.now();
-  const describe = () => Promise.all(names.map((name) => getJson<typeof StreamResponse.static>(`${admin}/admin/streams${name}`)));
+  const describe = () => Promise.all(names.map((name) => fetchJson<typeof StreamResponse.static>(`${admin}/admin/streams${name}`)));
   const countMoves = async () => {
-    const { moves } = await getJson<typeof ClusterResponse.static>(`${admin}/admin/cluster`);
+    const { moves } = await fetchJson<typeof ClusterResponse.static>(`${admin}/admin/cluster`);
     return moves.reduce((total, move) => total + move.streamCount, 0);
   };
   let spreadMs: number | null = null;
@@ -115,7 +87,7 @@ async function watch({ admin }: BenchNode, names: readonly string[]) {
   await Bun.sleep(Math.max(0, startedMs + SPREAD_MS_GOAL - performance.now()));
   const movesBefore = await countMoves();
   await Bun.sleep(Number(values.watch) * 1000);
-  const { nodes: described } = await getJson<typeof NodesResponse.static>(`${admin}/admin/nodes`);
+  const { nodes: described } = await fetchJson<typeof NodesResponse.static>(`${admin}/admin/nodes`);
   return {
     spreadMs,
     // A stream's epoch starts at 1 and counts its owners.
@@ -155,10 +127,4 @@ async function createStream(url: string): Promise<void> {
 
 async function tailOf(url: string): Promise<number> {
   return Number((await fetch(url, { method: "HEAD" })).headers.get("pico-next-seq"));
-}
-
-async function getJson<Body>(url: string): Promise<Body> {
-  const response = await fetch(url);
-  if (!response.ok) throw new Error(`${url}: ${response.status} ${await response.text()}`);
-  return (await response.json()) as Body;
 }

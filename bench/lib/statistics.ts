@@ -1,4 +1,13 @@
-/** Medians and spreads of a few rounds. */
+/** Sums, percentiles, medians and spreads of measured values. */
+
+export function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
+
+/** The smallest value that at least `fraction` of the values do not exceed, or NaN if there are none. */
+export function percentile(values: readonly number[], fraction: number): number {
+  return values.toSorted((left, right) => left - right)[Math.ceil(fraction * values.length) - 1] ?? Number.NaN;
+}
 
 /** Throws if there are no values. */
 export function median(values: readonly number[]): number {

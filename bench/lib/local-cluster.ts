@@ -1,0 +1,67 @@
+/** Nodes on this machine that share a SQLite database and a directory as their store. Each has its own local WAL. */
+import { join } from "node:path";
+import { makeTempDirectory, removeDirectory, ServerProcess } from "./server-process.ts";
+import { ourServer } from "./subjects.ts";
+
+export interface BenchNode {
+  readonly server: ServerProcess;
+  readonly pico: string;
+  readonly admin: string;
+}
+
+export interface ClusterOptions {
+  readonly nodeCount: number;
+  /** Run the sources even if there is a compiled executable. */
+  readonly fromSource: boolean;
+  /** The root of another checkout to run instead of this one. */
+  readonly checkout?: string;
+}
+
+export class LocalCluster {
+  /** Node ids count from 1. */
+  readonly nodes: BenchNode[] = [];
+  readonly #directory = makeTempDirectory();
+
+  /** A single node runs with its default settings. */
+  static async start(options: ClusterOptions): Promise<LocalCluster> {
+    const cluster = new LocalCluster();
+    try {
+      for (let nodeId = 1; nodeId <= options.nodeCount; nodeId++) cluster.nodes.push(await cluster.#startNode(nodeId, options));
+      return cluster;
+    } catch (error) {
+      await cluster[Symbol.asyncDispose]();
+      throw error;
+    }
+  }
+
+  get first(): BenchNode {
+    const [node] = this.nodes;
+    if (node === undefined) throw new Error("no node is running");
+    return node;
+  }
+
+  async #startNode(
+    nodeId: number,
+    { nodeCount, fromSource, checkout = join(import.meta.dir, "../..") }: ClusterOptions,
+  ): Promise<BenchNode> {
+    const at = (path: string) => join(this.#directory, path);
+    const stores = ["--storage", `1@file://${at("objects")}`, "--wal", `2@file://${at(`wal-${nodeId}`)}`];
+    const flags = nodeCount === 1 ? [] : ["--node-id", String(nodeId), "--meta-url", `sqlite:${at("meta.db")}`, ...stores];
+    const prepared = await ourServer({ id: "pico", checkout, fromSource, flags }).prepare(at(`data-${nodeId}`));
+    const { pico } = prepared.endpoints;
+    if (pico === null) throw new Error("the server has no Pico listener");
+    return { server: await ServerProcess.start(prepared, at(`log-${nodeId}`)), pico, admin: new URL(prepared.probe.url).origin };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all(this.nodes.map(({ server }) => server.kill()));
+    removeDirectory(this.#directory);
+  }
+}
+
+/** Throws unless the response is a success. */
+export async function fetchJson<Body>(url: string, init: RequestInit = {}): Promise<Body> {
+  const response = await fetch(url, init);
+  if (!response.ok) throw new Error(`${url}: ${response.status} ${await response.text()}`);
+  return (await response.json()) as Body;
+}

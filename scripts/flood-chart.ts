@@ -1,0 +1,100 @@
+/**
+ * Draws the last run of the flood benchmark into docs/images/flood.svg: the load and each node's traffic, above the segment count.
+ *
+ *   bun bench/topics/flood.ts && bun scripts/flood-chart.ts
+ */
+import { join } from "node:path";
+import { FLOOD_RUN_FILE, type FloodRun, type FloodSample } from "../bench/topics/flood-run.ts";
+
+const CHART_FILE = join(import.meta.dir, "../docs/images/flood.svg");
+const [WIDTH, HEIGHT, LEFT, RIGHT] = [800, 450, 56, 780];
+const [INK, MUTED, GRID] = ["#1f2328", "#59636e", "#e3e6ea"];
+/** Distinguishable with every common kind of colour blindness. */
+const NODE_COLOURS = ["#0072b2", "#e69f00", "#009e73"];
+const TIME_STEP_SECONDS = 30;
+const LEGEND_ENTRY_WIDTH = 108;
+
+interface Series {
+  readonly label: string;
+  readonly colour: string;
+  readonly isDashed?: boolean;
+  readonly valueOf: (sample: FloodSample) => number;
+}
+
+interface Panel {
+  readonly title: string;
+  readonly top: number;
+  readonly bottom: number;
+  readonly series: readonly Series[];
+  /** Holds each value until the next sample, instead of joining the two. */
+  readonly isStepped: boolean;
+}
+
+const { samples, splitRecordsPerSec } = (await Bun.file(FLOOD_RUN_FILE).json()) as FloodRun;
+const endSeconds = samples.at(-1)?.atSeconds ?? 0;
+const traffic: readonly Series[] = [
+  { label: "load", colour: INK, valueOf: ({ offeredPerSec }) => offeredPerSec },
+  ...NODE_COLOURS.map((colour, at): Series => ({ label: `node ${at + 1}`, colour, valueOf: ({ nodeRates }) => nodeRates[at] ?? 0 })),
+  { label: "split threshold", colour: MUTED, isDashed: true, valueOf: () => splitRecordsPerSec },
+];
+const segments: Series = { label: "segments", colour: INK, valueOf: ({ segmentCount }) => segmentCount };
+const elements = [
+  "<title>A flood on three nodes: the topic splits and spreads, and merges back after the load ends</title>",
+  `<rect width="${WIDTH}" height="${HEIGHT}" fill="#fff"/>`,
+  ...drawPanel({ title: "Records per second", top: 40, bottom: 250, series: traffic, isStepped: false }),
+  ...drawLegend(traffic, 24),
+  ...drawPanel({ title: "Active segments", top: 296, bottom: 406, series: [segments], isStepped: true }),
+  ...ticks(TIME_STEP_SECONDS, endSeconds).map((seconds) => text(xOf(seconds), 424, String(seconds), "middle")),
+  text((LEFT + RIGHT) / 2, 442, "Seconds since the first append", "middle"),
+];
+const attributes = `xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${HEIGHT}" font-family="sans-serif" font-size="12"`;
+await Bun.write(CHART_FILE, `<svg ${attributes}>\n${elements.join("\n")}\n</svg>\n`);
+console.log(CHART_FILE);
+
+function drawPanel({ title, top, bottom, series, isStepped }: Panel): string[] {
+  const highest = Math.max(...series.flatMap((each) => samples.map(each.valueOf)));
+  const step = tickStep(highest);
+  const ceiling = Math.ceil(highest / step) * step;
+  const yOf = (value: number) => Math.round(10 * (bottom - ((bottom - top) * value) / ceiling)) / 10;
+  const grid = ticks(step, ceiling).flatMap((value) => [
+    `<path d="M${LEFT} ${yOf(value)}H${RIGHT}" stroke="${GRID}"/>`,
+    text(LEFT - 8, yOf(value) + 4, value.toLocaleString("en-US"), "end"),
+  ]);
+  const lines = series.map((each) => {
+    const moves = samples.map((sample, at) => {
+      const [x, y] = [xOf(sample.atSeconds), yOf(each.valueOf(sample))];
+      return at > 0 && isStepped ? `H${x}V${y}` : `${at === 0 ? "M" : "L"}${x} ${y}`;
+    });
+    return line(moves.join(""), each);
+  });
+  return [`<text x="${LEFT}" y="${top - 16}" fill="${INK}" font-weight="bold">${title}</text>`, ...grid, ...lines];
+}
+
+function drawLegend(series: readonly Series[], y: number): string[] {
+  return series.flatMap((each, at) => {
+    const x = RIGHT - (series.length - at) * LEGEND_ENTRY_WIDTH;
+    return [line(`M${x} ${y - 4}h18`, each), text(x + 24, y, each.label, "start")];
+  });
+}
+
+/** A round step that gives at most five intervals. */
+function tickStep(highest: number): number {
+  const unit = 10 ** Math.max(0, Math.floor(Math.log10(highest / 5)));
+  return unit * ([1, 2, 5].find((factor) => highest <= 5 * factor * unit) ?? 10);
+}
+
+function ticks(step: number, end: number): number[] {
+  return Array.from({ length: Math.floor(end / step) + 1 }, (_, at) => at * step);
+}
+
+function xOf(seconds: number): number {
+  return Math.round(10 * (LEFT + ((RIGHT - LEFT) * seconds) / endSeconds)) / 10;
+}
+
+function line(path: string, { colour, isDashed }: Series): string {
+  return `<path d="${path}" fill="none" stroke="${colour}" stroke-width="2"${isDashed ? ' stroke-dasharray="4 4"' : ""}/>`;
+}
+
+function text(x: number, y: number, content: string, anchor: "start" | "middle" | "end"): string {
+  return `<text x="${x}" y="${y}" fill="${MUTED}" text-anchor="${anchor}">${content}</text>`;
+}
