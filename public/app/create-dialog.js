@@ -1,8 +1,8 @@
-/** The form that creates a stream. */
+/** The form that creates a stream or a topic. */
 import { openDialog, showToast } from "./dialogs.js";
-import { element, field, uniqueId } from "./dom.js";
+import { choiceRow, element, field, uniqueId } from "./dom.js";
 import { streamHref } from "./routes.js";
-import { createStream } from "./streams-api.js";
+import { createStream, PARTITIONS_MAX, SEGMENTS_MAX } from "./streams-api.js";
 
 const TYPES = ["application/json", "text/plain", "application/octet-stream", "application/x-ndjson"];
 const UNITS = [
@@ -10,6 +10,12 @@ const UNITS = [
   ["60", "minutes"],
   ["3600", "hours"],
   ["86400", "days"],
+];
+
+const KINDS = [
+  ["stream", "Stream"],
+  ["partitioned", "Partitioned topic"],
+  ["elastic", "Elastic topic"],
 ];
 
 export function openCreateDialog(prefix, navigate) {
@@ -31,12 +37,15 @@ export function openCreateDialog(prefix, navigate) {
     { id: listId },
     TYPES.map((each) => element("option", { value: each })),
   );
-  const ttl = element("input", { type: "number", min: "1", step: "1", inputmode: "numeric", placeholder: "unlimited" });
-  const unit = element(
-    "select",
-    { "aria-label": "TTL unit" },
-    UNITS.map(([seconds, label]) => element("option", { value: seconds }, label)),
-  );
+  const forms = { stream: streamFields(), partitioned: partitionedFields(), elastic: elasticFields() };
+  let chosen = forms.stream;
+  const slot = element("div", {}, chosen.node);
+  const kinds = choiceRow("Kind", KINDS, "stream", (kind) => {
+    chosen = forms[kind];
+    slot.replaceChildren(chosen.node);
+    // The radio button's own input event came before the fields were replaced.
+    slot.dispatchEvent(new Event("input", { bubbles: true }));
+  });
   const fullName = () => (name.value.startsWith("/") ? name.value : `/${name.value}`);
   openDialog({
     title: "Create a stream",
@@ -44,17 +53,59 @@ export function openCreateDialog(prefix, navigate) {
       field("Name", name, "Starts with a slash; use more slashes to group streams"),
       field("Content type", type, "Applies to all records; JSON streams are displayed as JSON"),
       types,
-      element("div", { class: "field-pair" }, field("TTL", ttl, "The stream expires after this long without a read or write"), unit),
+      kinds,
+      slot,
     ],
     submitLabel: "Create",
-    isReady: () => fullName() !== "/" && ttl.validity.valid,
+    isReady: () => fullName() !== "/" && chosen.isValid(),
     submit: async () => {
-      const ttlSeconds = ttl.value === "" ? "" : String(Number(ttl.value) * Number(unit.value));
-      const isNew = await createStream({ name: fullName(), contentType: type.value.trim(), ttlSeconds });
+      const isNew = await createStream({ name: fullName(), contentType: type.value.trim(), ...chosen.settings() });
       showToast(isNew ? `Created ${fullName()}` : `${fullName()} already exists with these settings`);
       navigate(streamHref(fullName()));
     },
   });
   name.focus();
   name.setSelectionRange(name.value.length, name.value.length);
+}
+
+/** This function and the next two return the fields of one kind as `{ node, isValid, settings }`. */
+function streamFields() {
+  const ttl = element("input", { type: "number", min: "1", step: "1", inputmode: "numeric", placeholder: "unlimited" });
+  const unit = element(
+    "select",
+    { "aria-label": "TTL unit" },
+    UNITS.map(([seconds, label]) => element("option", { value: seconds }, label)),
+  );
+  return {
+    node: element("div", { class: "field-pair" }, field("TTL", ttl, "The stream expires after this long without a read or write"), unit),
+    isValid: () => ttl.validity.valid,
+    settings: () => ({ ttlSeconds: ttl.value === "" ? "" : String(Number(ttl.value) * Number(unit.value)) }),
+  };
+}
+
+function partitionedFields() {
+  const count = countInput(2, PARTITIONS_MAX, 8);
+  return {
+    node: field("Partitions", count, `2 to ${PARTITIONS_MAX}. Each key goes to one partition; more can be added later`),
+    isValid: () => count.validity.valid,
+    settings: () => ({ partitions: String(count.valueAsNumber) }),
+  };
+}
+
+function elasticFields() {
+  const [min, max] = [countInput(1, SEGMENTS_MAX, 1), countInput(1, SEGMENTS_MAX, 64)];
+  return {
+    node: element(
+      "div",
+      { class: "field-halves" },
+      field("Minimum segments", min, "Quiet segments merge down to this"),
+      field("Maximum segments", max, `Busy ones split; at most ${SEGMENTS_MAX}`),
+    ),
+    isValid: () => min.validity.valid && max.validity.valid && min.valueAsNumber <= max.valueAsNumber,
+    settings: () => ({ segments: `${min.valueAsNumber}..${max.valueAsNumber}` }),
+  };
+}
+
+function countInput(min, max, value) {
+  return element("input", { type: "number", min, max, value, step: "1", inputmode: "numeric", required: true });
 }

@@ -59,14 +59,14 @@ export function openDialog({ title, content, submitLabel, isDanger = false, isRe
   return dialog;
 }
 
-/** Opens a confirmation dialog whose button is enabled only after the user types the stream's exact name. */
-export function confirmByName({ title, name, consequence, fields = [], submitLabel, isReady = () => true, submit }) {
+/** Opens a confirmation dialog whose button is enabled only after the user types the exact name of the stream or topic. */
+export function confirmByName({ title, name, noun = "stream", consequence, fields = [], submitLabel, isReady = () => true, submit }) {
   const typed = element("input", { type: "text", autocomplete: "off", autocapitalize: "off", spellcheck: "false", class: "mono" });
   const content = [
     element("p", {}, consequence),
     ...fields,
     element("p", { class: "name-to-type" }, element("code", {}, name)),
-    field("Type the name of the stream to confirm", typed),
+    field(`Type the name of the ${noun} to confirm`, typed),
   ];
   return openDialog({ title, content, submitLabel, isDanger: true, isReady: () => typed.value === name && isReady(), submit });
 }

@@ -5,7 +5,7 @@ const EVENT_CHARS_MAX = 64 * 1024 * 1024;
 /** The server sends a comment every 15 s, so a longer silence means that the connection is broken. */
 const SILENCE_MS_MAX = 40_000;
 
-/** Yields `{ event, data }` until the response ends. Throws if the connection breaks or is silent. */
+/** Yields `{ event, data, id? }` until the response ends. Throws if the connection breaks or is silent. */
 export async function* readEvents(response, abort) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let timer = null;
@@ -41,10 +41,12 @@ export async function* readEvents(response, abort) {
 /** Returns null for a block without data, such as a comment. The server ends lines with LF. */
 function parseEvent(block) {
   let event = "message";
+  let id;
   const data = [];
   for (const line of block.split("\n")) {
     if (line.startsWith("event:")) event = line.slice(6).trim();
+    else if (line.startsWith("id:")) id = line.slice(3).trim();
     else if (line.startsWith("data:")) data.push(line.slice(line[5] === " " ? 6 : 5));
   }
-  return data.length === 0 ? null : { event, data: data.join("\n") };
+  return data.length === 0 ? null : { event, data: data.join("\n"), id };
 }

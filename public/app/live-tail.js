@@ -1,15 +1,14 @@
 /**
- * Follows a stream from an offset while the page is visible, delivering each record once and in order across node restarts. A
+ * Follows a stream or topic from a cursor while the page is visible, delivering each record once and in order across node restarts. A
  * hidden page holds no connection and later resumes where it stopped. If no long-lived connection slot is free, it polls once a
  * second.
  *
- * Invariant: `next` is the offset after the last delivered record. Only a gap also moves it, and gaps are reported.
+ * Invariant: the cursor is just after the last delivered record. Only a gap also moves it, and gaps are reported.
  */
 import { backoffMs, pause } from "./backoff.js";
 import { readEvents } from "./event-stream.js";
 import { takeLiveSlot } from "./live-slots.js";
 import { errorMessage, RequestError, responseError, send } from "./requests.js";
-import { headOfStream, readRecords, streamPath } from "./streams-api.js";
 
 const POLL_MS = 1000;
 const PAGE_RECORDS = 500;
@@ -26,12 +25,11 @@ export class LiveTail {
 
   /**
    * - `onRecords(records)` receives new records.
-   * - `onGap(from, to)` reports a jump to `to`, which is below `from` if the stream was recreated.
+   * - `onGap(gap)` reports a jump of the cursor (see `live-cursors.js`).
    * - `onState(state, detail)` reports `events`, `polling`, `waiting`, `paused`, `hidden`, `closed` or `gone`.
    */
-  constructor({ name, from, onRecords, onGap, onState, signal }) {
-    this.name = name;
-    this.next = from;
+  constructor({ cursor, onRecords, onGap, onState, signal }) {
+    this.cursor = cursor;
     this.onRecords = onRecords;
     this.onGap = onGap;
     this.onState = onState;
@@ -90,18 +88,18 @@ export class LiveTail {
   async #followEvents(outer) {
     const abort = new AbortController();
     const startedAtMs = performance.now();
-    const path = `${streamPath(this.name)}?seq=${this.next}&live=sse`;
+    const path = this.cursor.eventsPath();
     const signal = AbortSignal.any([outer, abort.signal]);
     const response = await send(path, { signal, timeoutMs: EVENTS_TIMEOUT_MS });
     if (!response.ok) throw responseError(response, await response.text());
     let hasEvents = false;
-    for await (const { event, data } of readEvents(response, abort)) {
+    for await (const { event, data, id } of readEvents(response, abort)) {
       if (outer.aborted) return;
       hasEvents = true;
       this.#succeeded("events");
       const value = JSON.parse(data);
-      if (event === "data") this.#deliver(value, outer);
-      else if (event === "control" && value.closed === true) this.stop("closed");
+      this.#deliver(event === "data" ? value : [], id, outer);
+      if (event === "control" && value.closed === true) this.stop("closed");
     }
     // If the offset is beyond the tail, the event stream ends without an event. A plain read reports why.
     if (!hasEvents && !outer.aborted) await this.#poll(outer);
@@ -110,19 +108,17 @@ export class LiveTail {
   }
 
   async #poll(signal) {
-    const page = await readRecords({ name: this.name, from: this.next, count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
+    const page = await this.cursor.read({ count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
     this.#succeeded("polling");
-    this.#deliver(page.records, signal);
+    this.#deliver(page.records, page.position, signal);
     if (page.isUpToDate && page.isClosed) this.stop("closed");
     else if (page.isUpToDate) await pause(POLL_MS, signal);
   }
 
-  #deliver(records, signal) {
+  #deliver(records, position, signal) {
     if (signal.aborted) return;
-    const fresh = records.filter(({ seq }) => seq >= this.next);
-    if (fresh.length === 0) return;
-    this.next = fresh[fresh.length - 1].seq + 1;
-    this.onRecords(fresh);
+    const fresh = this.cursor.advance(records, position);
+    if (fresh.length > 0) this.onRecords(fresh);
   }
 
   #succeeded(state) {
@@ -132,31 +128,11 @@ export class LiveTail {
 
   async #recover(error, signal) {
     if (error instanceof RequestError && error.status === 404) return this.stop("gone");
-    if (error instanceof RequestError && error.status === 410 && error.headers.has("pico-start-seq")) {
-      return this.#skipTo(Number(error.headers.get("pico-start-seq")));
-    }
-    if (error instanceof RequestError && error.status === 400 && (await this.#restartIfRecreated(signal))) return;
+    const gap = error instanceof RequestError ? await this.cursor.skip(error, signal) : null;
+    if (gap !== null) return this.onGap(gap);
     if (signal.aborted) return;
     this.#failures += 1;
     this.onState("waiting", errorMessage(error));
     await pause(backoffMs(this.#failures), signal);
-  }
-
-  /** If the offset is beyond the tail, the stream was recreated: skips to the start of the new one and returns true. */
-  async #restartIfRecreated(signal) {
-    try {
-      const { startOffset, nextOffset } = await headOfStream(this.name, signal);
-      if (signal.aborted || nextOffset >= this.next) return false;
-      this.#skipTo(startOffset);
-      return true;
-    } catch {
-      // The next attempt reports the error.
-      return false;
-    }
-  }
-
-  #skipTo(offset) {
-    this.onGap(this.next, offset);
-    this.next = offset;
   }
 }

@@ -3,14 +3,14 @@ import { repaintCharts } from "./charts.js";
 import { element } from "./dom.js";
 import { NodeFeed } from "./node-feed.js";
 import { showOverview } from "./pages/overview.js";
-import { showStream } from "./pages/stream.js";
+import { showStreamOrTopic } from "./pages/stream-or-topic.js";
 import { showStreams } from "./pages/streams.js";
 import { showUnknown } from "./pages/unknown.js";
 import { parseRoute, streamsHref } from "./routes.js";
 import { wireStatusBar } from "./status-bar.js";
 import { wireThemeToggle } from "./theme.js";
 
-const PAGES = { overview: showOverview, streams: showStreams, stream: showStream, unknown: showUnknown };
+const PAGES = { overview: showOverview, streams: showStreams, stream: showStreamOrTopic, unknown: showUnknown };
 
 const main = document.getElementById("main");
 const feed = new NodeFeed();
@@ -40,7 +40,7 @@ function navigate(href, { replace = false, state = null } = {}) {
 
 function showRoute() {
   const route = parseRoute(location.hash);
-  const key = route.page === "stream" ? `stream ${route.name}` : route.page;
+  const key = route.page === "stream" ? `stream ${route.segment} ${route.name}` : route.page;
   markNavigation(route);
   if (current?.key === key) {
     current.update(route);

@@ -5,8 +5,9 @@ import { formatBody, previewOf, sizeOf, truncateBody } from "./record-body.js";
 import { streamHref } from "./routes.js";
 import { streamPath } from "./streams-api.js";
 
-/** With `truncate`, the row keeps only the start of a large body in memory. */
-export function recordRow(record, { name, mode, isOpen = false, truncate = false }) {
+/** With `truncate`, the row keeps only the start of a large body in memory. A record from a whole topic names its own segment. */
+export function recordRow(record, { name, segment: selected = null, mode, isOpen = false, truncate = false }) {
+  const segment = record.segment ?? selected;
   const size = sizeOf(record);
   const retained = truncate ? truncateBody(record) : record;
   const body = element("div", { class: "record-body" });
@@ -16,7 +17,7 @@ export function recordRow(record, { name, mode, isOpen = false, truncate = false
     element(
       "summary",
       {},
-      element("span", { class: "record-offset" }, String(record.seq)),
+      element("span", { class: "record-offset" }, record.segment === undefined ? String(record.seq) : `${record.segment}:${record.seq}`),
       element("time", { class: "record-time", title: formatInstant(record.timestamp) }, formatClock(record.timestamp)),
       element("span", { class: "record-key", title: "key" }, keyOf(record) ?? ""),
       element("span", { class: "record-preview" }, previewOf(retained)),
@@ -26,7 +27,7 @@ export function recordRow(record, { name, mode, isOpen = false, truncate = false
   );
   row.showAs = (newMode) => {
     row.mode = newMode;
-    if (row.open) fillBody(body, retained, { name, mode: newMode, size });
+    if (row.open) fillBody(body, retained, { name, segment, mode: newMode, size });
   };
   row.mode = mode;
   // Format the body only when the row is expanded, because most rows never are.
@@ -38,10 +39,11 @@ export function recordRow(record, { name, mode, isOpen = false, truncate = false
   return row;
 }
 
-function fillBody(container, record, { name, mode, size }) {
+function fillBody(container, record, { name, segment, mode, size }) {
   const { text, note, isHex } = formatBody(record, mode);
   const fields = [
-    ["Offset", element("a", { href: streamHref(name, { from: record.seq }) }, String(record.seq))],
+    record.segment === undefined ? null : ["Segment", element("a", { href: streamHref(name, { segment }) }, String(segment))],
+    ["Offset", element("a", { href: streamHref(name, { segment, from: record.seq }) }, String(record.seq))],
     ["Time", formatInstant(record.timestamp)],
     ["Size", formatBytes(size)],
     keyOf(record) === null ? null : ["Key", keyOf(record)],
@@ -60,7 +62,11 @@ function fillBody(container, record, { name, mode, size }) {
       "p",
       { class: "record-note" },
       note === null ? "" : `${note} `,
-      element("a", { href: `${streamPath(name)}?seq=${record.seq}&count=1&format=raw`, download: `record-${record.seq}` }, "Download"),
+      element(
+        "a",
+        { href: streamPath(name, { segment, seq: record.seq, count: 1, format: "raw" }), download: `record-${record.seq}` },
+        "Download",
+      ),
     ),
   );
 }

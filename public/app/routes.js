@@ -3,10 +3,11 @@
  *
  *   #/                                      overview
  *   #/streams?prefix=/a&cursor=…            list of streams
- *   #/streams/orders/1?view=live&from=100   one stream; each segment of its name is percent-encoded
+ *   #/streams/orders/1?view=live&from=100   one stream or topic; each part of its name is percent-encoded
+ *   #/streams/orders?segment=3              one segment or partition of a topic
  */
 
-export const STREAM_VIEWS = ["records", "live", "append", "details"];
+const STREAM_VIEWS = ["records", "live", "append", "details"];
 
 /** Encodes a stream name as a request path. Throws for `.` and `..` segments, which a browser would resolve to another name. */
 export function encodeName(name) {
@@ -24,12 +25,13 @@ export function streamsHref(parameters = {}) {
   return `#/streams${encodeQuery(parameters)}`;
 }
 
-function encodeQuery(parameters) {
+/** Leaves out the parameters that have no value. */
+export function encodeQuery(parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value !== null && value !== undefined && value !== "");
   return given.length === 0 ? "" : `?${new URLSearchParams(given)}`;
 }
 
-/** Parses a URL fragment. `page` is `unknown` if no route matches. */
+/** Parses a URL fragment. `page` is `unknown` if no route matches. A stream's `view` is null for the page's first tab. */
 export function parseRoute(hash) {
   const [path, query = ""] = splitOnce(hash.replace(/^#/, "") || "/", "?");
   const parameters = new URLSearchParams(query);
@@ -40,9 +42,9 @@ export function parseRoute(hash) {
   if (!path.startsWith("/streams/")) return { page: "unknown", path };
   const name = decodeName(path.slice("/streams".length));
   if (name === null) return { page: "unknown", path };
-  const view = parameters.get("view") ?? "records";
-  const from = parameters.get("from");
-  return { page: "stream", name, view: STREAM_VIEWS.includes(view) ? view : "records", from: parseOffset(from) };
+  const view = parameters.get("view");
+  const [segment, from] = [parseOffset(parameters.get("segment")), parseOffset(parameters.get("from"))];
+  return { page: "stream", name, segment, view: STREAM_VIEWS.includes(view) ? view : null, from };
 }
 
 /** Parses an offset entered by the user. Returns null if it is invalid. */

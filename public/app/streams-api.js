@@ -1,16 +1,18 @@
-/** The dashboard's Pico protocol calls, served under `/pico` on the admin listener. */
+/** The dashboard's Pico protocol calls, served under `/pico` on the admin listener. `segment` is null, or selects one segment of a topic. */
 
 import { RequestError, sendForJson, sendForText } from "./requests.js";
-import { encodeName } from "./routes.js";
+import { encodeName, encodeQuery } from "./routes.js";
 
 const BATCH_TYPE = "application/vnd.picomq.batch+json";
 /** Writes get a longer timeout because they wait for durability and may be large. */
-const WRITE_TIMEOUT_MS = 30_000;
+export const WRITE_TIMEOUT_MS = 30_000;
+export const PARTITIONS_MAX = 1024;
+export const SEGMENTS_MAX = 256;
 const PRODUCER_IDS = 64;
 /** The fraction of a millisecond is random, so that concurrent appends get different epochs. */
 const EPOCHS_PER_MS = 1024;
 
-export const streamPath = (name) => `/pico${encodeName(name)}`;
+export const streamPath = (name, parameters = {}) => `/pico${encodeName(name)}${encodeQuery(parameters)}`;
 
 /** Returns one page of streams as `{ items, next? }`. */
 export async function listStreams({ prefix, cursor, limit, signal }) {
@@ -19,19 +21,23 @@ export async function listStreams({ prefix, cursor, limit, signal }) {
   return (await sendForJson(`/pico/?${query}`, { signal })).value;
 }
 
-/** Returns false if the stream already existed with the same settings. */
-export async function createStream({ name, contentType, ttlSeconds }) {
+/** Returns false if the stream already existed with the same settings. `partitions` or `segments` creates a topic. */
+export async function createStream({ name, contentType, ttlSeconds = "", partitions = "", segments = "" }) {
   const headers = {};
   if (contentType !== "") headers["content-type"] = contentType;
   if (ttlSeconds !== "") headers["pico-ttl"] = ttlSeconds;
+  if (partitions !== "") headers["pico-partitions"] = partitions;
+  if (segments !== "") headers["pico-segments"] = segments;
   const { response } = await sendForText(streamPath(name), { method: "PUT", headers, timeoutMs: WRITE_TIMEOUT_MS });
   return response.status === 201;
 }
 
-/** Returns the stream's state without renewing its TTL. */
-export async function headOfStream(name, signal) {
-  const { response } = await sendForText(streamPath(name), { method: "HEAD", signal });
+/** Returns the stream's state without renewing its TTL. `topicKind` is null unless it describes a whole topic, which has no offsets. */
+export async function headOfStream(name, segment, signal) {
+  const { response } = await sendForText(streamPath(name, { segment }), { method: "HEAD", signal });
   const { headers } = response;
+  const segmentRange = headers.get("pico-segments");
+  const kind = segmentRange === null ? "partitioned" : "elastic";
   return {
     contentType: headers.get("content-type") ?? "",
     startOffset: Number(headers.get("pico-start-seq") ?? 0),
@@ -39,13 +45,17 @@ export async function headOfStream(name, signal) {
     isClosed: headers.get("pico-closed") === "true",
     ttlSeconds: headers.get("pico-ttl"),
     expiresAt: headers.get("pico-expires-at"),
+    topicKind: headers.has("pico-topic-version") ? kind : null,
+    segmentRange,
+    isPartition: headers.has("pico-partition"),
+    nextSegments: headers.get("pico-next-segments")?.split(",") ?? [],
   };
 }
 
 /** Returns a page of records as `{ records, next, isUpToDate, isClosed }`. */
-export async function readRecords({ name, from, count, bytes, signal }) {
-  const query = new URLSearchParams({ seq: String(from), count: String(count), bytes: String(bytes) });
-  const { value, headers } = await sendForJson(`${streamPath(name)}?${query}`, { signal, timeoutMs: WRITE_TIMEOUT_MS });
+export async function readRecords({ name, segment, from, count, bytes, signal }) {
+  const path = streamPath(name, { segment, seq: from, count, bytes });
+  const { value, headers } = await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS });
   return {
     records: value,
     next: Number(headers.get("pico-next-seq")),
@@ -55,9 +65,10 @@ export async function readRecords({ name, from, count, bytes, signal }) {
 }
 
 /**
- * Appends records atomically. Returns the first record's offset, or null if the server does not report it. It writes as a producer
- * because a browser resends a request whose connection breaks before the response. A stream remembers each producer id for days,
- * so appends share a few ids, and each uses its own epoch derived from the clock.
+ * Appends records that share a key, or have none, atomically. Returns `{ segment, from }`, where `from` is the first record's offset,
+ * or null if the server does not report it. It writes as a producer because a browser resends a request whose connection breaks
+ * before the response. A stream remembers each producer id for days, so appends share a few ids, and each uses its own epoch
+ * derived from the clock.
  */
 export async function appendRecords(name, records) {
   const id = `dashboard-${Math.floor(Math.random() * PRODUCER_IDS)}`;
@@ -67,7 +78,8 @@ export async function appendRecords(name, records) {
     const headers = { "content-type": BATCH_TYPE, ...producer };
     const { response } = await sendForText(streamPath(name), { method: "POST", headers, body, timeoutMs: WRITE_TIMEOUT_MS });
     const from = response.headers.get("pico-start-seq");
-    return from === null ? null : Number(from);
+    const segment = response.headers.get("pico-segment") ?? response.headers.get("pico-partition");
+    return { segment, from: from === null ? null : Number(from) };
   };
   const epoch = Math.floor((Date.now() + Math.random()) * EPOCHS_PER_MS);
   try {
@@ -84,9 +96,9 @@ export async function closeStream(name) {
 }
 
 /** Returns the first remaining offset. */
-export async function trimStream(name, offset) {
+export async function trimStream(name, segment, offset) {
   const headers = { "pico-trim-seq": String(offset) };
-  const { response } = await sendForText(streamPath(name), { method: "POST", headers, body: "", timeoutMs: WRITE_TIMEOUT_MS });
+  const { response } = await sendForText(streamPath(name, { segment }), { method: "POST", headers, body: "", timeoutMs: WRITE_TIMEOUT_MS });
   return Number(response.headers.get("pico-start-seq"));
 }
 
@@ -94,12 +106,12 @@ export async function deleteStream(name) {
   await sendForText(streamPath(name), { method: "DELETE", timeoutMs: WRITE_TIMEOUT_MS });
 }
 
-/** Returns the stream's details from the admin API, or null if the stream does not exist. */
-export async function inspectStream(name, signal) {
+/** Returns the stream's details from the admin API, or null if the stream does not exist or the name is a whole topic's. */
+export async function inspectStream(name, segment, signal) {
   try {
-    return (await sendForJson(`/admin/streams${encodeName(name)}`, { signal })).value;
+    return (await sendForJson(`/admin/streams${encodeName(name)}${encodeQuery({ segment })}`, { signal })).value;
   } catch (error) {
-    if (error instanceof RequestError && error.status === 404) return null;
+    if (error instanceof RequestError && (error.status === 404 || error.status === 400)) return null;
     throw error;
   }
 }

@@ -121,8 +121,14 @@ test("numbers have few digits and a unit", () => {
 describe("routes", () => {
   for (const name of ["/a", "/a/", "//a", "/a//b", "/a b+c", "/a%2fb", "/%2e%2e", "/q?x#y", "/ä/日本/🧀", '/"><img src=x>']) {
     test(`${name} survives a round trip`, () => {
-      expect(parseRoute(streamHref(name))).toEqual({ page: "stream", name, view: "records", from: null });
-      expect(parseRoute(streamHref(name, { view: "live", from: 7 }))).toEqual({ page: "stream", name, view: "live", from: 7 });
+      expect(parseRoute(streamHref(name))).toEqual({ page: "stream", name, segment: null, view: null, from: null });
+      expect(parseRoute(streamHref(name, { segment: 0, view: "live", from: 7 }))).toEqual({
+        page: "stream",
+        name,
+        segment: 0,
+        view: "live",
+        from: 7,
+      });
     });
   }
 
@@ -130,7 +136,13 @@ describe("routes", () => {
     expect(parseRoute("")).toEqual({ page: "overview" });
     expect(parseRoute("#/streams?prefix=%2Fa%2F&cursor=x")).toEqual({ page: "streams", prefix: "/a/", cursor: "x" });
     expect(parseRoute("#/streams/%zz")).toEqual({ page: "unknown", path: "/streams/%zz" });
-    expect(parseRoute("#/streams/a?view=nonsense&from=-1")).toEqual({ page: "stream", name: "/a", view: "records", from: null });
+    expect(parseRoute("#/streams/a?view=nonsense&from=-1&segment=x")).toEqual({
+      page: "stream",
+      name: "/a",
+      segment: null,
+      view: null,
+      from: null,
+    });
     expect(["12", " 7 ", "", "-1", "1e3", "0x1", "12345678901234567890"].map(parseOffset)).toEqual([12, 7, null, null, null, null, null]);
   });
 });

@@ -7,7 +7,7 @@ const { readEvents } = await import(join(import.meta.dir, "../../public/app/even
 
 const TEXT = ": hello\n\nevent: data\nid: 1\ndata:[1,\ndata: 2]\n\nevent: control\ndata: ä\n\n\n\ndata:last\n\nevent: cut";
 const EVENTS = [
-  { event: "data", data: "[1,\n2]" },
+  { event: "data", data: "[1,\n2]", id: "1" },
   { event: "control", data: "ä" },
   { event: "message", data: "last" },
 ];

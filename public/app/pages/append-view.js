@@ -26,6 +26,10 @@ export async function showAppendView(container, { name, stream, signal }) {
   const note = element("p", { class: "hint" });
   let mode = "one";
   let isSending = false;
+  const keyHint =
+    head.topicKind === null
+      ? "Stored with each record; the server does not interpret it"
+      : "Records with the same key stay in order; without one they go to any segment";
   const form = element(
     "form",
     { class: "panel form-panel" },
@@ -35,7 +39,7 @@ export async function showAppendView(container, { name, stream, signal }) {
     }),
     field("Body", body),
     note,
-    field("Key (optional)", key, "Stored with each record; the server does not interpret it"),
+    field("Key (optional)", key, keyHint),
     problem,
     element("div", { class: "form-actions" }, button, done),
   );
@@ -44,7 +48,7 @@ export async function showAppendView(container, { name, stream, signal }) {
   const updateForm = () => {
     const isClosed = stream.head.isClosed;
     button.disabled = isClosed || isSending;
-    setText(note, isClosed ? "The stream is closed: nothing can be appended." : modeHint(mode, isJson, head.contentType));
+    setText(note, isClosed ? `The ${stream.noun} is closed: nothing can be appended.` : modeHint(mode, isJson, head.contentType));
   };
   stream.listen(updateForm, signal);
   updateForm();
@@ -63,9 +67,11 @@ export async function showAppendView(container, { name, stream, signal }) {
     isSending = true;
     updateForm();
     try {
-      const from = await appendRecords(name, records);
+      const { segment, from } = await appendRecords(name, records);
       const count = formatNumberOf(records.length, "record");
-      const where = from === null ? [] : [" at ", element("a", { href: streamHref(name, { from }) }, `offset ${formatCount(from)}`)];
+      const part = segment === null ? "" : ` of ${head.topicKind === "elastic" ? "segment" : "partition"} ${segment}`;
+      const where =
+        from === null ? [] : [" at ", element("a", { href: streamHref(name, { segment, from }) }, `offset ${formatCount(from)}${part}`)];
       done.replaceChildren(`${count} durable`, ...where);
       showToast(`Appended ${count} to ${name}`);
       body.value = "";

@@ -17,12 +17,12 @@ export function makeBusiestStreams() {
   return { node: panel.node, show };
 }
 
-function streamRow({ name, nodeId, appendRecordsPerSec, appendBytesPerSec }) {
+function streamRow({ name, topic, nodeId, appendRecordsPerSec, appendBytesPerSec }) {
   const numbers = [String(nodeId ?? NO_VALUE), formatCompact(appendRecordsPerSec), formatBytes(appendBytesPerSec)];
   return element(
     "tr",
     {},
-    element("th", { scope: "row", class: "mono" }, element("a", { href: streamHref(name) }, name)),
+    element("th", { scope: "row", class: "mono" }, element("a", { href: streamHref(topic?.name ?? name) }, name)),
     numbers.map((text) => element("td", { class: "number" }, text)),
   );
 }

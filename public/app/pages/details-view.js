@@ -22,7 +22,8 @@ function waiting(problem) {
 function panels(name, inspection) {
   return [
     panel("Stream", definitionList(streamProperties(inspection))),
-    panel("Forks", forkTree(name, inspection)),
+    // Topics have no forks.
+    ...(inspection.topic ? [] : [panel("Forks", forkTree(name, inspection))]),
     producers(inspection),
     objects(inspection),
   ];
@@ -38,12 +39,12 @@ function streamProperties(inspection) {
     ["In data objects", `up to offset ${formatCount(inspection.endOffset)}`],
     ["Live readers", serving === null ? NO_VALUE : formatCount(serving.liveReads)],
     ["Expires", expiry(deadlineMs ?? expiresAtMs, inspection.ttlSeconds)],
-    ["Retention", retention(inspection)],
+    ["Retention", formatRetention(inspection)],
     ["Transfer", pendingTransfer === null ? "none pending" : `to node ${pendingTransfer.toNode}`],
   ];
 }
 
-function retention({ retentionMs, retentionBytes }) {
+export function formatRetention({ retentionMs, retentionBytes }) {
   const limits = [
     retentionMs === null ? [] : formatDuration(retentionMs),
     retentionBytes === null ? [] : formatBytes(retentionBytes),
@@ -111,11 +112,11 @@ function objects({ objects: { coveringCount, isComplete, items } }) {
   return panel("Data objects", [table("Data objects", ["Object", "Level", "Offsets", "Object size"], rows), truncationNote], "wide");
 }
 
-function panel(title, content, width = null) {
+export function panel(title, content, width = null) {
   return element("section", { class: width === null ? "panel" : `panel ${width}` }, element("h2", {}, title), content);
 }
 
-function definitionList(rows) {
+export function definitionList(rows) {
   return element(
     "dl",
     { class: "facts" },

@@ -1,6 +1,7 @@
 /** The Live tail tab. It keeps the last few hundred records on the page; older ones remain in the stream. */
 import { choiceRow, element, setState, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
+import { StreamCursor, TopicCursor } from "../live-cursors.js";
 import { LiveTail } from "../live-tail.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordRow } from "../record-row.js";
@@ -19,11 +20,11 @@ const STATES = {
   waiting: ["bad", "Interrupted, retrying"],
   paused: ["quiet", "Paused"],
   hidden: ["quiet", "Paused while hidden"],
-  closed: ["quiet", "The stream is closed; no more records will arrive"],
-  gone: ["bad", "The stream no longer exists"],
+  closed: ["quiet", "The {noun} is closed; no more records will arrive"],
+  gone: ["bad", "The {noun} no longer exists"],
 };
 
-export async function showLiveView(container, { name, stream, signal }) {
+export async function showLiveView(container, { name, segment, stream, signal }) {
   const state = element("span", { class: "live-state", role: "status" });
   const toggle = element("button", { type: "button", disabled: true }, "Pause");
   const clear = element("button", { type: "button", onclick: () => list.replaceChildren() }, "Clear");
@@ -48,7 +49,8 @@ export async function showLiveView(container, { name, stream, signal }) {
     element("div", { class: "list-foot" }, count),
   );
   const showState = (key, detail) => {
-    const [kind, text] = STATES[key];
+    const [kind, template] = STATES[key];
+    const text = template.replace("{noun}", stream.noun);
     setState(container, kind);
     setText(state, detail === "" ? text : `${text}: ${detail}`);
     container.dataset.live = key;
@@ -66,12 +68,12 @@ export async function showLiveView(container, { name, stream, signal }) {
       for (const row of list.querySelectorAll(".record")) row.showAs(chosen);
     }),
   );
-  const rows = makeRows({ list, scroller, count, makeRow: (record) => recordRow(record, { name, mode, truncate: true }), signal });
+  const rows = makeRows({ list, scroller, count, makeRow: (record) => recordRow(record, { name, segment, mode, truncate: true }), signal });
+  const from = Math.max(head.startOffset, head.nextOffset - RECORDS_BEFORE);
   const tail = new LiveTail({
-    name,
-    from: Math.max(head.startOffset, head.nextOffset - RECORDS_BEFORE),
+    cursor: head.topicKind === null ? new StreamCursor(name, segment, from) : new TopicCursor(name, RECORDS_BEFORE),
     onRecords: (records) => rows.add(records),
-    onGap: (from, to) => rows.addGap(gapRow(name, from, to)),
+    onGap: (gap) => rows.addGap(gapRow(name, segment, gap)),
     onState: showState,
     signal,
   });
@@ -79,13 +81,14 @@ export async function showLiveView(container, { name, stream, signal }) {
   tail.start();
 }
 
-function gapRow(name, from, to) {
+function gapRow(name, segment, { from, to }) {
+  if (to === null) return element("p", { class: "gap-row" }, "Records were trimmed before they could be shown");
   const isNew = to < from;
   return element(
     "p",
     { class: "gap-row" },
     isNew ? "The stream was deleted and recreated; " : `Offsets ${formatCount(from)} to ${formatCount(to - 1)} were trimmed; `,
-    element("a", { href: streamHref(name, { from: to }) }, `continuing at ${formatCount(to)}`),
+    element("a", { href: streamHref(name, { segment, from: to }) }, `continuing at ${formatCount(to)}`),
   );
 }
 

@@ -136,7 +136,7 @@ const STATS = [
   ["Cluster", ({ cluster }) => cluster && { value: cluster.clusterId, note: "cluster id" }],
   ["Node", ({ cluster }) => cluster && { value: String(cluster.nodeId), note: "node id" }],
   ["Applied index", ({ cluster }) => cluster && { value: formatCount(cluster.appliedIndex), note: "of the command log" }],
-  ["Streams", ({ cluster, activity }) => cluster && { value: formatCount(cluster.streamCount), note: openNote(activity) }],
+  ["Streams", ({ cluster, activity }) => cluster && { value: formatCount(cluster.streamCount), note: streamsNote(cluster, activity) }],
   ["Objects", ({ cluster }) => cluster && { value: formatCount(cluster.objectCount), note: objectNote(cluster) }],
   ["Maintenance", ({ cluster }) => cluster && { value: leaseRole(cluster.leaseHolder), note: "this node's lease role" }],
   [
@@ -152,7 +152,8 @@ const STATS = [
   ["Record cache", ({ activity }) => activity && cacheTile(activity.caches.log)],
 ];
 
-function openNote(activity) {
+function streamsNote({ topicCount, segmentCount }, activity) {
+  if (topicCount > 0) return `${formatCount(segmentCount)} of them in ${formatNumberOf(topicCount, "topic")}`;
   return activity === null ? "\u00a0" : `${formatCount(activity.streams.open)} in use here`;
 }
 

@@ -10,13 +10,13 @@ import { readRecords } from "../streams-api.js";
 const PAGE_RECORDS = 50;
 const PAGE_BYTES = 1024 * 1024;
 
-export async function showRecordsView(container, { name, from, stream, signal, navigate }) {
+export async function showRecordsView(container, { name, segment, from, stream, signal, navigate }) {
   const offset = element("input", { type: "text", inputmode: "numeric", class: "offset-input", autocomplete: "off" });
   const status = element("p", { class: "list-status", role: "status" }, "Reading…");
   const list = element("div", { class: "records" });
   const empty = element("div", { class: "empty", hidden: true });
   const expand = element("button", { type: "button", disabled: true }, "Expand all");
-  const pager = makePager((to) => navigate(streamHref(name, { from: to })));
+  const pager = makePager((to) => navigate(streamHref(name, { segment, from: to })));
   const goForm = element("form", { class: "go-form" }, field("From offset", offset), element("button", { type: "submit" }, "Go"));
   let mode = "text";
   let page = null;
@@ -33,7 +33,7 @@ export async function showRecordsView(container, { name, from, stream, signal, n
     event.preventDefault();
     const wanted = parseOffset(offset.value);
     if (wanted === null) setText(status, `Invalid offset "${offset.value}": enter a whole number, 0 or greater`);
-    else navigate(streamHref(name, { from: wanted }));
+    else navigate(streamHref(name, { segment, from: wanted }));
   });
   expand.addEventListener("click", () => {
     const isOpening = [...list.children].some((row) => !row.open);
@@ -54,11 +54,11 @@ export async function showRecordsView(container, { name, from, stream, signal, n
   offset.value = String(start);
 
   const showPage = () => {
-    list.replaceChildren(...page.records.map((record) => recordRow(record, { name, mode })));
+    list.replaceChildren(...page.records.map((record) => recordRow(record, { name, segment, mode })));
     const isEmpty = page.records.length === 0;
     empty.hidden = !isEmpty;
     expand.disabled = isEmpty;
-    if (isEmpty) empty.replaceChildren(...emptyState(name, stream.head));
+    if (isEmpty) empty.replaceChildren(...emptyState(name, segment, stream.head));
     showFooter();
   };
   const showFooter = () => {
@@ -71,7 +71,7 @@ export async function showRecordsView(container, { name, from, stream, signal, n
   const load = async () => {
     isLoading = true;
     try {
-      page = await readRecords({ name, from: start, count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
+      page = await readRecords({ name, segment, from: start, count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
       delete status.dataset.state;
       showPage();
     } catch (error) {
@@ -99,7 +99,7 @@ export async function showRecordsView(container, { name, from, stream, signal, n
   await load();
 }
 
-function emptyState(name, { nextOffset, isClosed }) {
+function emptyState(name, segment, { nextOffset, isClosed }) {
   if (nextOffset > 0)
     return [element("h2", {}, "No records here"), element("p", {}, "The stream ends at this offset, or was trimmed up to it.")];
   if (isClosed) return [element("h2", {}, "Empty and closed"), element("p", {}, "This stream was closed before anything was appended.")];
@@ -111,7 +111,7 @@ function emptyState(name, { nextOffset, isClosed }) {
       {},
       element("a", { href: streamHref(name, { view: "append" }) }, "Append a record"),
       " · ",
-      element("a", { href: streamHref(name, { view: "live" }) }, "Live tail"),
+      element("a", { href: streamHref(name, { segment, view: "live" }) }, "Live tail"),
     ),
   ];
 }

@@ -5,11 +5,12 @@ import { formatCount } from "../format.js";
 import { parseOffset, streamsHref } from "../routes.js";
 import { closeStream, deleteStream, trimStream } from "../streams-api.js";
 
-export function openCloseDialog(name, stream) {
+export function openCloseDialog(name, stream, noun = "stream") {
   confirmByName({
-    title: "Close this stream",
+    title: `Close this ${noun}`,
     name,
-    consequence: "No more records can be appended. Existing records stay readable. A closed stream cannot be reopened.",
+    noun,
+    consequence: `No more records can be appended. Existing records stay readable. A closed ${noun} cannot be reopened.`,
     submitLabel: "Close permanently",
     submit: async () => {
       await closeStream(name);
@@ -20,12 +21,14 @@ export function openCloseDialog(name, stream) {
 }
 
 export function openTrimDialog(name, stream) {
+  const { segment, noun } = stream;
   const offset = element("input", { type: "text", inputmode: "numeric", autocomplete: "off" });
   offset.value = String(stream.head.startOffset);
   const { startOffset, nextOffset } = stream.head;
   confirmByName({
-    title: "Trim this stream",
+    title: `Trim this ${noun}`,
     name,
+    noun: segment === null ? "stream" : "topic",
     consequence: "All records before this offset are permanently deleted.",
     fields: [
       field(
@@ -37,18 +40,19 @@ export function openTrimDialog(name, stream) {
     submitLabel: "Trim",
     isReady: () => parseOffset(offset.value) !== null,
     submit: async () => {
-      const first = await trimStream(name, parseOffset(offset.value));
-      showToast(`The first offset of ${name} is ${formatCount(first)}`);
+      const first = await trimStream(name, segment, parseOffset(offset.value));
+      showToast(`The first offset of ${segment === null ? name : `${noun} ${segment}`} is ${formatCount(first)}`);
       await stream.refreshAll();
     },
   });
 }
 
-export function openDeleteDialog(name, navigate) {
+export function openDeleteDialog(name, navigate, noun = "stream") {
   confirmByName({
-    title: "Delete this stream",
+    title: `Delete this ${noun}`,
     name,
-    consequence: "The stream and all its records are permanently deleted. Its name can be reused immediately.",
+    noun,
+    consequence: `The ${noun} and all its records are permanently deleted. Its name can be reused immediately.`,
     submitLabel: "Delete permanently",
     submit: async () => {
       await deleteStream(name);

@@ -1,13 +1,14 @@
-/** The page for one stream: its stats and the Records, Live tail, Append and Details tabs. */
+/** The page for one stream, or one segment of a topic: its stats and the Records, Live tail, Append and Details tabs. */
 import { openCreateDialog } from "../create-dialog.js";
-import { element, renderWhenChanged, setState, setText } from "../dom.js";
-import { formatCount, formatTtl, NO_VALUE } from "../format.js";
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatCount, NO_VALUE } from "../format.js";
 import { errorMessage, RequestError } from "../requests.js";
-import { STREAM_VIEWS, streamHref, streamsHref } from "../routes.js";
+import { streamHref, streamsHref } from "../routes.js";
 import { headOfStream, inspectStream } from "../streams-api.js";
 import { showAppendView } from "./append-view.js";
 import { showDetailsView } from "./details-view.js";
 import { showLiveView } from "./live-view.js";
+import { headTags, markTabs, pageHead, statTile } from "./page-parts.js";
 import { showRecordsView } from "./records-view.js";
 import { openCloseDialog, openDeleteDialog, openTrimDialog } from "./stream-actions.js";
 
@@ -16,15 +17,22 @@ const LABELS = { records: "Records", live: "Live tail", append: "Append", detail
 /** An inspection may read the object store, so it runs only on every third poll. */
 const INSPECT_EVERY = 3;
 
-export function showStream(root, route, { feed, signal, navigate }) {
-  const stream = new StreamFeed(route.name);
-  const parts = makeLayout(route.name, stream, navigate);
+/** Calls `onTopic` with the head if the name turns out to be a whole topic's. */
+export function showStream(root, route, { feed, signal, navigate, onTopic }) {
+  const { name, segment } = route;
+  const stream = new StreamFeed(name, segment, onTopic);
+  // Records are appended to a topic, not to one of its segments.
+  const links = Object.entries(LABELS)
+    .filter(([view]) => view !== "append" || segment === null)
+    .map(([view, label]) => ({ view, label, href: streamHref(name, { segment, view: view === "records" ? null : view }) }));
+  const parts = makeLayout(name, stream, navigate);
   root.append(parts.head, parts.missing, parts.present);
 
   let viewAbort = null;
   let shown = null;
-  const update = (wanted) => {
-    markTabs(parts.tabs, route.name, wanted.view);
+  const update = ({ view, from }) => {
+    const wanted = { view: links.some((link) => link.view === view) ? view : "records", from };
+    markTabs(parts.tabs, links, wanted.view);
     if (wanted.view !== shown?.view || wanted.from !== shown.from) showView(wanted);
   };
   const showView = (wanted) => {
@@ -34,7 +42,7 @@ export function showStream(root, route, { feed, signal, navigate }) {
     viewAbort = new AbortController();
     const container = element("div", { class: "view" });
     parts.view.replaceChildren(container);
-    VIEWS[view](container, { name: route.name, from, stream, signal: viewAbort.signal, navigate });
+    VIEWS[view](container, { name, segment, from, stream, signal: viewAbort.signal, navigate });
   };
   signal.addEventListener("abort", () => {
     viewAbort?.abort();
@@ -51,7 +59,7 @@ export function showStream(root, route, { feed, signal, navigate }) {
   }, signal);
   void stream.refresh();
   update(route);
-  return { title: route.name, update };
+  return { update };
 }
 
 /** The stream's state, refreshed on each poll of the node feed. */
@@ -75,9 +83,18 @@ class StreamFeed {
   #inFlight = new Set();
   #abort = new AbortController();
   #known = Promise.withResolvers();
+  #onTopic;
 
-  constructor(name) {
+  constructor(name, segment, onTopic) {
     this.name = name;
+    this.segment = segment;
+    this.#onTopic = onTopic;
+  }
+
+  /** What the page shows. */
+  get noun() {
+    if (this.segment === null) return "stream";
+    return this.head?.isPartition ? "partition" : "segment";
   }
 
   /** Waits for the first HEAD response, then returns the latest one. */
@@ -122,11 +139,15 @@ class StreamFeed {
 
   async #readHead(signal) {
     try {
-      this.head = await headOfStream(this.name, signal);
+      const head = await headOfStream(this.name, this.segment, signal);
+      if (head.topicKind !== null && !signal.aborted) return this.#onTopic(head);
+      this.head = head;
       this.isMissing = false;
       this.#known.resolve();
     } catch (error) {
-      this.isMissing = error instanceof RequestError && error.status === 404;
+      // A removed segment gets 410, and a segment of a plain stream 400.
+      const statuses = this.segment === null ? [404] : [400, 404, 410];
+      this.isMissing = error instanceof RequestError && statuses.includes(error.status);
       // A stream recreated under this name would be a different stream.
       if (this.isMissing) {
         this.inspection = null;
@@ -138,13 +159,13 @@ class StreamFeed {
 
   async #inspect(signal) {
     this.#pollsToSkip = INSPECT_EVERY - 1;
-    this.inspection = await inspectStream(this.name, signal);
+    this.inspection = await inspectStream(this.name, this.segment, signal);
     const streamId = this.inspection?.streamId ?? this.#streamId;
     const isRecreated = this.#streamId !== null && streamId !== this.#streamId;
     // The head may have been read before the stream was recreated.
     if (isRecreated) await this.#readHead(signal);
     this.#streamId = streamId;
-    if (isRecreated) this.onRecreated();
+    if (isRecreated && !signal.aborted) this.onRecreated();
   }
 
   /** Refreshes both the head and the inspection, after a user action. */
@@ -163,28 +184,17 @@ function makeLayout(name, stream, navigate) {
     trim: element("button", { type: "button", onclick: () => openTrimDialog(name, stream) }, "Trim"),
     delete: element("button", { type: "button", class: "danger-quiet", onclick: () => openDeleteDialog(name, navigate) }, "Delete"),
   };
-  const head = element(
-    "div",
-    { class: "page-head with-action" },
-    element(
-      "div",
-      { class: "stream-title" },
-      element("nav", { class: "crumbs", "aria-label": "Path" }, pathLinks(name)),
-      element("h1", { tabindex: "-1", class: "mono" }, name),
-      tags,
-    ),
-    element("div", { class: "acts" }, Object.values(actions)),
-  );
+  const { segment } = stream;
+  const subtitle = segment === null ? null : element("span", { class: "segment-title" }, `segment ${segment}`);
+  // A topic is closed and deleted as a whole.
+  const head = pageHead(name, subtitle, tags, segment === null ? Object.values(actions) : [actions.trim]);
   const tabs = element("nav", { class: "tabs", "aria-label": "Views of this stream" });
   const view = element("div");
   const present = element("div", {}, tiles, problem, tabs, view);
   const missing = element(
     "div",
     { class: "panel empty", hidden: true },
-    element("h2", {}, "Stream not found"),
-    element("p", {}, "It was never created, was deleted, or has expired."),
-    element("button", { type: "button", onclick: () => openCreateDialog(name, navigate) }, "Create it"),
-    element("a", { href: streamsHref() }, "All streams"),
+    segment === null ? missingStream(name, navigate) : missingSegment(name),
   );
   const show = ({ head: known, inspection, isMissing, problem: headProblem, inspectionProblem }) => {
     present.hidden = isMissing;
@@ -193,7 +203,8 @@ function makeLayout(name, stream, navigate) {
     actions.close.disabled ||= known?.isClosed === true;
     setText(problem, isMissing ? "" : (headProblem ?? inspectionProblem ?? ""));
     if (isMissing) return;
-    if (known !== null) renderWhenChanged(tags, known, () => headTags(known));
+    if (subtitle !== null) setText(subtitle, `${stream.noun} ${segment}`);
+    if (known !== null) renderWhenChanged(tags, known, () => [...headTags(known), ...childLinks(name, known)]);
     renderWhenChanged(tiles, [known, inspection], () => statTiles(known, inspection));
   };
   for (const button of Object.values(actions)) button.disabled = true;
@@ -201,27 +212,27 @@ function makeLayout(name, stream, navigate) {
   return { head, tabs, view, present, missing, show };
 }
 
-function pathLinks(name) {
-  const parts = name.split("/").slice(1, -1);
-  const links = [element("a", { href: streamsHref() }, "Streams")];
-  for (const [index, part] of parts.entries()) {
-    const prefix = `/${parts.slice(0, index + 1).join("/")}/`;
-    links.push(
-      element("span", { "aria-hidden": "true" }, "/"),
-      element("a", { href: streamsHref({ prefix }) }, part === "" ? "(empty)" : part),
-    );
-  }
-  return links;
+function missingStream(name, navigate) {
+  return [
+    element("h2", {}, "Stream not found"),
+    element("p", {}, "It was never created, was deleted, or has expired."),
+    element("button", { type: "button", onclick: () => openCreateDialog(name, navigate) }, "Create it"),
+    element("a", { href: streamsHref() }, "All streams"),
+  ];
 }
 
-function headTags({ isClosed, contentType, ttlSeconds, expiresAt }) {
-  const lifetime =
-    ttlSeconds !== null ? `expires ${formatTtl(ttlSeconds)} after its last use` : expiresAt !== null ? `expires ${expiresAt}` : null;
+function missingSegment(name) {
   return [
-    element("span", { class: "tag", "data-state": isClosed ? "quiet" : "good" }, isClosed ? "closed" : "open"),
-    element("span", { class: "tag mono" }, contentType === "" ? "no content type" : contentType),
-    lifetime === null ? null : element("span", { class: "tag", "data-state": "warn" }, lifetime),
-  ].filter((tag) => tag !== null);
+    element("h2", {}, "Segment not found"),
+    element("p", {}, "It never existed, was removed after its last record was trimmed, or its topic was deleted."),
+    element("a", { href: streamHref(name) }, "Show the topic"),
+  ];
+}
+
+function childLinks(name, { nextSegments }) {
+  return nextSegments.map((segment) =>
+    element("a", { class: "tag", "data-state": "topic", href: streamHref(name, { segment }) }, `continues in segment ${segment}`),
+  );
 }
 
 function statTiles(head, inspection) {
@@ -232,26 +243,10 @@ function statTiles(head, inspection) {
     ["Objects", inspection === null ? NO_VALUE : objectCount(inspection.objects)],
     ["Producers", formatCount(inspection?.serving?.producers.count)],
   ];
-  return rows.map(([label, value]) =>
-    element("div", { class: "panel tile" }, element("h2", {}, label), element("p", { class: "tile-value" }, value)),
-  );
+  return rows.map(([label, value]) => statTile(label, value));
 }
 
 /** The node returns only the newest objects, so the count may be a lower bound. */
 export function objectCount({ isComplete, items }) {
   return `${formatCount(items.length)}${isComplete ? "" : "+"}`;
-}
-
-function markTabs(tabs, name, shown) {
-  const links = STREAM_VIEWS.map((view) => {
-    const link = element("a", { href: streamHref(name, view === "records" ? {} : { view }) }, LABELS[view]);
-    if (view === shown) link.setAttribute("aria-current", "page");
-    return link;
-  });
-  if (tabs.children.length === 0) tabs.append(...links);
-  for (const [index, view] of STREAM_VIEWS.entries()) {
-    if (view === shown) tabs.children[index].setAttribute("aria-current", "page");
-    else tabs.children[index].removeAttribute("aria-current");
-  }
-  setState(tabs, shown);
 }

@@ -4,7 +4,7 @@
  */
 import { openCreateDialog } from "../create-dialog.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatCount, formatTtl, NO_VALUE } from "../format.js";
+import { formatCount, formatNumberOf, formatTtl, NO_VALUE } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { streamHref, streamsHref } from "../routes.js";
 import { listStreams } from "../streams-api.js";
@@ -140,14 +140,14 @@ function streamRow(item) {
   return element(
     "tr",
     {},
-    element("th", { scope: "row" }, element("a", { class: "stream-name mono", href: streamHref(name) }, name)),
+    element("th", { scope: "row" }, element("a", { class: "stream-name mono", href: streamHref(name) }, name), topicTag(item)),
     element("td", { class: "mono", "data-cell": "type" }, contentType),
     element(
       "td",
       {
         class: "number",
         "data-cell": records === NO_VALUE ? "unknown" : "records",
-        title: records === NO_VALUE ? "shown once the stream is in use" : null,
+        title: records === NO_VALUE ? "shown for a plain stream once it is in use" : null,
       },
       records,
     ),
@@ -158,6 +158,12 @@ function streamRow(item) {
       element("span", { class: "tag", "data-state": closed ? "quiet" : "good" }, closed ? "closed" : "open"),
     ),
   );
+}
+
+function topicTag({ partitions, max_segments: maxSegments }) {
+  const isElastic = maxSegments !== undefined;
+  if (!isElastic && partitions === 1) return null;
+  return element("span", { class: "tag", "data-state": "topic" }, formatNumberOf(partitions, isElastic ? "segment" : "partition"));
 }
 
 /** Builds breadcrumbs: `/a/b` links to `/` and `/a/`. */

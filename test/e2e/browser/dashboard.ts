@@ -8,7 +8,8 @@ import { join } from "node:path";
 import type { Browser, BrowserContext, BrowserContextOptions, Page } from "playwright-core";
 import { launchChromium } from "../../support/chromium.ts";
 import { eventually } from "../cluster/eventually.ts";
-import { EXECUTABLE, freePorts, type NodeOptions, NodeProcess, type Ports } from "../cluster/node-process.ts";
+import { freePorts, type NodeOptions, NodeProcess, type Ports } from "../cluster/node-process.ts";
+import { program } from "../cluster/test-node.ts";
 
 /** The default timeout for waits, generous enough for a busy machine. */
 const WAIT_MS_MAX = 20_000;
@@ -50,7 +51,7 @@ export class Dashboard implements AsyncDisposable {
     const ports = await freePorts();
     const browser = await launchChromium();
     if (browser === null) throw new Error("Chromium is not installed");
-    const options = { program: EXECUTABLE, dataDirectory: join(directory, "data"), ports, logPath: join(directory, "log"), ...given };
+    const options = { program, dataDirectory: join(directory, "data"), ports, logPath: join(directory, "log"), ...given };
     return new Dashboard(ports, browser, directory, options, await NodeProcess.start(options));
   }
 

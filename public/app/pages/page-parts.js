@@ -1,0 +1,61 @@
+/** What the pages of a stream and of a topic share: the heading, tags, tiles and tabs. */
+import { element, setState } from "../dom.js";
+import { formatTtl } from "../format.js";
+import { streamHref, streamsHref } from "../routes.js";
+
+/** `subtitle` names the segment if the page shows one, and is otherwise null. */
+export function pageHead(name, subtitle, tags, buttons) {
+  const title = subtitle === null ? [name] : [element("a", { href: streamHref(name) }, name), " ", subtitle];
+  return element(
+    "div",
+    { class: "page-head with-action" },
+    element(
+      "div",
+      { class: "stream-title" },
+      element("nav", { class: "crumbs", "aria-label": "Path" }, pathLinks(name)),
+      element("h1", { tabindex: "-1", class: "mono" }, title),
+      tags,
+    ),
+    element("div", { class: "acts" }, buttons),
+  );
+}
+
+function pathLinks(name) {
+  const parts = name.split("/").slice(1, -1);
+  const links = [element("a", { href: streamsHref() }, "Streams")];
+  for (const [index, part] of parts.entries()) {
+    const prefix = `/${parts.slice(0, index + 1).join("/")}/`;
+    links.push(
+      element("span", { "aria-hidden": "true" }, "/"),
+      element("a", { href: streamsHref({ prefix }) }, part === "" ? "(empty)" : part),
+    );
+  }
+  return links;
+}
+
+export function headTags({ isClosed, contentType, ttlSeconds, expiresAt, topicKind, segmentRange, nextSegments }) {
+  const lifetime =
+    ttlSeconds !== null ? `expires ${formatTtl(ttlSeconds)} after its last use` : expiresAt !== null ? `expires ${expiresAt}` : null;
+  const state = nextSegments.length > 0 ? "sealed" : isClosed ? "closed" : "open";
+  const limits = segmentRange === null ? "" : `, ${segmentRange} segments`;
+  return [
+    element("span", { class: "tag", "data-state": isClosed ? "quiet" : "good" }, state),
+    topicKind === null ? null : element("span", { class: "tag", "data-state": "topic" }, `${topicKind} topic${limits}`),
+    element("span", { class: "tag mono" }, contentType === "" ? "no content type" : contentType),
+    lifetime === null ? null : element("span", { class: "tag", "data-state": "warn" }, lifetime),
+  ].filter((tag) => tag !== null);
+}
+
+export function statTile(label, value) {
+  return element("div", { class: "panel tile" }, element("h2", {}, label), element("p", { class: "tile-value" }, value));
+}
+
+/** Each of `links` is `{ view, label, href }`. */
+export function markTabs(tabs, links, shown) {
+  if (tabs.children.length === 0) tabs.append(...links.map(({ label, href }) => element("a", { href }, label)));
+  for (const [index, { view }] of links.entries()) {
+    if (view === shown) tabs.children[index].setAttribute("aria-current", "page");
+    else tabs.children[index].removeAttribute("aria-current");
+  }
+  setState(tabs, shown);
+}

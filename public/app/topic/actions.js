@@ -1,0 +1,95 @@
+/** Dialogs for the actions that concern a topic's segments: split, merge, growth and trim. */
+import { confirmByName, openDialog, showToast } from "../dialogs.js";
+import { element, field, setText } from "../dom.js";
+import { formatCount } from "../format.js";
+import { errorMessage } from "../requests.js";
+import { parseOffset } from "../routes.js";
+import { headOfStream, PARTITIONS_MAX, trimStream } from "../streams-api.js";
+import { growTopic, reshapeTopic } from "./api.js";
+import { nounOf } from "./layout.js";
+
+export function openSplitDialog(topic, id) {
+  openDialog({
+    title: `Split segment ${id}`,
+    content: element(
+      "p",
+      {},
+      "Two new segments each take about half of its recent load. Its records stay readable, and each key stays in order.",
+    ),
+    submitLabel: "Split",
+    submit: async () => showToast(`Split segment ${id} into ${await reshape(topic, { split: id }, id)}`),
+  });
+}
+
+export function openMergeDialog(topic, ids) {
+  const both = `segments ${ids.join(" and ")}`;
+  openDialog({
+    title: `Merge ${both}`,
+    content: element("p", {}, "One new segment takes both key ranges. Their records stay readable, and each key stays in order."),
+    submitLabel: "Merge",
+    submit: async () => showToast(`Merged ${both} into ${await reshape(topic, { merge: ids }, ids[0])}`),
+  });
+}
+
+/** Returns the ids of the new segments as text. */
+async function reshape(topic, change, parentId) {
+  const { decisions } = await reshapeTopic(topic.name, change);
+  await topic.refreshAll();
+  return decisions.find(({ segments }) => segments.includes(parentId))?.children.join(" and ") ?? "new segments";
+}
+
+export function openGrowDialog(topic) {
+  const { name, layout } = topic;
+  const least = layout.segments.length + 1;
+  const count = element("input", { type: "number", min: least, max: PARTITIONS_MAX, step: "1", required: true, value: least });
+  confirmByName({
+    title: "Add partitions",
+    name,
+    noun: "topic",
+    consequence:
+      "Most keys move to another partition, so their new records are not ordered after their old ones. Partitions cannot be removed.",
+    fields: [field("Partitions", count, `The new total, from ${formatCount(least)} to ${formatCount(PARTITIONS_MAX)}`)],
+    submitLabel: "Add partitions",
+    isReady: () => count.validity.valid,
+    submit: async () => {
+      await growTopic(name, count.valueAsNumber);
+      showToast(`${name} has ${formatCount(count.valueAsNumber)} partitions`);
+      await topic.refreshAll();
+    },
+  });
+}
+
+/** Offsets belong to one segment, so the dialog asks for the segment and then shows its offsets. */
+export function openTopicTrimDialog(topic) {
+  const { name, layout } = topic;
+  const noun = nounOf(layout);
+  const options = layout.segments.map(({ id, state }) => element("option", { value: id }, state === "sealed" ? `${id} (sealed)` : `${id}`));
+  const segment = element("select", {}, options);
+  const offset = element("input", { type: "text", inputmode: "numeric", autocomplete: "off" });
+  const hint = element("span");
+  const showOffsets = async () => {
+    const { value } = segment;
+    setText(hint, "Reading its offsets…");
+    const text = await headOfStream(name, value).then(
+      ({ startOffset, nextOffset }) => `From ${formatCount(startOffset)} to ${formatCount(nextOffset)}, the offset of the next record`,
+      errorMessage,
+    );
+    if (segment.value === value) setText(hint, text);
+  };
+  segment.addEventListener("change", showOffsets);
+  void showOffsets();
+  confirmByName({
+    title: `Trim a ${noun}`,
+    name,
+    noun: "topic",
+    consequence: `All records of the ${noun} before this offset are permanently deleted.`,
+    fields: [field(noun === "segment" ? "Segment" : "Partition", segment), field("First offset to keep", offset, hint)],
+    submitLabel: "Trim",
+    isReady: () => parseOffset(offset.value) !== null,
+    submit: async () => {
+      const first = await trimStream(name, segment.value, parseOffset(offset.value));
+      showToast(`The first offset of ${noun} ${segment.value} is ${formatCount(first)}`);
+      await topic.refreshAll();
+    },
+  });
+}

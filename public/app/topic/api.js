@@ -1,0 +1,41 @@
+/** The dashboard's calls that concern a whole topic. */
+import { sendForJson } from "../requests.js";
+import { encodeName } from "../routes.js";
+import { streamPath, WRITE_TIMEOUT_MS } from "../streams-api.js";
+
+/** The node waits up to 30 s for another change of the same segments, and as long again for this one. */
+const RESHAPE_TIMEOUT_MS = 65_000;
+const JSON_HEADERS = { "content-type": "application/json" };
+
+const layoutPath = (name) => `/pico/_sys/topics${encodeName(name)}`;
+const configPath = (name) => `/pico/_streams${encodeName(name)}`;
+
+export async function readLayout(name, signal) {
+  return (await sendForJson(layoutPath(name), { signal })).value;
+}
+
+export async function readConfig(name, signal) {
+  return (await sendForJson(configPath(name), { signal })).value;
+}
+
+/** `change` is `{ split: id }` or `{ merge: [id, id] }`. Returns the new layout. */
+export async function reshapeTopic(name, change) {
+  const request = { method: "POST", headers: JSON_HEADERS, body: JSON.stringify(change), timeoutMs: RESHAPE_TIMEOUT_MS };
+  return (await sendForJson(layoutPath(name), request)).value;
+}
+
+export async function growTopic(name, partitions) {
+  const body = JSON.stringify({ partitions });
+  await sendForJson(configPath(name), { method: "PATCH", headers: JSON_HEADERS, body, timeoutMs: WRITE_TIMEOUT_MS });
+}
+
+/** Returns a page as `{ records, position, isUpToDate, isClosed }`. `start` is `{ seq: 0 }`, `{ last }` or `{ position }`. */
+export async function readTopic({ name, start, count, bytes, signal }) {
+  const { value, headers } = await sendForJson(streamPath(name, { ...start, count, bytes }), { signal, timeoutMs: WRITE_TIMEOUT_MS });
+  return {
+    records: value,
+    position: headers.get("pico-position"),
+    isUpToDate: headers.get("pico-up-to-date") === "true",
+    isClosed: headers.get("pico-closed") === "true",
+  };
+}

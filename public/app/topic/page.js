@@ -1,0 +1,99 @@
+/** The page for one topic: its stats, and the Segments or Partitions, Records, Live tail, Append and Details tabs. */
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatBytes, formatCompact, formatCount } from "../format.js";
+import { showAppendView } from "../pages/append-view.js";
+import { showLiveView } from "../pages/live-view.js";
+import { headTags, markTabs, pageHead, statTile } from "../pages/page-parts.js";
+import { openCloseDialog, openDeleteDialog } from "../pages/stream-actions.js";
+import { streamHref } from "../routes.js";
+import { openGrowDialog, openTopicTrimDialog } from "./actions.js";
+import { showTopicDetailsView } from "./details-view.js";
+import { TopicFeed } from "./feed.js";
+import { activeOf, totalLoad } from "./layout.js";
+import { showLayoutView } from "./layout-view.js";
+import { showTopicRecordsView } from "./records-view.js";
+
+const VIEWS = {
+  layout: showLayoutView,
+  records: showTopicRecordsView,
+  live: showLiveView,
+  append: showAppendView,
+  details: showTopicDetailsView,
+};
+
+/** `head` is the response that showed the name to be a topic's. Calls `onReplaced` when it no longer is this topic's. */
+export function showTopic(root, route, { feed, signal, navigate, head, onReplaced }) {
+  const { name } = route;
+  const isElastic = head.topicKind === "elastic";
+  const topic = new TopicFeed(name, signal, onReplaced);
+  const button = (label, onclick, className = null) =>
+    element("button", { type: "button", class: className, disabled: true, onclick }, label);
+  const grow = button("Add partitions", () => openGrowDialog(topic));
+  const close = button("Close", () => openCloseDialog(name, topic, "topic"));
+  const others = [
+    button("Trim", () => openTopicTrimDialog(topic)),
+    button("Delete", () => openDeleteDialog(name, navigate, "topic"), "danger-quiet"),
+  ];
+  const tags = element("p", { class: "tags" }, headTags(head));
+  const tiles = element("div", { class: "tiles small-tiles stream-tiles" }, statTiles(isElastic, null));
+  const problem = element("p", { class: "form-problem", role: "alert" });
+  const tabs = element("nav", { class: "tabs", "aria-label": "Views of this topic" });
+  const view = element("div");
+  root.append(pageHead(name, null, tags, [...(isElastic ? [] : [grow]), close, ...others]), element("div", {}, tiles, problem, tabs, view));
+
+  topic.listen(() => {
+    setText(problem, topic.problem ?? "");
+    if (topic.layout === null) return;
+    for (const action of [grow, close]) action.disabled = topic.head.isClosed;
+    for (const action of others) action.disabled = false;
+    renderWhenChanged(tags, topic.head, () => headTags(topic.head));
+    tiles.replaceChildren(...statTiles(isElastic, topic.layout));
+  }, signal);
+
+  const labels = {
+    layout: isElastic ? "Segments" : "Partitions",
+    records: "Records",
+    live: "Live tail",
+    append: "Append",
+    details: "Details",
+  };
+  const links = Object.entries(labels).map(([key, label]) => ({
+    view: key,
+    label,
+    href: streamHref(name, key === "layout" ? {} : { view: key }),
+  }));
+  let viewAbort = new AbortController();
+  let shown = null;
+  const update = (wanted) => {
+    const key = wanted.view ?? "layout";
+    markTabs(tabs, links, key);
+    if (key === shown) return;
+    shown = key;
+    viewAbort.abort();
+    viewAbort = new AbortController();
+    const container = element("div", { class: "view" });
+    view.replaceChildren(container);
+    void VIEWS[key](container, { name, segment: null, stream: topic, signal: viewAbort.signal });
+  };
+  signal.addEventListener("abort", () => viewAbort.abort(), { once: true });
+  feed.listen(() => {
+    if (feed.link === "live") void topic.refresh();
+  }, signal);
+  void topic.refresh();
+  update(route);
+  return { update };
+}
+
+function statTiles(isElastic, layout) {
+  const active = layout === null ? [] : activeOf(layout);
+  const count = (value) => formatCount(layout === null ? null : value);
+  const load = totalLoad(active);
+  const sealed = layout === null ? null : layout.segments.length - active.length + layout.omittedSegments;
+  return [
+    statTile(isElastic ? "Segments" : "Partitions", count(active.length)),
+    ...(isElastic ? [statTile("Sealed", count(sealed))] : []),
+    statTile("Nodes", count(new Set(active.flatMap(({ owner }) => owner ?? [])).size)),
+    statTile("Records/s", formatCompact(load?.recordsPerSec)),
+    statTile("Bytes/s", formatBytes(load?.bytesPerSec)),
+  ];
+}
