@@ -120,7 +120,7 @@ const processes: Stage = [
   program("1 GiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30", "--within", "20"], 6, 5),
-  program("broken variants", "test/simulation/variants.ts", [], 20, 12),
+  program("broken variants", "test/simulation/variants.ts", [], 26, 12),
   program("Durable Streams conformance on MinIO", "test/e2e/conformance/run.ts", ["--minio"], 332, 5),
   program("Durable Streams conformance on Postgres", "test/e2e/conformance/run.ts", ["--postgres"], 332, 5),
   // One per round, one for the final check of the directory, and one for the startup time.

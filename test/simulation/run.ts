@@ -1,16 +1,16 @@
 /**
  * Runs the simulator. `bun test/simulation/run.ts --seeds 200 --from 1` runs a range of seeds and `--seed 17` runs one.
- * `--verbose` prints every step, and `--cluster` simulates several nodes. Seeds are spread over one process per core. The last
- * line reports how many passed and failed.
+ * `--verbose` prints every step, and `--cluster` simulates several nodes. Some seeds have topics; with `--topics` all do.
+ * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { closeSuite } from "../support/test-report.ts";
 import { composeNodeFactory } from "./cluster/compose-node.ts";
-import { drawClusterOptions } from "./scenario/cluster-options.ts";
 import { requiredKinds, seedsForAllKinds } from "./scenario/kinds.ts";
-import { describeOptions, drawOptions, type SimulationOptions } from "./scenario/options.ts";
+import { describeOptions, type SimulationOptions } from "./scenario/options.ts";
+import { drawSeedOptions } from "./scenario/seed-options.ts";
 import { type RunResult, runSimulation } from "./simulation.ts";
 import { drawVariantOptions, findVariant } from "./variants/variants.ts";
 
@@ -47,6 +47,8 @@ interface Arguments {
   readonly variant: string | null;
   /** Simulate several nodes. */
   readonly isCluster: boolean;
+  /** Give every seed topics. */
+  readonly hasTopics: boolean;
   readonly jobs: number;
   readonly isVerbose: boolean;
   /** Set in a worker process, which runs every `jobs`th seed and prints one line of JSON per seed for its parent. */
@@ -76,6 +78,7 @@ function readArguments(argv: readonly string[]): Arguments {
       operations: { type: "string" },
       variant: { type: "string" },
       cluster: { type: "boolean", default: false },
+      topics: { type: "boolean", default: false },
       jobs: { type: "string", default: String(availableParallelism()) },
       verbose: { type: "boolean", default: false },
       worker: { type: "string" },
@@ -88,6 +91,7 @@ function readArguments(argv: readonly string[]): Arguments {
     operations: values.operations === undefined ? null : parseCount(values.operations, "--operations"),
     variant: values.variant ?? null,
     isCluster: values.cluster || (values.variant !== undefined && findVariant(values.variant).cluster !== undefined),
+    hasTopics: values.topics,
     jobs: Math.max(1, parseCount(values.jobs, "--jobs")),
     isVerbose: values.verbose,
     worker: values.worker === undefined ? null : parseCount(values.worker, "--worker"),
@@ -108,7 +112,7 @@ async function main(args: Arguments): Promise<number> {
 function optionsOf(seed: string, args: Arguments): SimulationOptions {
   const fixed = args.operations === null ? {} : { operations: args.operations };
   if (args.variant !== null) return drawVariantOptions(findVariant(args.variant), seed, fixed);
-  return args.isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
+  return drawSeedOptions(seed, args, fixed);
 }
 
 async function runSeed(seed: string, args: Arguments): Promise<SeedReport> {
@@ -196,11 +200,12 @@ async function runWorker(args: Arguments, worker: number, take: (result: SeedRep
 
 /** Runs every `jobs`th seed in one child process. Returns how many seeds reported a result. */
 async function runProcess(args: Arguments, take: (result: SeedReport) => void): Promise<number> {
-  const { seeds, from, operations, variant, isCluster, jobs } = args;
+  const { seeds, from, operations, variant, isCluster, hasTopics, jobs } = args;
   const flags = ["--seeds", String(seeds), "--from", String(from), "--jobs", String(jobs), "--worker", "0"];
   if (operations !== null) flags.push("--operations", String(operations));
   if (variant !== null) flags.push("--variant", variant);
   if (isCluster) flags.push("--cluster");
+  if (hasTopics) flags.push("--topics");
   const child = Bun.spawn([process.execPath, import.meta.path, ...flags], {
     env: { ...process.env, ...WORKER_ENVIRONMENT, BUN_JSC_useFTLJIT: seeds / jobs >= LAST_COMPILER_SEEDS_MIN ? "1" : "0" },
     stdout: "pipe",
@@ -226,7 +231,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
 }
 
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);

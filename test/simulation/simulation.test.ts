@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { composeNodeFactory } from "./cluster/compose-node.ts";
 import { drawClusterOptions } from "./scenario/cluster-options.ts";
 import { drawOptions } from "./scenario/options.ts";
+import { withTopics } from "./scenario/topic-options.ts";
 import { runSimulation } from "./simulation.ts";
 
 /** The real-time limit for a test. A run never waits, but the machine may be busy. */
@@ -9,7 +10,7 @@ const RUN_MS_MAX = 120_000;
 
 test.each([
   ["one node", drawOptions("repeat")],
-  ["several nodes", drawClusterOptions("repeat")],
+  ["several nodes and topics", withTopics(drawClusterOptions("repeat"))],
 ])(
   "the same seed gives the same trace with %s",
   async (_what, options) => {

@@ -18,9 +18,12 @@ import { restoreSnapshots } from "./cluster/hasten-snapshots.ts";
 import type { SimNode } from "./cluster/sim-node.ts";
 import { Model } from "./model/model.ts";
 import type { StreamIncarnation } from "./model/stream-history.ts";
+import { TopicHistory } from "./model/topics/topic-history.ts";
+import { TopicModel } from "./model/topics/topic-model.ts";
 import { createActors, drawPlans } from "./scenario/cast.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
+import { TopicScenario } from "./scenario/topic-scenario.ts";
 import { forbidRealWorld } from "./world/forbidden.ts";
 import { World } from "./world/world.ts";
 
@@ -105,6 +108,8 @@ class Run {
   readonly #model: Model;
   readonly #retention: RetentionChecker;
   readonly #stage: Stage;
+  /** Null in a run without topics. */
+  readonly #topics: TopicScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -114,20 +119,25 @@ class Run {
     this.#options = options;
     const cluster = new Cluster(world, options, (made) => (environment) => makeNode(made, options, this.#checker, environment));
     this.#cluster = cluster;
-    this.#checker = new LogChecker(world, cluster.database, cluster.bucket, CLUSTER_ID, cluster.databaseService);
+    const history = new TopicHistory(world, options.topics?.plans.map(({ name }) => name) ?? []);
+    const topicModel = new TopicModel(world, history);
+    this.#checker = new LogChecker(world, cluster.database, cluster.bucket, CLUSTER_ID, cluster.databaseService, history);
     // Any node serves a list from its own view, which can be very stale if the node is cut off from the database.
     const listLagMs = (): number => {
       if (options.cluster === null) return 0;
       return world.nowMs - this.#faultsEndedMs > QUIET_PERIOD_MS ? LIST_LAG_MS : Number.POSITIVE_INFINITY;
     };
     this.#model = new Model(world, this.#checker, listLagMs);
-    this.#retention = new RetentionChecker(world, this.#model);
-    this.#checker.onApplied = (command, { details }, atMs) => this.#retention.noteApplied(command, details.trimmedCount ?? 0, atMs);
+    this.#retention = new RetentionChecker(world, this.#model, topicModel);
+    this.#checker.onApplied = (command, { details }, atMs) => this.#retention.noteApplied(command, details, atMs);
     const ownership = new OwnershipChecker(world, this.#checker);
     const client = new Client(world, cluster, (response) => ownership.note(response));
     const requests = new Requests(world, client, this.#model);
     const plans = drawPlans(options, world.prng.branch("plans"));
     this.#stage = { world, model: this.#model, requests, plans, isOver: false, slowdown: 1, restMs: 0, rushAtMs: Number.NEGATIVE_INFINITY };
+    const topicDeps = { stage: this.#stage, cluster, client, model: topicModel, checker: this.#checker };
+    this.#topics = options.topics === null ? null : new TopicScenario(topicDeps, options.topics);
+    if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
   dispose(): void {
@@ -140,8 +150,11 @@ class Run {
     const { initialNodes } = this.#cluster;
     for (const node of initialNodes) node.run();
     this.#untilUp("the first start", initialNodes);
-    world.faultsOn = true;
-    const actors = createActors(this.#stage, this.#cluster, this.#checker, this.#options);
+    const steady = this.#options.topics?.steady ?? null;
+    const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
+    world.faultsOn = steady === null;
+    const streamActors = steady === null ? createActors(this.#stage, this.#cluster, this.#checker, this.#options) : [];
+    const actors = [...streamActors, ...(this.#topics?.createActors() ?? [])];
     this.#startLaggingPeer();
     let acting = actors.length;
     for (const actor of actors) {
@@ -158,6 +171,7 @@ class Run {
     const isEnough = (): boolean => {
       if (++calls % STEPS_PER_COUNT !== 0) return false;
       if (calls % STEPS_PER_COMPARISON === 0) this.#checkStates();
+      if (steady !== null) return world.nowMs >= steadyUntilMs;
       const surplus = operations() / this.#options.operations - 1;
       if (!this.#options.keepsPace) this.#stage.restMs = Math.max(0, surplus) * REST_MS;
       // Do not end the load during a pause: its effects on the other nodes only show under load.
@@ -165,6 +179,7 @@ class Run {
       return !isPaused && this.#stage.slowdown === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
     };
     world.runUntil(isEnough, MAIN_LIMIT_MS, "the main phase");
+    this.#topics?.checkLoad();
     this.#stage.isOver = true;
     world.faultsOn = false;
     this.#faultsEndedMs = world.nowMs;
@@ -182,7 +197,7 @@ class Run {
     if (this.#options.settling === "early") this.#settleStore();
     this.#stopLaggingPeer();
     if (this.#options.isMirrored && world.failure === null) {
-      loseDatabase({ stage: this.#stage, cluster: this.#cluster, checker: this.#checker, options: this.#options });
+      loseDatabase({ stage: this.#stage, cluster: this.#cluster, checker: this.#checker, options: this.#options, topics: this.#topics });
       for (const node of this.#cluster.nodes) node.run();
       this.#untilUp("a restore");
       this.#readBack("through a restored database");
@@ -226,6 +241,7 @@ class Run {
         if (page !== null) present.set(page.info.streamId, { startOffset: page.info.startOffset, nextOffset: page.info.nextOffset });
       }
       this.#model.checkFinal(present, how);
+      await this.#topics?.readBack(PAGE_TIMEOUT_MS);
       this.#checker.checkLiveObjects();
       checkInvariants(this.#checker.state);
       this.#checkStates();
@@ -302,10 +318,10 @@ class Run {
     this.#untilUp("a graceful stop");
   }
 
-  /** Checks that retention trims every stream once clients stop using it. */
+  /** Checks that retention trims every stream, and that pending work on topics completes, once the clients have stopped. */
   #checkRetained(): void {
     const world = this.#world;
-    const overdue = () => this.#retention.overdue(this.#checker.state);
+    const overdue = () => this.#retention.overdue(this.#checker.state) ?? this.#topics?.overdue() ?? null;
     if (world.failure !== null || overdue() === null) return;
     const endMs = world.nowMs + RETENTION_WAIT_MS;
     let calls = 0;

@@ -3,13 +3,16 @@
  * `InvariantError` that names the first violation.
  */
 import { assert } from "../../src/lib/assert.ts";
+import { HASH_SPACE } from "../../src/lib/key-hash.ts";
 import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
 import type { MetadataState } from "../../src/metadata/state/state.ts";
 import { encodeRowValue } from "../../src/metadata/state/state-format.ts";
 import { RowSum } from "../../src/metadata/state/state-hash.ts";
+import type { TopicEntry } from "../../src/metadata/state/topic-entries.ts";
 
 export function checkInvariants(state: MetadataState): void {
   checkStreams(state);
+  checkTopics(state);
   checkCounts(state);
   checkRegistrations(state);
   checkObjects(state);
@@ -21,19 +24,59 @@ function checkStreams(state: MetadataState): void {
   const listed = state.listStreams("", null, Number.MAX_SAFE_INTEGER);
   let visible = 0;
   for (const entry of state.streams()) {
-    if (!entry.isDeleted) visible += 1;
+    if (!entry.isDeleted && entry.segment === undefined) visible += 1;
+    if (entry.segment !== undefined) {
+      const { topicId, segmentId } = entry.segment;
+      const isIndexed = state.topics.byId(topicId) !== null && state.topics.segment(topicId, segmentId) === entry;
+      assert(isIndexed, `stream ${entry.streamId} is a segment of a known topic`);
+    }
     assert(entry.streamId < state.counters.nextStreamId, `stream ${entry.streamId} has a reserved id`);
     assert(state.streamByName(entry.name)?.streamId === entry.streamId, `the name of stream ${entry.streamId} is its own`);
     assert(entry.owner === null || state.registration(entry.owner) !== null, `the owner of stream ${entry.streamId} is known`);
     assert(entry.isDeleted ? entry.forkCount > 0 : true, `stream ${entry.streamId} is kept only for its forks`);
     if (entry.fork !== null) forks.set(entry.fork.sourceId, (forks.get(entry.fork.sourceId) ?? 0) + 1);
   }
-  assert(listed.length === visible, "every stream that is not deleted is listed");
+  assert(listed.length === visible, "every stream that is not deleted or a topic segment is listed");
   for (const entry of state.streams()) {
     assert(entry.forkCount === (forks.get(entry.streamId) ?? 0), `fork count of stream ${entry.streamId}`);
     forks.delete(entry.streamId);
   }
   assert(forks.size === 0, "the source of every fork is kept");
+}
+
+/** Takes time in proportion to the number of topic segments only. */
+export function checkTopics(state: MetadataState): void {
+  for (const topic of state.topics.all()) {
+    const { topicId, name, status } = topic;
+    assert(state.topics.byName(name) === topic && state.streamByName(name) === null, `the name of topic ${topicId} is its own`);
+    const segments = [...state.topics.segmentsOf(topicId)];
+    const unsealed = segments.filter(({ segment }) => segment.seal === null);
+    assert(segments.length > 0, `topic ${topicId} has a segment`);
+    assert(
+      unsealed.length === topic.active.length && unsealed.every(({ streamId }) => topic.active.includes(streamId)),
+      `the active segments of topic ${topicId} are those without a seal`,
+    );
+    assert(status !== "closed" || unsealed.every(({ isClosed }) => isClosed), `closed topic ${topicId} has no open segment`);
+    if (status !== "deleting") checkLayout(state, topic);
+  }
+}
+
+function checkLayout(state: MetadataState, topic: TopicEntry): void {
+  const { topicId, scaling, nextSegmentId } = topic;
+  let next = 0;
+  for (const [at, { segment }] of state.topics.activeOf(topic).entries()) {
+    if (scaling === null) assert(segment.segmentId === at, `the partitions of topic ${topicId} are in order`);
+    else assert(segment.lo === next && segment.hi > next, `the active ranges of topic ${topicId} have no gap or overlap at ${next}`);
+    next = segment.hi;
+  }
+  assert(next === HASH_SPACE, `the active ranges of topic ${topicId} reach the end of the hash space`);
+  for (const { segment } of state.topics.segmentsOf(topicId)) {
+    const { segmentId, seal, parents } = segment;
+    const label = `segment ${segmentId} of topic ${topicId}`;
+    assert(segmentId < nextSegmentId && parents.every((parentId) => parentId < segmentId), `${label} has an id above those of its parents`);
+    for (const childId of seal?.children ?? [])
+      assert(state.topics.segment(topicId, childId)?.segment.parents.includes(segmentId) === true, `the children of ${label} outlive it`);
+  }
 }
 
 /** Checks the incrementally maintained counts against a full recount. */

@@ -14,11 +14,13 @@ import { objectKey } from "../../../src/metadata/state/entries.ts";
 import { MetadataState } from "../../../src/metadata/state/state.ts";
 import { type HashedRows, RowSum } from "../../../src/metadata/state/state-hash.ts";
 import type { LogRow, SnapshotWrite } from "../../../src/sql/sql-store.ts";
-import { checkInvariants } from "../../support/state-invariants.ts";
+import { checkInvariants, checkTopics } from "../../support/state-invariants.ts";
 import type { SimService } from "../backends/service-link.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { SimDatabase } from "../backends/sim-database.ts";
 import type { DatabaseTime, StreamHistory, StreamIncarnation } from "../model/stream-history.ts";
+import type { TopicHistory } from "../model/topics/topic-history.ts";
+import { TOPIC_PREFIX } from "../scenario/topic-options.ts";
 import type { World } from "../world/world.ts";
 import { ClusterWatch } from "./cluster-watch.ts";
 import { FenceChecker } from "./fence-checker.ts";
@@ -60,6 +62,7 @@ export class LogChecker implements StreamHistory {
     private readonly bucket: SimBucket,
     private readonly clusterId: string,
     service: SimService,
+    private readonly topics: TopicHistory,
   ) {
     database.onRow = (row, isFromDeadProcess) => this.#follow(row, isFromDeadProcess);
     database.onLost = () => {
@@ -157,6 +160,7 @@ export class LogChecker implements StreamHistory {
       });
     }
     this.store.rewind(this.#state, gone);
+    this.topics.rewind(this.#state);
     for (const row of rows) this.store.noteRow(row.index, row.rowId);
     for (const at of [...this.#hashes.keys()]) if (at > index) this.#hashes.delete(at);
   }
@@ -185,11 +189,13 @@ export class LogChecker implements StreamHistory {
     this.store.noteRow(row.index, row.rowId);
     // Hashes are compared at every index. The invariant check runs less often because it walks the whole state, which grows with the log.
     if (row.index % (INVARIANTS_EVERY_ROWS * Math.ceil(row.index / INVARIANTS_STRETCH_ROWS)) === 0) checkInvariants(state);
+    else checkTopics(state);
     commands.forEach((command, at) => {
       const outcome = outcomes[at];
       if (outcome === undefined) throw world.failed(`log row ${row.index} has no outcome for command ${at}`);
       else this.#note(command, outcome, row, isFromDeadProcess);
     });
+    this.topics.noteRow(state);
   }
 
   #note(command: Command, outcome: Outcome, row: LogRow, isFromDeadProcess: boolean): void {
@@ -202,6 +208,7 @@ export class LogChecker implements StreamHistory {
       this.#removed(command.streamId, this.#databaseTime(row.atMs));
     if (!outcome.applied) return;
     this.cluster.noteCommand(this.state, command, row.proposer);
+    this.topics.noteApplied(command);
     if (command.type === "register" || command.type === "end")
       for (const incarnation of this.#incarnations.values()) incarnation.isRemovalUnseen = false;
     switch (command.type) {
@@ -215,7 +222,8 @@ export class LogChecker implements StreamHistory {
         this.onAcquired(command.streamId, command.to);
         break;
       case "create_stream":
-        this.#created(command, this.#databaseTime(row.atMs));
+        // A stream that is to be grown belongs to the topics' history from the start.
+        if (!command.name.startsWith(TOPIC_PREFIX)) this.#created(command, this.#databaseTime(row.atMs));
         break;
       case "delete_stream":
         this.#removed(command.streamId, null, isFromDeadProcess);

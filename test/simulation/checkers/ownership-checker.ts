@@ -45,17 +45,23 @@ export class OwnershipChecker {
   }
 
   /** Called for each successful response. */
-  note({ by, what, name, arrivedMs }: ServedResponse): void {
+  note(response: ServedResponse): void {
+    const { what, name, arrivedMs } = response;
     if (OWNERLESS_OPERATIONS.has(what)) return;
     const incarnation = this.checker.incarnationsOf(name).at(-1);
     // Skip the check unless it is certain which incarnation of the stream the response is about.
     if (incarnation === undefined || incarnation.removedMs !== null || incarnation.createdMs >= arrivedMs) return;
-    const entry = this.checker.state.streamById(incarnation.streamId);
+    this.noteStream(incarnation.streamId, response);
+  }
+
+  /** Like `note`, if it is known which stream the response is about. */
+  noteStream(streamId: number, { by, what, name, arrivedMs }: ServedResponse): void {
+    const entry = this.checker.state.streamById(streamId);
     const owner = entry === null ? null : this.checker.state.ownerOf(entry);
-    const server = this.#servers.get(incarnation.streamId);
+    const server = this.#servers.get(streamId);
     const isOwner = owner !== null && (sameRegistration(owner.owner.name, by) || isSuccessorByLock(owner.owner, by));
     if (server === undefined || sameRegistration(server.name, by) || isOwner || this.#isSuccessorOf(server.name, by)) {
-      this.#begin(incarnation.streamId, by);
+      this.#begin(streamId, by);
       return;
     }
     const isLate = arrivedMs <= server.sinceMs;
@@ -63,7 +69,7 @@ export class OwnershipChecker {
     this.world.check(
       isLate,
       () =>
-        `${what} of ${incarnation.name} (id ${incarnation.streamId}) was served by ${formatRegistration(by)}, but ${formatRegistration(server.name)} has served it since ${server.sinceMs}`,
+        `${what} of ${name} (id ${streamId}) was served by ${formatRegistration(by)}, but ${formatRegistration(server.name)} has served it since ${server.sinceMs}`,
     );
   }
 

@@ -9,6 +9,7 @@ import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Route, Router } from "../../../src/ownership/router.ts";
 import type { MaybePromise, StreamService } from "../../../src/streams/stream-service.ts";
+import type { TopicService } from "../../../src/topics/topic-service.ts";
 import type { ServedResponse } from "../checkers/ownership-checker.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
@@ -18,6 +19,7 @@ import type { World } from "../world/world.ts";
 export interface Serving {
   readonly process: SimProcess;
   readonly service: StreamService;
+  readonly topics: TopicService;
   readonly built: { readonly router: Router | null; readonly registration: RegistrationName | null };
 }
 
@@ -47,6 +49,10 @@ export interface Subject {
   readonly detail: string;
   /** Send the request to the node that last served the stream and do not redirect it, as on an open connection. */
   readonly isSticky?: boolean;
+  /** Any node serves the request itself, as for a whole topic. */
+  readonly isUnrouted?: boolean;
+  /** The node to try first, after a redirect. */
+  readonly address?: string;
   /** A fork is created on the node that owns its source. */
   readonly sourceName?: string | null;
 }
@@ -67,7 +73,7 @@ const RETRY_MS = 400;
 interface Request<T> {
   readonly what: string;
   readonly subject: Subject;
-  readonly operate: (service: StreamService) => MaybePromise<T>;
+  readonly operate: (service: StreamService, topics: TopicService) => MaybePromise<T>;
   readonly end: (response: ClientResponse<T>) => void;
   readonly isEnded: () => boolean;
   hops: number;
@@ -95,10 +101,10 @@ export class Client {
   ask<T>(
     what: string,
     subject: Subject,
-    operate: (service: StreamService) => MaybePromise<T>,
+    operate: (service: StreamService, topics: TopicService) => MaybePromise<T>,
     timeoutMs = 30_000,
   ): Promise<ClientResponse<T>> {
-    const { name, detail } = subject;
+    const { name, detail, address } = subject;
     const { world } = this;
     world.trace.count(`operation ${what}`);
     return new Promise((resolve) => {
@@ -111,7 +117,8 @@ export class Client {
         resolve(response);
       };
       const timeout = world.scheduler.schedule(timeoutMs, `client times out on ${what} ${name}`, () => end({ kind: "lost" }));
-      this.#send({ what, subject, operate, end, isEnded: () => isEnded, hops: 0, tries: 0 }, () => this.entrance.enter(subject));
+      const find = () => (address === undefined ? this.entrance.enter(subject) : this.entrance.at(address));
+      this.#send({ what, subject, operate, end, isEnded: () => isEnded, hops: 0, tries: 0 }, find);
     });
   }
 
@@ -168,15 +175,16 @@ export class Client {
       leave(() => end(response));
     };
     process.deliver(() => {
-      if (built.router === null || subject.name === "" || subject.isSticky === true) this.#operate(serving, request, reply);
+      if (built.router === null || subject.name === "" || subject.isSticky === true || subject.isUnrouted === true)
+        this.#operate(serving, request, reply);
       else this.#follow(serving, request, built.router, reply, leave);
     });
   }
 
-  #operate<T>({ service, process }: Serving, { what, operate }: Request<T>, reply: (response: ClientResponse<T>) => void): void {
+  #operate<T>({ service, topics, process }: Serving, { what, operate }: Request<T>, reply: (response: ClientResponse<T>) => void): void {
     let result: MaybePromise<T>;
     try {
-      result = operate(service);
+      result = operate(service, topics);
     } catch (error) {
       result = Promise.reject(error);
     }

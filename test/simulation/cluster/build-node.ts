@@ -6,6 +6,7 @@ import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Router } from "../../../src/ownership/router.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
+import type { TopicService } from "../../../src/topics/topic-service.ts";
 import type { SimDisk } from "../backends/sim-disk.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { HostTime } from "../world/sim-clock.ts";
@@ -22,7 +23,8 @@ export interface NodeEnvironment {
 
 /** The admin operations that a node accepts. Each rejects with the same errors as the admin API. */
 export interface NodeAdmin {
-  transfer(name: string, toNodeId: number): Promise<unknown>;
+  /** `segment` selects one segment if `name` is a topic. */
+  transfer(name: string, toNodeId: number, segment?: number): Promise<unknown>;
   setSlots(nodeId: number, slots: number): Promise<unknown>;
   removeNode(nodeId: number): Promise<unknown>;
 }
@@ -30,12 +32,15 @@ export interface NodeAdmin {
 export interface BuiltNode {
   /** Null until the node can accept requests. */
   readonly service: StreamService | null;
+  readonly topics: TopicService | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
   /** Null until the node has registered. */
   readonly registration: RegistrationName | null;
   /** Null until the node is ready. */
   readonly admin: NodeAdmin | null;
+  /** The streams that this node has moved to even out traffic. */
+  readonly trafficMoveCount: number;
   /** Resolves when the node is ready to serve. */
   start(): Promise<void>;
   /** Stops gracefully. */

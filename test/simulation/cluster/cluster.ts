@@ -1,5 +1,7 @@
-/** The nodes of a run and what they share: the bucket, the database, and the simulated network in front of both. */
+/** The nodes of a run and what they share: the bucket, the database, and the simulated networks in front of both and between the nodes. */
 
+import { NO_FAULTS } from "../backends/fault-profile.ts";
+import { PeerNetwork } from "../backends/peer-network.ts";
 import { SimService } from "../backends/service-link.ts";
 import { SimBucket } from "../backends/sim-bucket.ts";
 import { SimDatabase } from "../backends/sim-database.ts";
@@ -13,6 +15,7 @@ import { HostTime } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
 import type { BuildNode, BuiltNode, NodeEnvironment } from "./build-node.ts";
 import { SimNode } from "./sim-node.ts";
+import type { SegmentObservers } from "./watch-segments.ts";
 
 /** The first path segment of every object key. */
 export const CLUSTER_ID = "sim";
@@ -40,7 +43,10 @@ export class Cluster implements Entrance {
   readonly store: SimService;
   readonly database: SimDatabase;
   readonly databaseService: SimService;
+  readonly peers: PeerNetwork;
   readonly nodes: readonly SimNode[];
+  /** Set before the nodes start if the run has topics. */
+  segmentObservers: SegmentObservers | null = null;
   readonly #prng: Prng;
   readonly #options: SimulationOptions;
   /** The node that last served each stream, by stream name. */
@@ -56,6 +62,7 @@ export class Cluster implements Entrance {
     this.store = new SimService(world, "store", options.store, "storage_failed");
     this.database = new SimDatabase(world, options.cluster?.database);
     this.databaseService = new SimService(world, "database", options.database, "database_failed");
+    this.peers = new PeerNetwork(world, options.topics?.peers ?? NO_FAULTS, (address) => this.at(address));
     const prng = world.prng.branch("hosts");
     const build = makeBuild(this);
     this.nodes = Array.from({ length: options.nodeCount }, (_, at) => {
@@ -112,6 +119,7 @@ export class Cluster implements Entrance {
       service.slowness = 1;
       service.cutHosts.clear();
     }
+    this.peers.cutHosts.clear();
     this.bucket.isFull = false;
     for (const node of this.nodes) {
       node.disk.isFull = false;

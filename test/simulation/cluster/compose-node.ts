@@ -20,6 +20,7 @@ import type { BuiltNode, NodeAdmin, NodeEnvironment } from "./build-node.ts";
 import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
 import { hastenSnapshots } from "./hasten-snapshots.ts";
 import { traceLogger } from "./trace-logger.ts";
+import { watchSegments } from "./watch-segments.ts";
 
 /** Hooks for variants. Each receives the real component and returns the one to use. */
 export interface NodeSubstitutes {
@@ -51,7 +52,8 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const store = new SimObjectStore(cluster.bucket, new ServiceLink(cluster.store, process, nodeId));
     const sql = new SimSqlStore(cluster.database, new ServiceLink(cluster.databaseService, process, nodeId), process);
     const incarnationLock = hasIncarnationLock(options, nodeId) ? EXCLUSIVE_INCARNATION_LOCK : NO_INCARNATION_LOCK;
-    const base = { clock, random, log, sql, store, settings: settingsOf(options, nodeId), incarnationLock };
+    const peers = cluster.peers.transportOf(process, nodeId);
+    const base = { clock, random, log, sql, store, peers, settings: settingsOf(options, nodeId), incarnationLock };
     const stopped = Promise.withResolvers<{ readonly error: unknown }>();
     let core: NodeCore | null = null;
 
@@ -76,6 +78,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       const components: NodeDeps = { ...base, wal: substitutes.wal?.(opened, base) ?? opened };
       core = await NodeCore.open(substitutes.components?.(components) ?? components);
       substitutes.core?.(core, components);
+      if (cluster.segmentObservers !== null) watchSegments(core, environment, cluster.segmentObservers);
       void core.failed.then((error) => stopped.resolve({ error }));
       const pico = options.cluster === null ? null : addressOf(nodeId);
       await core.start({ pico, durableStreams: null, admin: null });
@@ -83,6 +86,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const built: BuiltNode = {
       get service() {
         return core?.streams ?? null;
+      },
+      get topics() {
+        return core?.topics ?? null;
       },
       // Single-node runs bypass the router.
       get router() {
@@ -96,10 +102,14 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
         const node = core;
         const { metadata } = node;
         return {
-          transfer: (name, toNode) => requestTransfer(node, clock, { stream: name, toNode }),
+          transfer: (stream, toNode, segment) =>
+            requestTransfer(node, clock, { stream, toNode, ...(segment === undefined ? {} : { segment }) }),
           setSlots: (id, slots) => setNodeSlots(metadata, id, slots, nodeId),
           removeNode: (id) => removeNode(node, id),
         };
+      },
+      get trafficMoveCount() {
+        return core?.balancer.stats.traffic ?? 0;
       },
       start,
       stop: async () => {

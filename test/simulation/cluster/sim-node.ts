@@ -62,7 +62,8 @@ export class SimNode {
     const process = this.#process;
     const built = this.#built;
     const service = built?.service ?? null;
-    return process === null || built === null || service === null ? null : { process, service, built };
+    const topics = built?.topics ?? null;
+    return process === null || built === null || service === null || topics === null ? null : { process, service, topics, built };
   }
 
   /** Starts the node and keeps it running. */

@@ -16,6 +16,7 @@ import { traceLogger } from "../cluster/trace-logger.ts";
 import { SimProcess } from "../world/process.ts";
 import { SimClock } from "../world/sim-clock.ts";
 import type { SimulationOptions } from "./options.ts";
+import type { TopicScenario } from "./topic-scenario.ts";
 
 /** Long enough for the mirror to catch up. */
 const SETTLE_MS = 10_000;
@@ -31,6 +32,7 @@ export interface DatabaseLossDeps {
   readonly cluster: Cluster;
   readonly checker: LogChecker;
   readonly options: SimulationOptions;
+  readonly topics: TopicScenario | null;
 }
 
 /** Returns once the database is restored, with no node running. */
@@ -57,6 +59,7 @@ export function loseDatabase(deps: DatabaseLossDeps): void {
       await stage.requests.append(batch);
       await world.scheduler.sleep(prng.below(THINK_MS_MAX), "appends while the mirror lags");
     }
+    await deps.topics?.reshapeAndAppend();
     isDone = true;
   };
   world.spawn(append());

@@ -69,6 +69,19 @@ const COMMON_KINDS: readonly string[] = [
   "snapshot",
   "scrub finished",
   "scrub failed",
+  "topic split",
+  "topic merge",
+  "reshape requested by load",
+  "command grow_topic",
+  "command close_segment",
+  "topic append to several segments",
+  "topic repeat after a reshape",
+  "topic read trimmed",
+  "topic read to its end",
+  "topic wait woken",
+  "position of a deleted topic",
+  "retention trim of a topic segment",
+  "sealed segment removed",
 ];
 
 /** Kinds for single-node runs, which may lose their database. */
@@ -81,6 +94,7 @@ const SINGLE_KINDS: readonly string[] = [
   "restore interrupted",
   "restore from a snapshot",
   "restore lost rows",
+  "restore lost a topic segment",
 ];
 
 /** Kinds for cluster runs. */
@@ -117,9 +131,17 @@ const CLUSTER_KINDS: readonly string[] = [
   "redirect",
   "route unavailable",
   "another registration serves",
+  "fault peer rejected",
+  "fault peer request lost",
+  "fault peer response lost",
+  "fault peer late effect",
+  "partition between nodes",
+  "move of a topic segment",
+  "steady load",
+  "move by traffic",
 ];
 
 /** The number of seeds from which a missing kind fails the suite. */
 export function seedsForAllKinds(isCluster: boolean): number {
-  return isCluster ? 300 : 100;
+  return isCluster ? 300 : 200;
 }

@@ -1,18 +1,25 @@
-/** Treats a release, delete or expiry that times out as rejected, and keeps serving the stream. */
+/** Variants that treat a command that times out as rejected, and keep serving the stream that it may have changed. */
 
 import type { NodeCore } from "../../../src/core/node-core.ts";
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 
-const FREEZING: ReadonlySet<Command["type"]> = new Set(["release_stream", "hand_over_stream", "delete_stream", "expire_stream"]);
 const TIMEOUT_MS = 300;
 
-export function treatTimeoutAsRejection({ metadata }: NodeCore, { clock }: { readonly clock: Clock }): void {
+export function treatTimeoutAsRejection(core: NodeCore, { clock }: { readonly clock: Clock }): void {
+  rejectWhenLate(core, clock, ["release_stream", "hand_over_stream", "delete_stream", "expire_stream"]);
+}
+
+export function serveParentDuringReshape(core: NodeCore, { clock }: { readonly clock: Clock }): void {
+  rejectWhenLate(core, clock, ["reshape"]);
+}
+
+function rejectWhenLate({ metadata }: NodeCore, clock: Clock, types: readonly Command["type"][]): void {
   const { propose } = metadata;
   metadata.propose = (command) => {
     const proposal = propose.call(metadata, command);
-    if (!FREEZING.has(command.type)) return proposal;
+    if (!types.includes(command.type)) return proposal;
     const late = sleep(clock, TIMEOUT_MS).then(() => {
       throw new PicoError("unavailable", "timed out");
     });

@@ -9,6 +9,7 @@ import type { NodeFactory } from "../cluster/cluster.ts";
 import { composeNodeFactory } from "../cluster/compose-node.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
+import { TOPIC_PREFIX, type TopicOptions, withTopics } from "../scenario/topic-options.ts";
 import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
 import { AcknowledgeOutOfOrder } from "./acknowledge-out-of-order.ts";
 import { acquireBeforeEnd } from "./acquire-before-end.ts";
@@ -18,13 +19,15 @@ import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
-import { treatTimeoutAsRejection } from "./late-is-refused.ts";
+import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { chooseTailStateByCommitOrder } from "./tail-state-by-commit-order.ts";
 import { TombstoneLeaves } from "./tombstone-leaves.ts";
+import { inheritNoMarks, mergeMarksByMaximum, rerouteOnlyTurnedAway } from "./topic-marks.ts";
+import { readBeforeGrandparent, readBeforeSecondParent } from "./topic-read-order.ts";
 import { uploadNoPrefix } from "./upload-no-prefix.ts";
 
 export interface Variant {
@@ -37,6 +40,8 @@ export interface Variant {
    * common. If omitted, the variant runs on one node.
    */
   readonly cluster?: ClusterConditions;
+  /** Set if the fault only shows with topics. Holds the options of the topics that all seeds share. */
+  readonly topics?: Partial<TopicOptions>;
   /** Patches the classes in this process. Returns a function that undoes the patch. */
   readonly install: () => () => void;
 }
@@ -89,6 +94,48 @@ const LOST_SEGMENTS: ClusterConditions = {
 const PARTITIONS: ClusterConditions = {
   options: { appenders: 5, thinkMs: 50, crashEveryMs: 20_000, pauseEveryMs: null, databaseOutageEveryMs: null },
   cluster: { ...PEER_RECOVERIES, partitionEveryMs: 1000, databaseRestartEveryMs: null },
+};
+
+/** One elastic topic that keeps its records and is reshaped all the time. */
+const RESHAPES: Partial<TopicOptions> = {
+  plans: [
+    {
+      name: `${TOPIC_PREFIX}0`,
+      shape: { minSegments: 1, maxSegments: 3 },
+      policy: null,
+      retention: null,
+      isTrimmed: false,
+      isDeletable: false,
+    },
+  ],
+  keyCount: 20,
+  producers: 5,
+  thinkMs: 200,
+  reshapeEveryMs: 300,
+};
+
+/** The same, with segments on several nodes and a network that loses parts of requests for long enough that they are merged meanwhile. */
+const LOST_PARTS: Partial<TopicOptions> = {
+  ...RESHAPES,
+  producers: 12,
+  readers: 0,
+  moveEveryMs: 200,
+  partitionEveryMs: null,
+  peers: { ...NO_FAULTS, delayMs: 50, loseRequestChance: 0.3, timeoutMs: 2000 },
+};
+
+/** Nodes that rarely fail, and whose plain streams are almost idle. */
+const STABLE_NODES: ClusterConditions = {
+  options: {
+    thinkMs: 2000,
+    crashesMin: 0,
+    crashEveryMs: 60_000,
+    pauseEveryMs: null,
+    databaseOutageEveryMs: null,
+    store: NO_FAULTS,
+    database: NO_FAULTS,
+  },
+  cluster: { ...PEER_RECOVERIES, startCount: 3, partitionEveryMs: null, crashTogetherEveryMs: null, resizeEveryMs: null },
 };
 
 export const VARIANTS: readonly Variant[] = [
@@ -232,12 +279,64 @@ export const VARIANTS: readonly Variant[] = [
     cluster: LOST_SEGMENTS,
     install: nothing,
   },
+  {
+    name: "marks-not-inherited",
+    fault: "the children of a split or merge know nothing about their parents' producers",
+    factory: composeNodeFactory({ core: inheritNoMarks }),
+    topics: RESHAPES,
+    install: nothing,
+  },
+  {
+    name: "marks-merged-by-maximum",
+    fault: "after a merge, a request that one parent had written counts as written in both",
+    factory: composeNodeFactory({ core: mergeMarksByMaximum }),
+    cluster: STABLE_NODES,
+    topics: LOST_PARTS,
+    install: nothing,
+  },
+  {
+    name: "only-turned-away-part-rerouted",
+    fault: "a segment gets only the records that its parent turned away, not all of the request's in its range",
+    factory: composeNodeFactory(),
+    cluster: STABLE_NODES,
+    topics: LOST_PARTS,
+    install: rerouteOnlyTurnedAway,
+  },
+  {
+    name: "child-read-before-second-parent",
+    fault: "the child of a merge is read once its first parent is finished",
+    factory: composeNodeFactory(),
+    // Records are merged by timestamp, so the order breaks only while the second parent cannot be read.
+    cluster: STABLE_NODES,
+    topics: { ...LOST_PARTS, producers: 3, readers: 8 },
+    install: readBeforeSecondParent,
+  },
+  {
+    name: "child-read-before-grandparent",
+    fault: "the child of an empty segment is read before that segment's parents are finished",
+    factory: composeNodeFactory(),
+    topics: RESHAPES,
+    install: readBeforeGrandparent,
+  },
+  {
+    name: "parent-served-during-reshape",
+    fault: "a node keeps serving the parents when their reshape times out, as if it had been rejected",
+    factory: composeNodeFactory({ core: serveParentDuringReshape }),
+    cluster: {
+      ...STABLE_NODES,
+      options: { ...STABLE_NODES.options, database: { ...NO_FAULTS, loseResponseChance: 0.1, timeoutMs: 2000 } },
+    },
+    topics: RESHAPES,
+    install: nothing,
+  },
 ];
 
 /** Draws the options of a run that should catch `variant`. */
 export function drawVariantOptions(variant: Variant, seed: string, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
-  const { cluster } = variant;
-  return cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
+  const { cluster, topics } = variant;
+  const options =
+    cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
+  return topics === undefined ? options : withTopics(options, topics);
 }
 
 /** Throws if there is no variant with that name. */

@@ -1,0 +1,77 @@
+/**
+ * An idempotent producer that appends to a topic by key. It has one request in flight, and retries it through any node, sometimes
+ * only after the segments have changed several times. It also repeats requests that were acknowledged long ago.
+ */
+import type { ErrorCode } from "../../../../src/lib/errors.ts";
+import type { TopicBatch } from "../../model/topics/topic-batch.ts";
+import type { TopicPlan } from "../../scenario/topic-options.ts";
+import { TopicActor } from "./topic-actor.ts";
+
+const TRIES_MAX = 10;
+/** Probability that a retry waits for several reshapes. */
+const LATE_CHANCE = 0.25;
+/** The errors that a producer causes by breaking the rules, which this one does not. */
+const PRODUCER_ERRORS: ReadonlySet<ErrorCode> = new Set(["fenced", "stale_sequence", "conflict", "sequence_gap", "bad_request"]);
+
+export class KeyedProducer extends TopicActor {
+  #sessionCount = 0;
+
+  /** Runs one producer session: a new producer id and a series of appends. */
+  protected async act(): Promise<void> {
+    const { prng, stage, topics } = this;
+    const plan = this.pickTopic();
+    const topic = topics.model.history.current(plan.name);
+    if (topic === null) return;
+    const producerId = `${this.name}-${this.#sessionCount++}`;
+    const acknowledged: TopicBatch[] = [];
+    let [producerEpoch, seq] = [0n, 0n];
+    for (let left = prng.between(1, 20); left > 0 && !stage.isOver; left--) {
+      const batch = this.#plan(plan, { producerId, producerEpoch, seq });
+      const outcome = await this.#sendUntilSettled(batch);
+      // A new topic of the same name knows no producers, and may have fewer partitions.
+      if (topic.status === "removed") return;
+      stage.world.check(
+        outcome === "acknowledged" || !PRODUCER_ERRORS.has(outcome),
+        () => `${producerId} on ${plan.name}: ${producerEpoch}/${seq} was rejected with ${outcome}`,
+      );
+      if (outcome !== "acknowledged") return;
+      acknowledged.push(batch);
+      if (prng.chance(0.2)) await this.#repeat(prng.chance(0.7) ? batch : prng.pick(acknowledged));
+      [producerEpoch, seq] = prng.chance(0.05) ? [producerEpoch + 1n, 0n] : [producerEpoch, seq + 1n];
+      await this.sleep(prng.around(topics.options.thinkMs) + this.drawRestMs());
+    }
+  }
+
+  #plan(plan: TopicPlan, producer: TopicBatch["plan"]["producer"]): TopicBatch {
+    const partitionCount = this.partitionCountOf(plan);
+    return this.topics.model.plan({ name: plan.name, keys: this.drawKeys(), paddingBytes: this.prng.below(100), producer, partitionCount });
+  }
+
+  /** Returns the last error if the batch is not acknowledged. */
+  async #sendUntilSettled(batch: TopicBatch): Promise<ErrorCode | "acknowledged"> {
+    const { prng, topics } = this;
+    for (let tries = 0; tries < TRIES_MAX; tries++) {
+      const response = await topics.requests.append(batch, prng.chance(0.5), prng.chance(0.2) ? prng.between(20, 2000) : undefined);
+      if (response.kind === "value") return "acknowledged";
+      const code = response.kind === "rejected" ? response.error.code : null;
+      if (code === "closed" || (code !== null && PRODUCER_ERRORS.has(code))) return code;
+      await this.#pause(prng.chance(LATE_CHANCE));
+    }
+    return "unknown_outcome";
+  }
+
+  /** The model checks that the repeat adds nothing. */
+  async #repeat(batch: TopicBatch): Promise<void> {
+    const { prng, topics, stage } = this;
+    const segmentCount = () => topics.model.history.current(batch.plan.name)?.segments.length ?? 0;
+    const before = segmentCount();
+    await this.#pause(prng.chance(0.5));
+    const response = await topics.requests.append(batch, prng.chance(0.5));
+    if (response.kind === "value" && segmentCount() > before) stage.world.trace.count("topic repeat after a reshape");
+    if (response.kind === "rejected" && response.error.code === "stale_sequence") stage.world.trace.count("topic repeat is stale");
+  }
+
+  #pause(isLong: boolean): Promise<void> {
+    return this.sleep(this.prng.around(isLong && !this.stage.isOver ? 4 * this.topics.options.reshapeEveryMs : 300));
+  }
+}

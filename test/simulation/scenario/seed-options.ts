@@ -1,0 +1,26 @@
+/** Decides which kind of run a seed is, and draws its options. The seed's number decides, so that every range has its share of each. */
+import { drawClusterOptions } from "./cluster-options.ts";
+import { drawOptions, type SimulationOptions } from "./options.ts";
+import { drawSteadyOptions } from "./steady-load.ts";
+import { withTopics } from "./topic-options.ts";
+
+/** A run with topics takes about twice as long as one without. */
+const TOPICS_EVERY_SEEDS = 7;
+/** These cluster runs with topics have a steady load instead of faults. */
+const STEADY_EVERY_SEEDS = 10;
+
+export interface RunKind {
+  readonly isCluster: boolean;
+  /** If false, the seed decides. */
+  readonly hasTopics: boolean;
+}
+
+export function drawSeedOptions(
+  seed: string,
+  { isCluster, hasTopics }: RunKind,
+  fixed: Partial<SimulationOptions> = {},
+): SimulationOptions {
+  const options = isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
+  if (!hasTopics && Number(seed) % TOPICS_EVERY_SEEDS !== 0) return options;
+  return isCluster && Number(seed) % STEADY_EVERY_SEEDS === 0 ? drawSteadyOptions(seed) : withTopics(options);
+}
