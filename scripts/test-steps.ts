@@ -105,7 +105,7 @@ const units: Step = {
 
 /** The second tier runs three of these at a time on two cores, so each simulator step uses a single process. */
 const processes: Stage = [
-  bunTests("real processes", ["test/e2e/cluster"], 94, 17),
+  bunTests("real processes", ["test/e2e/cluster"], 108, 18),
   program("simulation, 200 seeds", "test/simulation/run.ts", ["--seeds", "200", "--jobs", "1"], 200, 10),
   program("simulation of clusters, 300 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "300", "--jobs", "1"], 300, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
@@ -120,6 +120,8 @@ const processes: Stage = [
   program("1 GiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30", "--within", "20"], 6, 5),
+  // One each for the faults, the operator's requests and the logs, and two per topic.
+  program("chaos: topics, each fault once", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "1"], 7, 5),
   program("broken variants", "test/simulation/variants.ts", [], 26, 12),
   program("Durable Streams conformance on MinIO", "test/e2e/conformance/run.ts", ["--minio"], 332, 5),
   program("Durable Streams conformance on Postgres", "test/e2e/conformance/run.ts", ["--postgres"], 332, 5),
@@ -207,6 +209,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         20,
       ),
     ],
+    [program("chaos: topics, 10 minutes", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "600"], 7, 25)],
     [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
     [program("the same with no other load", "test/e2e/cluster/owner-loss.ts", ["--alone"], 1, 15)],
     [program("loss of an owner with 150 MiB to upload", "test/e2e/cluster/owner-loss.ts", ["--mib", "150"], 2, 10)],

@@ -22,11 +22,13 @@ import { problemsOf } from "../problems-of.ts";
 import { FAULTS, NodeFaults } from "./node-faults.ts";
 import { Operator, SEGMENTS_MAX } from "./operator.ts";
 import { TopicLoad } from "./topic-load.ts";
-import { TopicRequests } from "./topic-requests.ts";
+import { settingsRequest, TopicRequests } from "./topic-requests.ts";
 
 const NAMES = { elastic: "/elastic", partitioned: "/partitioned" };
+/** Low enough for the nodes to split and merge by themselves as well. */
+const POLICY = { splitRecordsPerSec: 50, splitAfterMs: 1000, mergeAfterMs: 1000 };
 const FIRST_PARTITIONS = 2;
-const CALM_MS_MAX = 3000;
+const CALM_MS_MAX = 2000;
 const PROGRESS_MS_MAX = 120_000;
 
 const { values } = parseArgs({
@@ -73,6 +75,7 @@ async function run(cluster: PostgresCluster, verdicts: SuiteVerdicts, seconds: n
   using elastic = new TopicRequests(ports, NAMES.elastic);
   using partitioned = new TopicRequests(ports, NAMES.partitioned);
   await elastic.create({ "pico-segments": `1..${SEGMENTS_MAX}` });
+  await elastic.send(settingsRequest(elastic.name, POLICY), 200);
   await partitioned.create({ "pico-partitions": String(FIRST_PARTITIONS) });
   const loads = [
     new TopicLoad({ ports, name: NAMES.elastic, httpProducers: 6, isGrowing: false, seed }),
@@ -96,7 +99,7 @@ async function run(cluster: PostgresCluster, verdicts: SuiteVerdicts, seconds: n
   const splits = (Math.max(...segments.map(({ id }) => id)) + segments.length - 1) / 3;
   const growths = (await partitioned.layout()).segments.length - FIRST_PARTITIONS;
   console.log(
-    `${splits} splits, ${splits - segments.length + 1} merges, ${growths} growths, ${operator.moveCount} moves requested by hand`,
+    `${splits} splits, ${splits - segments.length + 1} merges, ${growths} growths, ${operator.moveCount} accepted moves`,
   );
   console.log(`faults: ${[...faults.counts].map(([fault, count]) => `${fault}: ${count}`).join(", ")}`);
 }
@@ -139,7 +142,9 @@ async function untilProgress({ loads, operator, faults }: Scenario): Promise<voi
 async function verify(cluster: PostgresCluster, { options, ledger }: TopicLoad): Promise<readonly string[]> {
   for (const at of cluster.nodes.keys()) {
     using topic = new TopicRequests(cluster.portsFrom(at + 1), options.name);
+    const startedMs = performance.now();
     await topic.verify(ledger, !options.isGrowing);
+    console.log(`${options.name}: read whole through node ${at + 1} in ${Math.round(performance.now() - startedMs)} ms`);
   }
   return [];
 }

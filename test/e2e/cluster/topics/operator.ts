@@ -7,7 +7,9 @@ import { settingsRequest, TopicRequests } from "./topic-requests.ts";
 
 export const SEGMENTS_MAX = 8;
 const PARTITIONS_MAX = 24;
-const RESHAPE_PAUSE_MS_MAX = 300;
+/** Their requests race, and some can proceed while others wait for a failed node. */
+const RESHAPE_LOOPS = 3;
+const RESHAPE_PAUSE_MS_MAX = 600;
 const MOVE_PAUSE_MS_MAX = 600;
 const GROW_PAUSE_MS_MAX = 10_000;
 const MOVE_REQUEST_MS = 2000;
@@ -28,7 +30,7 @@ export class Operator {
     private readonly random: SeededRandom,
     names: { readonly elastic: string; readonly partitioned: string },
   ) {
-    this.#repeat(names.elastic, RESHAPE_PAUSE_MS_MAX, (topic) => this.#reshape(topic));
+    for (let loop = 0; loop < RESHAPE_LOOPS; loop++) this.#repeat(names.elastic, RESHAPE_PAUSE_MS_MAX, (topic) => this.#reshape(topic));
     this.#repeat(names.partitioned, GROW_PAUSE_MS_MAX, (topic) => this.#grow(topic));
     for (const name of Object.values(names)) this.#repeat(name, MOVE_PAUSE_MS_MAX, (topic) => this.#move(topic));
   }
