@@ -11,7 +11,7 @@ import type { Exchange } from "./exchange.ts";
 
 const VALUE = "committed";
 
-/** Returns true if the header is set. Throws `bad_request` for any other value, or for a method other than GET and HEAD. */
+/** Returns true if the header is set. Throws `bad_request` for any other value, or for a write. */
 export function isCommittedRead({ headers, method }: Pick<Exchange, "headers" | "method">): boolean {
   const value = headers[COMMITTED_READ_HEADER];
   if (value === undefined) return false;
@@ -19,6 +19,8 @@ export function isCommittedRead({ headers, method }: Pick<Exchange, "headers" | 
     throw new PicoError("bad_request", `header pico-read must be ${VALUE}; it is ${quoteInput(value)}`, { what: COMMITTED_READ_HEADER });
   }
   if (method === "GET" || method === "HEAD") return true;
+  // An unsupported method gets 405, with or without this header.
+  if (method !== "PUT" && method !== "POST" && method !== "PATCH" && method !== "DELETE") return false;
   throw new PicoError("bad_request", `header pico-read is allowed only on GET and HEAD, not on ${method}`, { what: COMMITTED_READ_HEADER });
 }
 

@@ -1,6 +1,7 @@
 /** The headers of a response to OPTIONS, which browsers send before a request from another origin. */
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { CONFIG_METHODS, isConfigPath } from "./config-path.ts";
+import { isLayoutPath, LAYOUT_METHODS } from "./layout-path.ts";
 
 const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
 /** `/` is not a stream, so it cannot be written to. */
@@ -12,6 +13,7 @@ const MAX_AGE_SECONDS = 600;
 const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9a-z-]+$/;
 
 export function allowedMethods({ rawPath }: Exchange): string {
+  if (isLayoutPath(rawPath)) return LAYOUT_METHODS;
   return isConfigPath(rawPath) ? CONFIG_METHODS : STREAM_METHODS;
 }
 

@@ -3,13 +3,13 @@ import { PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
 import { bodyOf, NO_STORE } from "../http/response.ts";
+import { isLayoutPath, LAYOUT_PATH } from "../pipeline/layout-path.ts";
 import { PEER_PATH } from "../proxy/peer-client.ts";
 import { invalidField } from "../wire/schema-check.ts";
 import { parseStreamName } from "../wire/stream-name.ts";
 import { invalidMember, isWholeNumber, parseObject } from "./json-object.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
-const TOPICS_PATH = "/_sys/topics";
 const RESHAPE_EXAMPLE = '{"split": 3} or {"merge": [4, 5]}';
 /** What a message may add to the size of the client's request that it carries: a hash per record, and a header per segment. */
 const PEER_OVERHEAD_BYTES = 256 * KIB;
@@ -17,7 +17,7 @@ const PEER_OVERHEAD_BYTES = 256 * KIB;
 /** Any other request is rejected like one for any reserved name. */
 export function isSystemRequest({ rawPath, method, forwarded }: Exchange): boolean {
   if (rawPath === PEER_PATH) return method === "POST" && forwarded !== null;
-  return rawPath.startsWith(`${TOPICS_PATH}/`) && (method === "GET" || method === "HEAD" || method === "POST");
+  return isLayoutPath(rawPath) && (method === "GET" || method === "HEAD" || method === "POST");
 }
 
 export function serveSystemRequest(protocol: TopicProtocol, exchange: Exchange): Promise<Response> {
@@ -27,7 +27,7 @@ export function serveSystemRequest(protocol: TopicProtocol, exchange: Exchange):
 
 async function serveLayout(protocol: TopicProtocol, exchange: Exchange): Promise<Response> {
   const { topics, bodies } = protocol.context;
-  const name = parseStreamName(exchange.rawPath.slice(TOPICS_PATH.length));
+  const name = parseStreamName(exchange.rawPath.slice(LAYOUT_PATH.length));
   const state = queryOf(exchange).get("state");
   if (state && state !== "active") throw invalidField("parameter", "state", "active, or absent to list sealed segments too", state);
   if (exchange.method === "POST") await topics.reshape(name, readReshape(await bodies.read(exchange)));

@@ -117,6 +117,13 @@ describe("a committed read", () => {
     }
   });
 
+  test("does not hide that a method is unsupported", async () => {
+    for (const base of [listeners.pico, listeners.durableStreams]) {
+      route = { kind: "here" };
+      expect((await get(`${base}/a`, { method: "TRACE" })).response.status).toBe(405);
+    }
+  });
+
   test("requires the header; other reads are routed to the owner", async () => {
     expect((await get(`${listeners.pico}/a`, { headers: {} })).response.status).toBe(307);
     route = IN_RECOVERY;

@@ -81,8 +81,8 @@ describe.each([
     ['{"retentionMs":1.5}', "it is 1.5"],
     ['{"retentionMs":9007199254740993}', "2^53-1"],
     ['{"retentionMs":"1h"}', "it is the string"],
-    ['{"retentionMs":1,"partitions":2}', "does not support partitioned streams"],
-    ['{"partitions":0}', "partitions must be 1"],
+    ['{"retentionMs":1,"partitions":1025}', "from 1 to 1024"],
+    ['{"partitions":0}', "partitions must be a whole number"],
     ['{"kafkaTopic":"t"}', "kafkaTopic must be null"],
     ['{"retention_ms":1}', "unknown member"],
     ["[]", "JSON object"],
@@ -143,4 +143,5 @@ test("the Allow header of OPTIONS depends on the path", async () => {
   const { pico } = await serve();
   const allowOf = async (path: string) => (await fetch(new URL(path, pico), { method: "OPTIONS" })).headers.get("allow");
   expect([await allowOf("/"), await allowOf("/_streams/s")]).toEqual(["GET, HEAD, OPTIONS", "GET, HEAD, PATCH, OPTIONS"]);
+  expect(await allowOf("/_sys/topics/s")).toBe("GET, HEAD, POST, OPTIONS");
 });
