@@ -18,14 +18,19 @@ import {
   parametersOf,
   REDIRECT,
   RETRY_AFTER,
+  type SharedRoute,
   type StreamOperation,
 } from "./shared.ts";
 import { configOperations } from "./stream-config.ts";
+import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
+import { layoutOperations } from "./topic-layout.ts";
 
 const TAG = "Durable Streams protocol";
 const DURABLE_STREAMS_PATH = "/{name}";
 const CONFIG_PATH = "/_streams/{name}";
-export const DURABLE_STREAMS_PATHS: readonly string[] = [DURABLE_STREAMS_PATH, CONFIG_PATH];
+const LAYOUT_PATH = "/_sys/topics/{name}";
+export const DURABLE_STREAMS_PATHS: readonly string[] = [DURABLE_STREAMS_PATH, CONFIG_PATH, LAYOUT_PATH];
+const TOPIC = topicFields("Stream");
 const TEXT = "text/plain; charset=utf-8";
 
 const Token = t.String({ pattern: "^[0-9]{20}(_[0-9a-f]{2,6})?$", description: "Opaque; sorts as text" });
@@ -70,12 +75,13 @@ const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
 };
 
 const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
-  "Stream-Next-Offset": { ...NEXT_OFFSET, isRequired: true },
+  "Stream-Next-Offset": header("The offset at which the next append continues; absent for a whole topic", Token),
   "Stream-TTL": header("Sliding TTL in seconds, if set"),
   "Stream-Expires-At": header("Expiry time in RFC 3339 format, if set"),
   "Stream-Retention-Ms": header("Age limit of the records in milliseconds, if set"),
   "Stream-Retention-Bytes": header("Size limit of the stream in bytes, if set"),
   "Stream-Closed": CLOSED,
+  ...TOPIC.stateHeaders,
 };
 
 const DATA_BODY: BodySpec = {
@@ -87,6 +93,15 @@ const DATA_BODY: BodySpec = {
   },
 };
 
+const SHARED_ROUTE: SharedRoute = {
+  tag: TAG,
+  responses: STREAM_RESPONSES,
+  gone: GONE,
+  tooLarge: TOO_LARGE,
+  badRequest,
+  conflict: errorSpec,
+};
+
 export function durableStreamsOperations(): readonly StreamOperation[] {
   return [
     { path: DURABLE_STREAMS_PATH, method: "PUT", spec: createSpec() },
@@ -94,17 +109,25 @@ export function durableStreamsOperations(): readonly StreamOperation[] {
     { path: DURABLE_STREAMS_PATH, method: "GET", spec: readSpec() },
     { path: DURABLE_STREAMS_PATH, method: "HEAD", spec: headSpec() },
     { path: DURABLE_STREAMS_PATH, method: "DELETE", spec: deleteSpec() },
-    ...configOperations({ path: CONFIG_PATH, tag: TAG, responses: STREAM_RESPONSES, gone: GONE, tooLarge: TOO_LARGE, badRequest }),
+    ...configOperations(CONFIG_PATH, SHARED_ROUTE),
+    ...layoutOperations(LAYOUT_PATH, SHARED_ROUTE),
   ];
 }
 
 function createSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
-    summary: "Create a stream, or a fork of one",
+    summary: "Create a stream, a fork or a topic",
     description:
-      "Idempotent: also succeeds if the stream exists with the same settings. The body becomes its first data. With `Stream-Forked-From` it shares the source's data up to an offset.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsCreateHeaders, { "stream-ttl": "86400" })],
+      "Idempotent: also succeeds if the stream exists with the same settings. The body becomes its first data. With `Stream-Forked-From` it shares the source's data up to an offset. " +
+      "`Stream-Partitions` or `Stream-Segments` creates a topic, which starts empty and open, and can neither expire nor be a fork.",
+    parameters: [
+      NAME_PARAMETER,
+      IF_MATCH,
+      IF_NONE_MATCH,
+      ...parametersOf(durableStreamsCreateHeaders, { "stream-ttl": "86400" }),
+      ...TOPIC.createParameters,
+    ],
     body: DATA_BODY,
     responses: {
       ...STREAM_RESPONSES,
@@ -129,14 +152,17 @@ function appendSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Append or close",
-    description: "The response is sent once the data is durable. `Stream-Closed: true` closes the stream after the data, if there is any.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsAppendHeaders)],
+    description:
+      "The response is sent once the data is durable. `Stream-Closed: true` closes the stream after the data, if there is any. " +
+      "This protocol has no keys, so a request to a whole topic goes to one of its segments, which the response names.",
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(durableStreamsAppendHeaders), ...TOPIC.appendParameters],
     body: DATA_BODY,
     responses: {
       ...STREAM_RESPONSES,
       200: {
         description: "New data from a producer is durable",
         headers: {
+          ...TOPIC.appendHeaders,
           "Stream-Next-Offset": NEXT_OFFSET,
           "Producer-Epoch": header("The epoch in the request"),
           "Producer-Seq": header("The last accepted sequence number"),
@@ -145,6 +171,7 @@ function appendSpec(): StreamOperation["spec"] {
       204: {
         description: "The data is durable, or a producer's request was a duplicate",
         headers: {
+          ...TOPIC.appendHeaders,
           "Stream-Next-Offset": NEXT_OFFSET,
           "Stream-Closed": CLOSED,
           "Producer-Epoch": header("The epoch in the request"),
@@ -160,7 +187,7 @@ function appendSpec(): StreamOperation["spec"] {
         },
       ),
       409: errorSpec(
-        "The stream is closed, the content type differs, the producer skipped a sequence number, or `Stream-Seq` did not increase",
+        "The stream is closed, the content type differs, the producer skipped a sequence number or has already sent a later one to the topic, or `Stream-Seq` did not increase",
         "the stream is closed",
         {
           "Stream-Next-Offset": NEXT_OFFSET,
@@ -183,18 +210,21 @@ function readSpec(): StreamOperation["spec"] {
     "Stream-Cursor": header("The `cursor` for the next live read"),
     "Stream-SSE-Data-Encoding": header("`base64` if the content type cannot be sent as event text", t.Literal("base64")),
     ETag: header("The page's entity tag"),
+    ...TOPIC.segmentHeaders,
   };
   return {
     tag: TAG,
     summary: "Read, wait for or follow data",
     description:
       "Returns up to about 16 MiB of data starting at `offset`; repeat with `Stream-Next-Offset` until `Stream-Up-To-Date`. " +
-      "With `live=long-poll` a read at the tail waits for data; with `live=sse` the response is a stream of server-sent events.",
+      "With `live=long-poll` a read at the tail waits for data; with `live=sse` the response is a stream of server-sent events. " +
+      "Offsets belong to one segment, so a topic needs `partition` or `segment`.",
     parameters: [
       NAME_PARAMETER,
       IF_MATCH,
       IF_NONE_MATCH,
       ...parametersOf(durableStreamsReadQuery, { offset: "-1" }),
+      ...SELECTOR_PARAMETERS,
       LAST_EVENT_ID,
       COMMITTED_READ,
     ],
@@ -210,7 +240,7 @@ function readSpec(): StreamOperation["spec"] {
       304: { description: "The page has not changed", headers: pageHeaders },
       400: badRequest("parameter offset is missing: a live read requires it"),
       410: errorSpec(
-        "The offset has been trimmed, or the stream was deleted but is retained for its forks",
+        "The offset has been trimmed, the segment was removed, or the stream was deleted but is retained for its forks",
         "offset 0 has been trimmed: read from 2 to 7",
       ),
     },
@@ -221,17 +251,21 @@ function headSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Get a stream's metadata",
-    description: "Returns the stream's tail, content type and expiry. Does not renew a sliding TTL.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
+    description:
+      "Returns the stream's tail, content type and expiry. For a whole topic, its shape replaces the tail. Does not renew a sliding TTL.",
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...SELECTOR_PARAMETERS, COMMITTED_READ],
     responses: {
-      200: { description: "The stream", headers: { ...STATE_HEADERS, ETag: header("The stream's current state, for `If-Match`") } },
+      200: {
+        description: "The stream",
+        headers: { ...STATE_HEADERS, ...TOPIC.segmentHeaders, ETag: header("The stream's current state, for `If-Match`") },
+      },
       304: { description: "`If-None-Match` matches the current state" },
       307: REDIRECT,
-      400: { description: "The path is not a valid stream name" },
+      400: { description: "The path is not a valid stream name, or `partition` or `segment` is invalid" },
       403: { description: "The request's origin is not allowed" },
       404: { description: "No such stream" },
       412: { description: "`If-Match` failed" },
-      410: { description: "The stream was deleted, but is retained for its forks" },
+      410: { description: "The segment was removed, or the stream was deleted but is retained for its forks" },
       500: { description: "The node failed" },
       503: { description: "Temporarily unavailable; retry later", headers: RETRY_AFTER },
     },
@@ -242,7 +276,8 @@ function deleteSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Delete a stream",
-    description: "Deletes the stream permanently. Its name can be reused immediately, unless it has forks, which retain its data.",
+    description:
+      "Deletes the stream, or the topic with all its segments, permanently. Its name can be reused immediately, unless it has forks, which retain its data.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH],
     responses: {
       ...STREAM_RESPONSES,

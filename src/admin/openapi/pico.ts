@@ -18,18 +18,23 @@ import {
   parametersOf,
   REDIRECT,
   RETRY_AFTER,
+  type SharedRoute,
   type StreamOperation,
 } from "./shared.ts";
 import { configOperations } from "./stream-config.ts";
+import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
+import { layoutOperations } from "./topic-layout.ts";
 
 const TAG = "Pico protocol";
 const STREAM_PATH = `${PICO_PATH}/{name}`;
+const TOPIC = topicFields("Pico");
 
 const PicoError = t.Object(
   {
     error: t.String({ description: "Error code; see docs/errors.md" }),
     message: t.String({ description: "What failed, the value, and the remedy" }),
     next_seq: t.Optional(t.Integer({ minimum: 0, description: "The stream's tail, if it is relevant to the error" })),
+    position: t.Optional(t.String({ description: "Where a read of a whole topic can continue after `offset_gone`" })),
   },
   { $id: "PicoError" },
 );
@@ -42,6 +47,7 @@ const bytesAs = (name: string) => ({
 
 const PicoRecord = t.Object(
   {
+    segment: t.Optional(t.Integer({ minimum: 0, description: "The segment or partition, in a read of a whole topic" })),
     seq: Offset,
     timestamp: t.Integer({ minimum: 0, description: "Append time, in ms since the Unix epoch" }),
     ...bytesAs("key"),
@@ -75,13 +81,15 @@ const PicoList = t.Object(
       t.Object({
         name: t.String(),
         content_type: t.String(),
-        partitions: t.Literal(1),
+        partitions: t.Integer({ minimum: 1, description: "1 for a plain stream; for an elastic topic, its active segments" }),
+        min_segments: t.Optional(t.Integer({ minimum: 1, description: "Present only for an elastic topic" })),
+        max_segments: t.Optional(t.Integer({ minimum: 1, description: "Present only for an elastic topic" })),
         closed: t.Boolean(),
         ttl: t.Optional(t.Integer({ minimum: 0, description: "Seconds" })),
         expires_at: t.Optional(t.String({ description: "RFC 3339" })),
         retention_ms: t.Optional(t.Integer({ minimum: 0 })),
         retention_bytes: t.Optional(t.Integer({ minimum: 0 })),
-        start_seq: t.Optional(t.Integer({ minimum: 0, description: "Present only while the stream is in use on the responding node" })),
+        start_seq: t.Optional(t.Integer({ minimum: 0, description: "Present only while a plain stream is in use on the responding node" })),
         next_seq: t.Optional(t.Integer({ minimum: 0, description: "Present under the same condition as `start_seq`" })),
       }),
       { maxItems: LIST_LIMIT_MAX },
@@ -106,6 +114,11 @@ const errorSpec = (
 const NEXT_SEQ = header("Position after the last record in this response, or the tail", Offset);
 const START_SEQ = header("First position that can still be read", Offset);
 const CLOSED = header("The stream is closed; no more data will follow", FlagValue);
+
+const POSITION = header("Only for a whole topic: the opaque `position` at which the next read continues");
+const PARTIAL: Readonly<Record<string, HeaderSpec>> = {
+  "Pico-Partial": header("Some of the records are stored, in other segments of the topic", FlagValue),
+};
 
 const FORBIDDEN = errorSpec(
   "The request's origin is not allowed",
@@ -159,13 +172,14 @@ function withoutBodies(responses: Readonly<Record<number, ResponseSpec>>): Recor
 }
 
 const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
-  "Pico-Start-Seq": { ...START_SEQ, isRequired: true },
-  "Pico-Next-Seq": header("The tail: the position of the next record", Offset, true),
+  "Pico-Start-Seq": header("First position that can still be read; absent for a whole topic", Offset),
+  "Pico-Next-Seq": header("The tail: the position of the next record; absent for a whole topic", Offset),
   "Pico-TTL": header("Sliding TTL in seconds, if set"),
   "Pico-Expires-At": header("Expiry time in RFC 3339 format, if set"),
   "Pico-Retention-Ms": header("Age limit of the records in milliseconds, if set"),
   "Pico-Retention-Bytes": header("Size limit of the stream in bytes, if set"),
   "Pico-Closed": CLOSED,
+  ...TOPIC.stateHeaders,
 };
 
 const RECORDS_BODY: BodySpec = {
@@ -186,6 +200,22 @@ const KEY_PARAMETER: ParameterSpec = {
   schema: t.String(),
 };
 
+const POSITION_PARAMETER: ParameterSpec = {
+  name: "position",
+  in: "query",
+  description: "Resumes a read of a whole topic at the `Pico-Position` of an earlier one. Excludes `seq`, `since` and `last`.",
+  schema: t.String(),
+};
+
+const SHARED_ROUTE: SharedRoute = {
+  tag: TAG,
+  responses: STREAM_RESPONSES,
+  gone: GONE,
+  tooLarge: TOO_LARGE,
+  badRequest,
+  conflict: (description, message) => errorSpec(description, "conflict", message),
+};
+
 export function picoOperations(): readonly StreamOperation[] {
   return [
     { path: PICO_PATH, method: "GET", spec: listSpec() },
@@ -194,14 +224,8 @@ export function picoOperations(): readonly StreamOperation[] {
     { path: STREAM_PATH, method: "GET", spec: readSpec() },
     { path: STREAM_PATH, method: "HEAD", spec: headSpec() },
     { path: STREAM_PATH, method: "DELETE", spec: deleteSpec() },
-    ...configOperations({
-      path: `${PICO_PATH}/_streams/{name}`,
-      tag: TAG,
-      responses: STREAM_RESPONSES,
-      gone: GONE,
-      tooLarge: TOO_LARGE,
-      badRequest,
-    }),
+    ...configOperations(`${PICO_PATH}/_streams/{name}`, SHARED_ROUTE),
+    ...layoutOperations(`${PICO_PATH}/_sys/topics/{name}`, SHARED_ROUTE),
   ];
 }
 
@@ -210,7 +234,7 @@ function listSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "List streams",
-    description: `Returns one page of streams in byte order of their names: ${LIST_LIMIT_DEFAULT} by default, at most ${LIST_LIMIT_MAX}. Any node can respond. Also served at \`${PICO_PATH}/\`.`,
+    description: `Returns one page of streams in byte order of their names: ${LIST_LIMIT_DEFAULT} by default, at most ${LIST_LIMIT_MAX}. A topic is listed once, without its segments. Any node can respond. Also served at \`${PICO_PATH}/\`.`,
     parameters: parametersOf(picoListQuery, { prefix: "/orders/", limit: "100" }),
     responses: {
       200: { description: "A page", schema: PicoList, example: { items: [item], next: "L29yZGVycy9saXZl" } },
@@ -225,10 +249,18 @@ function listSpec(): StreamOperation["spec"] {
 function createSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
-    summary: "Create a stream",
+    summary: "Create a stream or a topic",
     description:
-      "Idempotent: also succeeds if the stream exists with the same content type, expiry and closed flag. The body becomes the first records of a new stream.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoCreateHeaders, { "pico-ttl": "86400" }), KEY_PARAMETER],
+      "Idempotent: also succeeds if the stream exists with the same content type, expiry and closed flag. The body becomes the first records of a new stream. " +
+      "`Pico-Partitions` or `Pico-Segments` creates a topic, which starts empty and open, and cannot expire.",
+    parameters: [
+      NAME_PARAMETER,
+      IF_MATCH,
+      IF_NONE_MATCH,
+      ...parametersOf(picoCreateHeaders, { "pico-ttl": "86400" }),
+      ...TOPIC.createParameters,
+      KEY_PARAMETER,
+    ],
     body: RECORDS_BODY,
     responses: {
       ...STREAM_RESPONSES,
@@ -263,15 +295,22 @@ function appendSpec(): StreamOperation["spec"] {
     description:
       "The records of a request are appended atomically and consecutively. The response is sent once they are durable. " +
       "With `Pico-Closed: true` the stream is closed after them. With `Pico-Trim-Seq` and no body, its oldest records are deleted. " +
-      "The three producer headers make retries safe: a repeated request is applied only once.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoAppendHeaders)],
+      "The three producer headers make retries safe: a repeated request is applied only once. " +
+      "In a topic, each record goes to the segment of its key, and only the records of one segment are appended atomically. " +
+      "There a producer's sequence may have gaps, but it must have only one request in flight.",
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoAppendHeaders), ...TOPIC.appendParameters],
     body: RECORDS_BODY,
     responses: {
       ...STREAM_RESPONSES,
+      // No schema, because the body is usually absent, and generated clients would fail to parse it.
       200: {
-        description: "The records are durable, the request was a duplicate, or the stream was trimmed",
+        description:
+          "The records are durable, the request was a duplicate, or the stream was trimmed. There is a body only if the records went to several segments of a topic: " +
+          'a JSON array of `{"segment", "start_seq", "next_seq", "timestamp"}`, with `start_seq` and `timestamp` null for a duplicate. ' +
+          "An elastic topic adds `lo` and `hi`, the segment's range of key hashes",
         headers: {
-          "Pico-Next-Seq": header("The tail after the records; absent for a trim", Offset),
+          ...TOPIC.appendHeaders,
+          "Pico-Next-Seq": header("The tail after the records; absent for a trim, or for several segments", Offset),
           "Pico-Start-Seq": header("Position of the first record; for a trim, the first position that can still be read", Offset),
           "Pico-Timestamp": header("Timestamp of all the records, in ms since the Unix epoch", Offset),
           "Pico-Closed": CLOSED,
@@ -279,23 +318,30 @@ function appendSpec(): StreamOperation["spec"] {
           "Pico-Producer-Seq": header("The last accepted sequence number"),
         },
       },
-      400: { ...badRequest("body holds no record; send one, or Pico-Closed: true to close the stream"), headers: SEQUENCE_HEADERS },
+      400: {
+        ...badRequest("body holds no record; send one, or Pico-Closed: true to close the stream"),
+        headers: { ...SEQUENCE_HEADERS, ...PARTIAL },
+      },
       403: errorSpec(
         "The producer's epoch is stale (`fenced`), or the request's origin is not allowed (`permission_denied`)",
         "fenced",
         "producer epoch 1 is stale: the current epoch is 2",
         {
           "Pico-Producer-Epoch": header("The current epoch"),
+          ...PARTIAL,
         },
       ),
       409: errorSpec(
-        "The stream is closed (`closed`), or the producer skipped a sequence number (`sequence_gap`)",
+        "The stream is closed (`closed`), the producer skipped a sequence number (`sequence_gap`) or has already sent a later one to the topic (`stale_sequence`), " +
+          "or a retry was routed over another number of partitions (`conflict`)",
         "closed",
         "the stream is closed",
         {
           "Pico-Next-Seq": NEXT_SEQ,
           "Pico-Closed": CLOSED,
+          "Pico-Partitions": header("The number of partitions to retry with", Offset),
           ...SEQUENCE_HEADERS,
+          ...PARTIAL,
         },
       ),
       410: GONE,
@@ -307,6 +353,7 @@ function appendSpec(): StreamOperation["spec"] {
         "The stream has reached its producer limit",
         "capacity_exceeded",
         "the stream has reached its limit of 10000 producers",
+        PARTIAL,
       ),
     },
   };
@@ -315,23 +362,29 @@ function appendSpec(): StreamOperation["spec"] {
 function readSpec(): StreamOperation["spec"] {
   const record = { seq: 0, timestamp: 1_760_000_000_123, key: "customer-7", body: "hello" };
   const pageHeaders = {
-    "Pico-Next-Seq": header("`seq` of the next page", Offset),
+    "Pico-Next-Seq": header("`seq` of the next page; absent for a whole topic", Offset),
     "Pico-Up-To-Date": header("The page reaches the tail", FlagValue),
     "Pico-Closed": CLOSED,
     "Pico-Cursor": header("The `cursor` for the next long poll"),
-    ETag: header("The page's entity tag; absent on live reads"),
+    ETag: header("The page's entity tag; absent on live reads and for a whole topic"),
+    "Pico-Position": POSITION,
+    "Pico-Topic-Version": header("Only for a whole topic: the version of its layout", Offset),
+    ...TOPIC.segmentHeaders,
   };
   return {
     tag: TAG,
     summary: "Read, wait for or follow records",
     description:
       "Returns a page of records starting at `seq`; repeat with `seq` = `Pico-Next-Seq` until `Pico-Up-To-Date`. With `live=long-poll` a read at the tail waits for records; " +
-      "with `live=sse` the response is a stream of server-sent events, whose `data` events hold records as in `json`, and whose `control` events hold the next position.",
+      "with `live=sse` the response is a stream of server-sent events, whose `data` events hold records as in `json`, and whose `control` events hold the next position. " +
+      "Without `partition` or `segment`, a topic is read as a whole, with each key's records in order: start at `seq=0`, `seq=now`, `since` or `last`, and repeat with `position` = `Pico-Position`.",
     parameters: [
       NAME_PARAMETER,
       IF_MATCH,
       IF_NONE_MATCH,
       ...parametersOf(picoReadQuery, { seq: "0", count: "100", bytes: "65536", format: "json" }),
+      POSITION_PARAMETER,
+      ...SELECTOR_PARAMETERS,
       COMMITTED_READ,
       LAST_EVENT_ID,
     ],
@@ -351,21 +404,27 @@ function readSpec(): StreamOperation["spec"] {
       204: { description: "A long poll that timed out, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
       304: { description: "The page has not changed", headers: pageHeaders },
       // No schema, because the body is sometimes absent.
-      404: { description: 'No such stream: `{"error", "message"}` as usual, but no body with `live=sse`' },
-      400: errorSpec("Invalid request, or `seq` is past the tail", "bad_request", "offset 9 is above the tail 7: read from 0 to 7", {
-        "Pico-Next-Seq": NEXT_SEQ,
-      }),
+      404: { description: 'No such stream or segment: `{"error", "message"}` as usual, but no body with `live=sse`' },
+      400: errorSpec(
+        "Invalid request, `seq` is past the tail, or `position` is not one of this topic",
+        "bad_request",
+        "offset 9 is above the tail 7: read from 0 to 7",
+        {
+          "Pico-Next-Seq": NEXT_SEQ,
+        },
+      ),
       409: errorSpec(
-        "The stream moved to another node while the read waited",
+        "The stream moved to another node, or the topic was recreated, while the read waited",
         "conflict",
         "the stream moved to another node while the read waited; retry the request",
       ),
       410: errorSpec(
-        "`seq` has been trimmed (`offset_gone`), or the stream was deleted but is retained for its forks (`gone`)",
+        "Records at `seq` or `position` have been trimmed (`offset_gone`), or the segment was removed or the stream deleted but retained for its forks (`gone`)",
         "offset_gone",
         "offset 0 has been trimmed: read from 2 to 7",
         {
           "Pico-Start-Seq": START_SEQ,
+          "Pico-Position": POSITION,
         },
       ),
     },
@@ -376,14 +435,18 @@ function headSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Get a stream's metadata",
-    description: "Returns the stream's start, tail, content type, expiry and retention. Does not renew a sliding TTL.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, COMMITTED_READ],
+    description:
+      "Returns the stream's start, tail, content type, expiry and retention. For a whole topic, its shape replaces the start and tail. Does not renew a sliding TTL.",
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...SELECTOR_PARAMETERS, COMMITTED_READ],
     responses: {
       ...withoutBodies(STREAM_RESPONSES),
-      200: { description: "The stream", headers: { ...STATE_HEADERS, ETag: header("The stream's current state, for `If-Match`") } },
+      200: {
+        description: "The stream",
+        headers: { ...STATE_HEADERS, ...TOPIC.segmentHeaders, ETag: header("The stream's current state, for `If-Match`") },
+      },
       304: { description: "`If-None-Match` matches the current state" },
-      400: bodyless("The path is not a valid stream name"),
-      410: bodyless("The stream was deleted, but is retained for its forks"),
+      400: bodyless("The path is not a valid stream name, or `partition` or `segment` is invalid"),
+      410: bodyless("The segment was removed, or the stream was deleted but is retained for its forks"),
     },
   };
 }
@@ -392,7 +455,8 @@ function deleteSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "Delete a stream",
-    description: "Deletes the stream permanently. Its name can be reused immediately, unless it has forks, which retain its records.",
+    description:
+      "Deletes the stream, or the topic with all its segments, permanently. Its name can be reused immediately, unless it has forks, which retain its records.",
     parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH],
     responses: {
       ...STREAM_RESPONSES,

@@ -10,13 +10,24 @@ export interface StreamOperation {
   readonly spec: OperationSpec;
 }
 
+/** What differs between the protocols in a route that both serve. */
+export interface SharedRoute {
+  readonly tag: string;
+  /** The responses that all of the protocol's stream operations share. */
+  readonly responses: Readonly<Record<number, ResponseSpec>>;
+  readonly gone: ResponseSpec;
+  readonly tooLarge: ResponseSpec;
+  readonly badRequest: (message: string) => ResponseSpec;
+  readonly conflict: (description: string, message: string) => ResponseSpec;
+}
+
 /** The rules of `checkStreamName`, except for the length in bytes. */
 const NAME_PATTERN = "^(?!(.*/)?\\.\\.?(/|$))[^\\u0000-\\u001f\\u007f-\\u009f]+$";
 
 export const NAME_PARAMETER: ParameterSpec = {
   name: "name",
   in: "path",
-  description: `Stream name without its leading slash. It is the rest of the path, including further slashes, percent-decoded once. With the leading slash it has at most ${STREAM_NAME_BYTES_MAX} bytes. It must not contain control characters or the segments "." and "..".`,
+  description: `Stream or topic name without its leading slash. It is the rest of the path, including further slashes, percent-decoded once. With the leading slash it has at most ${STREAM_NAME_BYTES_MAX} bytes. It must not contain control characters or the segments "." and "..".`,
   schema: t.String({ minLength: 1, maxLength: STREAM_NAME_BYTES_MAX - 1, pattern: NAME_PATTERN }),
   example: "orders/live",
 };

@@ -1,40 +1,51 @@
 /** The OpenAPI description of `/_streams/{name}`, which both stream protocols serve. */
-import { Type as t } from "@sinclair/typebox";
-import type { ResponseSpec } from "./operation-spec.ts";
-import { NAME_PARAMETER, type StreamOperation } from "./shared.ts";
+import { type TSchema, Type as t } from "@sinclair/typebox";
+import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
+import { DEFAULT_POLICY } from "../../topics/service/lifecycle.ts";
+import { NAME_PARAMETER, type SharedRoute, type StreamOperation } from "./shared.ts";
 
 const Limit = (description: string) =>
   t.Union([t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }), t.Null()], { description: `${description}; null for no limit` });
 
 const MEMBERS = {
   kafkaTopic: t.Null({ description: "Always null, because there is no Kafka listener" }),
-  partitions: t.Literal(1),
+  partitions: t.Union([t.Integer({ minimum: 1, maximum: PARTITIONS_MAX }), t.Null()], {
+    description: "1 for a plain stream, null for an elastic topic. It can only grow, which remaps keys and makes a plain stream a topic",
+  }),
   retentionMs: Limit("Records older than this many milliseconds are trimmed"),
   retentionBytes: Limit("All but the newest records that hold this many bytes are trimmed"),
 };
 
-const StreamConfig = t.Object(MEMBERS, { $id: "StreamConfig" });
-const StreamConfigPatch = t.Partial(t.Object(MEMBERS, { additionalProperties: false }), { $id: "StreamConfigPatch" });
+const SegmentCount = (description: string) => t.Optional(t.Integer({ minimum: 1, maximum: TOPIC_SEGMENTS_MAX, description }));
+
+function Policy(member: keyof typeof DEFAULT_POLICY, minimum: number, description: string): TSchema {
+  const value = t.Integer({ minimum, maximum: Number.MAX_SAFE_INTEGER });
+  return t.Optional(t.Union([value, t.Null()], { description: `${description}; null restores the default of ${DEFAULT_POLICY[member]}` }));
+}
+
+const ELASTIC_MEMBERS = {
+  minSegments: SegmentCount("Elastic topics only: the fewest active segments"),
+  maxSegments: SegmentCount("Elastic topics only: the most active segments"),
+  splitRecordsPerSec: Policy("splitRecordsPerSec", 1, "Elastic topics only: a segment splits above this many records per second"),
+  splitBytesPerSec: Policy("splitBytesPerSec", 1, "Elastic topics only: a segment splits above this many bytes per second"),
+  splitAfterMs: Policy("splitAfterMs", 0, "Elastic topics only: how long the load must stay above a limit before a split"),
+  mergeAfterMs: Policy("mergeAfterMs", 0, "Elastic topics only: how long two neighbours must stay quiet before a merge"),
+};
+
+const StreamConfig = t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS }, { $id: "StreamConfig" });
+const StreamConfigPatch = t.Partial(t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS }, { additionalProperties: false }), {
+  $id: "StreamConfigPatch",
+});
 
 const EXAMPLE = { kafkaTopic: null, partitions: 1, retentionMs: 86_400_000, retentionBytes: null };
 
-/** What differs between the protocols. */
-export interface ConfigProtocol {
-  readonly path: string;
-  readonly tag: string;
-  /** The responses that all of the protocol's stream operations share. */
-  readonly responses: Readonly<Record<number, ResponseSpec>>;
-  readonly gone: ResponseSpec;
-  readonly tooLarge: ResponseSpec;
-  readonly badRequest: (message: string) => ResponseSpec;
-}
-
-export function configOperations({ path, tag, responses, gone, tooLarge, badRequest }: ConfigProtocol): StreamOperation[] {
+export function configOperations(path: string, { tag, responses, gone, tooLarge, badRequest, conflict }: SharedRoute): StreamOperation[] {
   const { 412: _unconditional, ...shared } = responses;
   const get: StreamOperation["spec"] = {
     tag,
     summary: "Get a stream's configuration",
-    description: "Returns the stream's retention. Does not renew a sliding TTL.",
+    description:
+      "Returns the retention and the number of partitions, and for an elastic topic its limits and policy. Does not renew a sliding TTL.",
     parameters: [NAME_PARAMETER],
     responses: {
       ...shared,
@@ -57,6 +68,7 @@ export function configOperations({ path, tag, responses, gone, tooLarge, badRequ
       ...shared,
       200: { description: "The new configuration, which is durable", schema: StreamConfig, example: EXAMPLE },
       400: badRequest("retentionMs must be a whole number from 0 to 2^53-1, or null for no limit; it is -1"),
+      409: conflict("The topic or stream is closed, so it cannot grow", "topic /orders is closed and cannot grow"),
       410: gone,
       413: { ...tooLarge, description: "The body is larger than 16 KiB" },
     },

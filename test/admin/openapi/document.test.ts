@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { Validator } from "@seriousme/openapi-schema-validator";
 import type { TSchema } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
-import { durableStreamsOperations } from "../../../src/admin/openapi/durable-streams.ts";
+import { DURABLE_STREAMS_PATHS, durableStreamsOperations } from "../../../src/admin/openapi/durable-streams.ts";
 import { picoOperations } from "../../../src/admin/openapi/pico.ts";
 import { adminRoutes } from "../../../src/admin/routes/all.ts";
 import {
@@ -75,13 +75,13 @@ test("the document is valid OpenAPI 3.1", async () => {
 
 test("the document lists exactly the operations that are served", async () => {
   for (const [path, item] of Object.entries(document.paths)) {
-    const isDurableStreams = path === "/{name}" || path === "/_streams/{name}";
+    const isDurableStreams = DURABLE_STREAMS_PATHS.includes(path);
     const base = isDurableStreams ? listeners.durableStreams : admin.address;
     for (const method of METHODS) {
       // Only a 405 shows that a method is not served, so the stream does not have to exist.
       const { status } = await fetch(base + path.replace("{name}", "not-there").replace("{id}", "7"), { method });
       const isDescribed = method.toLowerCase() in item || (method === "HEAD" && "get" in item);
-      const isReserved = path === "/pico" || path.endsWith("/_streams/{name}");
+      const isReserved = path === "/pico" || path.endsWith("/_streams/{name}") || path.endsWith("/_sys/topics/{name}");
       if (isDescribed) expect({ path, method, status }).not.toMatchObject({ status: 405 });
       // The stream protocols have their own statuses for unsupported methods on paths that are not stream names.
       else if (isReserved) expect([400, 404, 405]).toContain(status);

@@ -108,7 +108,7 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
     Object.entries(document.paths).flatMap(([path, item]) =>
       isWanted(path) ? Object.keys(item).filter((key) => methods.includes(key)) : [],
     ).length;
-  const durableStreams = ["/{name}", "/_streams/{name}"];
+  const durableStreams = ["/{name}", "/_streams/{name}", "/_sys/topics/{name}"];
   return [
     {
       name: "admin listener",
