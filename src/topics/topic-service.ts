@@ -70,6 +70,8 @@ export interface TopicReadRequest {
   /** At most this many bytes, but at least one record. */
   readonly bytesMax: number;
   readonly listener: ListenerKind;
+  /** The read follows a `wait`, so it may get the same page as other readers, from a read that began earlier. @default false */
+  readonly isWoken?: boolean;
 }
 
 export interface TopicRecord {

@@ -1,5 +1,6 @@
 /** The event stream of a whole topic. Each page is a data event and a control event, whose id is the position after the page. */
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { TopicPage, TopicReadRequest, TopicService } from "../../topics/topic-service.ts";
@@ -14,6 +15,9 @@ export function encodePage<T>(work: WorkQueue, page: TopicPage, steps: Steps<T>)
   return isSmallPage(page.records.length, page.sizeBytes) ? runInline(steps) : work.run("page", steps);
 }
 
+/** Readers that share a page share its events too. */
+const encodedPages = new WeakMap<TopicPage, MaybePromise<Uint8Array>>();
+
 export class TopicEvents implements EventSource {
   /** The first page, until it is sent. It is sent even if it is empty, because it reports the reader's position. */
   #first: TopicPage | null;
@@ -23,7 +27,7 @@ export class TopicEvents implements EventSource {
   #waiting: AbortController | null = null;
 
   constructor(
-    private readonly deps: { readonly topics: TopicService; readonly work: WorkQueue },
+    private readonly deps: { readonly topics: TopicService; readonly work: WorkQueue; readonly clock: Clock },
     private readonly request: TopicReadRequest,
     first: TopicPage,
     private readonly durationMs: number,
@@ -49,16 +53,16 @@ export class TopicEvents implements EventSource {
     throw error;
   }
 
-  /** Wakes the stream in a later turn, by when it knows that it is waiting. */
+  /** Wakes the stream in a later turn, by when it has seen the `wait` that this returns. */
   #wait(wake: () => void): "wait" {
     const waiting = new AbortController();
     this.#waiting = waiting;
-    const { topics, work } = this.deps;
-    void topics.wait(this.#last, this.request.listener, this.durationMs, waiting.signal).then(async () => {
-      await takeTurn(work);
+    const { topics, clock } = this.deps;
+    const wakeUp = () => {
       this.#isWoken = true;
       if (!waiting.signal.aborted) wake();
-    });
+    };
+    void topics.wait(this.#last, this.request.listener, this.durationMs, waiting.signal).then(() => clock.soon(wakeUp));
     return "wait";
   }
 
@@ -68,7 +72,7 @@ export class TopicEvents implements EventSource {
     if (!this.#last.isUpToDate) await takeTurn(work);
     let page: TopicPage;
     try {
-      page = await topics.read({ ...this.request, from: { position: this.#last.position } });
+      page = await topics.read({ ...this.request, from: { position: this.#last.position }, isWoken: this.#isWoken });
     } catch (error) {
       if (!isPicoError(error) || error.code === "unavailable") throw error;
       return null;
@@ -80,17 +84,21 @@ export class TopicEvents implements EventSource {
   }
 
   async #send(page: TopicPage, reserve: ReserveBytes): Promise<Uint8Array> {
-    const { records, position, isUpToDate, isEnd } = page;
     reserve(page.sizeBytes);
-    const out = new ByteWriter(1024);
-    if (records.length > 0) {
-      writeSseEvent(out, "data", position, utf8Encoder.encode(await encodePage(this.deps.work, page, encodeTopicJson(records))));
-    }
-    const control = { position, up_to_date: isUpToDate, ...(isEnd ? { closed: true } : {}) };
-    writeSseEvent(out, "control", position, utf8Encoder.encode(JSON.stringify(control)));
-    reserve(out.length);
+    const encoding = encodedPages.get(page) ?? encodePage(this.deps.work, page, encodeEvents(page));
+    encodedPages.set(page, encoding);
+    const events = await encoding;
+    reserve(events.length);
     this.#last = { ...page, records: [] };
     this.#isWoken = false;
-    return out.written();
+    return events;
   }
+}
+
+function* encodeEvents({ records, position, isUpToDate, isEnd }: TopicPage): Steps<Uint8Array> {
+  const out = new ByteWriter(1024);
+  if (records.length > 0) writeSseEvent(out, "data", position, utf8Encoder.encode(yield* encodeTopicJson(records)));
+  const control = { position, up_to_date: isUpToDate, ...(isEnd ? { closed: true } : {}) };
+  writeSseEvent(out, "control", position, utf8Encoder.encode(JSON.stringify(control)));
+  return out.written();
 }

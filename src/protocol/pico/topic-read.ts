@@ -24,6 +24,9 @@ import { encodePage, TopicEvents } from "./topic-events.ts";
 import type { PicoFormat } from "./unbounded-read.ts";
 import { rejectUnsupportedParameters } from "./unsupported.ts";
 
+/** Every page visits every segment, so the default page size grows with each this many. */
+const SEGMENTS_PER_PAGE = 16;
+
 export async function readPicoTopic(context: PicoContext, exchange: Exchange, topic: TopicEntry): Promise<Response> {
   const query = queryOf(exchange);
   checkFields(picoReadQuery, query.pick(PICO_READ_PARAMETERS));
@@ -35,7 +38,8 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
   const isReconnect = lastEventId !== null && (named === null || live === "sse");
   const from = isReconnect ? { position: lastEventId } : (named ?? "start");
-  const pageBytes = Math.min(context.settings.pageBytes, PAGE_BYTES_MAX);
+  const pageCount = Math.ceil(topic.active.length / SEGMENTS_PER_PAGE);
+  const pageBytes = Math.min(context.settings.pageBytes * pageCount, pageCount === 1 ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes);
   const request: TopicReadRequest = { name: topic.name, from, recordsMax: 0, bytesMax: pageBytes, listener: "pico" };
   if (live === "sse") return follow(context, exchange, request, isReconnect);
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
@@ -84,7 +88,7 @@ async function longPoll(context: PicoContext, exchange: Exchange, request: Topic
       );
       if (isEnded) break;
       page = await topics
-        .read({ ...request, from: { position: page.position } })
+        .read({ ...request, from: { position: page.position }, isWoken: true })
         .catch((error: unknown) => rethrowDeleted(error, request.name));
     }
     return page;

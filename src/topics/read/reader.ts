@@ -13,10 +13,13 @@ import { mergeRuns } from "../segments/merge-runs.ts";
 import type { ReadPart } from "../segments/messages.ts";
 import type { TopicPage, TopicReadRequest, TopicRecord } from "../topic-service.ts";
 import type { ReadProgress } from "./progress.ts";
+import { SharedPages } from "./shared-pages.ts";
 import { StartFinder } from "./start.ts";
 
 /** A page that has records ends after this many rounds. */
 const ROUNDS_MAX = 16;
+/** With more segments, a strict merge would drop most of each round, because the shortest run ends it. */
+const STRICT_SEGMENTS_MAX = 16;
 /** Another round is not worth its requests once a page is this full. */
 const FULL_SHARE = 0.5;
 
@@ -41,12 +44,20 @@ type Round =
 
 export class TopicReader {
   readonly #start: StartFinder;
+  readonly #shared: SharedPages;
 
   constructor(private readonly deps: TopicReaderDeps) {
     this.#start = new StartFinder(deps);
+    this.#shared = new SharedPages(deps.clock);
   }
 
-  async read(request: TopicReadRequest): Promise<TopicPage> {
+  read(request: TopicReadRequest): Promise<TopicPage> {
+    const { from, isWoken = false } = request;
+    const read = () => this.#read(request);
+    return isWoken && typeof from === "object" && "position" in from ? this.#shared.get(request, from.position, read) : read();
+  }
+
+  async #read(request: TopicReadRequest): Promise<TopicPage> {
     const { view } = this.deps.metadata;
     const draft: Draft = { ...(await this.#start.find(request)), records: [], sizeBytes: 0 };
     const isResumed = typeof request.from === "object" && "position" in request.from;
@@ -73,8 +84,9 @@ export class TopicReader {
   async #round(request: TopicReadRequest, draft: Draft): Promise<Round> {
     const { metadata, dispatcher } = this.deps;
     const recordsMax = Math.min(request.recordsMax || TOPIC_PAGE_RECORDS_MAX, TOPIC_PAGE_RECORDS_MAX);
-    const limits = { recordsMax: recordsMax - draft.records.length, bytesMax: request.bytesMax - draft.sizeBytes };
     const readable = draft.progress.readable(metadata.view.topics);
+    const isStrict = readable.length <= STRICT_SEGMENTS_MAX;
+    const limits = { recordsMax: recordsMax - draft.records.length, bytesMax: request.bytesMax - draft.sizeBytes, isStrict };
     const parts = readable.map(({ entry, from }) => ({ streamId: entry.streamId, from }));
     const results = await dispatcher.send("read", { parts, ...limits }, request.listener);
     const read = readable.flatMap((segment, at) => {
@@ -99,7 +111,12 @@ export class TopicReader {
     if (failure !== undefined) return failure;
     const isComplete = read.length === results.length;
     if (isComplete && merged.runs.every(({ isUpToDate, isSealed }) => isUpToDate && !isSealed)) return { kind: "up_to_date", tails };
-    if (merged.isFull || draft.records.length >= recordsMax || draft.sizeBytes >= request.bytesMax * FULL_SHARE) return { kind: "full" };
+    if (
+      merged.isFull ||
+      draft.records.length >= Math.min(recordsMax, TOPIC_PAGE_RECORDS_MAX * FULL_SHARE) ||
+      draft.sizeBytes >= request.bytesMax * FULL_SHARE
+    )
+      return { kind: "full" };
     return { kind: isComplete && merged.records.length > 0 ? "more" : "outdated" };
   }
 }

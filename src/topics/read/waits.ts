@@ -23,9 +23,15 @@ export interface TopicWaitsDeps {
   readonly onFatal: (error: unknown) => void;
 }
 
+interface SharedWait {
+  readonly readers: Set<() => void>;
+  isOver: boolean;
+}
+
 export class TopicWaits {
-  /** The readers of each wait in flight, by its segments and offsets. */
-  readonly #readers = new Map<string, Set<() => void>>();
+  /** The waits in flight, by their segments and offsets. */
+  readonly #byTails = new Map<string, SharedWait>();
+  readonly #byPage = new WeakMap<readonly ReadPart[], readonly SharedWait[]>();
 
   constructor(private readonly deps: TopicWaitsDeps) {}
 
@@ -35,13 +41,10 @@ export class TopicWaits {
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<void> {
-    const { view, watch, dispatcher } = this.deps;
-    const { ready, delayed } = dispatcher.group(tails, listener);
+    const { view, watch } = this.deps;
     const woken = new AbortController();
     const wake = () => woken.abort();
-    const joined = ready.map((group) => this.#readersOf(tails, group, listener).add(wake));
-    // A segment is being transferred. The next read finds out where it is.
-    void delayed?.then(wake, wake);
+    const joined = this.#waitsFor(tails, listener).map(({ readers }) => readers.add(wake));
     signal.addEventListener("abort", wake, { once: true });
     if (signal.aborted) wake();
     await watch.until(() => view.topics.byId(topic.topicId) !== topic, timeoutMs, woken.signal);
@@ -49,19 +52,32 @@ export class TopicWaits {
     for (const readers of joined) readers.delete(wake);
   }
 
-  #readersOf(tails: readonly ReadPart[], group: PartGroup, listener: ListenerKind): Set<() => void> {
+  /** Returns waits that are in flight. Routing takes a step per segment, so the readers of a shared page share its result. */
+  #waitsFor(tails: readonly ReadPart[], listener: ListenerKind): readonly SharedWait[] {
+    const known = this.#byPage.get(tails);
+    if (known?.every(({ isOver }) => !isOver)) return known;
+    const { ready, delayed } = this.deps.dispatcher.group(tails, listener);
+    const waits = ready.map((group) => this.#waitFor(tails, group, listener));
+    // A segment is being transferred. The next read finds out where it is.
+    if (delayed !== null) waits.push(this.#share(delayed));
+    this.#byPage.set(tails, waits);
+    return waits;
+  }
+
+  #waitFor(tails: readonly ReadPart[], group: PartGroup, listener: ListenerKind): SharedWait {
     const key = group.indexes.map((index) => `${tails[index]?.streamId}:${tails[index]?.from}`).join();
-    const known = this.#readers.get(key);
-    if (known !== undefined) return known;
-    const readers = new Set<() => void>();
-    this.#readers.set(key, readers);
-    void this.#waitAtOwner(tails, group, listener)
-      .catch(this.deps.onFatal)
-      .then(() => {
-        this.#readers.delete(key);
-        for (const wake of readers) wake();
-      });
-    return readers;
+    const wait = this.#byTails.get(key) ?? this.#share(this.#waitAtOwner(tails, group, listener).finally(() => this.#byTails.delete(key)));
+    this.#byTails.set(key, wait);
+    return wait;
+  }
+
+  #share(ended: Promise<unknown>): SharedWait {
+    const wait: SharedWait = { readers: new Set(), isOver: false };
+    void ended.catch(this.deps.onFatal).then(() => {
+      wait.isOver = true;
+      for (const wake of wait.readers) wake();
+    });
+    return wait;
   }
 
   async #waitAtOwner(parts: readonly ReadPart[], group: PartGroup, listener: ListenerKind): Promise<void> {

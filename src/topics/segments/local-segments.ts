@@ -9,10 +9,11 @@ import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import { isSegment } from "../../metadata/state/topic-table.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { notFound } from "../../streams/sessions/session-table.ts";
-import type { ReadPage, StreamInfo, StreamService } from "../../streams/stream-service.ts";
+import type { AppendResult, MaybePromise, ReadPage, StreamInfo, StreamService } from "../../streams/stream-service.ts";
 import { type Cut, LoadSample } from "./load-sample.ts";
 import { type MergeLimits, mergeRuns } from "./merge-runs.ts";
 import {
+  type AppendPart,
   OUTDATED,
   type PartResult,
   type PartResults,
@@ -27,7 +28,7 @@ import {
 const CONCURRENT_READS_MAX = 32;
 /** The most recently written segments have a load sample, of up to 16 KiB each. */
 const SAMPLES_MAX = 1024;
-/** Each segment is read for this many times its share of a page, because the merge drops the end of most runs. */
+/** Each segment is read for this many times its share of a page, because a strict merge drops the end of most runs. */
 const SHARE_MARGIN = 1.25;
 
 export interface LocalSegmentsDeps {
@@ -51,22 +52,32 @@ export class LocalSegments implements SegmentHandlers {
     return (this.#samples.get(streamId) ?? new LoadSample(this.deps.random)).cut(segment);
   }
 
-  append({ parts, producer, mimeType }: SegmentRequests["append"]): Promise<PartResults<"append">> {
-    const { streams, view, clock } = this.deps;
-    const results = parts.map((routed) =>
-      this.#attempt(routed, ({ name, streamId, segment }) => {
-        const { records, hashes } = routed;
-        if (view.topics.byId(segment.topicId)?.scaling !== null) this.#sampleOf(streamId).add(records, hashes, clock.monotonicMs());
-        return streams.append({ name, records, close: false, producer, matchTail: null, streamSeq: null, mimeType, routed });
-      }),
-    );
-    return Promise.all(results);
+  append(request: SegmentRequests["append"]): Promise<PartResults<"append">> {
+    const nowMs = this.deps.clock.monotonicMs();
+    return Promise.all(request.parts.map((part) => this.#appendPart(request, part, nowMs)));
+  }
+
+  /** Does the work of `#attempt` without its closure and its async frame, which would be allocated for each part of every batch. */
+  #appendPart(
+    { producer, mimeType }: SegmentRequests["append"],
+    routed: AppendPart,
+    nowMs: number,
+  ): MaybePromise<PartResult<AppendResult>> {
+    const { streams, view } = this.deps;
+    const { streamId, records, hashes } = routed;
+    const entry = view.streamById(streamId);
+    if (!isSegment(entry)) return OUTDATED;
+    if (view.topics.byId(entry.segment.topicId)?.scaling !== null) this.#sampleOf(streamId).add(records, hashes, nowMs);
+    try {
+      const request = { name: entry.name, records, close: false, producer, matchTail: null, streamSeq: null, mimeType, routed };
+      return streams.append(request).then(toDone, toFailure);
+    } catch (error) {
+      return toFailure(error);
+    }
   }
 
   #sampleOf(streamId: number): LoadSample {
-    const known = this.#samples.get(streamId);
-    if (known !== undefined) return known;
-    const sample = new LoadSample(this.deps.random);
+    const sample = this.#samples.get(streamId) ?? new LoadSample(this.deps.random);
     this.#samples.set(streamId, sample);
     return sample;
   }
@@ -83,7 +94,7 @@ export class LocalSegments implements SegmentHandlers {
     let heldBytes = 0;
     const unread = [...parts.entries()].filter(([at]) => backlogs[at] !== 0);
     await mapConcurrently(unread, CONCURRENT_READS_MAX, async ([at, part]) => {
-      const share = Math.min(1, (SHARE_MARGIN * Math.abs(backlogs[at] ?? 0)) / totalBacklog);
+      const share = Math.min(1, ((limits.isStrict ? SHARE_MARGIN : 1) * Math.abs(backlogs[at] ?? 0)) / totalBacklog);
       const result = await this.#attempt(part, async (entry) => {
         const page = await this.#readPage(entry, part, { recordsMax: share * limits.recordsMax, bytesMax: share * limits.bytesMax });
         heldBytes += page.sizeBytes;
@@ -102,7 +113,7 @@ export class LocalSegments implements SegmentHandlers {
     return checkIdentity(await this.deps.streams.head(name), streamId);
   }
 
-  async #readPage({ name, streamId }: SegmentEntry, { from }: ReadPart, limits: MergeLimits): Promise<ReadPage> {
+  async #readPage({ name, streamId }: SegmentEntry, { from }: ReadPart, limits: Omit<MergeLimits, "isStrict">): Promise<ReadPage> {
     const page = await this.deps.streams.read({
       name,
       from,
@@ -149,13 +160,22 @@ export class LocalSegments implements SegmentHandlers {
     const entry = this.deps.view.streamById(streamId);
     if (!isSegment(entry)) return OUTDATED;
     try {
-      return { kind: "done", value: await run(entry) };
+      return toDone(await run(entry));
     } catch (error) {
-      if (!isPicoError(error)) throw error;
-      const isOutdated = error.code === "not_found" || error.code === "offset_gone" || error.details.ownedElsewhere !== undefined;
-      return isOutdated ? OUTDATED : { kind: "failed", error };
+      return toFailure(error);
     }
   }
+}
+
+function toDone<Value>(value: Value): PartResult<Value> {
+  return { kind: "done", value };
+}
+
+/** Rethrows anything but a `PicoError`. */
+function toFailure(error: unknown): PartResult<never> {
+  if (!isPicoError(error)) throw error;
+  const isOutdated = error.code === "not_found" || error.code === "offset_gone" || error.details.ownedElsewhere !== undefined;
+  return isOutdated ? OUTDATED : { kind: "failed", error };
 }
 
 /** A re-created topic has segments of the same names. */

@@ -6,6 +6,8 @@ export interface MergeLimits {
   readonly recordsMax: number;
   /** The first record is taken even if it is larger. */
   readonly bytesMax: number;
+  /** Takes no record that is newer than one that is known to follow a run. Pages are then in order of time among each other too. */
+  readonly isStrict: boolean;
 }
 
 export interface MergedRuns {
@@ -18,9 +20,9 @@ export interface MergedRuns {
   readonly runs: readonly SegmentRun[];
 }
 
-/** Takes the oldest records that fit, but none that is newer than a record that is known to follow one of the runs. */
-export function mergeRuns(runs: readonly SegmentRun[], { recordsMax, bytesMax }: MergeLimits): MergedRuns {
-  const horizonMs = runs.reduce((lowest, run) => Math.min(lowest, run.horizonMs ?? lowest), Number.POSITIVE_INFINITY);
+/** Takes the oldest records that fit. */
+export function mergeRuns(runs: readonly SegmentRun[], { recordsMax, bytesMax, isStrict }: MergeLimits): MergedRuns {
+  const horizonMs = (isStrict ? runs : []).reduce((lowest, run) => Math.min(lowest, run.horizonMs ?? lowest), Number.POSITIVE_INFINITY);
   const records: { runIndex: number; record: StoredRecord }[] = [];
   for (const [runIndex, run] of runs.entries()) {
     for (const record of run.records) if (record.timestampMs <= horizonMs) records.push({ runIndex, record });

@@ -19,8 +19,13 @@ export interface ReadPart extends SegmentPart {
 
 export interface SegmentRequests {
   readonly append: { readonly parts: readonly AppendPart[]; readonly producer: ProducerStamp | null; readonly mimeType: string | null };
-  /** The limits are for all parts together. */
-  readonly read: { readonly parts: readonly ReadPart[]; readonly recordsMax: number; readonly bytesMax: number };
+  /** The limits (`merge-runs.ts`) are for all parts together. */
+  readonly read: {
+    readonly parts: readonly ReadPart[];
+    readonly recordsMax: number;
+    readonly bytesMax: number;
+    readonly isStrict: boolean;
+  };
   /** Finds the first record at or after `sinceMs`, or the durable tail if that is null. */
   readonly locate: { readonly parts: readonly SegmentPart[]; readonly sinceMs: number | null };
   /** Returns when any part has something new, or after `timeoutMs`. */

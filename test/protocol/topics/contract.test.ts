@@ -234,6 +234,14 @@ describe.each(["one node", "redirect", "proxy"] as const)("%s", (setup) => {
       expect(bodies.map((text) => text.replace(/b+/, (run) => String(run.length)))).toEqual(KEYS.map(() => "a300000c"));
     });
 
+    test("fills its pages however many partitions there are", async () => {
+      const t = await topic().create({ "pico-partitions": "200" });
+      const keys = Array.from({ length: 300 }, (_, at) => `k${at}`);
+      for (const body of "abcdefgh") await t.batch(body, {}, keys);
+      expect(((await (await fetch(`${t.url}?count=1000`)).json()) as unknown[]).length).toBe(1000);
+      expect(new Set(Object.values(bodiesByKey((await t.read("", "&count=150")).records)))).toEqual(new Set(["abcdefgh"]));
+    });
+
     test("waits through a split, by long poll and as events, and ends when the topic is closed", async () => {
       const t = await topic().create({ "pico-segments": "1..2" });
       const { from } = await t.read();
