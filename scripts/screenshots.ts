@@ -1,6 +1,7 @@
 /**
- * Takes screenshots of the dashboard: every page of a busy node, light and dark, wide and narrow, and the overview of a
- * cluster that has lost a node. Screenshots that already exist in docs/images are replaced; the rest go to .cache/images.
+ * Takes screenshots of the dashboard: every page of a busy node, light and dark, wide and narrow, the overview of a
+ * cluster that has lost a node, and the pages of topics. Screenshots that already exist in docs/images are replaced; the rest go to
+ * .cache/images.
  *
  *   ./compile.sh && node scripts/bootstrap.mjs scripts/screenshots.ts [--only NAME] [--warm-up SECONDS]
  *
@@ -14,6 +15,7 @@ import { append, appendMany, createStream, createStreams } from "../test/e2e/bro
 import { TestNode } from "../test/e2e/cluster/test-node.ts";
 import { SeededRandom } from "../test/support/seeded-random.ts";
 import { startMinio } from "./minio.ts";
+import { ELASTIC_TOPIC, PARTITIONED_TOPIC, TopicLoad } from "./screenshot-topics.ts";
 
 const root = dirname(import.meta.dir);
 const folder = join(root, "docs/images");
@@ -58,13 +60,19 @@ const SHOTS: readonly Shot[] = [
   { name: "api", hash: "docs", prepare: (page) => page.locator(".opblock").first().waitFor(), isViewportOnly: true },
 ];
 
+const TOPIC_SHOTS: readonly Shot[] = [
+  { name: "topic", hash: `#/streams${ELASTIC_TOPIC}`, prepare: (page) => page.locator(".range-box").first().waitFor() },
+  { name: "partitions", hash: `#/streams${PARTITIONED_TOPIC}`, prepare: (page) => page.locator(".partition-card").first().waitFor() },
+];
+
 await main();
 
 async function main(): Promise<void> {
   const only = optionOf("--only");
   mkdirSync(otherFolder, { recursive: true });
   if (only === null || only === "cluster") await takeCluster();
-  if (only === "cluster") return;
+  if (only === null || only === "topic") await takeTopics();
+  if (only === "cluster" || only === "topic") return;
   await using empty = await Dashboard.start();
   await takeAll(empty, { name: "empty", hash: "#/streams", prepare: (page) => page.getByText("No streams yet").waitFor() }, only);
   await using dashboard = await Dashboard.start();
@@ -103,6 +111,23 @@ async function takeCluster(): Promise<void> {
   } finally {
     await minio.stop();
   }
+}
+
+/** Starts three nodes, and lets a topic split and merge under a changing load. */
+async function takeTopics(): Promise<void> {
+  await using second = await TestNode.create();
+  await using third = await TestNode.create();
+  const at = (path: string) => join(second.folder, path);
+  const flagsOf = (nodeId: number) => [
+    ...["--node-id", String(nodeId), "--meta-url", `sqlite:${at("meta.db")}`],
+    ...["--storage", `1@file://${at("objects")}`, "--wal", `2@file://${at(`wal-${nodeId}`)}`],
+  ];
+  await using dashboard = await Dashboard.start({ flags: flagsOf(1) });
+  await second.start(...flagsOf(2));
+  await third.start(...flagsOf(3));
+  await using load = await TopicLoad.start(dashboard.picoUrl);
+  await load.makeHistory();
+  for (const shot of TOPIC_SHOTS) await takeAll(dashboard, shot, null);
 }
 
 function optionOf(word: string): string | null {
@@ -195,6 +220,8 @@ class Load {
   async prepare(): Promise<void> {
     const { picoUrl, durableStreamsUrl } = this.dashboard;
     for (const region of REGIONS) await createStream(picoUrl, `/orders/${region}`);
+    await createStream(picoUrl, "/payments", { "pico-segments": "2..16" });
+    await createStream(picoUrl, "/page-views", { "pico-partitions": "8" });
     await createStream(picoUrl, "/logs/gateway", { "content-type": "text/plain; charset=utf-8" });
     await createStream(picoUrl, "/sessions/checkout", { "pico-ttl": "86400" });
     await createStream(picoUrl, "/imports/2026-03", { "content-type": "application/x-ndjson", "pico-closed": "true" });
@@ -234,19 +261,20 @@ class Load {
   /** Appends and reads at a varying rate until `stop` is called. */
   async run(): Promise<void> {
     await Promise.all([
-      ...REGIONS.map((region) => this.#write(region)),
+      ...REGIONS.map((region) => this.#write(`/orders/${region}`)),
+      this.#write("/payments"),
       this.#follow("/orders/eu-central"),
       this.#follow("/orders/us-east"),
     ]);
   }
 
-  async #write(region: string): Promise<void> {
+  async #write(name: string): Promise<void> {
     const { picoUrl } = this.dashboard;
     for (let beat = 0; !this.#isStopped; beat++) {
       const wave = 1 + Math.sin(beat / 40) * 0.6;
       const count = 1 + Math.floor(wave * 6 * this.#random.fraction());
-      await appendMany(picoUrl, `/orders/${region}`, count, () => this.#orderText());
-      if (this.#random.fraction() < 0.4) await (await fetch(`${picoUrl}/orders/${region}?seq=0&count=40`)).text();
+      await appendMany(picoUrl, name, count, () => this.#orderText());
+      if (this.#random.fraction() < 0.4) await (await fetch(`${picoUrl}${name}?seq=0&count=40`)).text();
       await Bun.sleep(30 + 90 * this.#random.fraction());
     }
   }
