@@ -103,9 +103,11 @@ const units: Step = {
   minutesMax: 8,
 };
 
+const TOPIC_PROCESSES = "test/e2e/cluster/topics";
+
 /** The second tier runs three of these at a time on two cores, so each simulator step uses a single process. */
 const processes: Stage = [
-  bunTests("real processes", ["test/e2e/cluster"], 108, 18),
+  { ...bunTests("real processes", ["test/e2e/cluster"], 95, 17), ignore: [TOPIC_PROCESSES] },
   program("simulation, 200 seeds", "test/simulation/run.ts", ["--seeds", "200", "--jobs", "1"], 200, 10),
   program("simulation of clusters, 300 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "300", "--jobs", "1"], 300, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
@@ -122,6 +124,7 @@ const processes: Stage = [
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30", "--within", "20"], 6, 5),
   // One each for the faults, the operator's requests and the logs, and two per topic.
   program("chaos: topics, each fault once", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "1"], 7, 5),
+  bunTests("topics on real processes", [TOPIC_PROCESSES], 13, 5),
   program("broken variants", "test/simulation/variants.ts", [], 26, 12),
   program("Durable Streams conformance on MinIO", "test/e2e/conformance/run.ts", ["--minio"], 332, 5),
   program("Durable Streams conformance on Postgres", "test/e2e/conformance/run.ts", ["--postgres"], 332, 5),

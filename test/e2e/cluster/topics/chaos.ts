@@ -98,9 +98,7 @@ async function run(cluster: PostgresCluster, verdicts: SuiteVerdicts, seconds: n
   const { segments } = await elastic.layout();
   const splits = (Math.max(...segments.map(({ id }) => id)) + segments.length - 1) / 3;
   const growths = (await partitioned.layout()).segments.length - FIRST_PARTITIONS;
-  console.log(
-    `${splits} splits, ${splits - segments.length + 1} merges, ${growths} growths, ${operator.moveCount} accepted moves`,
-  );
+  console.log(`${splits} splits, ${splits - segments.length + 1} merges, ${growths} growths, ${operator.moveCount} accepted moves`);
   console.log(`faults: ${[...faults.counts].map(([fault, count]) => `${fault}: ${count}`).join(", ")}`);
 }
 
