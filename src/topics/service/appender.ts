@@ -19,6 +19,7 @@ import type { SegmentDetails, TopicEntry } from "../../metadata/state/topic-entr
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import { type Dispatcher, keepsMoving, Reroutes } from "../segments/dispatcher.ts";
+import type { AppendPart } from "../segments/messages.ts";
 import type { StoredPart, TopicAppendRequest, TopicAppendResult } from "../topic-service.ts";
 
 export interface TopicAppenderDeps {
@@ -98,7 +99,7 @@ export class TopicAppender {
     const stored: StoredPart[] = [];
     const errors: PicoError[] = [];
     for (const reroutes = new Reroutes(clock); ; ) {
-      const parts = assignments.map(({ entry, indexes }) => ({ streamId: entry.streamId, ...select(records, hashes, indexes) }));
+      const parts = assignments.map((assignment) => partOf(records, hashes, assignment));
       const results = await dispatcher.send("append", { parts, producer, mimeType }, listener);
       const returned = new Set<number>();
       const isAnyStored = stored.length > 0 || results.some(({ kind }) => kind === "done");
@@ -138,7 +139,12 @@ export class TopicAppender {
       return keylessHash;
     };
     if (records instanceof PackedRecords || !records.some(hasKey)) return [keyless()];
-    return records.map(({ key }) => (key === null ? keyless() : hashKey(key)));
+    const hashes = new Array<number>(records.length);
+    for (let at = 0; at < records.length; at++) {
+      const key = records[at]?.key ?? null;
+      hashes[at] = key === null ? keyless() : hashKey(key);
+    }
+    return hashes;
   }
 
   /** The client may know of a growth that is not in the view yet. */
@@ -164,25 +170,23 @@ export class TopicAppender {
     isWholeRange: boolean,
   ): Assignment[] {
     const { entries, ranges } = this.#targetsOf(topic);
-    const groups: (number[] | undefined)[] = [];
-    const used: number[] = [];
+    const groups = new Array<number[] | undefined>(entries.length);
     for (let index = 0; index < hashes.length; index++) {
       if (returned !== null && !isWholeRange && !returned.has(index)) continue;
       const hash = hashes[index] ?? 0;
       const at = partitionCount === null ? rangeIndexOf(hash, ranges) : partitionOf(hash, partitionCount);
       const group = groups[at];
-      if (group !== undefined) group.push(index);
-      else {
-        groups[at] = [index];
-        used.push(at);
-      }
+      if (group === undefined) groups[at] = [index];
+      else group.push(index);
     }
-    return used
-      .sort((left, right) => left - right)
-      .flatMap((at) => {
-        const [entry, indexes = []] = [entries[at], groups[at]];
-        return entry !== undefined && (returned === null || indexes.some((index) => returned.has(index))) ? [{ entry, indexes }] : [];
-      });
+    const assignments: Assignment[] = [];
+    for (let at = 0; at < entries.length; at++) {
+      const indexes = groups[at];
+      const entry = entries[at];
+      if (indexes === undefined || entry === undefined) continue;
+      if (returned === null || indexes.some((index) => returned.has(index))) assignments.push({ entry, indexes });
+    }
+    return assignments;
   }
 
   #targetsOf(topic: TopicEntry): Targets {
@@ -214,13 +218,15 @@ function isRepeatable({ records, producer }: TopicAppendRequest): boolean {
   return producer !== null || (!(records instanceof PackedRecords) && records.every(hasKey));
 }
 
-function select(
-  records: NewRecords,
-  hashes: readonly number[],
-  indexes: readonly number[],
-): { records: NewRecords; hashes: readonly number[] } {
-  if (indexes.length === hashes.length || records instanceof PackedRecords) return { records, hashes };
-  return { records: indexes.map((index) => records[index] as NewRecord), hashes: indexes.map((index) => hashes[index] ?? 0) };
+function partOf(records: NewRecords, hashes: readonly number[], { entry: { streamId }, indexes }: Assignment): AppendPart {
+  if (indexes.length === hashes.length || records instanceof PackedRecords) return { streamId, records, hashes };
+  const part = { streamId, records: new Array<NewRecord>(indexes.length), hashes: new Array<number>(indexes.length) };
+  for (let at = 0; at < indexes.length; at++) {
+    const index = indexes[at] ?? 0;
+    part.records[at] = records[index] as NewRecord;
+    part.hashes[at] = hashes[index] ?? 0;
+  }
+  return part;
 }
 
 /** A permanent error comes first, because a retry would meet it again. `unavailable` must mean that nothing was stored. */
