@@ -175,8 +175,9 @@ export class SessionTable {
         isCaughtUp = true;
         continue;
       }
-      const removal = this.#removals.get(entry.streamId);
-      if (removal === undefined) await this.#open(entry);
+      // A stream that has just become a partition may still have its frozen session under the old name.
+      const removal = this.#removals.get(entry.streamId) ?? this.#byId.get(entry.streamId)?.frozen ?? null;
+      if (removal === null) await this.#open(entry);
       else await settlesWithin(this.clock, removal, giveUpAtMs - this.clock.monotonicMs());
     }
     throw unavailable(`stream ${name} is waiting for the database`);

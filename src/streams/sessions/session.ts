@@ -82,8 +82,9 @@ export class StreamSession implements AppendState {
     return (this.entry.segment?.seal ?? null) !== null;
   }
 
-  /** Takes the stream's new entry from the view. */
+  /** Takes the stream's new entry from the view, unless that renames it. The session then ends, and is still known by its old name. */
   update(entry: StreamEntry): void {
+    if (entry.name !== this.entry.name) return;
     this.entry = entry;
     if (!this.isSealed) return;
     this.#isDurablyClosed = true;

@@ -56,6 +56,7 @@ class TableFixture {
   ) {
     const isOwn = ({ nodeId }: RegistrationName) => nodeId === 1;
     this.table = new SessionTable(clock, node.metadata, node.engine, isOwn, () => true, OPEN_GATE, {
+      opening: () => null,
       opened: (session) => void this.opened.push(session),
       waitEnded: (session) => void this.waitsEnded.push(session),
       dropped: (session) => void this.dropped.push(session),
