@@ -63,11 +63,23 @@ export function withTopics(options: SimulationOptions, fixed: Partial<TopicOptio
     reshapeEveryMs: Math.round(thinkMs * prng.magnitude(1, 10)),
     moveEveryMs: sometimes(0.7, 300, 10_000),
     partitionEveryMs: sometimes(0.4, 3000, 60_000),
-    peers: drawFaultProfile(prng),
+    peers: drawPeerFaults(prng),
     steady: null,
     ...fixed,
   };
   return { ...options, operations: options.operations + TOPIC_OPERATIONS, topics };
+}
+
+/** A batch is stored in part only if some of its messages fail, so some networks lose far more than a service does. */
+function drawPeerFaults(prng: Prng): FaultProfile {
+  const profile = drawFaultProfile(prng);
+  if (prng.chance(0.6)) return profile;
+  return {
+    ...profile,
+    loseRequestChance: prng.magnitude(0.05, 0.3),
+    lateChance: prng.magnitude(0.02, 0.2),
+    timeoutMs: Math.min(profile.timeoutMs, 1000),
+  };
 }
 
 function drawPlan(prng: Prng, name: string): TopicPlan {

@@ -36,6 +36,7 @@ export interface TopicScenarioDeps {
 
 export class TopicScenario {
   readonly #topics: TopicStage;
+  readonly #producers: readonly KeyedProducer[];
 
   constructor(
     private readonly deps: TopicScenarioDeps,
@@ -52,24 +53,28 @@ export class TopicScenario {
       areWaitsPrompt: cluster.nodes.length === 1 || options.steady !== null,
     });
     this.#topics = { stage, options, model, requests };
+    this.#producers = Array.from(
+      { length: options.producers },
+      (_, at) => new KeyedProducer(this.#topics, `keyed-producer-${at}`, options.thinkMs),
+    );
   }
 
   createActors(): readonly Actor[] {
     const { stage, cluster, checker } = this.deps;
     const topics = this.#topics;
-    const { thinkMs, producers, appenders, readers, reshapeEveryMs, moveEveryMs, partitionEveryMs } = topics.options;
+    const { thinkMs, appenders, readers, reshapeEveryMs, moveEveryMs, partitionEveryMs } = topics.options;
     const actors: Actor[] = [new TopicCreator(topics, "topic creator", thinkMs * 2)];
     for (let i = 0; i < readers; i++) actors.push(new TopicReader(topics, `topic reader ${i}`, thinkMs));
     const { steady, plans } = topics.options;
     if (steady !== null) return [...actors, ...plans.map((plan) => new SteadyWriter(topics, plan, steady.recordsPerSec))];
     actors.push(
+      ...this.#producers,
       new TopicDeleter(topics, "topic deleter", thinkMs * 30),
       new SegmentTrimmer(topics, "segment trimmer", thinkMs * 3),
       // Their requests compete for the same segments.
       new Reshaper(topics, "reshaper 0", reshapeEveryMs * 2),
       new Reshaper(topics, "reshaper 1", reshapeEveryMs * 2),
     );
-    for (let i = 0; i < producers; i++) actors.push(new KeyedProducer(topics, `keyed-producer-${i}`, thinkMs));
     for (let i = 0; i < appenders; i++) actors.push(new TopicAppender(topics, `topic appender ${i}`, thinkMs));
     const nodeCount = cluster.nodes.length;
     if (nodeCount === 1) return actors;
@@ -97,9 +102,10 @@ export class TopicScenario {
     }
   }
 
-  /** Reads every topic in full, and checks that no acknowledged record is missing. */
+  /** Repeats old requests, then reads every topic in full, and checks that no acknowledged record is missing or duplicated. */
   async readBack(pageTimeoutMs: number): Promise<void> {
     const { model, stage } = this.deps;
+    await Promise.all(this.#producers.map((producer) => producer.repeatLast()));
     for (const topic of model.history.topics()) {
       const progress = { from: "start" as TopicStart, latest: new Map() };
       for (let failures = 0; topic.status !== "deleting" && topic.status !== "removed"; failures++) {

@@ -3,18 +3,40 @@
  * only after the segments have changed several times. It also repeats requests that were acknowledged long ago.
  */
 import type { ErrorCode } from "../../../../src/lib/errors.ts";
+import type { TopicIncarnation } from "../../model/topics/segment-model.ts";
 import type { TopicBatch } from "../../model/topics/topic-batch.ts";
 import type { TopicPlan } from "../../scenario/topic-options.ts";
 import { TopicActor } from "./topic-actor.ts";
 
 const TRIES_MAX = 10;
+/** The pause between tries after the faults have ended. Together they outlast a failover. */
+const LAST_RETRY_MS = 3000;
 /** Probability that a retry waits for several reshapes. */
 const LATE_CHANCE = 0.25;
+/** Probability that a failed request is not retried until the faults have ended. */
+const POSTPONE_CHANCE = 0.1;
+/** The number of sessions whose last request is repeated after the faults have ended. */
+const LAST_REQUESTS_MAX = 2;
 /** The errors that a producer causes by breaking the rules, which this one does not. */
 const PRODUCER_ERRORS: ReadonlySet<ErrorCode> = new Set(["fenced", "stale_sequence", "conflict", "sequence_gap", "bad_request"]);
 
 export class KeyedProducer extends TopicActor {
   #sessionCount = 0;
+  /** By producer id, oldest first. */
+  readonly #lastRequests = new Map<string, { readonly batch: TopicBatch; readonly topic: TopicIncarnation }>();
+
+  /** Sends the last requests of some sessions again, unacknowledged ones first. Without faults, an open topic must accept them. */
+  async repeatLast(): Promise<void> {
+    const requests = [...this.#lastRequests.values()].filter(({ topic }) => topic.status === "open").reverse();
+    requests.sort((left, right) => left.batch.ackedMs.size - right.batch.ackedMs.size);
+    for (const { batch, topic } of requests.slice(0, LAST_REQUESTS_MAX)) {
+      const outcome = await this.#sendUntilSettled(batch);
+      this.stage.world.check(
+        outcome === "acknowledged" || topic.status !== "open",
+        () => `batch ${batch.batchId} is rejected by ${topic.name} with ${outcome}, though all faults have ended`,
+      );
+    }
+  }
 
   /** Runs one producer session: a new producer id and a series of appends. */
   protected async act(): Promise<void> {
@@ -27,6 +49,7 @@ export class KeyedProducer extends TopicActor {
     let [producerEpoch, seq] = [0n, 0n];
     for (let left = prng.between(1, 20); left > 0 && !stage.isOver; left--) {
       const batch = this.#plan(plan, { producerId, producerEpoch, seq });
+      this.#lastRequests.set(producerId, { batch, topic });
       const outcome = await this.#sendUntilSettled(batch);
       // A new topic of the same name knows no producers, and may have fewer partitions.
       if (topic.status === "removed") return;
@@ -51,10 +74,12 @@ export class KeyedProducer extends TopicActor {
   async #sendUntilSettled(batch: TopicBatch): Promise<ErrorCode | "acknowledged"> {
     const { prng, topics } = this;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      const response = await topics.requests.append(batch, prng.chance(0.5), prng.chance(0.2) ? prng.between(20, 2000) : undefined);
+      const timesOutEarly = !this.stage.isOver && prng.chance(0.2);
+      const response = await topics.requests.append(batch, prng.chance(0.5), timesOutEarly ? prng.between(20, 2000) : undefined);
       if (response.kind === "value") return "acknowledged";
       const code = response.kind === "rejected" ? response.error.code : null;
       if (code === "closed" || (code !== null && PRODUCER_ERRORS.has(code))) return code;
+      if (!this.stage.isOver && prng.chance(POSTPONE_CHANCE)) break;
       await this.#pause(prng.chance(LATE_CHANCE));
     }
     return "unknown_outcome";
@@ -72,6 +97,7 @@ export class KeyedProducer extends TopicActor {
   }
 
   #pause(isLong: boolean): Promise<void> {
-    return this.sleep(this.prng.around(isLong && !this.stage.isOver ? 4 * this.topics.options.reshapeEveryMs : 300));
+    if (this.stage.isOver) return this.sleep(LAST_RETRY_MS);
+    return this.sleep(this.prng.around(isLong ? 4 * this.topics.options.reshapeEveryMs : 300));
   }
 }
