@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 
-const { colorsOf, foldDecisions, timelineOf } = await import(join(import.meta.dir, "../../public/app/topic/layout.js"));
+const { colorsOf, foldDecisions, keyScaleOf, timelineOf } = await import(join(import.meta.dir, "../../public/app/topic/layout.js"));
 
 interface Box {
   readonly segment: { readonly id: number };
@@ -38,6 +38,17 @@ test("a long history keeps its latest steps and every active segment", () => {
 
 test("the timeline begins with the oldest segment that has not been removed", () => {
   expect(spansOf(timelineOf({ segments: HISTORY.slice(2) }, 10).boxes)).toBe("2:0-1 3:1-3 4:1-2 5:1-2 6:1-3 7:2-3");
+});
+
+test("a segment with a single hash is still visible", () => {
+  const middle = 2 ** 31;
+  const active = [
+    { lo: 0, hi: middle },
+    { lo: middle, hi: middle + 1 },
+    { lo: middle + 1, hi: 2 ** 32 },
+  ];
+  const yOf = keyScaleOf(active, 0.1);
+  expect([0, middle, middle + 1, 2 ** 32].map((hash) => yOf(hash).toFixed(2))).toEqual(["0.00", "0.45", "0.55", "1.00"]);
 });
 
 test("nodes get different colours while there are enough", () => {

@@ -1,7 +1,7 @@
 /** Derives what the topic's page shows from the document at `/_sys/topics/{name}`. */
 import { formatBytes, formatCompact, formatPercent, NO_VALUE } from "../format.js";
 
-export const HASH_SPACE = 2 ** 32;
+const HASH_SPACE = 2 ** 32;
 /** The number of `--node-N` colours in the stylesheet. */
 const COLOR_COUNT = 8;
 /** Independent changes this close together share a step of the timeline. */
@@ -56,6 +56,17 @@ export function timelineOf({ segments }, stepsMax) {
     to: (firstSteps.get(segment.children[0]) ?? times.length) - omittedCount,
   }));
   return { times: times.slice(omittedCount), boxes: boxes.filter(({ to }) => to > 0), omittedCount };
+}
+
+/**
+ * Returns a function from a key hash to a fraction of the chart's height. Each active segment gets `floor`, and the rest is shared in
+ * proportion to the ranges. Otherwise the narrow segment around a hot key would be invisible.
+ */
+export function keyScaleOf(active, floor) {
+  return (hash) => {
+    const segmentsBelow = active.reduce((sum, { lo, hi }) => sum + Math.min(1, Math.max(0, (hash - lo) / (hi - lo))), 0);
+    return segmentsBelow * floor + (1 - active.length * floor) * (hash / HASH_SPACE);
+  };
 }
 
 /** Folds each run of equal skips into its newest one, and adds `count` to every decision. A hot key is skipped again and again. */

@@ -2,12 +2,14 @@
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatClock, formatCount, formatInstant, formatNumberOf } from "../format.js";
 import { streamHref } from "../routes.js";
-import { activeOf, colorsOf, formatLoad, formatOwner, formatShare, HASH_SPACE, timelineOf } from "./layout.js";
+import { activeOf, colorsOf, formatLoad, formatOwner, formatShare, keyScaleOf, timelineOf } from "./layout.js";
 import { loadBar, showLoads } from "./load-bars.js";
 
 const STEP_PX_MIN = 36;
 const TIME_LABEL_PX = 64;
 const ROW_PX = 34;
+/** Enough for a label. */
+const ROW_PX_MIN = 16;
 const HEIGHT_PX_MIN = 300;
 const HEIGHT_PX_MAX = 880;
 /** The current layout is drawn this many steps wide. */
@@ -47,9 +49,15 @@ export function makeRangeChart(name, signal) {
     const xOf = (step) => (step === timeline.times.length ? 1 : step / width);
     const structure = [timeline.times, layout.segments.map(({ id, state, owner }) => [id, state, owner]), layout.decisions];
     omittedCount = timeline.omittedCount;
-    chart.style.setProperty("--height", `${Math.min(HEIGHT_PX_MAX, Math.max(HEIGHT_PX_MIN, active.length * ROW_PX))}px`);
-    renderWhenChanged(plot, structure, () => timeline.boxes.map((box) => segmentBox(name, box, layout, colors, xOf)));
-    renderWhenChanged(loads, structure, () => active.map((segment) => loadRow(segment, colors)));
+    const heightPx = Math.min(HEIGHT_PX_MAX, Math.max(HEIGHT_PX_MIN, active.length * ROW_PX));
+    const yOf = keyScaleOf(active, Math.min(ROW_PX_MIN / heightPx, 1 / active.length));
+    const rowOf = ({ lo, hi }) => ({ top: yOf(lo), height: yOf(hi) - yOf(lo) });
+    const areaOf = ({ segment, from, to }) => ({ left: xOf(from), width: xOf(to) - xOf(from), ...rowOf(segment) });
+    chart.style.setProperty("--height", `${heightPx}px`);
+    renderWhenChanged(plot, structure, () =>
+      timeline.boxes.map((box) => place(segmentBox(name, box.segment, layout, colors), areaOf(box))),
+    );
+    renderWhenChanged(loads, structure, () => active.map((segment) => place(loadRow(segment, colors), rowOf(segment))));
     const labelEvery = Math.ceil((TIME_LABEL_PX * width) / plot.clientWidth);
     renderWhenChanged(times, [timeline.times, labelEvery], () => timeLabels(timeline.times, labelEvery, xOf));
     showLoads(loads, active);
@@ -72,10 +80,9 @@ export function makeRangeChart(name, signal) {
   return { node: element("div", {}, chart, readout), show };
 }
 
-function segmentBox(name, { segment, from, to }, layout, colors, xOf) {
-  const { id, state, owner, lo, hi } = segment;
+function segmentBox(name, { id, state, owner }, layout, colors) {
   const label = `Segment ${id}, ${state}, ${formatOwner(owner)}`;
-  const box = element(
+  return element(
     "a",
     {
       class: "range-box",
@@ -93,12 +100,10 @@ function segmentBox(name, { segment, from, to }, layout, colors, xOf) {
       lastSkipOf(layout, id) !== undefined && element("span", { class: "skip-mark" }, "!"),
     ),
   );
-  return place(box, { left: xOf(from), width: xOf(to) - xOf(from), top: lo / HASH_SPACE, height: (hi - lo) / HASH_SPACE });
 }
 
-function loadRow({ id, owner, lo, hi }, colors) {
-  const row = element("div", { class: "range-load", "data-node-color": colors.get(owner) }, loadBar(id));
-  return place(row, { top: lo / HASH_SPACE, height: (hi - lo) / HASH_SPACE });
+function loadRow({ id, owner }, colors) {
+  return element("div", { class: "range-load", "data-node-color": colors.get(owner) }, loadBar(id));
 }
 
 /** Labels every `labelEvery`th step, counted back from the latest. */
