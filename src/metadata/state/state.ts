@@ -104,12 +104,11 @@ export class MetadataState implements View {
 
   listStreams(prefix: string, after: string | null, limit: number): readonly StreamEntry[] {
     const found: StreamEntry[] = [];
-    // Only the hidden names of segments do not begin with a slash.
-    if (limit <= 0 || (prefix !== "" && !prefix.startsWith("/"))) return found;
-    for (const streamId of this.#names.idsFrom(prefix || "/", after)) {
+    if (limit <= 0) return found;
+    for (const streamId of this.#names.idsFrom(prefix, after)) {
       const entry = this.streamById(streamId);
       assert(entry !== null, "an indexed name refers to a known stream");
-      if (entry.isDeleted) continue;
+      if (entry.isDeleted || entry.segment !== undefined) continue;
       found.push(entry);
       if (found.length >= limit) break;
     }

@@ -48,7 +48,9 @@ export class StreamLister {
 
   #entries(prefix: string, after: string | null, limit: number): readonly (StreamEntry | TopicEntry)[] {
     const { view } = this.deps.metadata;
-    const streams = view.listStreams(prefix, after, limit);
+    // Only the hidden names of segments lack the slash, and there may be many to skip.
+    if (prefix !== "" && !prefix.startsWith("/")) return [];
+    const streams = view.listStreams(prefix || "/", after, limit);
     const topics = view.topics.list(prefix, after, limit);
     if (topics.length === 0) return streams;
     return [...streams, ...topics].sort((left, right) => (sortKeyOf(left.name) < sortKeyOf(right.name) ? -1 : 1)).slice(0, limit);
