@@ -54,7 +54,14 @@ function checkHeaders(headers: HeaderRecord, topic: TopicEntry): void {
   });
 }
 
+/** `JSON.stringify` omits the undefined range of a partition. */
 function describePart({ segmentId, lo, hi, result }: StoredPart, { scaling }: TopicEntry): object {
-  const part = { segment: segmentId, start_seq: result.startOffset, next_seq: result.nextOffset, timestamp: result.timestampMs };
-  return scaling === null ? part : { ...part, lo, hi };
+  return {
+    segment: segmentId,
+    start_seq: result.startOffset,
+    next_seq: result.nextOffset,
+    timestamp: result.timestampMs,
+    lo: scaling === null ? undefined : lo,
+    hi: scaling === null ? undefined : hi,
+  };
 }

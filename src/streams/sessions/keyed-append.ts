@@ -19,7 +19,7 @@ export function decideKeyedAppend(state: AppendState, request: AppendRequest, ha
   const { producer, records } = request;
   const known = producer === null ? undefined : state.producer(producer.producerId);
   if (producer === null || known === undefined || compareMarks(markOf(producer), known) > 0) {
-    return decideAppend(state, { ...request, producer: null });
+    return decideAppend(state, producer === null ? request : { ...request, producer: null });
   }
   const error = checkRetry(producer, known);
   if (error !== null) return { kind: "reject", error };

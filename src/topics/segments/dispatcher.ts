@@ -56,12 +56,16 @@ export class Dispatcher {
     listener: ListenerKind,
     peerSignal: AbortSignal | null = null,
   ): Promise<PartResults<Operation>> {
+    const { ready, delayed } = this.group(request.parts, listener);
+    const [first] = ready;
+    // On a single node every request takes this path, which has no results to put back in order.
+    if (first?.route?.kind === "here" && first.indexes.length === request.parts.length)
+      return await this.deps.local[operation](request, peerSignal ?? this.deps.stopping);
     const results: PartResult<SegmentValues[Operation]>[] = [];
     const sendGroup = async (group: PartGroup): Promise<void> => {
       const replies = await this.sendGroup(operation, request, group, listener, peerSignal);
       for (const [at, index] of group.indexes.entries()) results[index] = replies[at] ?? OUTDATED;
     };
-    const { ready, delayed } = this.group(request.parts, listener);
     const sent = ready.map(sendGroup);
     if (delayed !== null) sent.push(delayed.then(async (groups) => void (await Promise.all(groups.map(sendGroup)))));
     await Promise.all(sent);
