@@ -24,6 +24,7 @@ const otherFolder = join(root, ".cache/images");
 const WARM_UP_SECONDS = 150;
 /** Long enough for the balancer to move streams to the new nodes. */
 const CLUSTER_WARM_UP_SECONDS = 25;
+const RETRY_MS = 500;
 const BYTES_MAX = 200_000;
 const HEIGHT_MAX = 1400;
 
@@ -104,6 +105,7 @@ async function takeCluster(): Promise<void> {
     for (const region of REGIONS) await createStream(`http://127.0.0.1:${third.ports.pico}`, `/returns/${region}`);
     const isLoaded = load.run();
     await Bun.sleep(CLUSTER_WARM_UP_SECONDS * 1000);
+    load.mayFail = true;
     await third.process.kill();
     await takeAll(dashboard, { name: "cluster", hash: "", prepare: openFailover, isViewportOnly: true }, null);
     load.stop();
@@ -207,6 +209,8 @@ async function killNode(dashboard: Dashboard, pages: readonly Page[]): Promise<v
 
 /** Simulates the traffic of a small online shop. */
 class Load {
+  /** Set before a node is killed, because the balancer may have given it busy streams. */
+  mayFail = false;
   readonly #random = new SeededRandom(20);
   #isStopped = false;
   #order = 0;
@@ -273,8 +277,10 @@ class Load {
     for (let beat = 0; !this.#isStopped; beat++) {
       const wave = 1 + Math.sin(beat / 40) * 0.6;
       const count = 1 + Math.floor(wave * 6 * this.#random.fraction());
-      await appendMany(picoUrl, name, count, () => this.#orderText());
-      if (this.#random.fraction() < 0.4) await (await fetch(`${picoUrl}${name}?seq=0&count=40`)).text();
+      await this.#attempt(async () => {
+        await appendMany(picoUrl, name, count, () => this.#orderText());
+        if (this.#random.fraction() < 0.4) await (await fetch(`${picoUrl}${name}?seq=0&count=40`)).text();
+      });
       await Bun.sleep(30 + 90 * this.#random.fraction());
     }
   }
@@ -282,9 +288,20 @@ class Load {
   async #follow(name: string): Promise<void> {
     let next = "now";
     while (!this.#isStopped) {
-      const response = await fetch(`${this.dashboard.picoUrl}${name}?seq=${next}&live=long-poll`);
-      await response.text();
-      next = response.headers.get("pico-next-seq") ?? next;
+      await this.#attempt(async () => {
+        const response = await fetch(`${this.dashboard.picoUrl}${name}?seq=${next}&live=long-poll`);
+        await response.text();
+        next = response.headers.get("pico-next-seq") ?? next;
+      });
+    }
+  }
+
+  async #attempt(request: () => Promise<void>): Promise<void> {
+    try {
+      await request();
+    } catch (error) {
+      if (!this.mayFail) throw error;
+      await Bun.sleep(RETRY_MS);
     }
   }
 
