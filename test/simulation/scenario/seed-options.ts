@@ -4,8 +4,8 @@ import { drawOptions, type SimulationOptions } from "./options.ts";
 import { drawSteadyOptions } from "./steady-load.ts";
 import { withTopics } from "./topic-options.ts";
 
-/** A run with topics takes about twice as long as one without. */
-const TOPICS_EVERY_SEEDS = 7;
+/** A run with topics takes about three times as long as one without. */
+const TOPICS_EVERY_SEEDS = 9;
 /** These cluster runs with topics have a steady load instead of faults. */
 const STEADY_EVERY_SEEDS = 10;
 

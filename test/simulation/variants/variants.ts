@@ -117,21 +117,40 @@ const RESHAPES: Partial<TopicOptions> = {
 /** The same, with segments on several nodes and a network that loses parts of requests for long enough that they are merged meanwhile. */
 const LOST_PARTS: Partial<TopicOptions> = {
   ...RESHAPES,
-  producers: 12,
+  keyCount: 100,
+  producers: 20,
   readers: 0,
-  moveEveryMs: 200,
+  reshapeEveryMs: 100,
+  moveEveryMs: 100,
   partitionEveryMs: null,
-  peers: { ...NO_FAULTS, delayMs: 50, loseRequestChance: 0.3, timeoutMs: 2000 },
+  peers: { ...NO_FAULTS, delayMs: 400, loseRequestChance: 0.4, timeoutMs: 500 },
+};
+
+/** Readers that often cannot reach one of the owners. Records are merged by timestamp, so otherwise they tend to be in order anyway. */
+const UNREACHABLE_OWNERS: Partial<TopicOptions> = {
+  ...RESHAPES,
+  producers: 2,
+  readers: 6,
+  reshapeEveryMs: 50,
+  moveEveryMs: 20,
+  partitionEveryMs: null,
+  peers: { ...NO_FAULTS, rejectChance: 0.5 },
 };
 
 /** Nodes that rarely fail, and whose plain streams are almost idle. */
 const STABLE_NODES: ClusterConditions = {
   options: {
-    thinkMs: 2000,
+    nodeCount: 3,
+    thinkMs: 10_000,
+    ttlChance: 0,
+    retentionChance: 0,
+    settling: "never",
     crashesMin: 0,
     crashEveryMs: 60_000,
     pauseEveryMs: null,
+    storeOutageEveryMs: null,
     databaseOutageEveryMs: null,
+    fillEveryMs: null,
     store: NO_FAULTS,
     database: NO_FAULTS,
   },
@@ -306,16 +325,16 @@ export const VARIANTS: readonly Variant[] = [
     name: "child-read-before-second-parent",
     fault: "the child of a merge is read once its first parent is finished",
     factory: composeNodeFactory(),
-    // Records are merged by timestamp, so the order breaks only while the second parent cannot be read.
     cluster: STABLE_NODES,
-    topics: { ...LOST_PARTS, producers: 3, readers: 8 },
+    topics: UNREACHABLE_OWNERS,
     install: readBeforeSecondParent,
   },
   {
     name: "child-read-before-grandparent",
     fault: "the child of an empty segment is read before that segment's parents are finished",
     factory: composeNodeFactory(),
-    topics: RESHAPES,
+    cluster: STABLE_NODES,
+    topics: UNREACHABLE_OWNERS,
     install: readBeforeGrandparent,
   },
   {
@@ -324,7 +343,7 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory({ core: serveParentDuringReshape }),
     cluster: {
       ...STABLE_NODES,
-      options: { ...STABLE_NODES.options, database: { ...NO_FAULTS, loseResponseChance: 0.1, timeoutMs: 2000 } },
+      options: { ...STABLE_NODES.options, database: { ...NO_FAULTS, delayMs: 100 } },
     },
     topics: RESHAPES,
     install: nothing,
