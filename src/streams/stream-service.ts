@@ -90,6 +90,8 @@ export interface RoutedRecords {
   readonly streamId: number;
   /** The hash of each record, or a single one that all of them share. */
   readonly hashes: readonly number[];
+  /** The segment, or an ancestor, got every earlier request of the producer, so the rules of a plain stream apply. @default false */
+  readonly isGapless?: boolean;
 }
 
 export interface AppendResult {

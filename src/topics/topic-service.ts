@@ -37,9 +37,14 @@ export interface TopicChange {
 
 export interface TopicAppendRequest {
   readonly name: string;
-  /** Not empty. */
+  /** Empty only with `isGapless`, to check and use up a sequence. */
   readonly records: NewRecords;
   readonly producer: ProducerStamp | null;
+  /**
+   * Sends all of the producer's requests to one place, whatever their keys, so that it may pipeline them as on a plain stream. That is
+   * partition 0, which growth does not change, or the segment that holds the hash of the producer's id. @default false
+   */
+  readonly isGapless?: boolean;
   /** The number of partitions to route over. Null means all. */
   readonly partitionCount: number | null;
   /** See `AppendRequest`. */

@@ -294,9 +294,11 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
   }
 
   #appendRequest(bodies: readonly Uint8Array[], { producer, close, expectedTail, signal }: PicoAppendOptions) {
+    // If the stream grows into a topic, only partition 0 knows the producer and recognizes its retries. A close is for the whole topic.
+    const isPinned = producer !== undefined && close !== true && !this.#path.includes("?");
     return {
       method: "POST",
-      path: this.#path,
+      path: isPinned ? `${this.#path}?partition=0` : this.#path,
       headers: {
         "content-type": bodies.length === 0 ? undefined : PICO_BINARY_BATCH_TYPE,
         [NAMES.closed]: close === true ? "true" : undefined,
@@ -329,7 +331,8 @@ function readState({ headers }: HttpResponse): PicoStreamState {
 
 /** A stream can grow into a topic under a running writer. Its batches then span partitions, and have no single position. */
 function readSpreadAppend(response: HttpResponse, producer: ProducerStamp | undefined): PicoAppendResult {
-  const { parts, isClosed, isDuplicate } = readTopicAppend(response);
+  const { parts, isClosed } = readTopicAppend(response);
+  const isDuplicate = parts.some(({ start }) => start === null);
   const next = Math.max(...parts.map((part) => part.next));
   return { start: null, next, timestampMs: null, isClosed, isDuplicate, producerSeq: producer?.seq ?? null };
 }

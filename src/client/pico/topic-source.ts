@@ -46,11 +46,12 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
   async readPage(from: From<string>, signal: AbortSignal | undefined): Promise<TopicPage> {
     if (typeof from === "string" && from !== "start" && from !== "tail") {
       const { tag, seq } = parseStreamPosition(from);
-      return seq === null ? this.#get({ position: from }, signal) : this.#readStream(tag, (stream) => stream.readPage(seq, signal));
+      if (seq === null) return this.#get({ position: from }, signal);
+      const page = this.#readStream(tag, (stream) => stream.readPage(seq, signal));
+      return this.#orGrown(page, () => this.#get({ position: seq }, signal), signal);
     }
     const parameters = typeof from === "object" ? toSearchParameters(from) : { seq: from === "tail" ? "now" : 0 };
-    const { headers } = await this.#transport.attempt({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
-    return headers.has(NAMES.topicVersion)
+    return (await this.#isTopic(signal))
       ? this.#get(parameters, signal)
       : this.#readStream(null, (stream) => stream.readPage(from, signal));
   }
@@ -58,15 +59,41 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
   longPoll(from: string, signal: AbortSignal | undefined): Promise<TopicPage> {
     const { tag, seq } = parseStreamPosition(from);
     if (seq === null) return this.#get({ position: from, live: "long-poll" }, signal);
-    return this.#readStream(tag, (stream) => stream.longPoll(seq, signal));
+    const page = this.#readStream(tag, (stream) => stream.longPoll(seq, signal));
+    return this.#orGrown(page, () => this.#get({ position: seq, live: "long-poll" }, signal), signal);
   }
 
   async openEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<TopicPage>> {
     const { tag, seq } = parseStreamPosition(from);
-    if (seq !== null) {
-      const events = await this.#stream(tag).openEvents(seq, signal);
-      return { next: () => events.next().then((page) => (page === null ? null : toTopicPage(page))), close: () => events.close() };
+    if (seq === null) return this.#openTopicEvents(from, signal);
+    const opened = this.#stream(tag)
+      .openEvents(seq, signal)
+      .then(
+        (events): PageEvents<TopicPage> => ({
+          next: () => events.next().then((page) => (page === null ? null : toTopicPage(page))),
+          close: () => events.close(),
+        }),
+      );
+    return this.#orGrown(opened, () => this.#openTopicEvents(String(seq), signal), signal);
+  }
+
+  /** If the stream has grown into a topic, the server takes its sequence as a position. */
+  async #orGrown<T>(asStream: Promise<T>, asTopic: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    try {
+      return await asStream;
+    } catch (error) {
+      const isRejected = isStreamError(error, "bad_request") || isStreamError(error, "unsupported");
+      if (isRejected && (await this.#isTopic(signal))) return asTopic();
+      throw error;
     }
+  }
+
+  async #isTopic(signal: AbortSignal | undefined): Promise<boolean> {
+    const { headers } = await this.#transport.attempt({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
+    return headers.has(NAMES.topicVersion);
+  }
+
+  async #openTopicEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<TopicPage>> {
     const path = withQuery(this.#path, { position: from, live: "sse" });
     const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
     return new SsePages(response, new SseParser(), readEvents);

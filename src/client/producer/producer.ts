@@ -307,6 +307,7 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
         if (result.isClosed) this.#isStreamCloseDue = false;
         return;
       } catch (error) {
+        if (isStreamError(error) && error.facts.isPartial === true) throw error;
         if (this.#claim(error)) continue;
         if (this.#halve(error, batch)) return;
         // A server that is forced to stop also returns 503, and a WAL entry that it had started to write may survive.

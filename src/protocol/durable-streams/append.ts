@@ -64,6 +64,10 @@ export function emptyArray(): PicoError {
 /** A new producer's second batch can overtake its first. The official clients retry a gap, but drop a batch that gets 400. */
 async function rethrowUnknownProducerAsGap(clock: Clock, error: unknown): Promise<never> {
   if (!isPicoError(error, "bad_request") || error.details.isUnknownProducer !== true) throw error;
+  return rethrowAsGap(clock, error);
+}
+
+export async function rethrowAsGap(clock: Clock, error: PicoError): Promise<never> {
   await sleep(clock, UNKNOWN_PRODUCER_DELAY_MS);
   throw new PicoError("sequence_gap", error.message, error.details);
 }

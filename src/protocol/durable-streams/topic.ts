@@ -1,5 +1,5 @@
 /** Appends to a whole topic. This protocol has no keys, so each request goes to one segment, and its offsets are that segment's. */
-import { PicoError } from "../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { segmentNoun, type TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { writeToTopic } from "../topics/append.ts";
@@ -7,7 +7,7 @@ import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { padOffset } from "../wire/etag.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
 import { checkFields } from "../wire/schema-check.ts";
-import { emptyArray, readAppendRequest, recordsOf } from "./append.ts";
+import { emptyArray, readAppendRequest, recordsOf, rethrowAsGap } from "./append.ts";
 import { durableStreamsResponse } from "./responses.ts";
 import { durableStreamsAppendHeaders } from "./schemas.ts";
 
@@ -23,10 +23,15 @@ export async function appendToDurableTopic(protocol: TopicProtocol, exchange: Ex
   }
   const records = mimeType === null ? [] : await recordsOf(context, body, mimeType);
   if (mimeType !== null && records.length === 0) throw emptyArray();
-  return writeToTopic(protocol, exchange, topic, { records, producer, mimeType, close }, ([part], head) => {
+  // The official producers pipeline their requests, and drop a batch that is overtaken unless they are told of a gap.
+  const write = { records, producer, mimeType, close, isGapless: producer !== null };
+  return writeToTopic(protocol, exchange, topic, write, ([part], head) => {
     if (part !== undefined) head["Stream-Next-Offset"] = padOffset(part.result.nextOffset);
     // For a producer, the status distinguishes new data from a duplicate.
-    return durableStreamsResponse(exchange, producer !== null && part?.result.kind === "appended" ? 200 : 204, null, head);
+    return durableStreamsResponse(exchange, producer !== null && typeof part?.result.startOffset === "number" ? 200 : 204, null, head);
+  }).catch((error: unknown) => {
+    if (isPicoError(error, "bad_request") && error.details.expected === "0") return rethrowAsGap(context.clock, error);
+    throw error;
   });
 }
 

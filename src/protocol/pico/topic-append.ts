@@ -1,5 +1,6 @@
 /** `POST /{topic}`: appends records by key, and closes the topic. */
 import { PicoError } from "../../lib/errors.ts";
+import { mimeOf } from "../../lib/mime.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { StoredPart } from "../../topics/topic-service.ts";
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";
@@ -8,13 +9,15 @@ import { writeToTopic } from "../topics/append.ts";
 import { needsSegment } from "../topics/routing.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
-import { PICO_HEADERS } from "../wire/header-names.ts";
+import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../wire/header-names.ts";
 import { U64_MAX } from "../wire/integers.ts";
 import { checkFields } from "../wire/schema-check.ts";
 import { decodePicoBody } from "./append.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
+
+const BATCH_TYPES: readonly string[] = [PICO_JSON_BATCH_TYPE, PICO_BINARY_BATCH_TYPE];
 
 export async function appendToPicoTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
   const { bodies, work } = protocol.context;
@@ -26,6 +29,12 @@ export async function appendToPicoTopic(protocol: TopicProtocol, exchange: Excha
   const records = await decodePicoBody(work, headers, body);
   if (records.length === 0 && !close) {
     throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the topic", { what: "body" });
+  }
+  if (records.length === 0 && producer !== null) {
+    const reason = "each segment fences producers by itself, so none can check this one";
+    throw new PicoError("bad_request", `a topic cannot be closed in a producer's name: ${reason}; leave out the producer headers`, {
+      what: PICO_HEADERS.producerId,
+    });
   }
   return writeToTopic(protocol, exchange, topic, { records, producer, mimeType: null, close }, (parts, head) => {
     if (parts.length > 1) {
@@ -46,6 +55,9 @@ function checkHeaders(headers: HeaderRecord, topic: TopicEntry): void {
   checkFields(picoAppendHeaders, headers);
   rejectUnsupportedHeaders(headers, PICO_HEADERS.partitions);
   rejectRetentionHeaders(headers);
+  if (headers[PICO_HEADERS.key] !== undefined && BATCH_TYPES.includes(mimeOf(headers["content-type"] ?? ""))) {
+    throw new PicoError("bad_request", "header Pico-Key does not apply to a batch; put the key in each record", { what: PICO_HEADERS.key });
+  }
   if (headers[PICO_HEADERS.trimSeq]) throw needsSegment(topic, "header Pico-Trim-Seq");
   if (!headers[PICO_HEADERS.matchSeq]) return;
   if (topic.scaling === null) throw needsSegment(topic, "header Pico-Match-Seq");

@@ -1,5 +1,6 @@
 /** Carries messages about topic segments to other nodes, as `POST /_sys/peer` with the cluster secret. */
 import type { IncomingMessage } from "node:http";
+import { decodeUtf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { RouteElsewhere } from "../../ownership/router.ts";
@@ -42,7 +43,7 @@ export class PeerClient implements PeerTransport {
       const response = await request.response;
       const reply = await readWhole(response);
       if (response.statusCode === 200) return reply;
-      throw toError(nodeId, response.statusCode ?? 0);
+      throw toError(nodeId, response.statusCode ?? 0, reply);
     } catch (error) {
       if (!(error instanceof ConnectionLost)) throw error;
       // The other idle connections to a node that has restarted are dead too.
@@ -70,10 +71,11 @@ function readWhole(response: IncomingMessage): Promise<Uint8Array> {
   });
 }
 
-function toError(nodeId: number, status: number): PicoError {
+function toError(nodeId: number, status: number, body: Uint8Array): PicoError {
   const owner = `node ${nodeId}, which owns a segment of the topic,`;
   if (status === 413) return new PicoError("payload_too_large", `${owner} has a lower --max-request-size; send less at a time`);
-  if (status === 503) return unavailable(`${owner} cannot serve requests now`);
+  // A gateway may send its own 503 after it has delivered the message.
+  if (status === 503 && decodeUtf8(body)?.startsWith('{"error":"unavailable"')) return unavailable(`${owner} cannot serve requests now`);
   if (status < 500) return unavailable(`${owner} rejected this node's request with status ${status}; check its advertised address`);
   return responseLost(nodeId, `status ${status}`);
 }

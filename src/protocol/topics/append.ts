@@ -9,7 +9,7 @@ import { readPartitionCount } from "../wire/topic-headers.ts";
 import { checkWriteConditions } from "./lifecycle.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
-export interface TopicWrite extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType"> {
+export interface TopicWrite extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless"> {
   /** Closes the topic after the records, of which there may then be none. */
   readonly close: boolean;
 }
@@ -25,13 +25,15 @@ export async function writeToTopic(
   respond: Respond,
 ): Promise<Response> {
   const { context, names, listener, routing } = protocol;
-  const { records, producer, mimeType, close } = write;
+  const { records, producer, mimeType, close, isGapless = false } = write;
   const { name } = before;
   checkWriteConditions(exchange.headers);
   const partitionCount = readPartitionCount(exchange.headers, names);
   const mayRedirect = routing.redirects && exchange.forwarded === null;
   const result =
-    records.length === 0 ? null : await context.topics.append({ name, records, producer, partitionCount, mimeType, listener, mayRedirect });
+    records.length === 0 && !isGapless
+      ? null
+      : await context.topics.append({ name, records, producer, isGapless, partitionCount, mimeType, listener, mayRedirect });
   if (result?.kind === "elsewhere") return routing.redirect(exchange, result);
   const parts = result?.parts ?? [];
   const topic = close ? await closeAfter(protocol, name, parts) : (result?.topic ?? before);
@@ -41,7 +43,7 @@ export async function writeToTopic(
   if (close) head[spelled(names.closed)] = "true";
   if (producer !== null) {
     head[spelled(names.producerEpoch)] = String(producer.producerEpoch);
-    head[spelled(names.producerSeq)] = String(producer.seq);
+    head[spelled(names.producerSeq)] = String(parts[0]?.result.producerSeq ?? producer.seq);
   }
   return respond(parts, head, topic);
 }

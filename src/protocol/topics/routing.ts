@@ -102,15 +102,17 @@ function checkSegmentRequest(
   { parameter }: SegmentSelector,
 ): void {
   const reject = (message: string) => new PicoError("bad_request", message, { what: parameter });
-  if (topic.scaling !== null && parameter === "partition") {
-    throw reject(`topic ${topic.name} is elastic and has no partitions; use segment instead, with an id from /_sys/topics${topic.name}`);
-  }
   if (method === "PUT" || method === "DELETE" || (method === "POST" && isFlagSet(headers[names.closed]))) {
     throw reject(`a topic is created, closed and deleted as a whole; leave out the parameter ${parameter}`);
   }
   const isTrim = names === PICO_HEADERS && Boolean(headers[PICO_HEADERS.trimSeq]);
   if (method === "POST" && topic.scaling !== null && !isTrim) {
-    throw reject(`records go to the segments of an elastic topic by their keys; leave out the parameter ${parameter}`);
+    throw reject(
+      `${topic.name} is an elastic topic, whose records go to segments by their keys; append to the whole topic, without ?${parameter}=`,
+    );
+  }
+  if (topic.scaling !== null && parameter === "partition") {
+    throw reject(`topic ${topic.name} is elastic and has no partitions; use segment instead, with an id from /_sys/topics${topic.name}`);
   }
 }
 

@@ -43,7 +43,9 @@ function checkRetry(producer: ProducerStamp, known: ProducerState): PicoError | 
   const partitions = known.partitionCount ?? 1;
   if (producer.partitionCount === undefined || producer.partitionCount === partitions) return null;
   const message = `producer sequence ${seq} was first routed over ${partitions} partitions, not ${producer.partitionCount}; retry it with Pico-Partitions: ${partitions}`;
-  return new PicoError("conflict", message, { partitions });
+  const other =
+    known.partitionCount === undefined ? ". If it is not a retry, this id has appended to one partition directly: use another id" : "";
+  return new PicoError("conflict", message + other, { partitions });
 }
 
 export interface ParentProducers extends HashRange {

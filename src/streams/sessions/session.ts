@@ -180,7 +180,8 @@ export class StreamSession implements AppendState {
     // Checked before the producer: the children, not this segment, know whether a retry is a duplicate.
     if (routed !== undefined && this.isSealed)
       throw unavailable(`${request.name} is sealed`, { details: { ownedElsewhere: request.name } });
-    const decision = routed === undefined ? decideAppend(this, request) : decideKeyedAppend(this, request, routed.hashes);
+    const decision =
+      routed === undefined || routed.isGapless === true ? decideAppend(this, request) : decideKeyedAppend(this, request, routed.hashes);
     switch (decision.kind) {
       case "write": {
         const timestampMs = this.engine.nextTimestampMs(this.tail);

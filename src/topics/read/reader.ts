@@ -62,6 +62,7 @@ export class TopicReader {
     const draft: Draft = { ...(await this.#start.find(request)), records: [], sizeBytes: 0 };
     const isResumed = typeof request.from === "object" && "position" in request.from;
     const reroutes = new Reroutes(this.deps.clock);
+    let isCaughtUp = false;
     for (let rounds = 1; ; rounds++) {
       const isEmpty = draft.records.length === 0;
       draft.topic = currentTopic(view, draft.topic);
@@ -72,7 +73,14 @@ export class TopicReader {
       if (skippedCount > 0 && isResumed) throw trimmed(request.name, skippedCount, progress);
       draft.progress = progress;
       const round = await this.#round(request, draft);
-      if (round.kind === "up_to_date") return pageOf(draft, round.tails);
+      if (round.kind === "up_to_date") {
+        // Every segment is closed, so the view is behind. It may also lack partitions that were added before the close.
+        if (round.tails.length > 0 || draft.topic.status !== "open" || isCaughtUp) return pageOf(draft, round.tails);
+        await this.deps.metadata.catchUp().catch(() => {});
+        isCaughtUp = true;
+        if (draft.records.length > 0) return pageOf(draft, null);
+        continue;
+      }
       if (draft.records.length > 0) {
         if (round.kind === "full" || round.kind === "failed" || rounds >= ROUNDS_MAX) return pageOf(draft, null);
       } else if (round.kind === "failed") throw round.error;
@@ -123,7 +131,6 @@ export class TopicReader {
 
 /** `tails` is null unless the page is up to date. */
 function pageOf({ topic, progress, records, sizeBytes }: Draft, tails: readonly ReadPart[] | null): TopicPage {
-  // While the view has the topic as open, it may also lack partitions that were added before the close.
   const isEnd = tails?.length === 0 && topic.status !== "open";
   return { topic, records, sizeBytes, position: progress.position, isUpToDate: tails !== null, isEnd, tails: tails ?? [] };
 }

@@ -17,6 +17,8 @@ const STEP_FACTOR = 8;
 /** No timestamp is further ahead of the database's clock than this. Records that are count as equally new. */
 const FUTURE_MS = 60_000;
 
+const STREAM_SEQ = /^\d{1,15}$/;
+
 export interface StartFinderDeps {
   readonly clock: Clock;
   readonly metadata: Pick<Metadata, "view" | "catchUp" | "databaseNowMs">;
@@ -58,8 +60,18 @@ export class StartFinder {
     }
   }
 
+  /** Continues the read of a plain stream that has since become partition 0. */
+  #resumeStream(name: string, offset: number): Start {
+    const { view } = this.deps.metadata;
+    const topic = requireTopic(view, name);
+    const wasStream = topic.scaling === null && view.topics.segment(topic.topicId, 1)?.segment.addedIndex !== 0;
+    if (!wasStream) throw invalidPosition(`is a stream's sequence, and ${name} is a topic; send the Pico-Position of an earlier read`);
+    return { topic, progress: ReadProgress.at(topic, new Map(topic.active.map((_, id) => [id, id === 0 ? offset : 0]))) };
+  }
+
   async #resume(name: string, text: string): Promise<Start> {
     const { metadata } = this.deps;
+    if (STREAM_SEQ.test(text)) return this.#resumeStream(name, Number(text));
     const position = decodePosition(text);
     if (position === null) throw invalidPosition("is not one that this server returned; send the whole Pico-Position of an earlier read");
     for (let isCaughtUp = false; ; isCaughtUp = true) {

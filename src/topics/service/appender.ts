@@ -9,6 +9,7 @@
  */
 import { type NewRecords, PackedRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { HASH_SPACE, hashKey, hashKeyless, partitionOf, rangeIndexOf } from "../../lib/key-hash.ts";
@@ -83,13 +84,14 @@ export class TopicAppender {
 
   async #append(request: TopicAppendRequest): Promise<TopicAppendResult> {
     const { clock, metadata, dispatcher, stopping } = this.deps;
-    const { name, records, mimeType, listener } = request;
+    const { name, records, mimeType, listener, isGapless = false } = request;
     const hashes = this.#hashesOf(request);
     let topic = requireTopic(metadata.view, name);
     if (request.partitionCount !== null && !canRouteOver(topic, request.partitionCount))
       topic = await this.#checkCount(name, request.partitionCount);
-    const partitionCount = topic.scaling === null ? (request.partitionCount ?? topic.active.length) : null;
-    const producer = request.producer === null || partitionCount === null ? request.producer : { ...request.producer, partitionCount };
+    const partitionCount = topic.scaling !== null ? null : isGapless ? 1 : (request.partitionCount ?? topic.active.length);
+    const producer =
+      request.producer === null || partitionCount === null || isGapless ? request.producer : { ...request.producer, partitionCount };
     let assignments = this.assign(topic, partitionCount, hashes, null, false);
     const [first] = assignments;
     if (request.mayRedirect && first !== undefined && assignments.length === 1 && isRepeatable(request)) {
@@ -99,7 +101,9 @@ export class TopicAppender {
     const stored: StoredPart[] = [];
     const errors: PicoError[] = [];
     for (const reroutes = new Reroutes(clock); ; ) {
-      const parts = assignments.map((assignment) => partOf(records, hashes, assignment));
+      const parts = assignments.map((assignment) =>
+        isGapless ? { streamId: assignment.entry.streamId, records, hashes, isGapless } : partOf(records, hashes, assignment),
+      );
       const results = await dispatcher.send("append", { parts, producer, mimeType }, listener);
       const returned = new Set<number>();
       const isAnyStored = stored.length > 0 || results.some(({ kind }) => kind === "done");
@@ -129,7 +133,8 @@ export class TopicAppender {
   }
 
   /** Returns the hash of each record, or a single one if no record has a key. */
-  #hashesOf({ records, producer }: TopicAppendRequest): number[] {
+  #hashesOf({ records, producer, isGapless }: TopicAppendRequest): number[] {
+    if (isGapless === true && producer !== null) return [hashKey(utf8Encoder.encode(producer.producerId))];
     let keylessHash: number | null = null;
     const keyless = (): number => {
       keylessHash ??=

@@ -123,7 +123,10 @@ export class Topics implements TopicService {
       const entry = view.topics.segment(topic.topicId, segmentId);
       if (entry !== null) return entry;
       if (segmentId < topic.nextSegmentId)
-        throw new PicoError("gone", `${segmentName(topic, segmentId)} has been removed, as it had no records left`);
+        throw new PicoError(
+          "gone",
+          `${segmentName(topic, segmentId)} has been removed, as it had no records left; /_sys/topics${name} lists the others`,
+        );
       const noun = segmentNoun(topic);
       throw new PicoError("not_found", `topic ${name} has no ${noun} ${segmentId}; its highest ${noun} is ${topic.nextSegmentId - 1}`);
     });

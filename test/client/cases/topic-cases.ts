@@ -186,6 +186,41 @@ export const topicCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "topic: a stream producer's retry is stored once if the stream has grown since its first attempt",
+    async run({ pico, name, proxy }) {
+      const topic = pico.topic(name);
+      await topic.create({ partitions: 1 });
+      let isGrown = false;
+      const { url } = await proxy("pico", ({ method }) => (method === "POST" && !isGrown ? { kind: "lose-answer" } : PASS));
+      const producer = new PicoClient({ url }).stream(name).producer({ id: "p" });
+      const appended = Promise.all(numbered(0, 20).map((record) => producer.append(record)));
+      while ((await pico.stream(name).head())?.tail === 0);
+      await topic.updateSettings({ partitions: 4 });
+      isGrown = true;
+      await appended;
+      checkNumbered(await readAll(topic), 20);
+    },
+  },
+  ...(["sse", "long-poll"] as const).map(
+    (live): ClientCase => ({
+      name: `topic: a reader by ${live} continues when its stream grows into a topic`,
+      async run({ pico, name }) {
+        const topic = pico.topic(name);
+        await topic.create({ partitions: 1 });
+        await topic.append(numbered(0, 20));
+        const records: TopicRecord[] = [];
+        for await (const page of topic.follow({ live })) {
+          records.push(...page.records);
+          if (records.length === 40) break;
+          if (page.records.length === 0 || records.length !== 20) continue;
+          await topic.updateSettings({ partitions: 4 });
+          await topic.append(numbered(20, 20));
+        }
+        checkNumbered(records, 40);
+      },
+    }),
+  ),
+  {
     name: "topic: with a server without topics, create is unsupported and the producer writes to a stream",
     async run({ pico, name, proxy }) {
       await pico.stream(name).create();

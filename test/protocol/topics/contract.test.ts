@@ -111,6 +111,21 @@ describe.each(["one node", "redirect", "proxy"] as const)("%s", (setup) => {
       expect(await (await t.patch({})).json()).toMatchObject({ partitions: 5, retentionMs: null });
     });
 
+    test("takes a stream's sequence as a position only if it was that stream", async () => {
+      const t = await topic().create({});
+      for (const body of "ab") await t.post(body);
+      await t.patch({ partitions: 3 });
+      await t.batch("c");
+      expect(bodiesByKey((await t.read("position=1")).records)).toEqual({ "": "b", ...everyKeyHas("c") });
+      const other = await topic().create({ "pico-partitions": "3" });
+      expect(await errorOf(fetch(`${other.url}?position=0`))).toMatch(/^400 .*is a stream's sequence/);
+    });
+
+    test("rejects a key header on a batch, which would not route it", async () => {
+      const t = await topic().create({ "pico-partitions": "2" });
+      expect(await errorOf(t.batch("a", { "pico-key": "k" }))).toMatch(/^400 .*put the key in each record/);
+    });
+
     test("recognizes a retry after growth if it names the old count", async () => {
       const t = await topic().create({ "pico-partitions": "2" });
       await t.batch("a", producer(7));
@@ -322,6 +337,41 @@ describe.each(["one node", "redirect", "proxy"] as const)("%s", (setup) => {
     expect(await errorOf(fetch(durableUrl))).toMatch(/^400 .*add \?partition=N/);
     const fork = fetch(`${durableUrl}-fork`, { method: "PUT", headers: { "stream-forked-from": name } });
     expect(await errorOf(fork)).toMatch(/^400 header Stream-Forked-From names the topic/);
+  });
+
+  describe("a Durable Streams producer", () => {
+    const send = (t: TopicRequests, seq: number, more: Record<string, string> = {}) => {
+      const headers = { "content-type": "text/plain", "producer-id": "w", "producer-epoch": "1", "producer-seq": String(seq), ...more };
+      return fetch(t.durableUrl, { method: "POST", headers, body: "stream-closed" in more ? undefined : String(seq) });
+    };
+
+    test.each([
+      [
+        "splits and merges",
+        { "pico-segments": "1..2" },
+        (t: TopicRequests, at: number) => t.reshape(at === 0 ? { split: 0 } : { merge: [1, 2] }),
+      ],
+      ["growth", {}, (t: TopicRequests, at: number) => t.patch({ partitions: 2 + 3 * at })],
+    ] as const)("is told of gaps and has its retries recognized across %s", async (_, shape, change) => {
+      const t = await topic().create(shape);
+      expect([(await send(t, 1)).status, (await send(t, 0)).status]).toEqual([409, 200]);
+      for (const at of [0, 1]) {
+        await change(t, at);
+        expect(headersOf(await send(t, at + 2), "producer-expected-seq")).toEqual([409, String(at + 1)]);
+        expect([(await send(t, at + 1)).status, (await send(t, at + 1)).status, (await send(t, 0)).status]).toEqual([200, 204, 204]);
+      }
+      expect(bodiesByKey((await t.read()).records)).toEqual({ "": "012" });
+    });
+
+    test("closes a topic only in its current epoch", async () => {
+      const t = await topic().create({ "pico-segments": "2" });
+      await send(t, 0);
+      expect((await send(t, 0, { "stream-closed": "true", "producer-epoch": "0" })).status).toBe(403);
+      expect(await errorOf(t.post("", { "pico-closed": "true", ...producer(0, 0, "w") }))).toMatch(/^400 .*leave out the producer headers/);
+      expect((await t.read()).isClosed).toBe(false);
+      for (const _ of [1, 2]) expect(headersOf(await send(t, 1, { "stream-closed": "true" }), "stream-closed")).toEqual([204, "true"]);
+      expect((await t.read()).isClosed).toBe(true);
+    });
   });
 
   test("a client cannot use the route for messages between nodes", async () => {
