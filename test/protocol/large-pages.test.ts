@@ -196,7 +196,14 @@ test.each([
     await eventually("the budget is exhausted", async () => {
       // The probe briefly reserves budget itself, so let any event stream that it displaced retry.
       if (isLive) await clock.advance(BUDGET_RETRY_MS);
-      return (await statusOfNext()) === 503;
+      if ((await statusOfNext()) === 503) return true;
+      // An unbounded read that the probe displaced is aborted, so another client takes its place.
+      if (!isLive && sockets.length < 2 * SLOW) {
+        const reads = stream.reads;
+        sockets.push(await openSocket(port, request));
+        await eventually("the new client's large record has been read", async () => stream.reads >= reads + 2);
+      }
+      return false;
     });
     // The event streams reach their time limit with data still unsent, so the idle timeout applies from here on.
     if (isLive) await clock.advance(60_000);

@@ -11,6 +11,7 @@ test("wire codes and statuses match the protocol", () => {
     conflict: "409 conflict",
     closed: "409 closed",
     sequence_gap: "409 sequence_gap",
+    stale_sequence: "409 stale_sequence",
     fenced: "403 fenced",
     match_failed: "412 match_failed",
     stream_seq_conflict: "409 conflict",

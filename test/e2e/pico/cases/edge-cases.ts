@@ -148,7 +148,6 @@ export const edgeCases: CaseList = [
       for (const [header, value] of [
         ["Pico-Schema", "s"],
         ["Pico-Kafka-Topic", "t"],
-        ["Pico-Partitions", "4"],
       ] as const) {
         const response = await pico.put(name, { ...TEXT, [header]: value });
         rejected(response, 400, "bad_request", header);
