@@ -15,6 +15,7 @@
 import type { Engine } from "../engine/engine.ts";
 import type { BlockCache } from "../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../engine/recovery/self-recovery.ts";
+import { Groups } from "../groups/groups.ts";
 import type { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { type RetryPolicy, retry } from "../lib/async/retry.ts";
 import { settlesWithin } from "../lib/clock.ts";
@@ -69,6 +70,7 @@ export class NodeCore {
   readonly blockCache: BlockCache;
   readonly streams: Streams;
   readonly topics: Topics;
+  readonly groups: Groups;
   readonly committed: CommittedReads;
   readonly router: Router;
   readonly liveness: OwnerLiveness;
@@ -183,6 +185,8 @@ export class NodeCore {
       stopping: stopping.signal,
       onFatal,
     });
+    const { streams, topics } = this;
+    this.groups = new Groups({ clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,

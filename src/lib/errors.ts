@@ -15,7 +15,10 @@ export type ErrorCode =
   | "closed" // append to a closed stream; detail `tail`
   | "sequence_gap" // producer sequence skips ahead; details `expected`, `received`, and `closedAt` (the tail) if the stream is closed
   | "stale_sequence" // an append to a topic that the producer has already gone past; details `expected`, `received`
-  | "fenced" // producer epoch older than the recorded one; detail `producerEpoch`
+  | "fenced" // producer epoch older than the recorded one (detail `producerEpoch`), or a group member with another instance id
+  | "unknown_member" // the member is not in its consumer group
+  | "illegal_generation" // a group member's request names another generation than its own
+  | "rebalance_in_progress" // a group member must join again
   | "match_failed" // the condition of an append does not hold; detail `tail`
   | "stream_seq_conflict" // Durable Streams `Stream-Seq` did not increase
   | "content_type_mismatch" // Durable Streams append with a different content type

@@ -42,6 +42,23 @@ export const TOPIC_SEGMENTS_MAX = 256;
 /** Records in one page of a topic-wide read. */
 export const TOPIC_PAGE_RECORDS_MAX = 10_000;
 
+// Consumer groups.
+/** A group's name, and a member's instance and client ids, in bytes of UTF-8. */
+export const GROUP_NAME_BYTES_MAX = 255;
+export const GROUP_MEMBERS_MAX = 1000;
+/** The streams, partitions and active segments that a group's members subscribe to. Checked when a member joins. */
+export const GROUP_UNITS_MAX = 10_000;
+/** The names in the subscriptions of all of a group's members. */
+export const GROUP_SUBSCRIPTION_BYTES_MAX = 2 * MIB;
+export const GROUP_OFFSETS_MAX = 100_000;
+/** The metadata of one committed offset, and of all offsets of a group. */
+export const OFFSET_METADATA_BYTES_MAX = 4 * KIB;
+export const GROUP_METADATA_BYTES_MAX = 4 * MIB;
+export const GROUP_SESSION_MS_MIN = 1000;
+export const GROUP_SESSION_MS_MAX = 300_000;
+/** Groups per node that have members, or had a request in the last minute. */
+export const GROUPS_IN_MEMORY_MAX = 100_000;
+
 // Reads.
 /** Default page and SSE chunk (`--max-chunk-size`). */
 export const PAGE_BYTES_DEFAULT = 64 * KIB;

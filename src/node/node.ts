@@ -218,6 +218,7 @@ class Node implements RunningNode {
     const context: ProtocolContext = {
       service: core.streams,
       topics: core.topics,
+      groups: core.groups,
       committed: core.committed,
       router: core.router,
       gate: core.gate,

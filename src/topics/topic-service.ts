@@ -177,6 +177,8 @@ export interface TopicService {
   read(request: TopicReadRequest): Promise<TopicPage>;
   /** Resolves when there may be something after an up-to-date page, after `timeoutMs`, or when `signal` aborts. */
   wait(page: Pick<TopicPage, "topic" | "tails">, listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void>;
+  /** Returns the durable tails of any streams, by id, wherever they are. Leaves out those whose owners do not respond. */
+  tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
   /** Handles a message from another node's `PeerTransport`, and returns the reply. */
   servePeer(message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
 }

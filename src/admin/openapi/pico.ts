@@ -273,7 +273,7 @@ function createSpec(): StreamOperation["spec"] {
       404: errorSpec(
         "The name is reserved for an unsupported feature",
         "not_found",
-        "/_groups is reserved for a feature that this server does not support",
+        "/_schemas is reserved for a feature that this server does not support",
       ),
       409: errorSpec(
         "The stream exists with different settings, or was deleted but is retained for its forks",

@@ -4,9 +4,11 @@
  */
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
+import { serveGroupRequest } from "../groups/routes.ts";
 import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
 import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
+import { isGroupsPath } from "../pipeline/groups-path.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
@@ -39,6 +41,7 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
     handle(exchange) {
       const current = context();
       if (current === null) throw unavailable("this node is starting or stopping");
+      if (isGroupsPath(exchange.rawPath)) return serveGroupRequest(topicProtocol(current), exchange);
       return exchange.rawPath === "/" ? handleRoot(current, exchange) : routeRequest(topicProtocol(current), exchange);
     },
     preflight: picoOptions,

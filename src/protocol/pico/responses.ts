@@ -4,6 +4,7 @@ import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { addCorsHeaders, type Body, buildResponse, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
+import { isGroupsPath } from "../pipeline/groups-path.ts";
 import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
 import { addRetentionHeaders } from "../pipeline/retention-headers.ts";
 import { type Rejection, toRejection } from "../wire/error-table.ts";
@@ -43,9 +44,10 @@ export function picoError(exchange: Exchange, error: unknown, log: ProtocolConte
   return picoResponse(exchange, rejection.status, JSON.stringify(body), head);
 }
 
-/** A deleted stream that still has forks is 410, except that recreating it is a conflict. */
+/** A deleted stream that still has forks is 410, except that recreating it is a conflict. Groups have their own code for a 503. */
 function picoRejection(exchange: Exchange, error: unknown): Rejection {
   const rejection = toRejection(error);
+  if (rejection.status === 503 && isGroupsPath(exchange.rawPath)) return { ...rejection, code: "coordinator_unavailable" };
   return rejection.errorCode === "gone" && exchange.method === "PUT" ? { ...rejection, status: 409 } : rejection;
 }
 
@@ -67,7 +69,7 @@ export function stateHeaders(info: StreamInfo): ResponseHeaders {
 /** A response to HEAD has no body. Nor does a 404 to DELETE, or one from `bodylessNotFound`. */
 function isBodyless(exchange: Exchange, rejection: Rejection): boolean {
   if (exchange.method === "HEAD") return true;
-  if (rejection.status !== 404) return false;
+  if (rejection.status !== 404 || isGroupsPath(exchange.rawPath)) return false;
   return exchange.method === "DELETE" || rejection.details.bodyless === true;
 }
 
@@ -93,7 +95,7 @@ function errorHeaders(exchange: Exchange, { errorCode, details, status }: Reject
       head["Pico-Received-Seq"] = String(details.received);
       break;
     case "fenced":
-      head["Pico-Producer-Epoch"] = String(details.producerEpoch);
+      if (details.producerEpoch !== undefined) head["Pico-Producer-Epoch"] = String(details.producerEpoch);
       break;
     case "offset_gone":
       if (details.position === undefined) head["Pico-Start-Seq"] = String(details.start);

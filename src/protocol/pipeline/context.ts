@@ -1,4 +1,5 @@
 /** The settings and dependencies of a protocol listener. */
+import type { GroupService } from "../../groups/group-service.ts";
 import type { InvariantError } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -37,6 +38,7 @@ export interface ProtocolSettings {
 export interface ProtocolContext {
   readonly service: StreamService;
   readonly topics: TopicService;
+  readonly groups: GroupService;
   /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;
   readonly router: Router;

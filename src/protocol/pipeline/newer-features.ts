@@ -4,11 +4,13 @@ import { type Exchange, queryOf } from "../http/exchange.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../wire/header-names.ts";
 import { readShape } from "../wire/topic-headers.ts";
 import { isConfigPath } from "./config-path.ts";
+import { isGroupsPath } from "./groups-path.ts";
 
 /** Names the feature for an error message. Returns null if the request uses none. */
 export function newerFeatureOf(exchange: Exchange, listener: ListenerKind): string | null {
   const { method, rawPath, headers } = exchange;
   if (isConfigPath(rawPath)) return "partitions and retention";
+  if (isGroupsPath(rawPath)) return "groups";
   if (method === "GET") {
     const parameter = ["since", "last"].find((name) => queryOf(exchange).get(name) !== undefined);
     return parameter === undefined ? null : `the parameter ${parameter}`;

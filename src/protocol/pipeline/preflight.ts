@@ -1,6 +1,7 @@
 /** The headers of a response to OPTIONS, which browsers send before a request from another origin. */
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { CONFIG_METHODS, isConfigPath } from "./config-path.ts";
+import { groupMethods, isGroupsPath } from "./groups-path.ts";
 import { isLayoutPath, LAYOUT_METHODS } from "./layout-path.ts";
 
 const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
@@ -13,6 +14,7 @@ const MAX_AGE_SECONDS = 600;
 const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9a-z-]+$/;
 
 export function allowedMethods({ rawPath }: Exchange): string {
+  if (isGroupsPath(rawPath)) return groupMethods(rawPath);
   if (isLayoutPath(rawPath)) return LAYOUT_METHODS;
   return isConfigPath(rawPath) ? CONFIG_METHODS : STREAM_METHODS;
 }

@@ -1,4 +1,4 @@
-/** Reads the small JSON objects that change a stream's configuration or a topic's layout. */
+/** Reads the JSON objects in requests about a stream's configuration, a topic's layout or a group. */
 import { decodeUtf8 } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
@@ -7,10 +7,10 @@ import { quoteInput } from "../wire/quote-input.ts";
 const BODY_BYTES_MAX = 16 * KIB;
 
 /** Throws `bad_request`, showing `example`. The content type is ignored, so that `curl -d` works. */
-export function parseObject(body: Uint8Array, example: string): object {
-  if (body.length > BODY_BYTES_MAX) {
-    throw new PicoError("payload_too_large", `the body has ${body.length} bytes, the limit is ${BODY_BYTES_MAX}`, {
-      limit: BODY_BYTES_MAX,
+export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_BYTES_MAX): object {
+  if (body.length > bytesMax) {
+    throw new PicoError("payload_too_large", `the body has ${body.length} bytes, the limit is ${bytesMax}`, {
+      limit: bytesMax,
     });
   }
   const text = decodeUtf8(body);
@@ -39,6 +39,7 @@ export function invalidMember(member: string, expected: string, value: unknown):
 
 function describe(value: unknown): string {
   if (typeof value === "string") return `the string ${quoteInput(value)}`;
+  if (value === undefined) return "missing";
   if (Array.isArray(value)) return "a list";
   return typeof value === "object" && value !== null ? "an object" : String(value);
 }

@@ -5,7 +5,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import type { SegmentEntry } from "../../metadata/state/entries.ts";
+import type { SegmentEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import { isSegment } from "../../metadata/state/topic-table.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { notFound } from "../../streams/sessions/session-table.ts";
@@ -109,11 +109,11 @@ export class LocalSegments implements SegmentHandlers {
     return cutRuns(results, limits);
   }
 
-  async #head({ name, streamId }: SegmentEntry): Promise<StreamInfo> {
+  async #head({ name, streamId }: StreamEntry): Promise<StreamInfo> {
     return checkIdentity(await this.deps.streams.head(name), streamId);
   }
 
-  async #readPage({ name, streamId }: SegmentEntry, { from }: ReadPart, limits: Omit<MergeLimits, "isStrict">): Promise<ReadPage> {
+  async #readPage({ name, streamId }: StreamEntry, { from }: ReadPart, limits: Omit<MergeLimits, "isStrict">): Promise<ReadPage> {
     const page = await this.deps.streams.read({
       name,
       from,
@@ -156,9 +156,9 @@ export class LocalSegments implements SegmentHandlers {
     return Promise.all(results).finally(() => signal.removeEventListener("abort", end));
   }
 
-  async #attempt<Value>({ streamId }: SegmentPart, run: (entry: SegmentEntry) => Promise<Value>): Promise<PartResult<Value>> {
+  async #attempt<Value>({ streamId }: SegmentPart, run: (entry: StreamEntry) => Promise<Value>): Promise<PartResult<Value>> {
     const entry = this.deps.view.streamById(streamId);
-    if (!isSegment(entry)) return OUTDATED;
+    if (entry === null) return OUTDATED;
     try {
       return toDone(await run(entry));
     } catch (error) {

@@ -60,6 +60,7 @@ export class Topics implements TopicService {
   readonly wait: TopicService["wait"];
   readonly servePeer: TopicService["servePeer"];
   readonly #deps: TopicsDeps;
+  readonly #dispatcher: Dispatcher;
 
   constructor(deps: TopicsDeps) {
     const { clock, metadata, streams } = deps;
@@ -68,6 +69,7 @@ export class Topics implements TopicService {
     const watch = new ViewWatch(metadata, clock);
     const local = new LocalSegments({ ...deps, view });
     const dispatcher = new Dispatcher({ ...deps, local, isInUse: (streamId) => streams.isNeeded(streamId) });
+    this.#dispatcher = dispatcher;
     const lifecycle = new TopicLifecycle({ ...deps, watch, changes: streams.segments });
     const appender = new TopicAppender({ ...deps, dispatcher });
     const reader = new TopicReader({ clock, metadata, dispatcher });
@@ -83,6 +85,11 @@ export class Topics implements TopicService {
     this.read = (request) => reader.read(request);
     this.wait = (page, listener, timeoutMs, signal) => waits.wait(page, listener, timeoutMs, signal);
     this.servePeer = (message, signal) => dispatcher.serve(message, signal);
+  }
+
+  async tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>> {
+    const results = await this.#dispatcher.send("locate", { parts: streamIds.map((streamId) => ({ streamId })), sinceMs: null }, listener);
+    return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
   }
 
   find(name: string): TopicEntry | null {

@@ -165,7 +165,7 @@ export const commonCases: CaseList = [
     topics: ["names"],
     name: "paths reserved for unsupported features are 404 not_found",
     async run({ pico }) {
-      for (const path of ["/_schemas/x", "/_streams/x", "/_groups", "/_groups/g/members"]) {
+      for (const path of ["/_schemas/x", "/_streams/x"]) {
         rejected(await pico.get(path), 404, "not_found", path);
       }
       rejected(await pico.put("/_schemas/x.json", { "content-type": "application/schema+json" }, "{}"), 404, "not_found", "PUT /_schemas");

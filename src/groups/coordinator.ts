@@ -1,0 +1,237 @@
+/**
+ * Runs one group on the owner of its stream: applies requests to the membership and the offsets, and writes what changed.
+ *
+ * The state in memory runs ahead of the stream. So every response waits until all earlier changes are durable, and a coordinator whose
+ * write fails ends. The next request then starts a new one from what is stored.
+ */
+import { type Clock, settlesWithin, type Timer } from "../lib/clock.ts";
+import { isPicoError, PicoError, unavailable } from "../lib/errors.ts";
+import { GROUP_UNITS_MAX } from "../lib/limits.ts";
+import type { View } from "../metadata/state/view.ts";
+import { changed, GroupLog, type GroupLogDeps } from "./group-log.ts";
+import type { AssignedUnit, Assignment, HeldUnits, JoinRequest, MemberClaim, UnitCommit } from "./group-service.ts";
+import { heldBy, type Member, Membership } from "./membership.ts";
+import { GroupOffsets, resolveCommits } from "./offsets.ts";
+import type { StoredMembership } from "./record-format.ts";
+import { liveEntry, unitName, unitsOf } from "./units.ts";
+
+/** A coordinator without members leaves memory after this long without a request. */
+const IDLE_MS = 60_000;
+
+export interface CoordinatorDeps extends GroupLogDeps {
+  readonly clock: Clock;
+  readonly view: View;
+  /** Reports the names and stream ids whose changes must lead to `refreshUnits`. */
+  readonly watch: (coordinator: Coordinator, keys: readonly (string | number)[]) => void;
+  readonly onEnded: (coordinator: Coordinator) => void;
+}
+
+export class Coordinator {
+  #timer: Timer | null = null;
+  #lastUsedMs: number;
+  #isEnded = false;
+  /** Resolves at the next change of the membership, or when the coordinator ends. */
+  #change = Promise.withResolvers<void>();
+
+  private constructor(
+    private readonly deps: CoordinatorDeps,
+    readonly log: GroupLog,
+    readonly membership: Membership,
+    readonly offsets: GroupOffsets,
+  ) {
+    this.#lastUsedMs = deps.clock.monotonicMs();
+  }
+
+  /** Call `refreshUnits` to start it. */
+  static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
+    const offsets = new GroupOffsets(deps.view);
+    let stored: StoredMembership = { generation: 0, members: [] };
+    const log = await GroupLog.open(deps, streamName, (record) => {
+      stored = record.membership ?? stored;
+      offsets.apply(record.offsets ?? []);
+    });
+    return new Coordinator(deps, log, new Membership(stored, deps.clock.monotonicMs()), offsets);
+  }
+
+  /** Requests that are waiting get `unavailable`. */
+  end(): void {
+    if (this.#isEnded) return;
+    this.#isEnded = true;
+    this.#timer?.cancel();
+    this.#change.resolve();
+    this.deps.onEnded(this);
+  }
+
+  /** Runs a request now, and holds its result or rejection until the state that it saw is durable and known to be current. */
+  async respond<T>(request: () => T): Promise<T> {
+    if (this.#isEnded) throw changed(this.log.name);
+    this.#lastUsedMs = this.deps.clock.monotonicMs();
+    const tailBefore = this.log.tail;
+    let result: () => T;
+    try {
+      const value = request();
+      result = () => value;
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      result = () => {
+        throw error;
+      };
+    }
+    // A write of the request's own shows that this node is the owner.
+    const hasWritten = this.log.tail > tailBefore;
+    try {
+      await this.log.whenDurable();
+      if (!hasWritten) await this.log.verify();
+    } catch (error) {
+      this.end();
+      throw error;
+    }
+    return result();
+  }
+
+  async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<Assignment> {
+    const { membership } = this;
+    const member = await this.respond(() => {
+      this.#checkUnitCount(request.subscription);
+      const joined = membership.join(request, newId, this.deps.clock.monotonicMs());
+      this.refreshUnits();
+      return joined;
+    });
+    const isCurrent = () => membership.members.get(member.stored.memberId) === member;
+    await this.#until(() => !member.isJoining || !isCurrent(), Number.POSITIVE_INFINITY, signal);
+    return this.respond(() => {
+      membership.check({ memberId: member.stored.memberId, instanceId: null, generation: null });
+      if (!isCurrent()) throw new PicoError("rebalance_in_progress", "a later join of the same member has replaced this one");
+      if (!member.isJoining) return this.assignmentOf(member);
+      membership.abandonJoin(member, this.deps.clock.monotonicMs());
+      this.#reconcile();
+      throw unavailable("the join was interrupted");
+    });
+  }
+
+  #checkUnitCount(subscription: readonly string[]): void {
+    const names = new Set([...this.membership.subscribedNames(), ...subscription]);
+    const count = names.values().reduce((sum, name) => sum + (this.deps.view.topics.byName(name)?.active.length ?? 1), 0);
+    if (count <= GROUP_UNITS_MAX) return;
+    const message = `the group would have ${count} streams, partitions and segments, the limit is ${GROUP_UNITS_MAX}; use several groups`;
+    throw new PicoError("capacity_exceeded", message, { limit: GROUP_UNITS_MAX });
+  }
+
+  /** Returns the member. Call it within `respond`. */
+  renewSession(claim: MemberClaim): Member {
+    const member = this.membership.check(claim);
+    member.lastSeenMs = this.deps.clock.monotonicMs();
+    return member;
+  }
+
+  async awaitAssignment(claim: MemberClaim, held: HeldUnits, signal: AbortSignal): Promise<Assignment> {
+    const { membership } = this;
+    const member = await this.respond(() => {
+      const renewed = this.renewSession(claim);
+      if (!renewed.stored.isIncremental) throw new PicoError("bad_request", "only a member that joined as incremental reports its units");
+      if (membership.release(renewed, held)) this.#reconcile();
+      return renewed;
+    });
+    const hasNews = () => member.stored.revision !== held.revision || membership.members.get(claim.memberId) !== member;
+    await this.#until(hasNews, Math.min(held.waitMs, member.stored.sessionTimeoutMs / 3), signal);
+    return this.respond(() => this.assignmentOf(membership.check(claim)));
+  }
+
+  leave(claim: MemberClaim): Promise<void> {
+    return this.respond(() => {
+      this.membership.leave(this.membership.check(claim), this.deps.clock.monotonicMs());
+      this.refreshUnits();
+    });
+  }
+
+  /** A member may commit during a rebalance, for as long as it holds the units. */
+  commit(commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void> {
+    const { view } = this.deps;
+    return this.respond(() => {
+      const held = claim === null ? null : new Set(heldBy(this.membership.check(claim).stored));
+      const offsets = resolveCommits(view, commits);
+      const entries = offsets.flatMap(([streamId]) => view.streamById(streamId) ?? []);
+      const foreign = entries.find(({ streamId }) => held?.has(streamId) === false);
+      if (foreign !== undefined)
+        throw new PicoError("conflict", `the member does not hold ${unitName(view, foreign)}, so nothing was committed`);
+      this.offsets.checkCapacity(offsets);
+      this.offsets.apply(offsets);
+      this.log.write({ offsets });
+      // Only the offset of a sealed segment decides which units there are.
+      if (entries.some(({ segment }) => segment !== undefined && segment.seal !== null)) this.refreshUnits();
+      else this.#snapshotIfDue();
+    });
+  }
+
+  assignmentOf({ stored: { memberId, generation, revision, assigned } }: Member): Assignment {
+    const { view } = this.deps;
+    const units = assigned.flatMap((streamId): AssignedUnit[] => {
+      const entry = liveEntry(view, streamId);
+      if (entry === null) return [];
+      const committed = this.offsets.byStreamId.get(streamId)?.position ?? null;
+      const skippedCount = committed === null ? 0 : Math.max(0, entry.startOffset - committed);
+      return [{ unit: unitName(view, entry), streamId, position: committed === null ? null : committed + skippedCount, skippedCount }];
+    });
+    units.sort((left, right) => (left.unit < right.unit ? -1 : 1));
+    return { memberId, generation, revision, units, memberIds: [...this.membership.members.keys()].sort() };
+  }
+
+  /** Works out the units again from the view and the offsets. */
+  refreshUnits(): void {
+    if (this.#isEnded) return;
+    const { view, watch } = this.deps;
+    const readyIds = (name: string) =>
+      unitsOf(view, name, this.offsets.byStreamId).flatMap(({ entry, blockedBy }) => (blockedBy.length === 0 ? [entry.streamId] : []));
+    const units = new Map(
+      this.membership
+        .subscribedNames()
+        .values()
+        .map((name) => [name, readyIds(name)]),
+    );
+    this.membership.setUnits(units);
+    watch(this, [...units.keys(), ...[...units.values()].flat()]);
+    this.#reconcile();
+  }
+
+  #reconcile(): void {
+    const { clock } = this.deps;
+    const { membership, log } = this;
+    const nowMs = clock.monotonicMs();
+    membership.reconcile(nowMs);
+    if (membership.takeChange()) {
+      log.write({ membership: membership.stored });
+      log.whenDurable().catch(() => this.end());
+    }
+    this.#snapshotIfDue();
+    this.#change.resolve();
+    this.#change = Promise.withResolvers();
+    this.#timer?.cancel();
+    const dueAtMs = membership.members.size === 0 ? this.#lastUsedMs + IDLE_MS : membership.dueAtMs;
+    this.#timer = clock.schedule(Math.max(1, Math.min(dueAtMs - nowMs, IDLE_MS)), () => this.#tick());
+  }
+
+  #tick(): void {
+    if (this.membership.members.size === 0 && this.deps.clock.monotonicMs() - this.#lastUsedMs >= IDLE_MS) this.end();
+    else this.#reconcile();
+  }
+
+  #snapshotIfDue(): void {
+    if (this.log.isSnapshotDue) this.log.writeSnapshot({ membership: this.membership.stored, offsets: this.offsets.prune() });
+  }
+
+  /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */
+  async #until(condition: () => boolean, timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const { clock } = this.deps;
+    const endMs = clock.monotonicMs() + timeoutMs;
+    // This wakes the other waiting requests too, which then wait again.
+    const wake = () => {
+      this.#change.resolve();
+      this.#change = Promise.withResolvers();
+    };
+    signal.addEventListener("abort", wake, { once: true });
+    while (!condition() && !this.#isEnded && !signal.aborted && endMs - clock.monotonicMs() >= 1) {
+      await settlesWithin(clock, this.#change.promise, Math.min(IDLE_MS, endMs - clock.monotonicMs()));
+    }
+    signal.removeEventListener("abort", wake);
+  }
+}

@@ -1,0 +1,58 @@
+/**
+ * The records in a group's hidden stream. Each is a JSON object with `version` 1, and with one or both of:
+ *
+ * - `membership`: `{generation, members}`, which replaces the previous one.
+ * - `offsets`: a list of `[stream id, position, metadata]`, which replace those of the same streams.
+ *
+ * A record with the membership and all offsets is a snapshot. The records before it are trimmed.
+ */
+import { decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
+import { PicoError } from "../lib/errors.ts";
+
+const VERSION = 1;
+
+export interface StoredMember {
+  readonly memberId: string;
+  readonly instanceId: string | null;
+  readonly clientId: string;
+  readonly subscription: readonly string[];
+  readonly sessionTimeoutMs: number;
+  readonly rebalanceTimeoutMs: number;
+  readonly isIncremental: boolean;
+  /** The group's generation when the member last joined. */
+  readonly generation: number;
+  readonly revision: number;
+  /** The stream ids that the member has been told to read, ascending. */
+  readonly assigned: readonly number[];
+  /** Those that it has been told to give up, and has not yet. */
+  readonly revoked: readonly number[];
+}
+
+export interface StoredMembership {
+  readonly generation: number;
+  readonly members: readonly StoredMember[];
+}
+
+export type StoredOffset = readonly [streamId: number, position: number, metadata: string | null];
+
+export interface GroupRecord {
+  readonly membership?: StoredMembership;
+  readonly offsets?: readonly StoredOffset[];
+}
+
+export function encodeGroupRecord(record: GroupRecord): Uint8Array {
+  return utf8Encoder.encode(JSON.stringify({ version: VERSION, ...record }));
+}
+
+/** The store's checksums cover the bytes, so only the version is checked. Throws `incompatible` or `corrupt`. */
+export function decodeGroupRecord(bytes: Uint8Array | null, where: string): GroupRecord {
+  let record: GroupRecord & { readonly version?: unknown };
+  try {
+    record = JSON.parse((bytes === null ? null : decodeUtf8(bytes)) ?? "");
+  } catch (error) {
+    throw new PicoError("corrupt", `${where} is not JSON`, { where }, error);
+  }
+  const { version, ...content } = record;
+  if (version === VERSION) return content;
+  throw new PicoError("incompatible", `${where} has version ${version}, this program reads ${VERSION}; upgrade PicoMQ`, { where });
+}
