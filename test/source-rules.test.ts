@@ -80,6 +80,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/live",
   "client/producer",
   "client/topic",
+  "client/group",
   "client/pico",
   "client/durable-streams",
   "client",

@@ -39,7 +39,18 @@ export {
   DurableStream,
   type DurableStreamOptions,
 } from "./durable-streams/stream.ts";
+export type { GroupBatch } from "./group/consumer.ts";
+export type { GroupDescription, GroupMember, GroupOffset, GroupUnit } from "./group/documents.ts";
+export type { GroupStart } from "./group/options.ts";
+export type { GroupListOptions } from "./group/routes.ts";
 export { PicoClient, type PicoListOptions } from "./pico/client.ts";
+export {
+  type GroupConsumeOptions,
+  type GroupOffsetsOptions,
+  type GroupResetOptions,
+  PicoGroup,
+  type PicoGroupBatch,
+} from "./pico/group.ts";
 export type { PicoListItem, PicoListPage } from "./pico/list.ts";
 export type { PicoPage, PicoPageOptions } from "./pico/page.ts";
 export { type PicoHeader, type PicoHeaderInput, PicoRecord, type PicoRecordInput } from "./pico/records.ts";

@@ -1,6 +1,7 @@
 /** All cases of the client. */
 import { durableCases } from "./cases/durable-cases.ts";
 import { faultCases } from "./cases/fault-cases.ts";
+import { groupCases } from "./cases/group-cases.ts";
 import { liveCases } from "./cases/live-cases.ts";
 import { picoCases } from "./cases/pico-cases.ts";
 import { producerCases } from "./cases/producer-cases.ts";
@@ -18,4 +19,5 @@ export const clientCases: readonly ClientCase[] = [
   ...retentionCases,
   ...startCases,
   ...topicCases,
+  ...groupCases,
 ];

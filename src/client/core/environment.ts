@@ -42,6 +42,9 @@ export interface ClientSeams {
   readonly random: ClientRandom;
 }
 
+/** True in a web page or a worker. Bun and Node have neither global. */
+export const IS_BROWSER: boolean = "document" in globalThis || "importScripts" in globalThis;
+
 /** `setTimeout` fires immediately for longer delays. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 

@@ -72,9 +72,10 @@ export class Transport {
   readonly prefix: string;
   readonly seams: ClientSeams;
   readonly retry: RetryOptions;
+  /** The timeout for one attempt. */
+  readonly timeoutMs: number;
   readonly #fetch: Fetch;
   readonly #token: string | null;
-  readonly #timeoutMs: number;
   readonly #silenceMs: number;
   readonly #toError: (response: ErrorResponse) => StreamError;
 
@@ -86,7 +87,7 @@ export class Transport {
     this.retry = options.retry ?? {};
     this.#fetch = this.seams.fetch;
     this.#token = options.token ?? null;
-    this.#timeoutMs = options.timeoutMs ?? CLIENT_TIMEOUT_MS;
+    this.timeoutMs = options.timeoutMs ?? CLIENT_TIMEOUT_MS;
     this.#silenceMs = options.silenceMs ?? CLIENT_SILENCE_MS;
     this.#toError = toError;
   }
@@ -97,8 +98,8 @@ export class Transport {
   }
 
   /** Calls `attempt` until it succeeds or the retry limits are reached. */
-  async repeat<T>(attempt: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-    const budget = this.budget();
+  async repeat<T>(attempt: () => Promise<T>, signal: AbortSignal | undefined, retry: RetryOptions = {}): Promise<T> {
+    const budget = this.budget(retry);
     for (;;) {
       try {
         return await attempt();
@@ -122,11 +123,11 @@ export class Transport {
   async attempt(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: string[] = [];
-    deadline.set(this.#timeoutMs);
+    deadline.set(this.timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
       // A large page on a slow link would otherwise time out on every attempt.
-      const body = await readBody(response, CLIENT_RESPONSE_BYTES_MAX, () => deadline.set(this.#timeoutMs));
+      const body = await readBody(response, CLIENT_RESPONSE_BYTES_MAX, () => deadline.set(this.timeoutMs));
       return { status: response.status, headers: response.headers, body, isRedirected: trail.length > 1 || response.redirected };
     } catch (error) {
       throw this.#failure(error, request, deadline, trail);
@@ -139,7 +140,7 @@ export class Transport {
   async open(request: HttpRequest): Promise<StreamingResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: string[] = [];
-    deadline.set(this.#timeoutMs);
+    deadline.set(this.timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
       const reader = response.body?.getReader();

@@ -1,8 +1,10 @@
-/** The Pico protocol client: opens streams and topics by name and lists them. */
+/** The Pico protocol client: opens streams, topics and consumer groups by name, and lists them. */
 import type { CallOptions, ClientOptions } from "../core/options.ts";
 import { normalizeName, queryOf } from "../core/stream-path.ts";
+import { type GroupListOptions, listGroups } from "../group/routes.ts";
 import { Transport } from "../http/transport.ts";
 import { picoError } from "./errors.ts";
+import { PicoGroup } from "./group.ts";
 import { type PicoListItem, type PicoListPage, readListPage } from "./list.ts";
 import { PicoStream } from "./stream.ts";
 import { PicoTopic } from "./topic.ts";
@@ -50,6 +52,16 @@ export class PicoClient {
   /** Like `stream`, but returns the handle of a topic. It also works with a plain stream, which counts as one partition. */
   topic(name: string): PicoTopic {
     return new PicoTopic(this.#transport, normalizeName(name));
+  }
+
+  /** Returns the handle of a consumer group without sending a request. Throws `bad_request` if the name is invalid. */
+  group(name: string): PicoGroup {
+    return new PicoGroup(this.#transport, name);
+  }
+
+  /** Yields the names of the cluster's consumer groups, in byte order. Pages are fetched on demand. */
+  listGroups(options: GroupListOptions = {}): AsyncGenerator<string, void, undefined> {
+    return listGroups(this.#transport, options);
   }
 
   /** Yields all streams and topics whose names start with the prefix, in byte order. Pages are fetched on demand. */

@@ -1,0 +1,146 @@
+/** Parses the JSON documents of the routes under `/_groups`. Every function throws `malformed_answer`. */
+import { malformed } from "../core/stream-error.ts";
+import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
+
+export interface GroupDescription {
+  readonly name: string;
+  /** `Empty`, `PreparingRebalance` or `Stable`. */
+  readonly state: string;
+  readonly generation: number;
+  readonly members: readonly GroupMember[];
+  /** The unfinished units of everything that the group subscribes to or has committed for. */
+  readonly units: readonly GroupUnit[];
+}
+
+export interface GroupMember {
+  readonly memberId: string;
+  readonly instanceId: string | null;
+  readonly clientId: string;
+  /** The names of streams and topics. */
+  readonly subscription: readonly string[];
+  /** The member's units. */
+  readonly assignment: readonly string[];
+}
+
+export interface GroupUnit {
+  /** For example `/logs`, `/orders?partition=1` or `/orders?segment=3`. */
+  readonly unit: string;
+  /** The member that holds the unit, or null if there is none. */
+  readonly memberId: string | null;
+  /** The committed position, or null if there is none. */
+  readonly position: number | null;
+  /** The unit's tail. Like `lag`, null if its owner did not respond. */
+  readonly tail: number | null;
+  /** The number of readable records after the committed position. */
+  readonly lag: number | null;
+  /** The parent segments that the group must finish first. */
+  readonly blockedBy: readonly string[];
+}
+
+export interface GroupOffset {
+  /** The sequence number of the next record to read. */
+  readonly position: number;
+  readonly metadata: string | null;
+}
+
+export interface AssignedUnit {
+  readonly unit: string;
+  /** Distinguishes the unit from a later one with the same name. */
+  readonly id: number;
+  /** Null if the group has committed nothing. */
+  readonly position: number | null;
+  /** The number of records that were trimmed between the committed position and `position`. */
+  readonly skipped: number;
+}
+
+export interface Assignment {
+  readonly revision: number;
+  readonly units: readonly AssignedUnit[];
+}
+
+/** Identifies a member in its requests. */
+export interface MemberClaim {
+  readonly memberId: string;
+  readonly generation: number;
+}
+
+type JsonObject = Readonly<Record<string, unknown>>;
+
+export function readDocument(body: Uint8Array): JsonObject {
+  const document = parseJson(new TextDecoder().decode(body));
+  if (isObject(document)) return document;
+  throw malformed("the response is not a JSON object");
+}
+
+export function readClaim(document: JsonObject): MemberClaim {
+  return { memberId: readText(document, "memberId"), generation: readInteger(document, "generation") };
+}
+
+export function readAssignment(document: JsonObject): Assignment {
+  const units = readObjects(document, "units").map((item) => ({
+    unit: readText(item, "unit"),
+    id: readInteger(item, "id"),
+    position: readOptionalInteger(item, "position"),
+    skipped: readInteger(item, "skipped"),
+  }));
+  return { revision: readInteger(document, "revision"), units };
+}
+
+export function readDescription(document: JsonObject): GroupDescription {
+  return {
+    name: readText(document, "group"),
+    state: readText(document, "state"),
+    generation: readInteger(document, "generation"),
+    members: readObjects(document, "members").map((item) => ({
+      memberId: readText(item, "memberId"),
+      instanceId: readOptionalText(item, "instanceId"),
+      clientId: readText(item, "clientId"),
+      subscription: readTexts(item, "subscription"),
+      assignment: readTexts(item, "assignment"),
+    })),
+    units: readObjects(document, "units").map((item) => ({
+      unit: readText(item, "unit"),
+      memberId: readOptionalText(item, "memberId"),
+      position: readOptionalInteger(item, "position"),
+      tail: readOptionalInteger(item, "nextSeq"),
+      lag: readOptionalInteger(item, "lag"),
+      blockedBy: readTexts(item, "blockedBy"),
+    })),
+  };
+}
+
+export function readOffsets({ offsets }: JsonObject): Record<string, GroupOffset> {
+  if (!isObject(offsets)) throw malformed("offsets is not an object");
+  return Object.fromEntries(
+    Object.entries(offsets).map(([unit, item]) => {
+      if (!isObject(item)) throw malformed(`the offset of ${unit} is not an object`);
+      return [unit, { position: readInteger(item, "position"), metadata: readOptionalText(item, "metadata") }];
+    }),
+  );
+}
+
+export function readGroupList(document: JsonObject): { readonly names: readonly string[]; readonly next: string | null } {
+  return { names: readTexts(document, "items"), next: readOptionalText(document, "next") };
+}
+
+function readText(item: JsonObject, name: string): string {
+  const value = item[name];
+  if (typeof value === "string") return value;
+  throw malformed(`${name} is not a string`);
+}
+
+function readOptionalText(item: JsonObject, name: string): string | null {
+  return (item[name] ?? null) === null ? null : readText(item, name);
+}
+
+function readTexts(item: JsonObject, name: string): readonly string[] {
+  const list = item[name] ?? [];
+  if (Array.isArray(list) && list.every((value) => typeof value === "string")) return list;
+  throw malformed(`${name} is not an array of strings`);
+}
+
+function readObjects(item: JsonObject, name: string): readonly JsonObject[] {
+  const list = item[name];
+  if (Array.isArray(list) && list.every(isObject)) return list;
+  throw malformed(`${name} is not an array of objects`);
+}

@@ -1,0 +1,75 @@
+/** The options of a group's consumer, and their defaults. */
+import { GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN } from "../../lib/limits.ts";
+import { IS_BROWSER } from "../core/environment.ts";
+import type { CallOptions } from "../core/options.ts";
+import type { RetryOptions } from "../core/retry.ts";
+import { StreamError } from "../core/stream-error.ts";
+import { toSearchParameters } from "../live/start-search.ts";
+
+/** A browser opens six connections per host. Heartbeats and commits take one each, and one is left for the page. */
+const READS_MAX_DEFAULT = IS_BROWSER ? 3 : 64;
+/** A longer delay would let the session expire although the coordinator is back. */
+const RETRY_PAUSE_MS_MAX = 1000;
+
+/** The oldest record, the next new one, or the first record appended at or after a time (a `Date` or milliseconds since 1970). */
+export type GroupStart = "start" | "tail" | { readonly since: Date | number };
+
+export interface ConsumerOptions extends CallOptions {
+  /** Where to start in a stream or topic for which the group has no offsets. @default "start" */
+  readonly from?: GroupStart;
+  /** Commits each batch after the loop asks for the next one. If false, only `batch.commit()` commits. @default true */
+  readonly autoCommit?: boolean;
+  /** `off` ends the loop when the member's units are up to date, including the segments that its commits unlock. @default "long-poll" */
+  readonly live?: "long-poll" | "off";
+  /**
+   * Maximum number of pages that are being read or are waiting for the loop. A member with more units than this polls them in turn,
+   * so a record in an idle unit can wait for a second or more.
+   * @default 64, and 3 in a browser
+   */
+  readonly readsMax?: number;
+  /** The start of the member's id, which the group's description shows. @default "pico" */
+  readonly clientId?: string;
+  /** The member loses its units after this many milliseconds without a heartbeat, 1,000 to 300,000. @default 30000 */
+  readonly sessionTimeoutMs?: number;
+  /** The member is removed if the loop holds a batch for this many milliseconds after its unit was revoked. @default 300000 */
+  readonly rebalanceTimeoutMs?: number;
+  /** Retry limits for each outage. @default the client's `retry`, or else any number of attempts within 60 s, at most 1 s apart */
+  readonly retry?: RetryOptions;
+}
+
+export type ConsumerSettings = Required<Omit<ConsumerOptions, "signal">> & {
+  readonly names: readonly string[];
+  readonly signal: AbortSignal | undefined;
+};
+
+/** Throws `bad_request`. */
+export function toConsumerSettings(names: readonly string[], options: ConsumerOptions, clientRetry: RetryOptions): ConsumerSettings {
+  const { from = "start", autoCommit = true, live = "long-poll", clientId = "pico", signal } = options;
+  const { readsMax = READS_MAX_DEFAULT, sessionTimeoutMs = 30_000, rebalanceTimeoutMs = 300_000 } = options;
+  if (names.length === 0) throw new StreamError("bad_request", 'a consumer needs at least one stream or topic, such as ["/orders"]');
+  if (live !== "long-poll" && live !== "off") {
+    throw new StreamError("bad_request", `invalid live ${JSON.stringify(live)}: expected "long-poll" or "off"`);
+  }
+  checkGroupStart("from", from);
+  checkInteger("readsMax", readsMax, 1);
+  checkInteger("sessionTimeoutMs", sessionTimeoutMs, GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX);
+  checkInteger("rebalanceTimeoutMs", rebalanceTimeoutMs, GROUP_SESSION_MS_MIN);
+  const retry = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX, ...clientRetry, ...options.retry };
+  return { names, from, autoCommit, live, readsMax, clientId, sessionTimeoutMs, rebalanceTimeoutMs, retry, signal };
+}
+
+/** Throws `bad_request`. */
+export function checkGroupStart(option: string, start: GroupStart): void {
+  if (start === "start" || start === "tail") return;
+  if (start?.since === undefined) {
+    throw new StreamError("bad_request", `invalid ${option} ${JSON.stringify(start)}: expected "start", "tail" or { since }`);
+  }
+  toSearchParameters(start);
+}
+
+/** Throws `bad_request`. */
+export function checkInteger(option: string, value: number, min: number, max = Number.POSITIVE_INFINITY): void {
+  if (Number.isSafeInteger(value) && value >= min && value <= max) return;
+  const range = Number.isFinite(max) ? `from ${min} to ${max}` : `of at least ${min}`;
+  throw new StreamError("bad_request", `invalid ${option} ${value}: expected an integer ${range}`);
+}

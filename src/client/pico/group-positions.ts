@@ -1,0 +1,42 @@
+/** Finds the position of a group's start in every unit of a stream or topic. */
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import type { CallOptions } from "../core/options.ts";
+import { isStreamError } from "../core/stream-error.ts";
+import type { GroupStart } from "../group/options.ts";
+import type { UnitCommit } from "../group/routes.ts";
+import { formatUnit } from "../group/unit-name.ts";
+import type { TopicLayout } from "../topic/layout.ts";
+import type { PicoTopic, TopicSegmentReader } from "./topic.ts";
+
+const LOOKUPS_MAX = 4;
+
+/**
+ * Includes the sealed segments: one that lies before the start gets its end, and so counts as finished. A segment that is created
+ * during the search gets no position, and is read from its first record.
+ */
+export async function findPositions(topic: PicoTopic, start: GroupStart, options: CallOptions): Promise<UnitCommit[]> {
+  const layout = await topic.describe(options);
+  const found = await mapConcurrently(segmentIds(layout), LOOKUPS_MAX, async (id): Promise<UnitCommit[]> => {
+    try {
+      return [{ unit: formatUnit(topic.name, layout.kind, id), position: await findPosition(topic.segment(id), start, options) }];
+    } catch (error) {
+      // Retention has removed the segment.
+      if (layout.kind === "elastic" && isStreamError(error, "gone")) return [];
+      throw error;
+    }
+  });
+  return found.flat();
+}
+
+function segmentIds({ kind, segments, omittedSegments }: TopicLayout): number[] {
+  if (kind === "stream") return [0];
+  const listed = segments.map(({ id }) => id);
+  // The layout does not say which segments it omits, but ids count up from 0.
+  return omittedSegments === 0 ? listed : Array.from({ length: Math.max(...listed) + 1 }, (_, id) => id);
+}
+
+async function findPosition(segment: TopicSegmentReader, start: GroupStart, options: CallOptions): Promise<number> {
+  if (typeof start === "string") return (await segment.head(options))[start];
+  const { records, next } = await segment.read({ ...options, from: start, recordsMax: 1 });
+  return next - records.length;
+}

@@ -1,0 +1,186 @@
+/** A consumer group over the Pico protocol: its members share streams and topics, and the server stores their positions. */
+import type { CallOptions } from "../core/options.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
+import { StreamIdentity } from "../core/stream-identity.ts";
+import { normalizeName, partPathOf } from "../core/stream-path.ts";
+import { consumeBatches, type GroupBatch } from "../group/consumer.ts";
+import type { GroupDescription, GroupOffset } from "../group/documents.ts";
+import { type ConsumerOptions, checkGroupStart, checkInteger, type GroupStart, toConsumerSettings } from "../group/options.ts";
+import { GroupRoutes, type UnitCommit } from "../group/routes.ts";
+import { parseUnit, type UnitLocation } from "../group/unit-name.ts";
+import type { Transport } from "../http/transport.ts";
+import { findPositions } from "./group-positions.ts";
+import { PicoLiveSource } from "./live-source.ts";
+import type { PicoPageOptions } from "./page.ts";
+import type { PicoRecord } from "./records.ts";
+import { PicoTopic } from "./topic.ts";
+
+/** The page size limits apply to each batch. */
+export interface GroupConsumeOptions extends ConsumerOptions, PicoPageOptions {}
+
+export type PicoGroupBatch = GroupBatch<PicoRecord>;
+
+export interface GroupOffsetsOptions extends CallOptions {
+  /** Streams, topics or units. @default all */
+  readonly names?: readonly string[];
+}
+
+export interface GroupResetOptions extends CallOptions {
+  readonly to: GroupStart;
+  /** Streams and topics. @default all for which the group has offsets */
+  readonly names?: readonly string[];
+}
+
+/**
+ * A handle to one consumer group, returned by `PicoClient.group`.
+ *
+ * Methods reject with `StreamError`: `unavailable` or `transport` once the retry limits are reached.
+ */
+export class PicoGroup {
+  readonly #transport: Transport;
+  readonly #routes: GroupRoutes;
+
+  /** Use `PicoClient.group` instead of calling this constructor. */
+  constructor(
+    transport: Transport,
+    readonly name: string,
+  ) {
+    this.#transport = transport;
+    this.#routes = new GroupRoutes(transport, name);
+  }
+
+  /**
+   * Joins the group, and yields batches from this member's share of the streams and topics, which need not exist yet. Delivery is
+   * at least once, and in order per key.
+   *
+   * A batch is committed after the loop asks for the next one, so a `break` or an exception leaves it for the next member. The member
+   * leaves when the loop ends. If `signal` aborts, the loop first finishes its batch, and then rejects with the signal's reason.
+   *
+   * Errors: `bad_request` for invalid options; `capacity_exceeded` if the group is at one of its limits.
+   *
+   * @example
+   * ```ts
+   * import { PicoClient } from "picomq/client";
+   *
+   * const client = new PicoClient({ url: "http://127.0.0.1:4437" });
+   * await client.stream("/emails").create({ body: "welcome" });
+   * for await (const batch of client.group("mailers").consume(["/emails"], { live: "off" })) {
+   *   for (const record of batch.records) console.log(batch.unit, record.seq, record.text());
+   * }
+   * ```
+   */
+  async *consume(names: string | readonly string[], options: GroupConsumeOptions = {}): AsyncGenerator<PicoGroupBatch, void, undefined> {
+    const transport = this.#transport;
+    const settings = toConsumerSettings(normalizeNames(typeof names === "string" ? [names] : names), options, transport.retry);
+    checkInteger("recordsMax", options.recordsMax ?? 0, 0);
+    checkInteger("bytesMax", options.bytesMax ?? 0, 0);
+    if (settings.from !== "start") for (const name of settings.names) await this.#initialize(name, settings.from, callOptions(options));
+    // A plain stream is read as segment 0, which stays valid if the stream grows into a topic.
+    const openUnit = ({ name, segment }: UnitLocation) =>
+      new PicoLiveSource(transport, partPathOf(name, { segment: segment ?? 0 }), new StreamIdentity(name, null), options);
+    yield* consumeBatches({ transport, routes: this.#routes, openUnit }, settings);
+  }
+
+  /**
+   * Returns the members, and the position and lag of each unfinished unit.
+   *
+   * Errors: `not_found` if the group does not exist.
+   */
+  describe({ signal }: CallOptions = {}): Promise<GroupDescription> {
+    return this.#transport.repeat(() => this.#routes.describe(signal), signal);
+  }
+
+  /** Returns the committed offsets by unit. A group that does not exist has none. */
+  offsets({ names = [], signal }: GroupOffsetsOptions = {}): Promise<Record<string, GroupOffset>> {
+    return this.#transport.repeat(() => this.#routes.offsets(normalizeNames(names), signal), signal);
+  }
+
+  /**
+   * Stores positions by unit, and creates the group if needed. A member that holds one of the units does not notice, and overwrites
+   * the position with its next commit. Inside a loop, use `batch.commit()` instead.
+   *
+   * Errors: `not_found` for an unknown unit; `bad_request` for an invalid position.
+   */
+  commit(
+    offsets: Readonly<Record<string, number | { readonly position: number; readonly metadata?: string | null }>>,
+    options: CallOptions = {},
+  ): Promise<void> {
+    const commits = Object.entries(offsets).map(([unit, offset]) => ({
+      unit,
+      ...(typeof offset === "number" ? { position: offset } : offset),
+    }));
+    return this.#store(commits, options);
+  }
+
+  /**
+   * Moves the group to the start, the tail or a time, and returns the new positions by unit. Creates the group if needed.
+   *
+   * Errors: `conflict` while the group has members; `not_found` if a name does not exist, or if there are neither names nor offsets.
+   */
+  async reset(options: GroupResetOptions): Promise<Record<string, number>> {
+    const call = callOptions(options);
+    checkGroupStart("to", options.to);
+    await this.#assertNoMembers(call);
+    const names = normalizeNames(options.names ?? Object.keys(await this.offsets(call)).map((unit) => parseUnit(unit).name));
+    if (names.length === 0) {
+      throw new StreamError("not_found", `group ${JSON.stringify(this.name)} has no offsets; name the streams or topics to reset`);
+    }
+    const commits: UnitCommit[] = [];
+    for (const name of names) commits.push(...(await findPositions(new PicoTopic(this.#transport, name), options.to, call)));
+    // The search can take a while, and the server does not check for members.
+    await this.#assertNoMembers(call);
+    await this.#store(commits, call);
+    return Object.fromEntries(commits.map(({ unit, position }) => [unit, position]));
+  }
+
+  /**
+   * Deletes the group and its offsets. Returns false if it did not exist, and true if it is missing after an attempt whose response
+   * was lost.
+   *
+   * Errors: `conflict` while the group has members.
+   */
+  async delete({ signal }: CallOptions = {}): Promise<boolean> {
+    try {
+      await this.#transport.repeat(() => this.#routes.delete(signal), signal);
+      return true;
+    } catch (error) {
+      if (isStreamError(error, "not_found")) return error.isOutcomeUnknown;
+      throw error;
+    }
+  }
+
+  /** Commits the start for all units of a name that has no offsets, so that it does not apply to later segments or later members. */
+  async #initialize(name: string, from: GroupStart, options: CallOptions): Promise<void> {
+    const hasOffsets = async () => Object.keys(await this.offsets({ ...options, names: [name] })).length > 0;
+    if (await hasOffsets()) return;
+    try {
+      const commits = await findPositions(new PicoTopic(this.#transport, name), from, options);
+      // Another member may have started during the search.
+      if (!(await hasOffsets())) await this.#store(commits, options);
+    } catch (error) {
+      // A stream that is created later has only new records.
+      if (!isStreamError(error, "not_found")) throw error;
+    }
+  }
+
+  #store(commits: readonly UnitCommit[], { signal }: CallOptions): Promise<void> {
+    return this.#transport.repeat(() => this.#routes.commit(commits, null, signal), signal);
+  }
+
+  async #assertNoMembers(options: CallOptions): Promise<void> {
+    const { members } = await this.describe(options).catch((error: unknown) => {
+      if (isStreamError(error, "not_found")) return { members: [] };
+      throw error;
+    });
+    if (members.length === 0) return;
+    throw new StreamError("conflict", `group ${JSON.stringify(this.name)} still has members (${members.length}); stop them first`);
+  }
+}
+
+function normalizeNames(names: readonly string[]): string[] {
+  return [...new Set(names.map(normalizeName))];
+}
+
+function callOptions({ signal }: CallOptions): CallOptions {
+  return signal === undefined ? {} : { signal };
+}

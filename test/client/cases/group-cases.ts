@@ -1,0 +1,344 @@
+/** Consumer groups: the loop, its commits and handovers, and the handle's other methods. */
+import { type Fetch, type GroupConsumeOptions, PicoClient, type PicoGroup, type PicoGroupBatch } from "../../../src/client/index.ts";
+import { equal, isTrue } from "../../e2e/pico/expect.ts";
+import { PASS } from "../case-stage.ts";
+import { all, type ClientCase, expectError, take } from "../client-suite.ts";
+
+const KEY_COUNT = 20;
+const ELASTIC = { segments: { min: 1, max: 8 } };
+
+type Batches = AsyncGenerator<PicoGroupBatch, void, undefined>;
+
+/** Records whose bodies count up from `from`. */
+function numbered(from: number, count: number): { readonly key: string; readonly body: string }[] {
+  return range(from, count).map((value) => ({ key: `k${value % KEY_COUNT}`, body: String(value) }));
+}
+
+function range(from: number, count: number): number[] {
+  return Array.from({ length: count }, (_, index) => from + index);
+}
+
+function valuesOf(batches: readonly PicoGroupBatch[]): number[] {
+  return batches.flatMap(({ records }) => records.map((record) => Number(record.text())));
+}
+
+/** Checks that the values are those numbered records, once each and in order per key. */
+function checkNumbered(values: readonly number[], from: number, count: number): void {
+  const byKey = (left: number, right: number) => (left % KEY_COUNT) - (right % KEY_COUNT);
+  equal([...values].sort(byKey), range(from, count).sort(byKey), "records by key");
+}
+
+async function drain(group: PicoGroup, name: string, options: GroupConsumeOptions = {}): Promise<number[]> {
+  return valuesOf(await all(group.consume([name], { ...options, live: "off" })));
+}
+
+async function nextBatch(batches: Batches): Promise<PicoGroupBatch> {
+  const { done, value } = await batches.next();
+  if (done) throw new Error("the loop ended early");
+  return value;
+}
+
+async function positionsOf(group: PicoGroup): Promise<Record<string, number>> {
+  return Object.fromEntries(Object.entries(await group.offsets()).map(([unit, { position }]) => [unit, position]));
+}
+
+async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
+  const endMs = Date.now() + 60_000;
+  while (!(await condition())) {
+    isTrue(Date.now() < endMs, `timed out waiting for ${condition}`);
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  }
+}
+
+/** Runs a member that adds its records to `values`. The returned function aborts it, and waits until it has left. */
+function startMember(group: PicoGroup, name: string, values: number[], options: GroupConsumeOptions = {}): () => Promise<void> {
+  const stopping = new AbortController();
+  const outcome = (async () => {
+    for await (const batch of group.consume([name], { ...options, signal: stopping.signal })) values.push(...valuesOf([batch]));
+  })().catch((error: unknown) => error);
+  return async () => {
+    stopping.abort();
+    const error = await outcome;
+    isTrue(error === stopping.signal.reason, `the loop rejects with the signal's reason, not ${error}`);
+  };
+}
+
+export const groupCases: readonly ClientCase[] = [
+  {
+    name: "group: a break or an exception commits the finished batches, but not the current one",
+    async run({ pico, name }) {
+      const group = pico.group(name);
+      await pico.stream(name).create();
+      await pico.stream(name).append(numbered(0, 10));
+      equal(valuesOf(await take(group.consume([name], { recordsMax: 2 }), 3)), range(0, 6), "before the break");
+      equal(await positionsOf(group), { [name]: 4 }, "after the break");
+      const failing = async () => {
+        for await (const { next } of group.consume(name, { recordsMax: 2 })) if (next === 8) throw new Error("failed");
+      };
+      equal(await failing().catch(String), "Error: failed", "the loop's error");
+      const { state, units } = await group.describe();
+      equal([state, units], ["Empty", [{ unit: name, memberId: null, position: 6, tail: 10, lag: 4, blockedBy: [] }]], "description");
+      equal([await drain(group, name), await drain(group, name)], [range(6, 4), []], "the rest");
+    },
+  },
+  {
+    name: "group: a loop that is not live also reads the segments that its commits unlock",
+    async run({ pico, name }) {
+      const topic = pico.topic(`${name}/ü ?segment=1`);
+      await topic.create(ELASTIC);
+      await topic.append(numbered(0, 40));
+      await topic.split(0);
+      await topic.append(numbered(40, 40));
+      await topic.merge(1, 2);
+      await topic.split(3);
+      await topic.append(numbered(80, 40));
+      checkNumbered(await drain(pico.group(name), topic.name, { recordsMax: 7 }), 0, 120);
+    },
+  },
+  {
+    name: "group: members that join and leave during splits and merges get each record once, and each key in order",
+    async run({ pico, name }) {
+      const [topic, group] = [pico.topic(name), pico.group(name)];
+      const values: number[] = [];
+      const stopFirst = startMember(group, name, values, { recordsMax: 5 });
+      await topic.create(ELASTIC);
+      await topic.append(numbered(0, 100));
+      await until(() => values.length >= 100);
+      await topic.split(0);
+      await topic.append(numbered(100, 200));
+      const stopSecond = startMember(group, name, values, { recordsMax: 5, readsMax: 1 });
+      await until(async () => (await group.describe()).members.filter(({ assignment }) => assignment.length === 1).length === 2);
+      await topic.append(numbered(300, 200));
+      await topic.merge(1, 2);
+      await stopFirst();
+      await topic.append(numbered(500, 100));
+      await until(() => values.length >= 600);
+      await stopSecond();
+      checkNumbered(values, 0, 600);
+      equal((await group.describe()).members, [], "members");
+    },
+  },
+  {
+    name: "group: a revoked unit is handed over only after the loop has finished its batch",
+    async run({ pico, name }) {
+      const group = pico.group(name);
+      const [first, second] = [`${name}/a`, `${name}/b`];
+      for (const stream of [first, second]) await pico.stream(stream).create();
+      await pico.stream(first).append(numbered(0, 4));
+      await pico.stream(second).append(numbered(4, 4));
+      const batches = group.consume([first, second], { recordsMax: 2 });
+      const held = await nextBatch(batches);
+      const values: number[] = [];
+      const stop = startMember(group, held.name, values);
+      await until(async () => {
+        const { members } = await group.describe();
+        return members.length === 2 && members.every(({ assignment }) => !assignment.includes(held.unit));
+      });
+      equal(values, [], "while the batch is held");
+      // The member may take one more batch of the unit before it learns of the change.
+      const own = [held];
+      while (own.at(-1)?.unit === held.unit) own.push(await nextBatch(batches));
+      await pico.stream(held.name).append("8");
+      await batches.return();
+      await until(() => values.includes(8));
+      await stop();
+      equal([...valuesOf(own.slice(0, -1)), ...values.slice(0, -1)], range(held.name === first ? 0 : 4, 4), "records of the revoked unit");
+    },
+  },
+  {
+    name: "group: units take turns, within readsMax, and an idle one is still polled",
+    async run({ server, pico, name }) {
+      const topic = pico.topic(name);
+      await topic.create({ partitions: 6 });
+      await topic.partition(0).append(numbered(0, 30));
+      await topic.partition(4).append(numbered(30, 1));
+      const reads = { open: 0, openMax: 0 };
+      const counting: Fetch = (url, init) => {
+        if (url.includes("/_groups/")) return fetch(url, init);
+        reads.openMax = Math.max(reads.openMax, ++reads.open);
+        return fetch(url, init).finally(() => reads.open--);
+      };
+      const group = new PicoClient({ url: server.picoUrl, seams: { fetch: counting } }).group(name);
+      const values: number[] = [];
+      const stop = startMember(group, name, values, { recordsMax: 1, readsMax: 1 });
+      await until(() => values.length === 31);
+      await topic.partition(5).append(numbered(31, 1));
+      await until(() => values.length === 32);
+      await stop();
+      equal([values.indexOf(30), reads.openMax], [1, 1], "the turn of the short partition, and the concurrent reads");
+    },
+  },
+  {
+    name: "group: without autoCommit, only batch.commit() commits, and the end of a sealed segment is reported",
+    async run({ pico, name }) {
+      const [topic, group] = [pico.topic(name), pico.group(name)];
+      await topic.create(ELASTIC);
+      await topic.append(numbered(0, 4));
+      equal([await drain(group, name, { autoCommit: false }), await positionsOf(group)], [range(0, 4), {}], "without a commit");
+      const batches = group.consume([name], { autoCommit: false });
+      const first = await nextBatch(batches);
+      await topic.split(0);
+      await topic.append(numbered(4, 1));
+      const end = await nextBatch(batches);
+      equal([end.unit, end.segment, end.records.length, end.isEnd], [`${name}?segment=0`, 0, 0, true], "the end");
+      await end.commit();
+      await first.commit();
+      const child = await nextBatch(batches);
+      await batches.return();
+      await expectError(child.commit(), "conflict");
+      equal([valuesOf([child]), await positionsOf(group)], [[4], { [end.unit]: 4 }], "after the commit");
+    },
+  },
+  {
+    name: "group: from applies once, so sealed ancestors are finished and later segments are read from their start",
+    async run({ pico, name }) {
+      const [topic, group] = [pico.topic(name), pico.group(name)];
+      await topic.create(ELASTIC);
+      await topic.append(numbered(0, 20));
+      await topic.split(0);
+      await topic.append(numbered(20, 20));
+      equal(await drain(group, name, { from: "tail" }), [], "at the tail");
+      await topic.append(numbered(40, 20));
+      await topic.merge(1, 2);
+      await topic.append(numbered(60, 20));
+      checkNumbered(await drain(group, name, { from: "tail" }), 40, 40);
+      equal(await drain(group, `${name}/missing`, { from: "tail" }), [], "a missing stream");
+    },
+  },
+  {
+    name: "group: reset moves to the start, the tail or a time, and is rejected while there are members",
+    async run({ pico, name }) {
+      const [topic, group] = [pico.topic(name), pico.group(name)];
+      await topic.create(ELASTIC);
+      const since = ((await topic.append(numbered(0, 20))).parts[0]?.timestampMs ?? 0) + 1;
+      await until(() => Date.now() > since + 1);
+      await topic.append(numbered(20, 20));
+      await topic.split(0);
+      await topic.append(numbered(40, 20));
+      await expectError(group.reset({ to: "start" }), "not_found");
+      await expectError(group.reset({ to: "start", names: [`${name}/missing`] }), "not_found");
+      equal((await group.reset({ to: "tail", names: [name] }))[`${name}?segment=0`], 40, "the sealed segment");
+      equal(await drain(group, name), [], "from the tail");
+      await group.reset({ to: { since } });
+      checkNumbered(await drain(group, name), 20, 40);
+      checkNumbered(await drain(pico.group(`${name}/new`), name, { from: { since: new Date(since) } }), 20, 40);
+      await group.reset({ to: "start" });
+      const batches = group.consume([name]);
+      await nextBatch(batches);
+      await expectError(group.reset({ to: "tail" }), "conflict");
+      await expectError(group.delete(), "conflict");
+      await batches.return();
+      checkNumbered(await drain(group, name), 0, 60);
+    },
+  },
+  {
+    name: "group: trimmed records are reported as skipped, before and during the loop",
+    async run({ pico, name }) {
+      const [stream, group] = [pico.stream(name), pico.group(name)];
+      await stream.create();
+      await stream.append(numbered(0, 10));
+      await group.commit({ [name]: 1 });
+      await stream.trim(3);
+      const batches = group.consume([name], { recordsMax: 1, live: "off" });
+      const first = await nextBatch(batches);
+      await stream.trim(10);
+      const rest = await all(batches);
+      equal([first.skipped, valuesOf([first])], [2, [3]], "the first batch");
+      equal(valuesOf(rest).length + (rest.at(-1)?.skipped ?? 0), 6, "read or skipped");
+      equal(await positionsOf(group), { [name]: 10 }, "committed");
+    },
+  },
+  {
+    name: "group: the loop follows a stream that is created again, and one that grows into partitions",
+    async run({ pico, name }) {
+      const [stream, group] = [pico.stream(name), pico.group(name)];
+      await stream.create({ body: "0" });
+      const batches = group.consume([name]);
+      const values = valuesOf([await nextBatch(batches)]);
+      await stream.delete();
+      await stream.create({ body: "1" });
+      values.push(...valuesOf([await nextBatch(batches)]));
+      await pico.topic(name).updateSettings({ partitions: 2 });
+      for (const partition of [0, 1]) {
+        await pico
+          .topic(name)
+          .partition(partition)
+          .append(String(2 + partition));
+        values.push(...valuesOf([await nextBatch(batches)]));
+      }
+      await batches.return();
+      equal([values, await positionsOf(group)], [range(0, 4), { [`${name}?partition=0`]: 2 }], "records and positions");
+    },
+  },
+  {
+    name: "group: a member that was cut off delivers nothing more from its units, and joins again",
+    async run({ server, pico, name }) {
+      const group = pico.group(name);
+      await pico.stream(name).create();
+      await pico.stream(name).append(numbered(0, 4));
+      const link = { isCut: false };
+      const cutting: Fetch = (url, init) => {
+        if (!link.isCut || !url.includes("/_groups/")) return fetch(url, init);
+        return Promise.reject(new Error("cut off"));
+      };
+      const client = new PicoClient({ url: server.picoUrl, seams: { fetch: cutting } });
+      const batches = client.group(name).consume([name], { recordsMax: 1, sessionTimeoutMs: 1000, retry: { pauseMsMax: 20 } });
+      const first = await nextBatch(batches);
+      link.isCut = true;
+      await until(async () => (await group.describe()).members.length === 0);
+      equal(await drain(group, name), range(0, 4), "the next holder");
+      const next = nextBatch(batches);
+      await pico.stream(name).append("4");
+      link.isCut = false;
+      equal(valuesOf([first, await next]), [0, 4], "the member that was cut off");
+      await batches.return();
+    },
+  },
+  {
+    name: "group: a join whose response is lost leaves no second member",
+    async run({ pico, name, proxy }) {
+      await pico.stream(name).create({ body: "0" });
+      const { url } = await proxy("pico", (_, index) => (index === 0 ? { kind: "lose-answer" } : PASS));
+      equal(await drain(new PicoClient({ url }).group(name), name), [0], "records");
+      equal((await pico.group(name).describe()).members, [], "members");
+    },
+  },
+  {
+    name: "group: a member keeps its id and repeats nothing when the coordinator is killed",
+    async run({ name, ownServer }) {
+      const server = await ownServer();
+      const pico = new PicoClient({ url: server.picoUrl });
+      const [topic, group] = [pico.topic(name), pico.group(name)];
+      await topic.create({ partitions: 2 });
+      await topic.append(numbered(0, 20));
+      const values: number[] = [];
+      const stop = startMember(group, name, values, { sessionTimeoutMs: 120_000 });
+      await until(() => values.length >= 20);
+      const { members } = await group.describe();
+      await server.restart();
+      equal((await group.describe()).members, members, "members");
+      await topic.append(numbered(20, 20));
+      await until(() => values.length >= 40);
+      await stop();
+      checkNumbered([...values, ...(await drain(group, name))], 0, 40);
+    },
+  },
+  {
+    name: "group: commit, offsets, the list and delete work without a member, and invalid arguments are rejected",
+    async run({ pico, name }) {
+      const names = [`${name}/a ü?`, `${name}/b`, `${name}/c`];
+      await pico.stream(name).create();
+      for (const one of names) await pico.group(one).commit({ [name]: { position: 0, metadata: one } });
+      const group = pico.group(`${name}/b`);
+      equal(await group.offsets({ names: [name] }), { [name]: { position: 0, metadata: group.name } }, "offsets");
+      equal(await all(pico.listGroups({ prefix: `${name}/`, pageSize: 2 })), names, "the list");
+      await expectError(group.commit({ [`${name}/missing`]: 1 }), "not_found");
+      equal([await group.delete(), await group.delete(), await group.offsets()], [true, false, {}], "deleted");
+      await expectError(group.describe(), "not_found");
+      await expectError(group.consume([]).next(), "bad_request");
+      await expectError(group.consume([name], { readsMax: 0 }).next(), "bad_request");
+      await expectError(group.consume([name], { from: { since: Number.NaN } }).next(), "bad_request");
+      for (const invalid of ["", "..", "a\n", "x".repeat(256)]) await expectError((async () => pico.group(invalid))(), "bad_request");
+    },
+  },
+];
