@@ -89,6 +89,7 @@ const FOLDER_ORDER: readonly string[] = [
   "cli/output",
   "cli/streams",
   "cli/topic",
+  "cli/group",
   "cli/append",
   "cli/server",
   "cli/admin",

@@ -17,6 +17,7 @@ import { type Environment, FlagValues } from "./framework/flag-values.ts";
 import { formatError } from "./framework/format-error.ts";
 import { OutputClosed, type ProgramProcess } from "./framework/program-process.ts";
 import { hasColors, paint } from "./framework/terminal-colors.ts";
+import { GROUP_COMMANDS } from "./group/group.ts";
 import { BACKUP_COMMAND } from "./server/backup.ts";
 import { DOCTOR_COMMAND } from "./server/doctor.ts";
 import { RESTORE_COMMAND } from "./server/restore.ts";
@@ -48,6 +49,7 @@ const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   DELETE_COMMAND,
   TRIM_COMMAND,
   TOPIC_GROUP,
+  GROUP_COMMANDS,
   ADMIN_GROUP,
   BACKUP_COMMAND,
   RESTORE_COMMAND,

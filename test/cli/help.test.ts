@@ -6,8 +6,9 @@ import { join } from "node:path";
 import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
-const COMMANDS = "serve create head append read tail ls close delete trim topic admin backup restore doctor completion".split(" ");
+const COMMANDS = "serve create head append read tail ls close delete trim topic group admin backup restore doctor completion".split(" ");
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set"];
+const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc".split(" ");
 
 async function run(words: string, options: FakeProcessOptions = {}) {
@@ -25,8 +26,9 @@ test("the help lists every command", async () => {
 
 /** The commands that have their own examples: every command except the groups. */
 const LEAVES = [
-  ...COMMANDS.filter((name) => name !== "admin" && name !== "topic"),
+  ...COMMANDS.filter((name) => !["admin", "topic", "group"].includes(name)),
   ...TOPIC_COMMANDS.map((name) => `topic ${name}`),
+  ...GROUP_COMMANDS.map((name) => `group ${name}`),
   ...ADMIN_COMMANDS.map((name) => `admin ${name}`),
 ];
 
@@ -124,6 +126,7 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico read --delimiter n", ["newline", "nul", "none"]],
   ["pico append --key", ["--key", "--key-field"]],
   ["pico topic ", [...TOPIC_COMMANDS, "help"]],
+  ["pico group ", [...GROUP_COMMANDS, "help"]],
   ["pico topic set --ret", ["--retention", "--retention-bytes"]],
   ["pico create --seg", ["--segments"]],
   ["pico admin ", [...ADMIN_COMMANDS, "help"]],

@@ -26,21 +26,22 @@ export function openStream(
   part: PartSelector | null = null,
 ): StreamClient {
   const Client = settings.protocol === "pico" ? PicoStreamClient : DurableStreamClient;
-  return new Client(settings, parseName(name), notice, part);
+  return new Client(settings, parseStreamOperand(name), notice, part);
 }
 
 /** The handle does not retry. Throws `settings` for an invalid name. */
 export function openTopic(settings: ClientSettings, name: string): TopicHandle {
   if (settings.protocol === "pico") return openPicoTopic(settings, name, null);
-  return new TopicHandle(new Transport(toClientOptions(settings), durableStreamsError), DURABLE_STREAMS_HEADERS, parseName(name));
+  return new TopicHandle(new Transport(toClientOptions(settings), durableStreamsError), DURABLE_STREAMS_HEADERS, parseStreamOperand(name));
 }
 
 /** Only the Pico protocol reads a topic as a whole. */
 export function openPicoTopic(settings: ClientSettings, name: string, notice: OutageNotice | null): PicoTopic {
-  return new PicoClient(toClientOptions(settings, notice)).topic(parseName(name));
+  return new PicoClient(toClientOptions(settings, notice)).topic(parseStreamOperand(name));
 }
 
-function parseName(name: string): string {
+/** Returns the name with its leading slash. Throws `settings` if it is invalid. */
+export function parseStreamOperand(name: string): string {
   rejectStreamUrl({ text: name, origin: "STREAM" }, "stream");
   try {
     return normalizeName(name);

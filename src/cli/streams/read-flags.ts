@@ -49,10 +49,11 @@ export function readStart(values: FlagValues, nowMs: number): ReadStart {
   const last = values.number("--last", 0, OFFSET_MAX);
   if (last !== null) return { last };
   const since = values.text("--since");
-  return since === null ? null : { since: parseSince(since, nowMs) };
+  return since === null ? null : { since: parseTime(since, nowMs) };
 }
 
-function parseSince(given: RawValue, nowMs: number): number {
+/** Parses a duration ago, an RFC 3339 time or Unix milliseconds. Throws `settings`. */
+export function parseTime(given: RawValue, nowMs: number): number {
   const agoMs = parseDuration(given.text.replace(/^-/, ""));
   if (agoMs !== null) return Math.max(0, Math.floor(nowMs) - agoMs);
   const isNumber = /^\d+$/.test(given.text);

@@ -3,6 +3,7 @@ import { RETRY_FLAG } from "../connection/client-flags.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { PART_FLAGS } from "./part-flags.ts";
+import { printGroupRecords } from "./print-group-records.ts";
 import { printRecords } from "./print-records.ts";
 import { FOLLOW_FLAG, FORMAT_FLAGS, LAST_FLAG, POSITION_FLAG, SINCE_FLAG } from "./read-flags.ts";
 
@@ -14,6 +15,8 @@ export const READ_COMMAND: CommandDefinition = {
       "unless --follow is given. --long and --json also show timestamps, keys, headers and binary bodies.",
     'A topic is read as a whole, each key in order, with SEGMENT:SEQUENCE in the first column. At the end, or on Ctrl-C, "position=..." ' +
       "on stderr is the value for --position that continues the read. --segment or --partition reads one part like a stream.",
+    "With --group, the command joins a consumer group, prints its share of the records that the group has not read, and commits what " +
+      "it has written. With --follow too, it runs until it is interrupted.",
     "Over Durable Streams, each line holds one server response, and its position is the offset after that data.",
     "If the server restarts, the command resumes after the last record it printed.",
   ],
@@ -24,6 +27,7 @@ export const READ_COMMAND: CommandDefinition = {
     SINCE_FLAG,
     POSITION_FLAG,
     ...PART_FLAGS,
+    defineCallFlag("--group", "GROUP", "read as a member of this consumer group, from where the group stopped", null),
     FOLLOW_FLAG,
     ...FORMAT_FLAGS,
     RETRY_FLAG,
@@ -36,6 +40,10 @@ export const READ_COMMAND: CommandDefinition = {
     { line: "pico read /orders --last 10 --long", description: "print the last ten records with their times, keys and headers" },
     { line: "pico read /orders --raw | jq .total", description: "pass only the bodies to another program" },
     { line: "pico read /orders --partition 3 --from 100", description: "read one partition of a topic" },
+    { line: "pico read /orders --group billing -f", description: "share the topic with the other members of a group" },
   ],
-  run: (call) => printRecords(call, "start"),
+  run(call) {
+    const group = call.values.text("--group");
+    return group === null ? printRecords(call, "start") : printGroupRecords(call, group);
+  },
 };

@@ -3,6 +3,7 @@ import type { TopicDecision, TopicLayout, TopicSegment } from "../../client/topi
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { HASH_SPACE } from "../../lib/key-hash.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { alignColumns } from "../output/table.ts";
 
 const BAR_CELLS = 32;
 const DECISIONS_SHOWN_MAX = 10;
@@ -39,7 +40,7 @@ export function segmentTable(layout: TopicLayout, extents: ReadonlyMap<number, S
   ];
   const rows = [...active, ...sealed].map((segment) => columns.map(([, cell]) => String(cell(segment) ?? "-")));
   const omitted = layout.omittedSegments === 0 ? [] : [`and ${formatCount(layout.omittedSegments, "older sealed segment")}`];
-  return [...align([columns.map(([heading]) => heading), ...rows]), ...omitted];
+  return [...alignColumns([columns.map(([heading]) => heading), ...rows]), ...omitted];
 }
 
 /** Returns no lines if there are no decisions. */
@@ -52,7 +53,7 @@ export function decisionTable(decisions: readonly TopicDecision[]): readonly str
       describeDecision(decision),
       toPlainLine(decision.reason),
     ]);
-  return align([["TIME", "DECISION", "REASON"], ...rows]);
+  return alignColumns([["TIME", "DECISION", "REASON"], ...rows]);
 }
 
 function describeDecision({ action, outcome, segments, children }: TopicDecision): string {
@@ -69,16 +70,6 @@ function drawRange({ lo, hi }: TopicSegment): string {
 function describeShare({ lo, hi }: TopicSegment): string {
   const percent = (((hi ?? 0) - (lo ?? 0)) / HASH_SPACE) * 100;
   return percent < 0.05 ? "<0.1%" : `${percent.toFixed(1)}%`;
-}
-
-function align(rows: readonly (readonly string[])[]): string[] {
-  const widths = (rows[0] ?? []).map((_, index) => Math.max(...rows.map((row) => row[index]?.length ?? 0)));
-  return rows.map((row) =>
-    row
-      .map((cell, index) => cell.padEnd(widths[index] ?? 0))
-      .join("  ")
-      .trimEnd(),
-  );
 }
 
 /** The layout for `--json`. */

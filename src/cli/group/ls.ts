@@ -1,0 +1,26 @@
+/** `pico group ls`: lists consumer groups. */
+import { readClientSettings } from "../connection/client-flags.ts";
+import { openGroupClient } from "../connection/open-group.ts";
+import type { CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { invalidFlagValue } from "../framework/flag-values.ts";
+import { printLines } from "../output/stream-lines.ts";
+
+export const GROUP_LS_COMMAND: CommandDefinition = {
+  name: "ls",
+  summary: "list the groups",
+  description: ["Prints the name of each group in the cluster, one per line and in byte order."],
+  operands: [{ name: "PREFIX", help: "list only names that start with this prefix", isOptional: true }],
+  flags: [defineCallFlag("--json", null, "print one JSON object per line", null)],
+  isClient: true,
+  examples: [{ line: "pico group ls", description: "list all groups" }],
+  async run({ operands: [prefix], values, self }) {
+    // An unset shell variable must not select every group.
+    if (prefix === "") throw invalidFlagValue({ text: prefix, origin: "PREFIX" }, "is empty; provide a value or omit it");
+    const isJson = values.isOn("--json");
+    for await (const name of openGroupClient(readClientSettings(values)).listGroups(prefix === undefined ? {} : { prefix })) {
+      await printLines(self, [isJson ? JSON.stringify({ name }) : name]);
+    }
+    return 0;
+  },
+};

@@ -1,0 +1,134 @@
+/** `pico read --group` and the group commands, against a real node. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { join } from "node:path";
+import { OutputClosed } from "../../../src/cli/framework/program-process.ts";
+import { runProgram } from "../../../src/cli/program.ts";
+import { type ServingNode, serveNode } from "../../support/command.ts";
+import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
+import { FakeProcess } from "../fake-process.ts";
+
+const TEST_MS_MAX = 60_000;
+
+let folder: TemporaryFolder;
+let node: ServingNode;
+
+beforeAll(async () => {
+  folder = await makeTemporaryFolder();
+  node = await serveNode(join(folder.path, "data"));
+}, TEST_MS_MAX);
+
+afterAll(async () => {
+  await node.stop();
+  await folder[Symbol.asyncDispose]();
+}, TEST_MS_MAX);
+
+/** Runs a command in this process. `beforeOutput` is called before each write to stdout, with a function that sends Ctrl-C. */
+async function pico(line: string, input = "", beforeOutput = async (_interrupt: () => void) => {}) {
+  const self = new FakeProcess({ input, environment: { PICO_ENDPOINT: node.picoUrl } });
+  let interrupt = () => {};
+  const onStopSignal = (listener: (signal: string) => void) => {
+    interrupt = () => listener("SIGINT");
+  };
+  const { write } = self.output;
+  self.output.write = (bytes) => beforeOutput(interrupt).then(() => write(bytes));
+  const exitCode = await runProgram(line.split(" "), Object.assign(self, { onStopSignal }));
+  return { exitCode, output: self.outputText, errors: self.errorText };
+}
+
+async function succeed(line: string, input = ""): Promise<string> {
+  const result = await pico(line, input);
+  expect(result).toMatchObject({ exitCode: 0 });
+  return result.output;
+}
+
+test(
+  "a read continues where the group stopped, through a split, and reset moves it",
+  async () => {
+    await succeed("create /orders --segments 1..4");
+    await succeed("append /orders --key order-1", "placed\n");
+    expect(await succeed("read /orders --group billing")).toBe("0:0\tplaced\n");
+    await succeed("append /orders --key order-1", "paid\n");
+    await succeed("topic split /orders 0");
+    await succeed("append /orders --key order-1", "shipped\n");
+    expect((await succeed("group describe billing")).split("\n")).toEqual([
+      "name=billing state=Empty members=0 lag=2",
+      "",
+      "UNIT               POSITION  NEXT  LAG  MEMBER",
+      "/orders?segment=0  1         2     1    -",
+      "/orders?segment=1  -         1     1    waits for /orders?segment=0",
+      "/orders?segment=2  -         0     0    waits for /orders?segment=0",
+      "",
+    ]);
+    expect(await succeed("read orders --group billing")).toBe("0:1\tpaid\n1:0\tshipped\n");
+    expect(await pico("read /orders --group billing")).toEqual({ exitCode: 0, output: "", errors: "" });
+    for (const target of ["start", "1h"]) {
+      await succeed(`group reset billing --to ${target}`);
+      expect(await succeed("read /orders --group billing --raw")).toBe("placed\npaid\nshipped\n");
+    }
+    expect(await succeed("group reset billing-2 orders --to end")).toBe(
+      "/orders?segment=0 position=2\n/orders?segment=1 position=1\n/orders?segment=2 position=0\n",
+    );
+    expect(await succeed("read /orders --group billing-2")).toBe("");
+    expect(await succeed("group ls bill")).toBe("billing\nbilling-2\n");
+    expect((await pico("group delete billing")).errors).toBe("deleted=true\n");
+    expect((await pico("group delete billing")).errors).toBe("deleted=false\n");
+    expect(await succeed("group ls bill --json")).toBe('{"name":"billing-2"}\n');
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "records that could not be written are not committed, and trimmed ones are reported",
+  async () => {
+    await succeed("create /jobs");
+    await succeed("append /jobs", "a\nb\nc\n");
+    await succeed("group reset workers /jobs --to start");
+    const closed = await pico("read /jobs --group workers", "", () => Promise.reject(new OutputClosed()));
+    expect(closed).toEqual({ exitCode: 0, output: "", errors: "" });
+    await succeed("trim /jobs --seq 2");
+    const errors = "pico: skipped 2 trimmed records of /jobs\n";
+    expect(await pico("read /jobs --group workers")).toEqual({ exitCode: 0, output: "2\tc\n", errors });
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "a follower is a member until Ctrl-C, and then commits what it has written",
+  async () => {
+    await succeed("create /mail");
+    await succeed("append /mail", "a\n");
+    const follower = await pico("read /mail --group mailers -f", "", async (interrupt) => {
+      const { members, ...group } = JSON.parse(await succeed("group describe mailers --json"));
+      const { memberId } = members[0];
+      expect(group).toMatchObject({ name: "mailers", lag: 1, units: [{ unit: "/mail", memberId, position: null, next: 1, lag: 1 }] });
+      expect(await succeed("group describe mailers")).toContain(`\n${memberId}  1      /mail\n`);
+      for (const line of ["group reset mailers /mail --to end", "group delete mailers"]) {
+        const errors = expect.stringContaining('group "mailers" still has members (1); stop them first');
+        expect(await pico(line)).toMatchObject({ exitCode: 1, errors });
+      }
+      const errors = "pico: other members have 1 record left to read; see pico group describe mailers\n";
+      expect(await pico("read /mail --group mailers")).toEqual({ exitCode: 0, output: "", errors });
+      interrupt();
+    });
+    expect(follower).toEqual({ exitCode: 130, output: "0\ta\n", errors: "" });
+    expect(await succeed("group describe mailers")).toStartWith("name=mailers state=Empty members=0 lag=0\n");
+  },
+  TEST_MS_MAX,
+);
+
+test.each([
+  ["read /missing --group g", 1, "there is no stream /missing; create it with pico create"],
+  ["read /s --group g --since 5m", 2, "move them with pico group reset g /s --to start|end|TIME"],
+  ["read /s --group g --partition 1", 2, "--partition cannot be combined with --group"],
+  ["read /s --group ..", 2, 'invalid group name "..": expected 1 to 255 bytes'],
+  ["read /s --group g --protocol ds", 1, "Durable Streams has no consumer groups; use --protocol pico"],
+  ["group describe g", 1, 'there is no group "g"; pico group ls lists the groups'],
+  ["group reset g", 2, "--to is required; use start, end"],
+  ["group reset g --to latest", 2, '--to "latest" is not valid; use start, end'],
+  ["group reset g --to 100", 2, "if it is a duration, add a unit"],
+  ["group reset g --to end", 1, 'group "g" has no offsets; name the streams or topics to reset'],
+  ["group reset g /missing --to end", 1, "there is no stream /missing; create it with pico create"],
+  ["group list", 2, "use pico group ls"],
+])("pico %s exits with %d and gives a remedy", async (line, exitCode, message) => {
+  expect(await pico(line)).toEqual({ exitCode, output: "", errors: expect.stringContaining(message) });
+});
