@@ -2,8 +2,10 @@
 import { type TSchema, Type as t } from "@sinclair/typebox";
 import { BATCH_RECORDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../protocol/pico/schemas.ts";
+import { GROUPS_PATH } from "../../protocol/pipeline/groups-path.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
 import { PICO_PATH } from "../http/pico-mount.ts";
+import { groupOperations } from "./groups.ts";
 import type { BodySpec, HeaderSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 import {
   Bytes,
@@ -226,6 +228,7 @@ export function picoOperations(): readonly StreamOperation[] {
     { path: STREAM_PATH, method: "DELETE", spec: deleteSpec() },
     ...configOperations(`${PICO_PATH}/_streams/{name}`, SHARED_ROUTE),
     ...layoutOperations(`${PICO_PATH}/_sys/topics/{name}`, SHARED_ROUTE),
+    ...groupOperations(PICO_PATH + GROUPS_PATH, errorSpec),
   ];
 }
 

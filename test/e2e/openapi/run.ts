@@ -109,12 +109,14 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
       isWanted(path) ? Object.keys(item).filter((key) => methods.includes(key)) : [],
     ).length;
   const durableStreams = ["/{name}", "/_streams/{name}", "/_sys/topics/{name}"];
+  // A join waits for the group's earlier members to join again, which the fuzzer never does.
+  const excluded = [...durableStreams, "/pico/_groups/{group}/members"];
   return [
     {
       name: "admin listener",
       url,
-      filter: durableStreams.flatMap((path) => ["--exclude-path", path]),
-      operations: count((path) => !durableStreams.includes(path)),
+      filter: excluded.flatMap((path) => ["--exclude-path", path]),
+      operations: count((path) => !excluded.includes(path)),
       seconds: Math.ceil((seconds * 2) / 3),
     },
     {
