@@ -1,11 +1,11 @@
 /**
- * A group's hidden stream, as its coordinator uses it. Records are written without waiting for each other. Each is conditional on the
- * tail, so once one fails, or another coordinator has written, no later one is stored.
+ * A group's hidden stream, as its coordinator uses it. Records are written without waiting for each other. Each is stored only directly
+ * after the one before it, so once one fails, or another coordinator has written, no later one is stored.
  */
 import { isPicoError, type PicoError, unavailable } from "../lib/errors.ts";
 import { KIB, PAGE_BYTES_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
-import type { ReadPage, StreamService } from "../streams/stream-service.ts";
+import type { Precondition, ReadPage, StreamService } from "../streams/stream-service.ts";
 import { decodeGroupRecord, encodeGroupRecord, type GroupRecord } from "./record-format.ts";
 
 /** A snapshot is due once the records after the last one exceed both this size and twice that snapshot's. */
@@ -19,6 +19,8 @@ export interface GroupLogDeps {
 export class GroupLog {
   /** Includes the records in flight. */
   #tail: number;
+  /** The end of the records that this log has read, or that the stream has accepted from it. */
+  #acceptedTail: number;
   #written: Promise<unknown> = Promise.resolve();
   #snapshotBytes = 0;
 
@@ -30,6 +32,7 @@ export class GroupLog {
     private bytesSinceSnapshot: number,
   ) {
     this.#tail = tail;
+    this.#acceptedTail = tail;
   }
 
   /** Passes each stored record to `apply`, in order. */
@@ -63,7 +66,7 @@ export class GroupLog {
   /** Returns the record's size. */
   write(record: GroupRecord): number {
     const body = encodeGroupRecord(record);
-    const appended = this.#append(body, BigInt(this.#tail));
+    const appended = this.#append(body, this.#tail);
     this.#tail += 1;
     this.bytesSinceSnapshot += body.length;
     this.#written = Promise.all([this.#written, appended]).then(() => {});
@@ -72,10 +75,12 @@ export class GroupLog {
     return body.length;
   }
 
-  async #append(body: Uint8Array, matchTail: bigint): Promise<void> {
+  async #append(body: Uint8Array, offset: number): Promise<void> {
     const { name, streamId } = this;
-    const precondition = (info: { readonly streamId: number }) => {
-      if (info.streamId !== streamId) throw changed(name);
+    // The tail alone is not enough: another coordinator's record may have taken the place of this log's previous one.
+    const precondition: Precondition = (info) => {
+      if (info.streamId !== streamId || info.nextOffset !== offset || this.#acceptedTail !== offset) throw changed(name);
+      this.#acceptedTail += 1;
     };
     const records = [{ key: null, headers: [], body }];
     try {
@@ -84,13 +89,13 @@ export class GroupLog {
         records,
         close: false,
         producer: null,
-        matchTail,
+        matchTail: null,
         precondition,
         streamSeq: null,
         mimeType: null,
       });
     } catch (error) {
-      throw isPicoError(error, "match_failed") || isPicoError(error, "not_found") ? changed(name) : error;
+      throw isPicoError(error, "not_found") ? changed(name) : error;
     }
   }
 
