@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { composeNodeFactory } from "./cluster/compose-node.ts";
 import { drawClusterOptions } from "./scenario/cluster-options.ts";
+import { withGroups } from "./scenario/group-options.ts";
 import { drawOptions } from "./scenario/options.ts";
 import { withTopics } from "./scenario/topic-options.ts";
 import { runSimulation } from "./simulation.ts";
@@ -10,7 +11,7 @@ const RUN_MS_MAX = 120_000;
 
 test.each([
   ["one node", drawOptions("repeat")],
-  ["several nodes and topics", withTopics(drawClusterOptions("repeat"))],
+  ["several nodes, topics and groups", withGroups(withTopics(drawClusterOptions("repeat")))],
 ])(
   "the same seed gives the same trace with %s",
   async (_what, options) => {

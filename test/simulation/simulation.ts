@@ -22,6 +22,7 @@ import { TopicHistory } from "./model/topics/topic-history.ts";
 import { TopicModel } from "./model/topics/topic-model.ts";
 import { createActors, drawPlans } from "./scenario/cast.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
+import { GroupScenario } from "./scenario/group-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
 import { TopicScenario } from "./scenario/topic-scenario.ts";
 import { forbidRealWorld } from "./world/forbidden.ts";
@@ -110,6 +111,8 @@ class Run {
   readonly #stage: Stage;
   /** Null in a run without topics. */
   readonly #topics: TopicScenario | null;
+  /** Null in a run without consumer groups. */
+  readonly #groups: GroupScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -119,7 +122,8 @@ class Run {
     this.#options = options;
     const cluster = new Cluster(world, options, (made) => (environment) => makeNode(made, options, this.#checker, environment));
     this.#cluster = cluster;
-    const history = new TopicHistory(world, options.topics?.plans.map(({ name }) => name) ?? []);
+    const topicNames = options.topics?.plans.map(({ name }) => name) ?? [];
+    const history = new TopicHistory(world, topicNames);
     const topicModel = new TopicModel(world, history);
     this.#checker = new LogChecker(world, cluster.database, cluster.bucket, CLUSTER_ID, cluster.databaseService, history);
     // Any node serves a list from its own view, which can be very stale if the node is cut off from the database.
@@ -137,6 +141,7 @@ class Run {
     this.#stage = { world, model: this.#model, requests, plans, isOver: false, slowdown: 1, restMs: 0, rushAtMs: Number.NEGATIVE_INFINITY };
     const topicDeps = { stage: this.#stage, cluster, client, model: topicModel, checker: this.#checker };
     this.#topics = options.topics === null ? null : new TopicScenario(topicDeps, options.topics);
+    this.#groups = options.groups === null ? null : new GroupScenario(topicDeps, options.groups, topicNames);
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
@@ -154,7 +159,8 @@ class Run {
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
     const streamActors = steady === null ? createActors(this.#stage, this.#cluster, this.#checker, this.#options) : [];
-    const actors = [...streamActors, ...(this.#topics?.createActors() ?? [])];
+    const actors = [...streamActors, ...(this.#topics?.createActors() ?? []), ...(this.#groups?.createActors() ?? [])];
+    this.#groups?.startConsumers();
     this.#startLaggingPeer();
     let acting = actors.length;
     for (const actor of actors) {
@@ -191,6 +197,7 @@ class Run {
     if (this.#options.cluster !== null) this.#cluster.runAll();
     this.#untilUp("the end");
     this.#readBack("through the running nodes");
+    this.#drainGroups();
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
     this.#untilUp("a crash at the end");
     this.#readBack("after a crash");
@@ -242,6 +249,7 @@ class Run {
       }
       this.#model.checkFinal(present, how);
       await this.#topics?.readBack(PAGE_TIMEOUT_MS);
+      await this.#groups?.readBack();
       this.#checker.checkLiveObjects();
       checkInvariants(this.#checker.state);
       this.#checkStates();
@@ -249,6 +257,18 @@ class Run {
     };
     world.spawn(read());
     world.runUntil(() => isDone, STEP_LIMIT_MS, `reading back ${how}`);
+  }
+
+  #drainGroups(): void {
+    const world = this.#world;
+    if (world.failure !== null || this.#groups === null) return;
+    let isDone = false;
+    world.spawn(
+      this.#groups.drain().then(() => {
+        isDone = true;
+      }),
+    );
+    world.runUntil(() => isDone, STEP_LIMIT_MS, "the groups to read what is left");
   }
 
   /** Returns null if the stream does not exist, which the model verifies. Retries on any other failure. */

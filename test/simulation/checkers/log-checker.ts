@@ -6,6 +6,7 @@
  * snapshot it checks that the rows equal the state at that index. `store-checker.ts` checks creates and deletes in the store.
  */
 
+import { groupStreamName } from "../../../src/groups/group-service.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { apply } from "../../../src/metadata/apply/apply.ts";
 import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
@@ -222,8 +223,9 @@ export class LogChecker implements StreamHistory {
         this.onAcquired(command.streamId, command.to);
         break;
       case "create_stream":
-        // A stream that is to be grown belongs to the topics' history from the start.
-        if (!command.name.startsWith(TOPIC_PREFIX)) this.#created(command, this.#databaseTime(row.atMs));
+        // A stream that is to be grown belongs to the topics' history from the start. Clients never see a group's stream.
+        if (!command.name.startsWith(TOPIC_PREFIX) && !command.name.startsWith(groupStreamName("")))
+          this.#created(command, this.#databaseTime(row.atMs));
         break;
       case "delete_stream":
         this.#removed(command.streamId, null, isFromDeadProcess);

@@ -5,6 +5,7 @@
  * In a cluster, a request goes to any node, whose router either serves it or redirects it to the owner. If no node serves the
  * stream at the moment, the client retries after a short delay.
  */
+import type { GroupService } from "../../../src/groups/group-service.ts";
 import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Route, Router } from "../../../src/ownership/router.ts";
@@ -20,6 +21,7 @@ export interface Serving {
   readonly process: SimProcess;
   readonly service: StreamService;
   readonly topics: TopicService;
+  readonly groups: GroupService;
   readonly built: { readonly router: Router | null; readonly registration: RegistrationName | null };
 }
 
@@ -73,7 +75,7 @@ const RETRY_MS = 400;
 interface Request<T> {
   readonly what: string;
   readonly subject: Subject;
-  readonly operate: (service: StreamService, topics: TopicService) => MaybePromise<T>;
+  readonly operate: (service: StreamService, topics: TopicService, serving: Serving) => MaybePromise<T>;
   readonly end: (response: ClientResponse<T>) => void;
   readonly isEnded: () => boolean;
   hops: number;
@@ -101,7 +103,7 @@ export class Client {
   ask<T>(
     what: string,
     subject: Subject,
-    operate: (service: StreamService, topics: TopicService) => MaybePromise<T>,
+    operate: (service: StreamService, topics: TopicService, serving: Serving) => MaybePromise<T>,
     timeoutMs = 30_000,
   ): Promise<ClientResponse<T>> {
     const { name, detail, address } = subject;
@@ -181,10 +183,11 @@ export class Client {
     });
   }
 
-  #operate<T>({ service, topics, process }: Serving, { what, operate }: Request<T>, reply: (response: ClientResponse<T>) => void): void {
+  #operate<T>(serving: Serving, { what, operate }: Request<T>, reply: (response: ClientResponse<T>) => void): void {
+    const { service, topics, process } = serving;
     let result: MaybePromise<T>;
     try {
-      result = operate(service, topics);
+      result = operate(service, topics, serving);
     } catch (error) {
       result = Promise.reject(error);
     }

@@ -3,6 +3,7 @@
  * variant is another function of the same type.
  */
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
+import type { GroupService } from "../../../src/groups/group-service.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Router } from "../../../src/ownership/router.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
@@ -33,6 +34,7 @@ export interface BuiltNode {
   /** Null until the node can accept requests. */
   readonly service: StreamService | null;
   readonly topics: TopicService | null;
+  readonly groups: GroupService | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
   /** Null until the node has registered. */

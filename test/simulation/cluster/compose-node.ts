@@ -90,6 +90,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       get topics() {
         return core?.topics ?? null;
       },
+      get groups() {
+        return core?.groups ?? null;
+      },
       // Single-node runs bypass the router.
       get router() {
         return options.cluster === null ? null : (core?.router ?? null);

@@ -63,7 +63,9 @@ export class SimNode {
     const built = this.#built;
     const service = built?.service ?? null;
     const topics = built?.topics ?? null;
-    return process === null || built === null || service === null || topics === null ? null : { process, service, topics, built };
+    const groups = built?.groups ?? null;
+    if (process === null || built === null || service === null || topics === null || groups === null) return null;
+    return { process, service, topics, groups, built };
   }
 
   /** Starts the node and keeps it running. */

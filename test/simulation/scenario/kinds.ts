@@ -82,6 +82,11 @@ const COMMON_KINDS: readonly string[] = [
   "position of a deleted topic",
   "retention trim of a topic segment",
   "sealed segment removed",
+  "group join, incremental",
+  "group join, rejoining",
+  "group records delivered",
+  "group handover",
+  "group gets a child segment",
 ];
 
 /** Kinds for single-node runs, which may lose their database. */
@@ -139,6 +144,10 @@ const CLUSTER_KINDS: readonly string[] = [
   "move of a topic segment",
   "steady load",
   "move by traffic",
+  "move of a coordinator",
+  "group member crashes",
+  "group member stalls",
+  "group member fenced",
 ];
 
 /** The number of seeds from which a missing kind fails the suite. */

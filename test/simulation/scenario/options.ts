@@ -7,6 +7,7 @@ import { type DiskFaultProfile, drawDiskFaultProfile } from "../backends/disk-fa
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
+import type { GroupOptions } from "./group-options.ts";
 import type { TopicOptions } from "./topic-options.ts";
 
 export type WalKind = "local" | "object";
@@ -18,6 +19,8 @@ export interface SimulationOptions {
   readonly cluster: ClusterOptions | null;
   /** Null for a run without topics. */
   readonly topics: TopicOptions | null;
+  /** Null for a run without consumer groups. */
+  readonly groups: GroupOptions | null;
   readonly walKind: WalKind;
   /** The faults end after this many client requests and at least `crashesMin` crashes. */
   readonly operations: number;
@@ -94,6 +97,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     nodeCount: 1,
     cluster: null,
     topics: null,
+    groups: null,
     walKind: prng.chance(0.6) ? "local" : "object",
     operations: prng.between(OPERATIONS_MIN, OPERATIONS_MIN * 2),
     crashesMin: CRASHES_MIN,

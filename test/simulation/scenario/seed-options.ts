@@ -1,5 +1,6 @@
 /** Decides which kind of run a seed is, and draws its options. The seed's number decides, so that every range has its share of each. */
 import { drawClusterOptions } from "./cluster-options.ts";
+import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
 import { drawSteadyOptions } from "./steady-load.ts";
 import { withTopics } from "./topic-options.ts";
@@ -8,19 +9,23 @@ import { withTopics } from "./topic-options.ts";
 const TOPICS_EVERY_SEEDS = 9;
 /** These cluster runs with topics have a steady load instead of faults. */
 const STEADY_EVERY_SEEDS = 10;
+/** These runs have topics and groups, and take about four times as long as a plain one. */
+const GROUPS_EVERY_SEEDS = 37;
 
 export interface RunKind {
   readonly isCluster: boolean;
   /** If false, the seed decides. */
   readonly hasTopics: boolean;
+  readonly hasGroups: boolean;
 }
 
 export function drawSeedOptions(
   seed: string,
-  { isCluster, hasTopics }: RunKind,
+  { isCluster, hasTopics, hasGroups }: RunKind,
   fixed: Partial<SimulationOptions> = {},
 ): SimulationOptions {
   const options = isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
+  if (hasGroups || Number(seed) % GROUPS_EVERY_SEEDS === 0) return withGroups(withTopics(options));
   if (!hasTopics && Number(seed) % TOPICS_EVERY_SEEDS !== 0) return options;
   return isCluster && Number(seed) % STEADY_EVERY_SEEDS === 0 ? drawSteadyOptions(seed) : withTopics(options);
 }

@@ -8,6 +8,7 @@ import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { NodeFactory } from "../cluster/cluster.ts";
 import { composeNodeFactory } from "../cluster/compose-node.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
+import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
 import { TOPIC_PREFIX, type TopicOptions, withTopics } from "../scenario/topic-options.ts";
 import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
@@ -19,6 +20,7 @@ import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
+import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment } from "./group-faults.ts";
 import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
@@ -42,6 +44,8 @@ export interface Variant {
   readonly cluster?: ClusterConditions;
   /** Set if the fault only shows with topics. Holds the options of the topics that all seeds share. */
   readonly topics?: Partial<TopicOptions>;
+  /** The same for consumer groups, which need `topics` too. */
+  readonly groups?: Partial<GroupOptions>;
   /** Patches the classes in this process. Returns a function that undoes the patch. */
   readonly install: () => () => void;
 }
@@ -155,6 +159,30 @@ const STABLE_NODES: ClusterConditions = {
     database: NO_FAULTS,
   },
   cluster: { ...PEER_RECOVERIES, startCount: 3, partitionEveryMs: null, crashTogetherEveryMs: null, resizeEveryMs: null },
+};
+
+/** Nodes that often crash before they have retried a lost write to their WAL. */
+const LOST_WRITES: ClusterConditions = {
+  options: {
+    ...STABLE_NODES.options,
+    crashEveryMs: 1000,
+    crashesMin: 20,
+    store: { ...NO_FAULTS, delayMs: 20, loseRequestChance: 0.1, timeoutMs: 1000 },
+  },
+  cluster: { ...STABLE_NODES.cluster, neverRestartChance: 0, lateRestartChance: 0 },
+};
+
+/** One group whose members learn of changes immediately and never fail. */
+const PROMPT_MEMBERS: Partial<GroupOptions> = {
+  groupCount: 1,
+  consumers: 3,
+  incrementalChance: 1,
+  sessionTimeoutMs: 10_000,
+  rebalanceTimeoutMs: 10_000,
+  thinkMs: 50,
+  crashChance: 0,
+  stallChance: 0,
+  metadataBytes: 0,
 };
 
 export const VARIANTS: readonly Variant[] = [
@@ -348,14 +376,41 @@ export const VARIANTS: readonly Variant[] = [
     topics: RESHAPES,
     install: nothing,
   },
+  {
+    name: "child-assigned-after-one-parent",
+    fault: "the child of a merge is assigned to a member once its first parent is finished",
+    factory: composeNodeFactory(),
+    topics: RESHAPES,
+    groups: PROMPT_MEMBERS,
+    install: assignAfterOneParent,
+  },
+  {
+    name: "commit-acknowledged-before-durable",
+    fault: "a group's commit is acknowledged when its write starts, before it is durable",
+    factory: composeNodeFactory(),
+    cluster: LOST_WRITES,
+    topics: { ...RESHAPES, readers: 0, thinkMs: 50, reshapeEveryMs: 2000 },
+    groups: PROMPT_MEMBERS,
+    install: acknowledgeCommitEarly,
+  },
+  {
+    name: "assignment-forgotten-in-move",
+    fault: "a group's new coordinator does not know which units the members hold",
+    factory: composeNodeFactory(),
+    cluster: STABLE_NODES,
+    topics: { ...RESHAPES, readers: 0 },
+    groups: { ...PROMPT_MEMBERS, leaveChance: 0.1, moveEveryMs: 300 },
+    install: forgetAssignment,
+  },
 ];
 
 /** Draws the options of a run that should catch `variant`. */
 export function drawVariantOptions(variant: Variant, seed: string, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
-  const { cluster, topics } = variant;
+  const { cluster, topics, groups } = variant;
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
-  return topics === undefined ? options : withTopics(options, topics);
+  if (topics === undefined) return options;
+  return groups === undefined ? withTopics(options, topics) : withGroups(withTopics(options, topics), groups);
 }
 
 /** Throws if there is no variant with that name. */
