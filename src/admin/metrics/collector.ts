@@ -12,6 +12,7 @@ import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";
 import { METRICS } from "./definitions.ts";
+import { GroupSampler } from "./group-sampler.ts";
 import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
 import { countOpenFiles } from "./open-files.ts";
 import { PrometheusRenderer } from "./prometheus.ts";
@@ -35,6 +36,7 @@ export class MetricsCollector {
   readonly streams = new StreamStats();
   readonly #deps: MetricsCollectorDeps;
   readonly #sampler: ActivitySampler;
+  readonly #groupSampler: GroupSampler;
   readonly #startedAtMs: number;
   readonly #metrics: PrometheusRenderer;
 
@@ -43,14 +45,17 @@ export class MetricsCollector {
     this.#startedAtMs = deps.clock.nowMs();
     this.#metrics = new PrometheusRenderer(METRICS, deps.clock, async () => this.stats(await countOpenFiles()));
     this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic));
+    this.#groupSampler = new GroupSampler(deps.clock, deps.log, deps.core);
   }
 
   start(): void {
     this.#sampler.start();
+    this.#groupSampler.start();
   }
 
   stop(): void {
     this.#sampler.stop();
+    this.#groupSampler.stop();
   }
 
   activity(sinceMs: number | null): Activity {
@@ -81,6 +86,7 @@ export class MetricsCollector {
       isReady: this.#deps.isReady(),
       logCounts: this.#deps.log.counts,
       core: core === null ? null : coreStats(core),
+      groups: this.#groupSampler.latest,
       store: this.#deps.storeStats(),
       toWallMs: (monotonicMs) => this.#sampler.toWallMs(monotonicMs),
     };

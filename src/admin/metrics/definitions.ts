@@ -1,7 +1,7 @@
 /**
  * The table of a node's metrics, which `docs/metrics.md` explains. Names follow the Prometheus conventions: base units,
- * `_total` for counters, and the standard `process_` names. Label values come from fixed sets, so the size of a scrape
- * does not depend on the streams.
+ * `_total` for counters, and the standard `process_` names. Label values come from fixed sets or a bounded number of
+ * groups, so the size of a scrape does not depend on the streams.
  */
 
 import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
@@ -163,6 +163,18 @@ const TOPICS: readonly MetricDefinition[] = [
     "pico_topic_skipped_reshapes_total",
     "Requested splits and merges that this node skipped",
     ({ reshapes }) => reshapes.skipped,
+  ),
+];
+
+const GROUPS: readonly MetricDefinition[] = [
+  labelled("gauge", "pico_group_lag_records", "Records that a group has not committed", ["group"], ({ groups }) =>
+    groups.groups.flatMap(({ group, lag }) => (lag === null ? [] : [{ labels: { group }, value: lag }])),
+  ),
+  labelled("gauge", "pico_group_members", "Members of a group", ["group"], ({ groups }) =>
+    groups.groups.map(({ group, memberCount }) => ({ labels: { group }, value: memberCount })),
+  ),
+  gauge("pico_group_metrics_truncated", "1 if the cluster has more groups than have metrics", ({ core, groups }) =>
+    core === null ? null : Number(groups.isTruncated),
   ),
 ];
 
@@ -380,6 +392,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...REQUESTS,
   ...STREAMS,
   ...TOPICS,
+  ...GROUPS,
   ...BALANCING,
   ...WAL,
   ...UPLOADS,

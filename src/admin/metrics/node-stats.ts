@@ -14,6 +14,7 @@ import type { StoreStats } from "../../storage/metered-object-store.ts";
 import type { RetentionStats } from "../../streams/retention/trimmer.ts";
 import type { StreamStats } from "../../streams/service/stream-stats.ts";
 import type { ReshapeStats } from "../../topics/service/segment-worker.ts";
+import type { GroupSamples } from "./group-sampler.ts";
 
 export interface CacheStats {
   /** Bytes cached, including overhead. `bytesMax` is the limit. */
@@ -80,6 +81,7 @@ export interface NodeStats {
   readonly logCounts: Readonly<Record<"warn" | "error", number>>;
   /** Null while the metadata is being loaded. */
   readonly core: CoreStats | null;
+  readonly groups: GroupSamples;
   /** Calls to the object stores; null until the stores are opened. */
   readonly store: StoreStats | null;
   /** Converts a monotonic time to wall-clock time, in ms. */

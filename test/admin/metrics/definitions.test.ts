@@ -113,8 +113,17 @@ const STATS: NodeStats = {
       { name: "two", intervalMs: 155_000, lastSuccessMs: null, lastFailureMs: null, lastError: null, failures: 0 },
     ],
   },
+  groups: {
+    groups: [
+      { group: 'a "b"\\c', memberCount: 501, lag: 502 },
+      { group: "unknown", memberCount: 503, lag: null },
+    ],
+    isTruncated: true,
+  },
   toWallMs: (monotonicMs) => monotonicMs + 1_000_000,
 };
+
+const ESCAPED_GROUP = String.raw`a \"b\"\\c`;
 
 /** Every series except the HTTP traffic. Histograms are listed by count and sum. */
 const EXPECTED = {
@@ -150,6 +159,10 @@ const EXPECTED = {
   pico_topic_splits_total: 404,
   pico_topic_merges_total: 405,
   pico_topic_skipped_reshapes_total: 406,
+  [`pico_group_members${JSON.stringify({ group: ESCAPED_GROUP })}`]: 501,
+  [`pico_group_lag_records${JSON.stringify({ group: ESCAPED_GROUP })}`]: 502,
+  'pico_group_members{"group":"unknown"}': 503,
+  pico_group_metrics_truncated: 1,
   pico_traffic_records_per_second: 301.5,
   pico_traffic_bytes_per_second: 302,
   'pico_balance_moves_total{"reason":"traffic"}': 303,
