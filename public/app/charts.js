@@ -1,4 +1,4 @@
-/** Charts of the last ten minutes, or since the node started. Colours come from the stylesheet and follow the theme. */
+/** Charts over time, by default of at most the last ten minutes. Colours come from the stylesheet and follow the theme. */
 import { element, setText } from "./dom.js";
 import { NO_VALUE } from "./format.js";
 
@@ -21,7 +21,7 @@ export function repaintCharts() {
  * variable, and `value` returns null for a gap. `format` formats values. `isBinary` puts the ticks at powers of two, for bytes.
  * Returns `{ node, show(samples, nowMs, startedAtMs) }`.
  */
-export function makeChart({ title, series, format, isBinary = false, signal }) {
+export function makeChart({ title, series, format, isBinary = false, spanSecondsMax = SPAN_SECONDS_MAX, signal }) {
   const readouts = series.map(({ label, color }) => {
     const readout = element("output", { class: "chart-figure" }, NO_VALUE);
     const swatch = element("span", { class: "swatch", "data-color": color, "aria-hidden": "true" });
@@ -54,7 +54,7 @@ export function makeChart({ title, series, format, isBinary = false, signal }) {
     data = [samples.map(({ atMs }) => atMs / 1000), ...series.map(({ value }) => samples.map(value))];
     plot ??= openPlot(container, { series, format, isBinary, showReadouts, last: () => data[0].length - 1, signal });
     plot.nowSeconds = nowMs / 1000;
-    plot.spanSeconds = Math.min(SPAN_SECONDS_MAX, Math.max(SPAN_SECONDS_MIN, (nowMs - startedAtMs) / 1000));
+    plot.spanSeconds = Math.min(spanSecondsMax, Math.max(SPAN_SECONDS_MIN, (nowMs - startedAtMs) / 1000));
     plot.setData(data);
     if (plot.cursor.idx === null || plot.cursor.left < 0) showReadouts(data[0].length - 1);
     container.setAttribute("aria-label", `${title}: ${readouts.map(({ node: key }) => key.textContent).join(", ")}`);

@@ -1,6 +1,8 @@
 /** The dashboard's entry point: routing, the status bar, the theme and global keyboard shortcuts. */
 import { repaintCharts } from "./charts.js";
 import { element } from "./dom.js";
+import { showGroups } from "./group/list-page.js";
+import { showGroup } from "./group/page.js";
 import { NodeFeed } from "./node-feed.js";
 import { showOverview } from "./pages/overview.js";
 import { showStreamOrTopic } from "./pages/stream-or-topic.js";
@@ -10,7 +12,16 @@ import { parseRoute, streamsHref } from "./routes.js";
 import { wireStatusBar } from "./status-bar.js";
 import { wireThemeToggle } from "./theme.js";
 
-const PAGES = { overview: showOverview, streams: showStreams, stream: showStreamOrTopic, unknown: showUnknown };
+const PAGES = {
+  overview: showOverview,
+  streams: showStreams,
+  stream: showStreamOrTopic,
+  groups: showGroups,
+  group: showGroup,
+  unknown: showUnknown,
+};
+/** The list that a page belongs to in the navigation. */
+const LISTS = { stream: "streams", group: "groups" };
 
 const main = document.getElementById("main");
 const feed = new NodeFeed();
@@ -40,7 +51,7 @@ function navigate(href, { replace = false, state = null } = {}) {
 
 function showRoute() {
   const route = parseRoute(location.hash);
-  const key = route.page === "stream" ? `stream ${route.segment} ${route.name}` : route.page;
+  const key = route.name === undefined ? route.page : `${route.page} ${route.segment ?? ""} ${route.name}`;
   markNavigation(route);
   if (current?.key === key) {
     current.update(route);
@@ -63,19 +74,19 @@ function showRoute() {
 
 function markNavigation({ page }) {
   for (const link of document.querySelectorAll(".main-nav a")) {
-    const isHere = link.dataset.page === (page === "stream" ? "streams" : page);
+    const isHere = link.dataset.page === (LISTS[page] ?? page);
     if (isHere) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
 }
 
-/** `/` focuses the stream search from any page, unless the user is typing. */
+/** `/` focuses the search of the list that is shown, or else of the stream list, unless the user is typing. */
 function focusSearchOnSlash(event) {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey) return;
   if (document.querySelector("dialog[open]") !== null) return;
   if (event.target instanceof Element && event.target.closest("input:not([type=radio],[type=checkbox]), textarea, select") !== null) return;
   event.preventDefault();
-  if (current?.key !== "streams") navigate(streamsHref());
+  if (document.getElementById("search") === null) navigate(streamsHref());
   const search = document.getElementById("search");
   search?.focus();
   search?.select();

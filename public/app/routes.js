@@ -5,6 +5,8 @@
  *   #/streams?prefix=/a&cursor=…            list of streams
  *   #/streams/orders/1?view=live&from=100   one stream or topic; each part of its name is percent-encoded
  *   #/streams/orders?segment=3              one segment or partition of a topic
+ *   #/groups?prefix=a&cursor=…              list of consumer groups
+ *   #/groups/billing                        one group; its whole name is percent-encoded
  */
 
 const STREAM_VIEWS = ["records", "live", "append", "details"];
@@ -25,6 +27,14 @@ export function streamsHref(parameters = {}) {
   return `#/streams${encodeQuery(parameters)}`;
 }
 
+export function groupHref(name) {
+  return `#/groups/${encodeURIComponent(name)}`;
+}
+
+export function groupsHref(parameters = {}) {
+  return `#/groups${encodeQuery(parameters)}`;
+}
+
 /** Leaves out the parameters that have no value. */
 export function encodeQuery(parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value !== null && value !== undefined && value !== "");
@@ -36,12 +46,15 @@ export function parseRoute(hash) {
   const [path, query = ""] = splitOnce(hash.replace(/^#/, "") || "/", "?");
   const parameters = new URLSearchParams(query);
   if (path === "/") return { page: "overview" };
-  if (path === "/streams" || path === "/streams/") {
-    return { page: "streams", prefix: parameters.get("prefix") ?? "", cursor: parameters.get("cursor") ?? "" };
+  const list = /^\/(streams|groups)\/?$/.exec(path)?.[1];
+  if (list !== undefined) return { page: list, prefix: parameters.get("prefix") ?? "", cursor: parameters.get("cursor") ?? "" };
+  if (path.startsWith("/groups/")) {
+    const name = decodeOrNull(path.slice("/groups/".length));
+    return name === null ? { page: "unknown", path } : { page: "group", name };
   }
   if (!path.startsWith("/streams/")) return { page: "unknown", path };
-  const name = decodeName(path.slice("/streams".length));
-  if (name === null) return { page: "unknown", path };
+  const name = decodeOrNull(path.slice("/streams".length));
+  if (name === null || hasDotSegment(name)) return { page: "unknown", path };
   const view = parameters.get("view");
   const [segment, from] = [parseOffset(parameters.get("segment")), parseOffset(parameters.get("from"))];
   return { page: "stream", name, segment, view: STREAM_VIEWS.includes(view) ? view : null, from };
@@ -52,10 +65,9 @@ export function parseOffset(text) {
   return text !== null && /^\d{1,15}$/.test(text.trim()) ? Number(text) : null;
 }
 
-function decodeName(path) {
+function decodeOrNull(text) {
   try {
-    const name = decodeURIComponent(path);
-    return hasDotSegment(name) ? null : name;
+    return decodeURIComponent(text);
   } catch {
     return null;
   }

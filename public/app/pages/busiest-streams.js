@@ -1,8 +1,11 @@
 /** The overview's table of the streams with the most appends in the cluster. */
 import { element, renderWhenChanged } from "../dom.js";
 import { formatBytes, formatCompact, NO_VALUE } from "../format.js";
-import { streamHref } from "../routes.js";
+import { groupHref, streamHref } from "../routes.js";
 import { tablePanel } from "./overview-tables.js";
+
+/** Begins the name of the hidden stream that holds a group's state. Other names begin with a slash. */
+const GROUP_PREFIX = "group ";
 
 export function makeBusiestStreams() {
   const body = element("tbody");
@@ -18,11 +21,12 @@ export function makeBusiestStreams() {
 }
 
 function streamRow({ name, topic, nodeId, appendRecordsPerSec, appendBytesPerSec }) {
+  const href = name.startsWith(GROUP_PREFIX) ? groupHref(name.slice(GROUP_PREFIX.length)) : streamHref(topic?.name ?? name);
   const numbers = [String(nodeId ?? NO_VALUE), formatCompact(appendRecordsPerSec), formatBytes(appendBytesPerSec)];
   return element(
     "tr",
     {},
-    element("th", { scope: "row", class: "mono" }, element("a", { href: streamHref(topic?.name ?? name) }, name)),
+    element("th", { scope: "row", class: "mono" }, element("a", { href }, name)),
     numbers.map((text) => element("td", { class: "number" }, text)),
   );
 }

@@ -5,28 +5,17 @@
 import { openCreateDialog } from "../create-dialog.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatNumberOf, formatTtl, NO_VALUE } from "../format.js";
-import { errorMessage } from "../requests.js";
 import { streamHref, streamsHref } from "../routes.js";
 import { listStreams } from "../streams-api.js";
 import { makeCurlHelp } from "./curl-help.js";
+import { makeListLoader } from "./list-loader.js";
+import { makeListPager } from "./list-pager.js";
+import { makePrefixSearch } from "./prefix-search.js";
 
 const PAGE_NAMES = 100;
-const DEBOUNCE_MS = 200;
-/** How many earlier cursors are kept for Previous. To go back further, the user starts from the first page. */
-const TRAIL_MAX = 200;
-const REFRESH_MS = 10_000;
 
 export function showStreams(root, route, { feed, signal, navigate }) {
-  const search = element("input", {
-    id: "search",
-    type: "search",
-    class: "mono",
-    placeholder: "/orders/",
-    autocomplete: "off",
-    autocapitalize: "off",
-    spellcheck: "false",
-    "aria-describedby": "search-hint",
-  });
+  const search = makePrefixSearch("/orders/", (text) => navigate(streamsHref({ prefix: asPrefix(text) }), { replace: true }), signal);
   const create = element(
     "button",
     { type: "button", class: "primary", onclick: () => openCreateDialog(current.prefix, navigate) },
@@ -36,7 +25,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
   const body = element("tbody");
   const status = element("p", { class: "list-status", role: "status" });
   const empty = element("div", { class: "empty", hidden: true });
-  const pager = makePager();
+  const pager = makeListPager(streamsHref, navigate);
   const table = element(
     "table",
     { class: "streams-table" },
@@ -54,75 +43,36 @@ export function showStreams(root, route, { feed, signal, navigate }) {
   const panel = element("div", { class: "panel table-panel" }, table, empty);
   root.append(
     element("div", { class: "page-head with-action" }, element("h1", { tabindex: "-1" }, "Streams"), create),
-    element(
-      "div",
-      { class: "search-row" },
-      element("label", { for: "search" }, "Names that begin with"),
-      search,
-      element("span", { id: "search-hint", class: "hint" }, "Press ", element("kbd", {}, "/"), " to search"),
-    ),
+    search.node,
     crumbs,
     panel,
     element("div", { class: "list-foot" }, status, pager.node),
   );
 
   let current = route;
-  let pending = new AbortController();
-  let typing = null;
-  let timer = null;
-
-  const load = async () => {
-    pending.abort();
-    clearTimeout(timer);
-    const request = new AbortController();
-    pending = request;
-    panel.dataset.loading = "true";
-    try {
-      const page = await listStreams({ ...current, limit: PAGE_NAMES, signal: request.signal });
-      if (request.signal.aborted) return;
-      showPage(page);
-    } catch (error) {
-      if (request.signal.aborted) return;
-      status.dataset.state = "bad";
-      setText(status, `Failed to load the list: ${errorMessage(error)}`);
-    }
-    delete panel.dataset.loading;
-    if (!document.hidden) timer = setTimeout(load, REFRESH_MS);
-  };
-
+  const fetchPage = (request) => listStreams({ ...current, limit: PAGE_NAMES, signal: request });
   const showPage = ({ items, next }) => {
     renderWhenChanged(body, items, () => items.map(streamRow));
     const isEmpty = items.length === 0;
     table.hidden = isEmpty;
     empty.hidden = !isEmpty;
     if (isEmpty) renderWhenChanged(empty, [current, feed.cluster?.advertisedAddress], () => emptyState(current, feed, navigate));
-    delete status.dataset.state;
     setText(status, isEmpty ? "" : listText(items, current, next));
-    pager.show({ current, next: next ?? null, trail: trailNow(), navigate });
+    pager.show(current, next);
   };
+  const load = makeListLoader({ fetchPage, showPage, panel, status, signal });
 
   const update = (newRoute) => {
     current = newRoute;
-    if (document.activeElement !== search) search.value = current.prefix;
+    search.show(current.prefix);
     renderWhenChanged(crumbs, current.prefix, () => crumbLinks(current.prefix));
     void load();
   };
 
-  search.addEventListener("input", () => {
-    clearTimeout(typing);
-    typing = setTimeout(() => navigate(streamsHref({ prefix: asPrefix(search.value) }), { replace: true }), DEBOUNCE_MS);
-  });
-  document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(timer) : load()), { signal });
-  signal.addEventListener("abort", () => {
-    pending.abort();
-    clearTimeout(timer);
-    clearTimeout(typing);
-  });
   // The example commands need the node's address, which arrives with the feed.
   feed.listenToAll(() => {
     if (!empty.hidden) renderWhenChanged(empty, [current, feed.cluster?.advertisedAddress], () => emptyState(current, feed, navigate));
   }, signal);
-  search.value = route.prefix;
   update(route);
   return { title: "Streams", update };
 }
@@ -185,30 +135,6 @@ function listText(items, { prefix, cursor }, next) {
   const isOnlyPage = cursor === "" && next === undefined;
   const count = isOnlyPage ? formatCount(items.length) : `${formatCount(items.length)} on this page`;
   return prefix === "" ? `Streams: ${count}` : `Streams that begin with ${prefix}: ${count}`;
-}
-
-function trailNow() {
-  return Array.isArray(history.state?.trail) ? history.state.trail : [];
-}
-
-function makePager() {
-  const first = element("button", { type: "button" }, "First");
-  const previous = element("button", { type: "button" }, "Previous");
-  const following = element("button", { type: "button" }, "Next");
-  const node = element("div", { class: "pager" }, first, previous, following);
-  const show = ({ current: { prefix, cursor }, next, trail, navigate }) => {
-    const go = (to, newTrail) => {
-      navigate(streamsHref({ prefix, cursor: to }), { state: { trail: newTrail } });
-      window.scrollTo(0, 0);
-    };
-    first.disabled = cursor === "";
-    previous.disabled = trail.length === 0;
-    following.disabled = next === null;
-    first.onclick = () => go("", []);
-    previous.onclick = () => go(trail.at(-1), trail.slice(0, -1));
-    following.onclick = () => go(next, [...trail, cursor].slice(-TRAIL_MAX));
-  };
-  return { node, show };
 }
 
 function emptyState({ prefix, cursor }, feed, navigate) {

@@ -1,0 +1,99 @@
+/** The page for one consumer group: its state, lag, members and units, refreshed on each poll of the node feed. */
+import { makeChart } from "../charts.js";
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatCompact, formatCount, NO_VALUE } from "../format.js";
+import { statTile } from "../pages/page-parts.js";
+import { errorMessage } from "../requests.js";
+import { groupsHref } from "../routes.js";
+import { describeGroup } from "./api.js";
+import { formatTotalLag, sumLag, withSample } from "./lag.js";
+import { makeMemberTable } from "./member-table.js";
+import { makeUnitTable } from "./unit-table.js";
+
+const STATES = {
+  Empty: { label: "empty", color: "quiet" },
+  PreparingRebalance: { label: "rebalancing", color: "warn" },
+  Stable: { label: "stable", color: "good" },
+};
+
+export function showGroup(root, { name }, { feed, signal }) {
+  const tags = element("p", { class: "tags" });
+  const problem = element("p", { class: "form-problem", role: "alert" });
+  const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
+  const chart = makeChart({
+    title: "Total lag since this page was opened",
+    series: [{ label: "Records", color: "--series-read", value: ({ lag }) => lag }],
+    format: formatCompact,
+    spanSecondsMax: Number.POSITIVE_INFINITY,
+    signal,
+  });
+  const tables = [makeMemberTable(), makeUnitTable()];
+  const present = element("div", { class: "panel-column" }, tiles, chart.node, ...tables.map(({ node }) => node));
+  const missing = missingPanel();
+  root.append(groupHead(name, tags), problem, present, missing);
+
+  const openedAtMs = Date.now();
+  let samples = [];
+  const plot = (lag) => {
+    const atMs = Date.now();
+    samples = withSample(samples, { atMs, lag });
+    chart.show(samples, atMs, openedAtMs);
+  };
+  const show = (group) => {
+    present.hidden = group === null;
+    missing.hidden = group !== null;
+    renderWhenChanged(tags, group?.state ?? null, () => (group === null ? [] : [stateTag(group.state)]));
+    plot(group === null ? null : sumLag(group.units).total);
+    if (group === null) return;
+    tiles.replaceChildren(...statTiles(group));
+    for (const table of tables) table.show(group);
+  };
+
+  let isLoading = false;
+  const refresh = async () => {
+    if (isLoading || document.hidden) return;
+    isLoading = true;
+    const [{ status, value, reason }] = await Promise.allSettled([describeGroup(name, signal)]);
+    isLoading = false;
+    if (signal.aborted) return;
+    setText(problem, status === "fulfilled" ? "" : errorMessage(reason));
+    if (status === "fulfilled") show(value);
+    else plot(null);
+  };
+  feed.listen(() => {
+    if (feed.link === "live") void refresh();
+    else plot(null);
+  }, signal);
+  void refresh();
+  return { title: `Group ${name}` };
+}
+
+function groupHead(name, tags) {
+  const crumbs = element("nav", { class: "crumbs", "aria-label": "Path" }, element("a", { href: groupsHref() }, "Groups"));
+  const title = element("h1", { tabindex: "-1", class: "mono" }, name);
+  return element("div", { class: "page-head" }, element("div", { class: "stream-title" }, crumbs, title, tags));
+}
+
+function stateTag(state) {
+  const { label, color } = STATES[state] ?? { label: state, color: "quiet" };
+  return element("span", { class: "tag", "data-state": color }, label);
+}
+
+function statTiles(group) {
+  return [
+    statTile("Total lag", group === null ? NO_VALUE : formatTotalLag(group.units)),
+    statTile("Members", formatCount(group?.members.length)),
+    statTile("Units", formatCount(group?.units.length)),
+    statTile("Generation", formatCount(group?.generation)),
+  ];
+}
+
+function missingPanel() {
+  return element(
+    "div",
+    { class: "panel empty", hidden: true },
+    element("h2", {}, "Group not found"),
+    element("p", {}, "It was never created, or was deleted. It will appear here when a member joins."),
+    element("a", { href: groupsHref() }, "All groups"),
+  );
+}

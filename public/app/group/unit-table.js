@@ -1,0 +1,61 @@
+/** The table of a group's unfinished units: how far the group has come in each, and who reads it. */
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatCount, formatNumberOf, NO_VALUE } from "../format.js";
+import { tablePanel } from "../pages/overview-tables.js";
+import { streamHref } from "../routes.js";
+
+const COLUMNS = ["Unit", "Position", "Tail", "Lag", "Holder", "Blocked by"];
+const ROWS_MAX = 500;
+const SEGMENT_UNIT = /^(.+)\?(?:partition|segment)=(\d+)$/s;
+
+export function makeUnitTable() {
+  const body = element("tbody");
+  const panel = tablePanel("Units", COLUMNS, body);
+  const omittedNote = element("p", { class: "empty-line", hidden: true });
+  panel.node.append(omittedNote);
+  const show = ({ members, units }) => {
+    const shown = furthestBehind(units);
+    const subscribed = new Set(members.flatMap(({ subscription }) => subscription));
+    const structure = shown.map(({ unit, memberId, blockedBy }) => [unit, memberId, blockedBy]);
+    renderWhenChanged(body, structure, () => shown.map((unit) => unitRow(unit, subscribed)));
+    // The numbers change in place, so that a refresh takes no click or selection from the names.
+    for (const [at, { position, nextSeq, lag }] of shown.entries()) {
+      const [positionCell, tailCell, lagCell] = body.rows[at].querySelectorAll(".number");
+      setText(positionCell, position === null ? "not committed" : formatCount(position));
+      setText(tailCell, nextSeq === null ? "unknown" : formatCount(nextSeq));
+      setText(lagCell, lag === null ? "unknown" : formatCount(lag));
+    }
+    panel.showEmpty(units.length === 0 ? "Nothing to read. Units appear when a member subscribes to a stream or topic that exists." : null);
+    omittedNote.hidden = shown.length === units.length;
+    setText(omittedNote, `and ${formatNumberOf(units.length - shown.length, "more unit")} with no greater lag`);
+  };
+  return { node: panel.node, show };
+}
+
+/** Returns the units that fit the table, in their original order. An unknown lag counts as the greatest. */
+function furthestBehind(units) {
+  const rank = ({ lag }) => lag ?? Number.MAX_SAFE_INTEGER;
+  const kept = new Set(units.toSorted((left, right) => rank(right) - rank(left)).slice(0, ROWS_MAX));
+  return units.filter((unit) => kept.has(unit));
+}
+
+function unitRow({ unit, memberId, blockedBy }, subscribed) {
+  return element(
+    "tr",
+    {},
+    element("th", { scope: "row", class: "wrap" }, unitLink(unit, subscribed)),
+    Array.from({ length: 3 }, () => element("td", { class: "number" })),
+    element("td", { class: "mono wrap" }, memberId ?? NO_VALUE),
+    element(
+      "td",
+      { class: "wrap" },
+      blockedBy.length === 0 ? NO_VALUE : blockedBy.map((parent) => element("div", {}, unitLink(parent, subscribed))),
+    ),
+  );
+}
+
+/** A plain stream's name may itself end in `?partition=1`. A subscription to that exact name shows that it does. */
+function unitLink(unit, subscribed) {
+  const [, name = unit, segment = null] = (subscribed.has(unit) ? null : SEGMENT_UNIT.exec(unit)) ?? [];
+  return element("a", { class: "stream-name mono", href: streamHref(name, { segment }) }, unit);
+}
