@@ -22,6 +22,7 @@ export function parsePathSegment(what: "group name" | "member id", raw: string):
     throw reject("has a malformed percent escape, or one that is not UTF-8");
   }
   if (what === "group name" && !isIdentifier(text)) throw reject(`must have 1 to ${GROUP_NAME_BYTES_MAX} bytes and no control characters`);
+  if (what === "group name" && /^\.\.?$/.test(text)) throw reject("would be removed from a URL by most clients; choose another name");
   return text;
 }
 
