@@ -28,10 +28,10 @@ export class Operator {
   constructor(
     private readonly cluster: PostgresCluster,
     private readonly random: SeededRandom,
-    names: { readonly elastic: string; readonly partitioned: string },
+    names: { readonly elastic: string; readonly partitioned?: string },
   ) {
     for (let loop = 0; loop < RESHAPE_LOOPS; loop++) this.#repeat(names.elastic, RESHAPE_PAUSE_MS_MAX, (topic) => this.#reshape(topic));
-    this.#repeat(names.partitioned, GROW_PAUSE_MS_MAX, (topic) => this.#grow(topic));
+    if (names.partitioned !== undefined) this.#repeat(names.partitioned, GROW_PAUSE_MS_MAX, (topic) => this.#grow(topic));
     for (const name of Object.values(names)) this.#repeat(name, MOVE_PAUSE_MS_MAX, (topic) => this.#move(topic));
   }
 
