@@ -124,12 +124,12 @@ export class TopicRequests {
     world.check(!isChecked || missed === null, () => `a wait slept through an append to ${missed?.label}`);
   }
 
-  /** Reads one segment like a stream, from its trim point. */
-  async readSegment(segment: SegmentModel, bounds: ReadBounds): Promise<ClientResponse<ReadPage>> {
+  /** Reads one segment like a stream, by default from its trim point. */
+  async readSegment(segment: SegmentModel, bounds: ReadBounds, from: number | "start" = "start"): Promise<ClientResponse<ReadPage>> {
     const { world, client, model } = this.deps;
     const name = segment.streamName;
     const { tail, label } = segment;
-    const response = await client.ask("segment read", { name, detail: "" }, (service) => service.read({ name, from: "start", ...bounds }));
+    const response = await client.ask("segment read", { name, detail: "" }, (service) => service.read({ name, from, ...bounds }));
     if (response.kind !== "value" || response.value.info.streamId !== segment.streamId) return response;
     const { slices, info } = response.value;
     for (const { batch, from, to } of slices)

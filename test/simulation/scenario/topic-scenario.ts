@@ -129,8 +129,10 @@ export class TopicScenario {
     const bounds = { recordsMax: 0, bytesMax: PAGE_BYTES_DEFAULT };
     const [first] = topic.segments;
     if (first?.streamName === topic.name) {
-      const response = await requests.readSegment(first, bounds);
-      return response.kind === "value" && response.value.isUpToDate;
+      let response = await requests.readSegment(first, bounds);
+      while (response.kind === "value" && !response.value.isUpToDate)
+        response = await requests.readSegment(first, bounds, response.value.next);
+      return response.kind === "value";
     }
     for (;;) {
       const response = await requests.read(topic.name, progress.from, progress.latest, { ...bounds, waitMs: 0, timeoutMs });
