@@ -3,7 +3,7 @@ import { isPicoError, PicoError, unavailable } from "../lib/errors.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import { commandVersionOf } from "../metadata/commands/command-format.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
-import { refreshView } from "../metadata/log/refresh-view.ts";
+import { refreshView, requireCurrentView } from "../metadata/log/refresh-view.ts";
 import type { ListenerKind } from "../ownership/router.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
@@ -73,7 +73,7 @@ export class Groups implements GroupService {
 
   async commit(group: string, commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void> {
     const { metadata } = this.deps;
-    if (commits.some(({ unit }) => findUnit(metadata.view, unit) === null)) await refreshView(metadata);
+    if (commits.some(({ unit }) => findUnit(metadata.view, unit) === null)) await requireCurrentView(metadata);
     if (claim !== null) return (await this.#ofMember(group, claim.memberId)).commit(commits, claim);
     // A commit that is rejected must not create the group.
     resolveCommits(metadata.view, commits);

@@ -2,13 +2,20 @@
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import type { Metadata } from "./metadata.ts";
 
+type ViewSource = Pick<Metadata, "view" | "registration" | "catchUp">;
+
 /**
- * Resolves once the view has everything that peers have acknowledged, or the database turns out to be unreachable. Returns null if
- * there is no peer, so the view is current already.
+ * Resolves once the view has everything that peers have acknowledged, and rejects with `unavailable` if the log cannot be read. Returns
+ * null if there is no peer, so the view is current already. Use it before denying something that a client may have seen on a peer.
  */
-export function refreshView(metadata: Pick<Metadata, "view" | "registration" | "catchUp">): Promise<void> | null {
+export function requireCurrentView(metadata: ViewSource): Promise<void> | null {
   for (const { name } of metadata.view.unendedRegistrations()) {
-    if (!sameRegistration(name, metadata.registration)) return metadata.catchUp().catch(() => {});
+    if (!sameRegistration(name, metadata.registration)) return metadata.catchUp();
   }
   return null;
+}
+
+/** Like `requireCurrentView`, but also resolves if the log cannot be read. */
+export function refreshView(metadata: ViewSource): Promise<void> | null {
+  return requireCurrentView(metadata)?.catch(() => {}) ?? null;
 }

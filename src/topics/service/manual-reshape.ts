@@ -2,7 +2,7 @@
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { refreshView } from "../../metadata/log/refresh-view.ts";
+import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import { pendingRequestOf, type TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -24,7 +24,7 @@ export interface ManualReshapeDeps {
 export async function reshapeByHand(deps: ManualReshapeDeps, name: string, segmentIds: readonly number[]): Promise<void> {
   const { clock, metadata, watch, stopping } = deps;
   const { view } = metadata;
-  await refreshView(metadata);
+  await requireCurrentView(metadata);
   if (view.streamByName(name) !== null) throw notElastic(name, "a plain stream");
   const topic = requireTopic(view, name);
   const streamIds = checkParents(view, topic, segmentIds).map(({ streamId }) => streamId);

@@ -5,7 +5,7 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { refreshView } from "../../metadata/log/refresh-view.ts";
+import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { TrafficReport } from "../../metadata/membership/heartbeat-traffic.ts";
 import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import { segmentName, segmentNoun, type TopicEntry } from "../../metadata/state/topic-entries.ts";
@@ -126,7 +126,10 @@ export class Topics implements TopicService {
     const { view } = this.#deps.metadata;
     const found = view.topics.segment(requireTopic(view, name).topicId, segmentId);
     if (found !== null) return found;
-    return this.head(name).then((topic) => {
+    // A segment that was removed stays so, but a higher id may just have been created on another node.
+    const refresh = segmentId < requireTopic(view, name).nextSegmentId ? refreshView : requireCurrentView;
+    return Promise.resolve(refresh(this.#deps.metadata)).then(() => {
+      const topic = requireTopic(view, name);
       const entry = view.topics.segment(topic.topicId, segmentId);
       if (entry !== null) return entry;
       if (segmentId < topic.nextSegmentId)
