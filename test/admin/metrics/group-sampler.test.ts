@@ -1,14 +1,8 @@
 import { expect, test } from "bun:test";
 import { GROUP_SAMPLE_INTERVAL_MS, GROUPS_SAMPLED_MAX, GroupSampler, type SampledCore } from "../../../src/admin/metrics/group-sampler.ts";
-import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/backends/incarnation-lock.ts";
-import { NodeCore } from "../../../src/core/node-core.ts";
-import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
-import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
-import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
-import { CountingStore } from "../../support/counting-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
-import { SeededRandom } from "../../support/seeded-random.ts";
+import { startMemoryCore } from "../../support/memory-core.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { record } from "../../support/test-node.ts";
 
@@ -18,20 +12,7 @@ async function pass(clock: ManualClock, ms: number) {
 
 test("a group without members keeps its lag, and sampling does not renew the TTL of its stream", async () => {
   const clock = new ManualClock();
-  const store = new CountingStore(clock);
-  const core = await settled(
-    NodeCore.open({
-      clock,
-      random: new SeededRandom(1),
-      log: silentLog,
-      sql: new MemorySqlStore(new MemoryDatabase(clock)),
-      store,
-      wal: new ObjectWal(store, "c"),
-      settings: coreSettings(),
-      incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
-    }),
-  );
-  await settled(core.start(NO_ADDRESSES));
+  const core = await startMemoryCore(clock);
   const sampler = new GroupSampler(clock, silentLog, () => core);
   sampler.start();
   const stream = { name: "/jobs", contentType: "text/plain", ttlSeconds: 120n, expiresAtMs: null, isClosed: false, fork: null };

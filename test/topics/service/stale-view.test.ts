@@ -1,15 +1,9 @@
 /** A node that cannot read the command log, as while it stops, must not deny a segment that another node has just created. */
 import { expect, spyOn, test } from "bun:test";
-import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/backends/incarnation-lock.ts";
-import { NodeCore } from "../../../src/core/node-core.ts";
-import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
+import type { NodeCore } from "../../../src/core/node-core.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
-import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
-import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
-import { CountingStore } from "../../support/counting-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
-import { SeededRandom } from "../../support/seeded-random.ts";
-import { silentLog } from "../../support/silent-log.ts";
+import { startMemoryCore } from "../../support/memory-core.ts";
 
 const OFFSET = { unit: "/orders?segment=1", position: 0, metadata: null, streamId: null };
 
@@ -19,20 +13,7 @@ test.each<[string, (core: NodeCore) => unknown]>([
   ["a group's commit", (core) => core.groups.commit("workers", [OFFSET], null)],
 ])("%s is not found only if the view is current", async (_, request) => {
   const clock = new ManualClock();
-  const store = new CountingStore(clock);
-  const core = await settled(
-    NodeCore.open({
-      clock,
-      random: new SeededRandom(1),
-      log: silentLog,
-      sql: new MemorySqlStore(new MemoryDatabase(clock)),
-      store,
-      wal: new ObjectWal(store, "c"),
-      settings: coreSettings(),
-      incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
-    }),
-  );
-  await settled(core.start(NO_ADDRESSES));
+  const core = await startMemoryCore(clock);
   const { metadata } = core;
   const shape = { minSegments: 1, maxSegments: 4 };
   await settled(core.topics.create({ name: "/orders", contentType: "text/plain", retention: undefined, shape }));
