@@ -1,6 +1,6 @@
 /** Topics: settings, appends, the keyed producer and topic-wide reads. */
 import { PicoClient, type PicoTopic, type TopicRecord } from "../../../src/client/index.ts";
-import { equal, isTrue } from "../../e2e/pico/expect.ts";
+import { equal } from "../../e2e/pico/expect.ts";
 import { PASS } from "../case-stage.ts";
 import { all, type ClientCase, expectError } from "../client-suite.ts";
 
@@ -171,18 +171,17 @@ export const topicCases: readonly ClientCase[] = [
     async run({ pico, name }) {
       const topic = pico.topic(name);
       await topic.create({ partitions: 1 });
-      const producers = [topic.producer({ id: "keyed" }), pico.stream(name).producer({ id: "plain" })];
-      for (let round = 0; round < 3; round++) {
-        if (round === 1) await topic.updateSettings({ partitions: 4 });
-        for (const producer of producers) await Promise.all(numbered(0, 20).map((record) => producer.append(record)));
+      const [keyed, plain] = [topic.producer({ id: "keyed" }), pico.stream(name).producer({ id: "plain" })];
+      let count = 0;
+      // The keyed producer fetches the new layout in the background, and writes to partition 0 until it has arrived.
+      for (let isSpread = false; !isSpread; count += 40) {
+        if (count === 40) await topic.updateSettings({ partitions: 4 });
+        const acks = await Promise.all(numbered(0, 20).map((record) => keyed.append(record)));
+        await Promise.all(numbered(0, 20).map((record) => plain.append(record)));
+        isSpread = acks.some(({ segment }) => segment > 0);
       }
-      for (const producer of producers) await producer.close();
-      const records = await readAll(topic);
-      equal(records.length, 120, "records");
-      isTrue(
-        records.some(({ segment }) => segment > 0),
-        "the new partitions have records",
-      );
+      await Promise.all([keyed.close(), plain.close()]);
+      equal((await readAll(topic)).length, count, "records");
     },
   },
   {
