@@ -91,6 +91,8 @@ export interface Settings {
   readonly acceptsMissing: boolean;
   /** `--pause-retention`. @default false */
   readonly isRetentionPaused?: boolean;
+  /** `--webhook-allow`: host names, addresses and address ranges. @default [] */
+  readonly webhookTargets?: readonly string[];
 
   /** The command log is mirrored into the object store, so that `pico restore` can rebuild the database. @default with s3:// and a SQLite file */
   readonly isMirrored: boolean;

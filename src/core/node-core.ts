@@ -40,6 +40,7 @@ import { ViewRouter } from "../ownership/view-router.ts";
 import type { OwnershipGate } from "../streams/ownership-gate.ts";
 import { CommittedReads } from "../streams/service/committed-reads.ts";
 import { Streams } from "../streams/service/streams.ts";
+import { Subscriptions } from "../subscriptions/subscriptions.ts";
 import { Autoscaler } from "../topics/policy/autoscaler.ts";
 import { Topics } from "../topics/service/topics.ts";
 import { createComponents, type NodeContext } from "./components.ts";
@@ -71,6 +72,7 @@ export class NodeCore {
   readonly streams: Streams;
   readonly topics: Topics;
   readonly groups: Groups;
+  readonly subscriptions: Subscriptions;
   readonly committed: CommittedReads;
   readonly router: Router;
   readonly liveness: OwnerLiveness;
@@ -170,6 +172,7 @@ export class NodeCore {
     });
     const trafficOf = (name: RegistrationName) => this.trafficOf(name);
     this.balancer = new Balancer({ clock, log, metadata, liveness: this.liveness, trafficOf, isAllowed, onFatal });
+    const peers = context.peers ?? { send: () => Promise.reject(unavailable("this node cannot reach other nodes")) };
     this.topics = new Topics({
       clock,
       random: context.random,
@@ -181,12 +184,22 @@ export class NodeCore {
       routing: settings.routing ?? "redirect",
       liveness: this.liveness,
       trafficOf,
-      peers: context.peers ?? { send: () => Promise.reject(unavailable("this node cannot reach other nodes")) },
+      peers,
       stopping: stopping.signal,
       onFatal,
     });
-    const { streams, topics } = this;
-    this.groups = new Groups({ clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal });
+    const { streams, topics, router } = this;
+    const shared = { clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal };
+    this.groups = new Groups(shared);
+    this.subscriptions = new Subscriptions({
+      ...shared,
+      router,
+      peers,
+      isOwn,
+      onFatal,
+      webhooks: context.webhooks,
+      secret: context.secret,
+    });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,
@@ -196,6 +209,7 @@ export class NodeCore {
       ...this.#transfers.loops,
       this.balancer.loop,
       this.topics.worker.loop,
+      this.subscriptions.loop,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
     this.#start = new NodeStartup(context, (name) => this.#own.add(formatRegistration(name)));

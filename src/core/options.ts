@@ -8,6 +8,7 @@ import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { RoutingMode } from "../ownership/router.ts";
 import type { StreamStats } from "../streams/service/stream-stats.ts";
+import type { WebhookTransport } from "../subscriptions/subscription-service.ts";
 import type { PeerTransport } from "../topics/topic-service.ts";
 
 export interface NodeCoreSettings extends EngineSettings {
@@ -49,6 +50,10 @@ export interface NodeDeps extends Backends {
   readonly streamStats?: StreamStats;
   /** Reaches the owners of topic segments. @default no other node can be reached */
   readonly peers?: PeerTransport;
+  /** Delivers the webhooks of subscriptions. @default every URL is rejected */
+  readonly webhooks?: WebhookTransport;
+  /** Returns the cluster secret, or null until it is loaded. @default it is never loaded */
+  readonly secret?: () => string | null;
 }
 
 /** Returns true if another process can fence this node and take over its WAL. */

@@ -5,20 +5,20 @@
  * write fails ends. The next request then starts a new one from what is stored.
  */
 import { type Clock, settlesWithin, type Timer } from "../lib/clock.ts";
-import { isPicoError, PicoError, unavailable } from "../lib/errors.ts";
+import { PicoError, unavailable } from "../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../lib/limits.ts";
 import type { View } from "../metadata/state/view.ts";
-import { changed, GroupLog, type GroupLogDeps } from "./group-log.ts";
+import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
 import type { AssignedUnit, Assignment, HeldUnits, JoinRequest, MemberClaim, UnitCommit } from "./group-service.ts";
 import { heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
-import type { StoredMembership } from "./record-format.ts";
+import { GROUP_RECORD_VERSION, type GroupRecord, type StoredMembership } from "./record-format.ts";
 import { liveEntry, unitName, unitsOf } from "./units.ts";
 
 /** A coordinator without members leaves memory after this long without a request. */
 const IDLE_MS = 60_000;
 
-export interface CoordinatorDeps extends GroupLogDeps {
+export interface CoordinatorDeps extends StateLogDeps {
   readonly clock: Clock;
   readonly view: View;
   /** Reports the names and stream ids whose changes must lead to `refreshUnits`. */
@@ -35,7 +35,7 @@ export class Coordinator {
 
   private constructor(
     private readonly deps: CoordinatorDeps,
-    readonly log: GroupLog,
+    readonly log: StateLog<GroupRecord>,
     readonly membership: Membership,
     readonly offsets: GroupOffsets,
   ) {
@@ -46,7 +46,7 @@ export class Coordinator {
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const offsets = new GroupOffsets(deps.view);
     let stored: StoredMembership = { generation: 0, members: [] };
-    const log = await GroupLog.open(deps, streamName, (record) => {
+    const log = await StateLog.open<GroupRecord>(deps, streamName, GROUP_RECORD_VERSION, (record) => {
       stored = record.membership ?? stored;
       offsets.apply(record.offsets ?? []);
     });
@@ -66,27 +66,7 @@ export class Coordinator {
   async respond<T>(request: () => T): Promise<T> {
     if (this.#isEnded) throw changed(this.log.name);
     this.#lastUsedMs = this.deps.clock.monotonicMs();
-    const tailBefore = this.log.tail;
-    let result: () => T;
-    try {
-      const value = request();
-      result = () => value;
-    } catch (error) {
-      if (!isPicoError(error)) throw error;
-      result = () => {
-        throw error;
-      };
-    }
-    // A write of the request's own shows that this node is the owner.
-    const hasWritten = this.log.tail > tailBefore;
-    try {
-      await this.log.whenDurable();
-      if (!hasWritten) await this.log.verify();
-    } catch (error) {
-      this.end();
-      throw error;
-    }
-    return result();
+    return this.log.confirm(request, () => this.end());
   }
 
   async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<Assignment> {
@@ -216,7 +196,7 @@ export class Coordinator {
   }
 
   #snapshotIfDue(): void {
-    if (this.log.isSnapshotDue) this.log.writeSnapshot({ membership: this.membership.stored, offsets: this.offsets.prune() });
+    if (this.log.isSnapshotDue) this.log.writeSnapshot([{ membership: this.membership.stored, offsets: this.offsets.prune() }]);
   }
 
   /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */

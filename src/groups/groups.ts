@@ -1,10 +1,11 @@
 /** Implements `GroupService` for one node. */
 import { isPicoError, PicoError, unavailable } from "../lib/errors.ts";
 import { type Random, randomHex } from "../lib/random.ts";
-import { commandVersionOf } from "../metadata/commands/command-format.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../metadata/log/refresh-view.ts";
+import { requireUpgradedNodes } from "../metadata/log/upgraded-nodes.ts";
 import type { ListenerKind } from "../ownership/router.ts";
+import { STATE_STREAM } from "../streams/state-log.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import type { Coordinator } from "./coordinator.ts";
@@ -25,8 +26,6 @@ import {
 import { unknownMember } from "./membership.ts";
 import { resolveCommits } from "./offsets.ts";
 import { findUnit, liveEntry, sourceName, unitName } from "./units.ts";
-
-const GROUP_STREAM = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
 
 export interface GroupsDeps extends CoordinatorTableDeps {
   readonly random: Random;
@@ -152,11 +151,8 @@ export class Groups implements GroupService {
     const known = await this.#find(group);
     if (known !== null) return known;
     // An older node could be given the group's stream, and would not coordinate it.
-    for (const { name, state, commandVersion } of metadata.view.unendedRegistrations()) {
-      if (state !== "live" || commandVersion >= commandVersionOf("create_topic")) continue;
-      throw unavailable(`groups cannot be used yet: node ${name.nodeId} runs an older version; upgrade it first`);
-    }
-    await streams.create({ ...GROUP_STREAM, name: groupStreamName(group) });
+    requireUpgradedNodes(metadata.view, "groups");
+    await streams.create({ ...STATE_STREAM, records: [], name: groupStreamName(group) });
     const created = await this.#find(group);
     if (created === null) throw unavailable(`group ${JSON.stringify(group)} was deleted while it was being created`);
     return created;

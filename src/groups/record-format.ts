@@ -6,10 +6,8 @@
  *
  * A record with the membership and all offsets is a snapshot. The records before it are trimmed.
  */
-import { decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
-import { PicoError } from "../lib/errors.ts";
 
-const VERSION = 1;
+export const GROUP_RECORD_VERSION = 1;
 
 export interface StoredMember {
   readonly memberId: string;
@@ -38,21 +36,4 @@ export type StoredOffset = readonly [streamId: number, position: number, metadat
 export interface GroupRecord {
   readonly membership?: StoredMembership;
   readonly offsets?: readonly StoredOffset[];
-}
-
-export function encodeGroupRecord(record: GroupRecord): Uint8Array {
-  return utf8Encoder.encode(JSON.stringify({ version: VERSION, ...record }));
-}
-
-/** The store's checksums cover the bytes, so only the version is checked. Throws `incompatible` or `corrupt`. */
-export function decodeGroupRecord(bytes: Uint8Array | null, where: string): GroupRecord {
-  let record: GroupRecord & { readonly version?: unknown };
-  try {
-    record = JSON.parse((bytes === null ? null : decodeUtf8(bytes)) ?? "");
-  } catch (error) {
-    throw new PicoError("corrupt", `${where} is not JSON`, { where }, error);
-  }
-  const { version, ...content } = record;
-  if (version === VERSION) return content;
-  throw new PicoError("incompatible", `${where} has version ${version}, this program reads ${VERSION}; upgrade PicoMQ`, { where });
 }

@@ -50,7 +50,7 @@ export function findUnit(view: View, unit: string): StreamEntry | "removed" | nu
  * Returns the unfinished units of a stream or topic. A segment is finished if it is removed, or if it is sealed, committed or trimmed
  * to its end, and its parents are finished.
  */
-export function unitsOf(view: View, name: string, offsets: ReadonlyMap<number, CommittedOffset>): Unit[] {
+export function unitsOf(view: View, name: string, offsets: ReadonlyMap<number, Pick<CommittedOffset, "position">>): Unit[] {
   const topic = view.topics.byName(name);
   if (topic === null) {
     const entry = plainStream(view, name);

@@ -59,6 +59,17 @@ export const GROUP_SESSION_MS_MAX = 300_000;
 /** Groups per node that have members, or had a request in the last minute. */
 export const GROUPS_IN_MEMORY_MAX = 100_000;
 
+export const SUBSCRIPTION_ID_BYTES_MAX = 255;
+export const SUBSCRIPTION_LEASE_MS_MIN = 1000;
+export const SUBSCRIPTION_LEASE_MS_DEFAULT = 30_000;
+export const SUBSCRIPTION_LEASE_MS_MAX = 600_000;
+export const SUBSCRIPTION_EXPLICIT_STREAMS_MAX = 10_000;
+/** The streams that a pattern may match when the subscription is created. Each is opened to find its tail. */
+export const SUBSCRIPTION_INITIAL_STREAMS_MAX = 100_000;
+/** The streams with new records that one wake lists. The next wake lists the others. */
+export const SUBSCRIPTION_WAKE_STREAMS_MAX = 1000;
+export const SUBSCRIPTIONS_PER_NODE_MAX = 100_000;
+
 // Reads.
 /** Default page and SSE chunk (`--max-chunk-size`). */
 export const PAGE_BYTES_DEFAULT = 64 * KIB;

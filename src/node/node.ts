@@ -19,6 +19,7 @@ import { type OpenedBackends, openBackends } from "../backends/open.ts";
 import { automaticRangeWarning } from "../config/node-id.ts";
 import {
   adminUrlsOf,
+  isLoopback,
   type ListenAddress,
   type Settings,
   type StreamListenerSettings,
@@ -44,6 +45,8 @@ import { createPicoListener } from "../protocol/pico/listener.ts";
 import type { ProtocolContext } from "../protocol/pipeline/context.ts";
 import { RequestForwarder } from "../protocol/proxy/forwarder.ts";
 import { PeerClient } from "../protocol/proxy/peer-client.ts";
+import { WebhookClient } from "../protocol/webhooks/client.ts";
+import { WebhookPolicy } from "../protocol/webhooks/policy.ts";
 import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 
@@ -147,7 +150,12 @@ class Node implements RunningNode {
     const secret = new ClusterSecret({ sql: deps.sql, ...startupDeps });
     const peers = new PeerClient(deps.clock, () => secret.value);
     this.#stopping.signal.addEventListener("abort", () => peers.close(), { once: true });
-    const core = await awaitDatabase("--meta-url", () => NodeCore.open({ ...deps, peers }), startupDeps);
+    const webhooks = new WebhookClient(deps.clock, webhookPolicyOf(this.#settings));
+    const core = await awaitDatabase(
+      "--meta-url",
+      () => NodeCore.open({ ...deps, peers, webhooks, secret: () => secret.value }),
+      startupDeps,
+    );
     this.#core = core;
     this.#assertNotStopping();
     void core.failed.then((error) => this.#stopAfterFailure(error));
@@ -219,6 +227,7 @@ class Node implements RunningNode {
       service: core.streams,
       topics: core.topics,
       groups: core.groups,
+      subscriptions: core.subscriptions,
       committed: core.committed,
       router: core.router,
       gate: core.gate,
@@ -238,6 +247,7 @@ class Node implements RunningNode {
       work: this.#work,
       forwardHeaders,
       forwarder: this.#settings.routing === "proxy" ? forwarder : null,
+      tokenForwarder: forwarder,
       onInvariantBroken: (error) => core.fail(error),
       observers: this.#metrics.traffic,
       stopping: this.#stopping.signal,
@@ -359,6 +369,11 @@ function coreSettings(settings: Settings): NodeCoreSettings {
     isRetentionPaused: settings.isRetentionPaused ?? false,
     scrubIntervalMs: settings.scrubIntervalSeconds * 1000,
   };
+}
+
+function webhookPolicyOf({ pico, durableStreams, admin, webhookTargets = [] }: Settings): WebhookPolicy {
+  const isLocal = [pico, durableStreams, admin].every((listener) => listener === null || isLoopback(listener.listen.host));
+  return new WebhookPolicy(webhookTargets, isLocal);
 }
 
 function bindOptions({ host, port }: ListenAddress): { hostname: string; port: number } {

@@ -9,18 +9,21 @@ const OUTPUT_MARK = /^#> ?/;
 
 const withoutTimes = (text: string) => text.replaceAll(/"timestamp":\d{13}/g, '"timestamp":0');
 
-test.each(["topics.md", "groups.md"])(
+test.each(["topics.md", "groups.md", "subscriptions.md"])(
   "the walkthrough in %s prints what the page shows",
   async (file) => {
     const page = readFileSync(join(import.meta.dir, "../../docs", file), "utf8");
     await using directory = await makeTemporaryFolder();
     const node = await serveNode(join(directory.path, "data"));
     const walkthrough = /^```sh\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";
-    const shell = Bun.spawn(["bash", "-c", walkthrough.replace("http://127.0.0.1:4437", node.picoUrl)], {
-      cwd: directory.path,
-      env: { PATH: process.env.PATH ?? "", HOME: directory.path },
-      stdio: ["ignore", "pipe", "ignore"],
-    });
+    const shell = Bun.spawn(
+      ["bash", "-c", walkthrough.replace("http://127.0.0.1:4437", node.picoUrl).replace("http://127.0.0.1:4438", node.durableStreamsUrl)],
+      {
+        cwd: directory.path,
+        env: { PATH: process.env.PATH ?? "", HOME: directory.path },
+        stdio: ["ignore", "pipe", "ignore"],
+      },
+    );
     const output = await shell.stdout.text();
     expect(await node.stop()).toBe(0);
     const expected = walkthrough.split("\n").filter((line) => OUTPUT_MARK.test(line));

@@ -9,19 +9,15 @@ import { type ManualClock, settled } from "./manual-clock.ts";
 import { SeededRandom } from "./seeded-random.ts";
 import { silentLog } from "./silent-log.ts";
 
-export async function startMemoryCore(clock: ManualClock): Promise<NodeCore> {
+/** Cores that get the same backends see the same data. */
+export function memoryBackends(clock: ManualClock) {
   const store = new CountingStore(clock);
+  return { random: new SeededRandom(1), sql: new MemorySqlStore(new MemoryDatabase(clock)), store, wal: new ObjectWal(store, "c") };
+}
+
+export async function startMemoryCore(clock: ManualClock, deps = memoryBackends(clock)): Promise<NodeCore> {
   const core = await settled(
-    NodeCore.open({
-      clock,
-      random: new SeededRandom(1),
-      log: silentLog,
-      sql: new MemorySqlStore(new MemoryDatabase(clock)),
-      store,
-      wal: new ObjectWal(store, "c"),
-      settings: coreSettings(),
-      incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
-    }),
+    NodeCore.open({ clock, log: silentLog, settings: coreSettings(), incarnationLock: EXCLUSIVE_INCARNATION_LOCK, ...deps }),
   );
   await settled(core.start(NO_ADDRESSES));
   return core;

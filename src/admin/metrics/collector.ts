@@ -103,6 +103,7 @@ function coreStats(core: NodeCore): CoreStats {
     watchedCount: streams.watchedCount,
     retention: streams.retentionStats,
     topics: topicCounts(metadata.view.topics),
+    subscriptions: core.subscriptions.stats,
     reshapes: core.topics.worker.stats,
     appendRates: core.traffic,
     balance: core.balancer.stats,

@@ -178,6 +178,25 @@ const GROUPS: readonly MetricDefinition[] = [
   ),
 ];
 
+const SUBSCRIPTIONS: readonly MetricDefinition[] = [
+  coreGauge("pico_subscriptions", "Subscriptions that run on this node", ({ subscriptions }) => subscriptions.runningCount),
+  coreGauge(
+    "pico_failing_subscriptions",
+    "Subscriptions on this node whose last delivery failed",
+    ({ subscriptions }) => subscriptions.failingCount,
+  ),
+  coreCounter(
+    "pico_subscription_wakes_total",
+    "Wakes that a webhook or wake stream accepted",
+    ({ subscriptions }) => subscriptions.attempts.delivered,
+  ),
+  coreCounter(
+    "pico_subscription_failures_total",
+    "Failed attempts to deliver a wake",
+    ({ subscriptions }) => subscriptions.attempts.failed,
+  ),
+];
+
 const BALANCING: readonly MetricDefinition[] = [
   coreGauge(
     "pico_traffic_records_per_second",
@@ -393,6 +412,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...STREAMS,
   ...TOPICS,
   ...GROUPS,
+  ...SUBSCRIPTIONS,
   ...BALANCING,
   ...WAL,
   ...UPLOADS,

@@ -13,6 +13,7 @@ import type { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
 import type { RetentionStats } from "../../streams/retention/trimmer.ts";
 import type { StreamStats } from "../../streams/service/stream-stats.ts";
+import type { SubscriptionStats } from "../../subscriptions/subscriptions.ts";
 import type { ReshapeStats } from "../../topics/service/segment-worker.ts";
 import type { GroupSamples } from "./group-sampler.ts";
 
@@ -44,6 +45,7 @@ export interface CoreStats {
   readonly watchedCount: number;
   readonly retention: RetentionStats;
   readonly topics: TopicCounts;
+  readonly subscriptions: SubscriptionStats;
   readonly reshapes: Readonly<ReshapeStats>;
   /** This node's recent append rates. */
   readonly appendRates: AppendRates;

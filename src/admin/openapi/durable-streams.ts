@@ -22,6 +22,7 @@ import {
   type StreamOperation,
 } from "./shared.ts";
 import { configOperations } from "./stream-config.ts";
+import { SUBSCRIPTION_OPERATIONS } from "./subscriptions.ts";
 import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
 import { layoutOperations } from "./topic-layout.ts";
 
@@ -29,7 +30,12 @@ const TAG = "Durable Streams protocol";
 const DURABLE_STREAMS_PATH = "/{name}";
 const CONFIG_PATH = "/_streams/{name}";
 const LAYOUT_PATH = "/_sys/topics/{name}";
-export const DURABLE_STREAMS_PATHS: readonly string[] = [DURABLE_STREAMS_PATH, CONFIG_PATH, LAYOUT_PATH];
+export const DURABLE_STREAMS_PATHS: readonly string[] = [
+  DURABLE_STREAMS_PATH,
+  CONFIG_PATH,
+  LAYOUT_PATH,
+  ...SUBSCRIPTION_OPERATIONS.map(({ path }) => path),
+];
 const TOPIC = topicFields("Stream");
 const TEXT = "text/plain; charset=utf-8";
 
@@ -111,6 +117,7 @@ export function durableStreamsOperations(): readonly StreamOperation[] {
     { path: DURABLE_STREAMS_PATH, method: "DELETE", spec: deleteSpec() },
     ...configOperations(CONFIG_PATH, SHARED_ROUTE),
     ...layoutOperations(LAYOUT_PATH, SHARED_ROUTE),
+    ...SUBSCRIPTION_OPERATIONS,
   ];
 }
 

@@ -83,6 +83,12 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
     defineFlag("--cors-origin", "ORIGIN...", "web origins that may call the stream listeners, or * for all", "loopback origins"),
     defineFlag("--admin-cors-origin", "ORIGIN...", "web origins that may call the admin listener, or * for all", "loopback origins"),
     defineFlag("--allowed-host", "HOST...", "host names that web pages may use to reach this node", "loopback names"),
+    defineFlag(
+      "--webhook-allow",
+      "TARGET...",
+      "hosts and address ranges, such as 10.0.0.0/8, that webhooks may also call, over HTTP too",
+      "public HTTPS addresses",
+    ),
   ]),
 
   ...flagGroup("Cluster:", [

@@ -44,6 +44,7 @@ import {
 } from "../../lib/limits.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../../lib/telemetry/log.ts";
 import { ROUTING_MODES } from "../../ownership/router.ts";
+import { isWebhookTarget } from "../../protocol/webhooks/policy.ts";
 import {
   assertBindAllowed,
   type FlagValues,
@@ -97,6 +98,12 @@ export function readServeSettings(
   };
 }
 
+function parseWebhookTarget(given: RawValue): string {
+  const target = given.text.toLowerCase().replace(/^\[(.*)\]$/, "$1");
+  if (isWebhookTarget(target)) return target;
+  throw invalidFlagValue(given, "is not a host name, an address or a range such as 10.0.0.0/8; omit the scheme and port");
+}
+
 function readGivenSettings(values: FlagValues, workingDirectory: string): Settings {
   const listeners = readListeners(values);
   const locations = readStorageLocations(values, workingDirectory);
@@ -118,6 +125,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     ...listeners,
     streamOrigins: { allowedOrigins: values.list("--cors-origin").map(parseOrigin), allowedHosts },
     adminOrigins: { allowedOrigins: values.list("--admin-cors-origin").map(parseOrigin), allowedHosts },
+    webhookTargets: values.list("--webhook-allow").map(parseWebhookTarget),
     acceptQueueMax: values.number("--backlog", 1, ACCEPT_QUEUE_MAX) ?? 1024,
     longPollSeconds: values.number("--long-poll-timeout-sec", 0, SECONDS_MAX) ?? LONG_POLL_SECONDS_DEFAULT,
     sseSeconds: values.number("--sse-max-duration-sec", 1, SECONDS_MAX) ?? SSE_SECONDS_DEFAULT,

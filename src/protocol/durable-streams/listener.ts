@@ -13,6 +13,7 @@ import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
+import { findSubscriptionsPath } from "../pipeline/subscriptions-path.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { notAConfigRequest } from "../topics/config.ts";
 import { createTopic } from "../topics/lifecycle.ts";
@@ -27,16 +28,21 @@ import type { DurableStreamsContext } from "./context.ts";
 import { absoluteLocation, createDurableStream } from "./create.ts";
 import { readCommittedDurableStream, readDurableStream } from "./read.ts";
 import { durableStreamsError, durableStreamsOptions, durableStreamsRedirect, durableStreamsResponse, streamHeaders } from "./responses.ts";
+import { subscriptionError } from "./subscription-responses.ts";
+import { serveSubscriptionRequest } from "./subscription-routes.ts";
 import { appendToDurableTopic, rejectTopicRead } from "./topic.ts";
 
-/** The path reserved for subscriptions (Durable Streams protocol, section 6), which are not supported. */
-const SUBSCRIPTIONS = /^\/__ds(\/|$)/;
+/** The protocol reserves it (section 6). */
+const CONTROL_PREFIX = /^\/__ds(\/|$)/;
 
 export function createDurableStreamsListener(base: ProtocolContext): HttpListener {
   const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams);
   const context: DurableStreamsContext = { ...base, liveReads };
   const { router, forwarder = null } = base;
-  const routed = new OwnerRouting({ router, forwarder, listener: "durableStreams", redirect: durableStreamsRedirect });
+  const routing = { router, forwarder, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
+  const routed = new OwnerRouting(routing);
+  const forwarded = new OwnerRouting({ ...routing, forwarder: base.tokenForwarder ?? forwarder });
+  const routingOfSubscription = ({ headers }: Exchange) => (headers.authorization === undefined ? routed : forwarded);
 
   const topicProtocol: TopicProtocol = {
     context,
@@ -60,10 +66,18 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   };
 
   const protocol: PipelineProtocol = {
-    handle: (exchange) => (exchange.rawPath === "/" ? rejectRoot(exchange) : routeRequest(topicProtocol, exchange)),
+    handle(exchange) {
+      const path = findSubscriptionsPath(base, exchange.rawPath);
+      if (path !== null) return serveSubscriptionRequest(base, routingOfSubscription(exchange), exchange, path);
+      return exchange.rawPath === "/" ? rejectRoot(exchange) : routeRequest(topicProtocol, exchange);
+    },
     preflight: durableStreamsOptions,
-    errorResponse: (exchange, error) => durableStreamsError(exchange, error, base.log),
-    reroute: (exchange, error) => routeAgain(topicProtocol, exchange, error),
+    errorResponse: (exchange, error) =>
+      (findSubscriptionsPath(base, exchange.rawPath) === null ? durableStreamsError : subscriptionError)(exchange, error, base.log),
+    reroute(exchange, error) {
+      if (findSubscriptionsPath(base, exchange.rawPath) === null) return routeAgain(topicProtocol, exchange, error);
+      return routingOfSubscription(exchange).reroute(exchange, error);
+    },
     forwardHeaders: () => base.forwardHeaders,
   };
   const { settings, clock, observers, onInvariantBroken } = base;
@@ -151,8 +165,8 @@ function headResponse(exchange: Exchange, info: StreamInfo): Response {
 
 /** Allows reads under `/_sys`. Apart from `/_streams`, the other reserved paths belong to unsupported features. */
 function checkReserved(exchange: Exchange, name: string): void {
-  if (SUBSCRIPTIONS.test(name)) {
-    throw new PicoError("not_found", "/__ds is reserved for subscriptions, which this server does not support", { what: "path" });
+  if (CONTROL_PREFIX.test(name)) {
+    throw new PicoError("not_found", "/__ds is reserved, and has only /subscriptions and /jwks.json", { what: "path" });
   }
   const reserved = reservedSegmentOf(name);
   if (reserved === null) return;

@@ -18,7 +18,7 @@ const ISSUED = "[0-9]{1,20}|0{16}_0{16}|[0-9]{20}_([0-9a-f]{2}){1,3}";
 
 export const ISSUED_OFFSET_PATTERN = `^(${ISSUED})$`;
 export const READ_OFFSET_PATTERN = `^(${ISSUED}|-[0-9]{1,20}|now)$`;
-const ISSUED_OFFSET = new RegExp(ISSUED_OFFSET_PATTERN);
+export const ISSUED_OFFSET = new RegExp(ISSUED_OFFSET_PATTERN);
 
 export interface Position<From extends ReadRequest["from"] = ReadRequest["from"]> {
   readonly from: From;

@@ -1,17 +1,15 @@
 /** The routes under `/_groups`. Any node serves the list. The others are routed to the owner of the group's hidden stream. */
 import { groupStreamName } from "../../groups/group-service.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
-import { readU64 } from "../http/header-values.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
 import { NO_STORE } from "../http/response.ts";
 import { splitGroupsPath } from "../pipeline/groups-path.ts";
+import { listDocument, readListPage } from "../pipeline/name-list.ts";
 import { parseObject } from "../topics/json-object.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";
-import { toCount } from "../wire/integers.ts";
-import { invalidField } from "../wire/schema-check.ts";
 import { parsePathSegment, readCommit, readHeartbeat, readJoin, readQueryClaim } from "./requests.ts";
 import { assignmentDocument, groupDocument, joinDocument } from "./responses.ts";
 
@@ -70,17 +68,9 @@ function respond(protocol: Protocol, exchange: Exchange, document: unknown): Res
 
 async function list({ context }: Protocol, exchange: Exchange): Promise<object> {
   const query = queryOf(exchange);
-  const limit = Math.min(toCount(readU64("parameter", "limit", query.get("limit")) ?? 0n) || LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX);
-  const cursor = query.get("cursor") || null;
-  const after = cursor === null ? null : Buffer.from(cursor, "base64url").toString();
-  if (after !== null && encodeCursor(after) !== cursor)
-    throw invalidField("parameter", "cursor", "the next field of the previous response", cursor ?? "");
+  const { after, limit } = readListPage(query);
   const { groups, hasMore } = await context.groups.list(query.get("prefix") ?? "", after, limit);
-  return { items: groups, ...(hasMore ? { next: encodeCursor(groups.at(-1) ?? "") } : {}) };
-}
-
-function encodeCursor(group: string): string {
-  return Buffer.from(group).toString("base64url");
+  return listDocument(groups, hasMore);
 }
 
 async function describe({ protocol, group }: Call): Promise<object> {

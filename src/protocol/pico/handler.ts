@@ -11,6 +11,7 @@ import type { ProtocolContext } from "../pipeline/context.ts";
 import { isGroupsPath } from "../pipeline/groups-path.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
+import { findSubscriptionsPath } from "../pipeline/subscriptions-path.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { notAConfigRequest } from "../topics/config.ts";
 import { createTopic } from "../topics/lifecycle.ts";
@@ -95,6 +96,7 @@ function dispatch(context: PicoContext, protocol: TopicProtocol, exchange: Excha
     case "HEAD":
       return headOfPico(context, exchange, name);
     case "PUT":
+      rejectSubscriptionPath(context, exchange);
       return readShape(exchange.headers, PICO_HEADERS) === null
         ? createInPico(context, exchange, name)
         : createTopic(protocol, exchange, name);
@@ -125,6 +127,14 @@ function handleRoot(context: PicoContext, exchange: Exchange): MaybePromise<Resp
     default:
       throw methodNotAllowed(exchange);
   }
+}
+
+/** A stream of such a name would hide the subscription from the Durable Streams listener. */
+function rejectSubscriptionPath(context: ProtocolContext, { rawPath }: Exchange): void {
+  if (findSubscriptionsPath(context, rawPath) === null) return;
+  const message =
+    "this path belongs to subscriptions, which the Durable Streams listener serves; send the request to its port (--ds-listen)";
+  throw new PicoError("bad_request", message, { what: "path" });
 }
 
 /** Allows reads under `/_sys`. Apart from `/_streams`, the other reserved paths belong to unsupported features. */

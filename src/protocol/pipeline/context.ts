@@ -7,6 +7,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Router } from "../../ownership/router.ts";
 import type { OwnershipGate } from "../../streams/ownership-gate.ts";
 import type { CommittedService, StreamService } from "../../streams/stream-service.ts";
+import type { SubscriptionService } from "../../subscriptions/subscription-service.ts";
 import type { TopicService } from "../../topics/topic-service.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { ForwardHeaders } from "../http/forward-headers.ts";
@@ -39,6 +40,7 @@ export interface ProtocolContext {
   readonly service: StreamService;
   readonly topics: TopicService;
   readonly groups: GroupService;
+  readonly subscriptions: SubscriptionService;
   /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;
   readonly router: Router;
@@ -56,6 +58,8 @@ export interface ProtocolContext {
   readonly forwardHeaders?: ForwardHeaders;
   /** Forwards requests to the owners of their streams. If null, clients are redirected instead. @default null */
   readonly forwarder?: RequestForwarder | null;
+  /** Forwards, in any routing mode, the requests whose token a client would drop when it is redirected. @default `forwarder` */
+  readonly tokenForwarder?: RequestForwarder;
   /** The idle timeout of a connection. Live reads are exempt. @default IDLE_SECONDS */
   readonly idleSeconds?: number;
   /** Notified of each response. @default none */

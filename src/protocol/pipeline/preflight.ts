@@ -3,6 +3,7 @@ import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { CONFIG_METHODS, isConfigPath } from "./config-path.ts";
 import { groupMethods, isGroupsPath } from "./groups-path.ts";
 import { isLayoutPath, LAYOUT_METHODS } from "./layout-path.ts";
+import { splitSubscriptionsPath, subscriptionMethods } from "./subscriptions-path.ts";
 
 const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
 /** `/` is not a stream, so it cannot be written to. */
@@ -15,6 +16,8 @@ const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9a-z-]+$/;
 
 export function allowedMethods({ rawPath }: Exchange): string {
   if (isGroupsPath(rawPath)) return groupMethods(rawPath);
+  const subscriptionsPath = splitSubscriptionsPath(rawPath);
+  if (subscriptionsPath !== null) return subscriptionMethods(subscriptionsPath);
   if (isLayoutPath(rawPath)) return LAYOUT_METHODS;
   return isConfigPath(rawPath) ? CONFIG_METHODS : STREAM_METHODS;
 }

@@ -1,4 +1,4 @@
-/** Carries messages about topic segments to other nodes, as `POST /_sys/peer` with the cluster secret. */
+/** Carries messages about topic segments and subscriptions to other nodes, as `POST /_sys/peer` with the cluster secret. */
 import type { IncomingMessage } from "node:http";
 import { decodeUtf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -48,8 +48,7 @@ export class PeerClient implements PeerTransport {
       if (!(error instanceof ConnectionLost)) throw error;
       // The other idle connections to a node that has restarted are dead too.
       if (request.isOnReusedConnection) this.#pool.closeIdle();
-      if (error.stage !== "sent")
-        throw unavailable(`node ${nodeId}, which owns a segment of the topic, cannot be reached (${error.message})`);
+      if (error.stage !== "sent") throw unavailable(`node ${nodeId} cannot be reached from this node (${error.message})`);
       throw responseLost(nodeId, error);
     } finally {
       signal.removeEventListener("abort", abort);
@@ -72,7 +71,7 @@ function readWhole(response: IncomingMessage): Promise<Uint8Array> {
 }
 
 function toError(nodeId: number, status: number, body: Uint8Array): PicoError {
-  const owner = `node ${nodeId}, which owns a segment of the topic,`;
+  const owner = `node ${nodeId}`;
   if (status === 413) return new PicoError("payload_too_large", `${owner} has a lower --max-request-size; send less at a time`);
   // A gateway may send its own 503 after it has delivered the message.
   if (status === 503 && decodeUtf8(body)?.startsWith('{"error":"unavailable"')) return unavailable(`${owner} cannot serve requests now`);
@@ -81,6 +80,6 @@ function toError(nodeId: number, status: number, body: Uint8Array): PicoError {
 }
 
 function responseLost(nodeId: number, cause: unknown): PicoError {
-  const message = `the response from node ${nodeId}, which owns a segment of the topic, was lost: the request may or may not have taken effect`;
+  const message = `the response from node ${nodeId} was lost: the request may or may not have taken effect`;
   return new PicoError("unknown_outcome", message, { nodeId }, cause);
 }

@@ -1,6 +1,7 @@
 /** `GET` and `POST /_sys/topics/{name}`, which show and change a topic's layout, and the route for messages from other nodes. */
 import { PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
+import { isSubscriptionMessage } from "../../subscriptions/peer-format.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
 import { bodyOf, NO_STORE } from "../http/response.ts";
 import { isLayoutPath, LAYOUT_PATH } from "../pipeline/layout-path.ts";
@@ -57,8 +58,10 @@ async function servePeer({ context }: TopicProtocol, exchange: Exchange): Promis
   const end = () => ended.abort();
   const signals = [exchange.request.signal, context.stopping];
   for (const signal of signals) signal.addEventListener("abort", end, { once: true });
+  if (context.stopping.aborted) end();
+  const service = isSubscriptionMessage(message) ? context.subscriptions : context.topics;
   try {
-    return new Response(bodyOf(await context.topics.servePeer(message, ended.signal)), { headers: { "cache-control": NO_STORE } });
+    return new Response(bodyOf(await service.servePeer(message, ended.signal)), { headers: { "cache-control": NO_STORE } });
   } finally {
     for (const signal of signals) signal.removeEventListener("abort", end);
   }

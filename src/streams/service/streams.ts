@@ -41,6 +41,7 @@ import { StreamReleaser } from "./release.ts";
 import { SegmentChanges } from "./segment-changes.ts";
 import { SessionChanges } from "./session-changes.ts";
 import { measureRecords, type RecordsSize, StreamStats } from "./stream-stats.ts";
+import { TailFeed } from "./tail-feed.ts";
 
 /** The interval between sweeps for idle sessions. */
 const SWEEP_MS = 10_000;
@@ -81,6 +82,7 @@ export interface SessionStats {
 export class Streams implements StreamService {
   readonly stats: StreamStats;
   readonly segments: SegmentChanges;
+  readonly tailFeed: TailFeed;
   readonly #isRetentionPaused: boolean;
   readonly #clock: Clock;
   readonly #log: Logger;
@@ -106,6 +108,7 @@ export class Streams implements StreamService {
     const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true, whenMirrored } = deps;
     this.stats = deps.stats ?? new StreamStats();
     this.#isRetentionPaused = deps.isRetentionPaused ?? false;
+    this.tailFeed = new TailFeed(clock);
     this.#clock = clock;
     this.#log = log;
     this.#metadata = metadata;
@@ -118,6 +121,7 @@ export class Streams implements StreamService {
       opening: ({ segment }) => (segment === undefined || segment.addedIndex === 0 ? null : (whenMirrored?.(segment.addedIndex) ?? null)),
       opened: (session) => this.#deadlines.opened(session),
       waitEnded: (session) => this.#waitEnded(session),
+      appended: (session) => this.tailFeed.note(session.streamId, session.log.durableOffset),
       dropped: (session) => this.#deadlines.dropped(session),
       expire: (session) => this.#expire(session),
     });
@@ -482,6 +486,7 @@ export class Streams implements StreamService {
     if (this.#isStopped) return;
     this.#sweepTimer = this.#clock.schedule(SWEEP_MS, () => {
       this.#table.sweep();
+      this.tailFeed.dropIdleReaders();
       this.#sweeps.succeeded();
       this.#scheduleSweep();
     });

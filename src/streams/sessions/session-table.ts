@@ -25,7 +25,7 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import type { MaybePromise } from "../stream-service.ts";
-import { StreamSession } from "./session.ts";
+import { type SessionEvents, StreamSession } from "./session.ts";
 
 /** A session is dropped after this long without requests, once its last entry is uploaded. */
 export const SESSION_IDLE_MS = 60_000;
@@ -38,13 +38,11 @@ const SESSION_PRODUCERS_MANY = 100;
 export const SESSION_IDLE_MS_MIN = 1000;
 
 /** Callbacks to the table's owner. */
-export interface SessionTableEvents {
+export interface SessionTableEvents extends SessionEvents {
   /** Called before a session is opened, which waits for the result. */
   opening(entry: StreamEntry): Promise<void> | null;
   /** A session was opened; it has no deadline yet. */
   opened(session: StreamSession): void;
-  /** A live read stopped waiting in the session. */
-  waitEnded(session: StreamSession): void;
   /** An idle session was dropped; the stream is still owned. */
   dropped(session: StreamSession): void;
   /**
@@ -255,7 +253,7 @@ export class SessionTable {
     const log = this.engine.openLog(entry.streamId, tailState);
     // A log that is still cached may have skipped ahead to the offset of a fork that has since been deleted.
     const tail = { ...tailState, nextOffset: Math.max(tailState.nextOffset, log.durableOffset) };
-    const session = new StreamSession(entry, log, new TailFold(tail), this.engine, this.gate, (ended) => this.events.waitEnded(ended));
+    const session = new StreamSession(entry, log, new TailFold(tail), this.engine, this.gate, this.events);
     session.lastUsedMs = this.clock.monotonicMs();
     this.#byName.set(entry.name, session);
     this.#byId.set(entry.streamId, session);

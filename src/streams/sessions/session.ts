@@ -32,6 +32,13 @@ interface DurabilityWait {
   readonly reject: (error: Error) => void;
 }
 
+export interface SessionEvents {
+  /** A live read stopped waiting in the session. */
+  waitEnded(session: StreamSession): void;
+  /** An append became durable. */
+  appended(session: StreamSession): void;
+}
+
 /** Estimates the JSON overhead of a page: about 60 bytes per record, less per header. Each has at least two bytes of framing. */
 const JSON_BYTES_PER_FRAMING_BYTE = 32;
 
@@ -65,8 +72,7 @@ export class StreamSession implements AppendState {
     private readonly engine: Engine,
     /** Holds back responses until ownership is verified. */
     private readonly gate: OwnershipGate,
-    /** Called each time a live read stops waiting. */
-    private readonly onWaitEnded: (session: StreamSession) => void,
+    private readonly events: SessionEvents,
   ) {
     this.mimeType = mimeOf(entry.settings.contentType);
     this.#isDurablyClosed = tail.isClosed || this.isSealed;
@@ -141,7 +147,7 @@ export class StreamSession implements AppendState {
 
   /** The reads that wait until the durable tail passes their offset, or the stream is closed. */
   get waiters(): WaiterList {
-    this.#waiters ??= new WaiterList(() => this.onWaitEnded(this));
+    this.#waiters ??= new WaiterList(() => this.events.waitEnded(this));
     return this.#waiters;
   }
 
@@ -243,6 +249,7 @@ export class StreamSession implements AppendState {
       if (result.isClosed) this.#isDurablyClosed = true;
       resolve(result);
       this.#wake();
+      this.events.appended(this);
     };
   }
 

@@ -4,10 +4,11 @@
  * Both directions carry the sender's position in the command log. If the two nodes disagree about a segment, the one that is behind
  * catches up. So when a part comes back as outdated, this node's view already shows why. A message is never passed on a second time.
  */
-import { type Clock, sleep, type Timer } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../ownership/router.ts";
+import { sendToPeer } from "../send-to-peer.ts";
 import type { PeerTransport } from "../topic-service.ts";
 import type { SegmentHandlers } from "./local-segments.ts";
 import {
@@ -21,10 +22,6 @@ import {
 } from "./messages.ts";
 import { decodePeerMessage, encodePeerMessage, type PeerReply, type PeerRequest } from "./peer-format.ts";
 
-/** How often the owner of a message in flight is checked. One that is fenced or silent may never reply. */
-const OWNER_CHECK_MS = 500;
-/** The longest wait for a reply. The owner's own time limits end a request sooner. */
-const REPLY_WAIT_MS = 45_000;
 /** How long a request follows segments that keep moving or being replaced. */
 const REROUTE_MS_MAX = 15_000;
 const REROUTE_PAUSE_MS_MAX = 200;
@@ -112,7 +109,7 @@ export class Dispatcher {
 
   async #call<Operation extends SegmentOperation>(route: RouteElsewhere, message: PeerRequest<Operation>): Promise<PartResults<Operation>> {
     const { metadata } = this.deps;
-    const { results, index } = decodePeerMessage<PeerReply<Operation>>(await this.#exchange(route, encodePeerMessage(message)));
+    const { results, index } = decodePeerMessage<PeerReply<Operation>>(await sendToPeer(this.deps, route, encodePeerMessage(message)));
     if (index <= metadata.view.appliedIndex || !results.some((result, at) => this.#isNews(message.request.parts[at], result)))
       return results;
     try {
@@ -130,18 +127,6 @@ export class Dispatcher {
     if (result.kind !== "done") return result.kind === "outdated";
     const isSealed = result.value !== null && "isSealed" in result.value && result.value.isSealed;
     return isSealed && part !== undefined && this.deps.metadata.view.streamById(part.streamId)?.segment?.seal === null;
-  }
-
-  #exchange(route: RouteElsewhere, message: Uint8Array): Promise<Uint8Array> {
-    const { clock, router, peers, stopping } = this.deps;
-    const abort = new AbortController();
-    const giveUpAtMs = clock.monotonicMs() + REPLY_WAIT_MS;
-    const check = (): void => {
-      if (stopping.aborted || router.isLost(route.node) || clock.monotonicMs() >= giveUpAtMs) abort.abort();
-      else timer = clock.schedule(OWNER_CHECK_MS, check);
-    };
-    let timer: Timer = clock.schedule(OWNER_CHECK_MS, check);
-    return peers.send(route, message, abort.signal).finally(() => timer.cancel());
   }
 
   /** Handles a message from another node. Rejects with `unavailable` if it does nothing. */

@@ -83,6 +83,7 @@ test("each background loop reports its last success", async () => {
     "scrub",
     "session_sweep",
     "snapshot",
+    "subscriptions",
     "topic_scaling",
     "topic_segments",
     "transfer_acquire",

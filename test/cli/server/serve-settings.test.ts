@@ -31,6 +31,7 @@ test("the defaults apply without flags and variables", () => {
     isMirrored: false,
     acceptsMissing: false,
     isRetentionPaused: false,
+    webhookTargets: [],
     routing: "redirect",
     dataDirectory: "/home/me/data",
     metadata: { kind: "sqlite-file", path: "/home/me/data/meta.db" },
@@ -167,6 +168,7 @@ test("an invalid address, URL, origin, host or cluster id is rejected, naming th
   const wrong: Readonly<Record<string, readonly string[]>> = {
     "--listen": ["", "4437", ":4437", "localhost", "localhost:", "localhost:65536", "::1:80", "[::1]", "http://localhost:1", "a b:1"],
     "--http-address": ["", "n1:4437", "ftp://n1", "http://n1/", "http://n1?x", "http://u:p@n1", "http://"],
+    "--webhook-allow": ["", "*", "https://example.com", "example.com:443", "10.0.0.0/33", "10.0.0"],
     "--cors-origin": ["", "example.com", "https://example.com/path", "null", "file:///a"],
     "--allowed-host": ["", "http://a", "a:80", "a/b"],
     "--cluster-id": ["", ".", "..", "a/b", "ä", "a".repeat(65)],

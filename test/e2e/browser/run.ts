@@ -8,16 +8,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readJunitCounts } from "../../../scripts/test-report.ts";
 import { CHROMIUM_PATH, closeWithoutChromium } from "../../support/chromium.ts";
+import { canIsolateNetwork, ISOLATE_NETWORK } from "../../support/network-namespace.ts";
 import { closeSuite } from "../../support/test-report.ts";
 
 const root = join(import.meta.dir, "../../..");
-const ISOLATE_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
 
 process.exit(await main());
 
 async function main(): Promise<number> {
   if (!existsSync(CHROMIUM_PATH)) return closeWithoutChromium();
-  const isIsolated = await succeeds([...ISOLATE_NETWORK, "true"]);
+  const isIsolated = canIsolateNetwork();
   console.log(isIsolated ? "the network is cut off" : "the network could not be cut off; requests are still checked individually");
   const directory = mkdtempSync(join(tmpdir(), "pico-browser-"));
   const reportPath = join(directory, "report.xml");
@@ -41,14 +41,5 @@ async function main(): Promise<number> {
     return closeSuite(passed, exitCode !== 0 && failed === 0 ? 1 : failed, skipped);
   } finally {
     rmSync(directory, { recursive: true, force: true });
-  }
-}
-
-async function succeeds(command: readonly string[]): Promise<boolean> {
-  try {
-    return (await Bun.spawn([...command], { stdio: ["ignore", "ignore", "ignore"] }).exited) === 0;
-  } catch {
-    // The program is not installed.
-    return false;
   }
 }

@@ -32,11 +32,16 @@ async function replace(cluster: PostgresCluster, load: ClusterLoad, nodeId: numb
 }
 
 /** Sends the request to an upgraded node, follows its redirects, and waits out any 503 that has another reason than the version. */
-async function expectRejected(cluster: PostgresCluster, request: HttpRequest, allowedStatus: number | null = null): Promise<void> {
+async function expectRejected(
+  cluster: PostgresCluster,
+  request: HttpRequest,
+  allowedStatus: number | null = null,
+  listener = "pico",
+): Promise<void> {
   const { method, path, headers = {}, body = null } = request;
   let [status, text] = [0, ""];
   await eventually(`${method} ${path} gets a final response`, async () => {
-    const response = await fetch(`http://127.0.0.1:${cluster.node(1).ports.pico}${path}`, { method, headers, body });
+    const response = await fetch(`http://127.0.0.1:${cluster.node(1).ports[listener]}${path}`, { method, headers, body });
     [status, text] = [response.status, await response.text()];
     return status !== 503 || OLDER_VERSION.test(text);
   });
@@ -56,6 +61,12 @@ async function expectFeaturesRejected(cluster: PostgresCluster, streams: readonl
     // An upgraded owner rejects this value. The release would ignore it and read from the start.
     for (const query of ["since=x", "last=x"]) await expectRejected(cluster, { method: "GET", path: `${name}?${query}` }, 400);
   }
+  const subscription = {
+    method: "PUT",
+    path: "/__ds/subscriptions/s",
+    body: '{"type": "pull-wake", "pattern": "*", "wake_stream": "w"}',
+  } as const;
+  await expectRejected(cluster, subscription, null, "durableStreams");
   expect((await cluster.node(1).send({ method: "HEAD", path: "/new" })).status).toBe(404);
 }
 

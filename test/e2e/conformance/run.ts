@@ -1,7 +1,10 @@
 /**
  * Runs the public Durable Streams conformance suite against a real server process, or against `CONFORMANCE_URL`.
- * The suite needs vitest on Node, so it runs as a child process and its JSON report is counted here. PicoMQ has no
- * subscriptions, so that option stays off and its 6 tests are skipped. All other tests must run and pass.
+ * The suite needs vitest on Node, so it runs as a child process and its JSON report is counted here. Every test must
+ * run and pass.
+ *
+ * One test gives a webhook a private address, which a faulty server might call. So everything runs in a network namespace that has
+ * only loopback. Where there can be none, that test is skipped.
  *
  *   bun test/e2e/conformance/run.ts [--minio | --postgres]
  *   bun test/e2e/conformance/run.ts --through redirect|proxy     against a node that owns none of the streams
@@ -15,12 +18,15 @@ import { join } from "node:path";
 import { isMinioThere, type MinioServer, startMinio } from "../../../scripts/minio.ts";
 import { isPostgresThere, type PostgresServer, startPostgres } from "../../../scripts/postgres.ts";
 import { closeWithoutMinio } from "../../support/minio-suite.ts";
+import { canIsolateNetwork, ISOLATE_NETWORK, isNetworkIsolated } from "../../support/network-namespace.ts";
 import { closeWithoutPostgres } from "../../support/postgres-suite.ts";
 import { routingToTest, startSplitCluster } from "../../support/split-cluster.ts";
 import { closeSuite } from "../../support/test-report.ts";
 import { type ServerProcess, startServer } from "../pico/server-process.ts";
 
-const TESTS_EXPECTED = 332;
+const PRIVATE_ADDRESS_TEST = "rejects unsafe webhook URLs";
+const isIsolated = isNetworkIsolated();
+const TESTS_EXPECTED = isIsolated ? 338 : 337;
 const root = join(import.meta.dir, "../../..");
 
 interface VitestReport {
@@ -42,6 +48,9 @@ const FLAGS = ["--long-poll-timeout-sec", "2"];
 process.exit(await main());
 
 async function main(): Promise<number> {
+  if (!isIsolated && process.env.CONFORMANCE_URL === undefined && canIsolateNetwork()) {
+    return Bun.spawn([...ISOLATE_NETWORK, ...process.argv], { stdio: ["ignore", "inherit", "inherit"] }).exited;
+  }
   const routing = routingToTest(process.argv);
   if (routing !== null) return runThrough(routing);
   const directory = mkdtempSync(join(tmpdir(), "pico-conformance-"));
@@ -89,14 +98,16 @@ async function runThrough(routing: "redirect" | "proxy"): Promise<number> {
 
 /** Uses a separate configuration, so that vitest does not pick up this project's test files. */
 async function runSuite(url: string, reportPath: string, isRedirecting = false): Promise<VitestReport> {
-  const suite = join(root, "node_modules/@durable-streams/server-conformance-tests/dist");
+  const suite = import.meta.dir;
   const configPath = `${reportPath}.vitest.mjs`;
   writeFileSync(
     configPath,
     `export default ${JSON.stringify({
       root: suite,
+      cacheDir: `${reportPath}.cache`,
       test: {
-        include: ["test-runner.js"],
+        include: ["suite.ts"],
+        ...(isIsolated ? {} : { testNamePattern: `^(?!.*${PRIVATE_ADDRESS_TEST})` }),
         exclude: [],
         testTimeout: 30_000,
         coverage: { enabled: false },

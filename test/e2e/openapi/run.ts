@@ -110,7 +110,10 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
     ).length;
   const durableStreams = ["/{name}", "/_streams/{name}", "/_sys/topics/{name}"];
   // A join waits for the group's earlier members to join again, which the fuzzer never does.
-  const excluded = [...durableStreams, "/pico/_groups/{group}/members"];
+  const joinPath = "/pico/_groups/{group}/members";
+  // The fuzzer would invent webhook URLs, which the server would resolve and call.
+  const subscriptions = Object.keys(document.paths).filter((path) => path.startsWith("/__ds/"));
+  const excluded = [...durableStreams, joinPath, ...subscriptions];
   return [
     {
       name: "admin listener",

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { GroupLog } from "../../src/groups/group-log.ts";
 import type { GroupRecord } from "../../src/groups/record-format.ts";
+import { StateLog } from "../../src/streams/state-log.ts";
 import { codeOf } from "../support/code-of.ts";
 import { gate } from "../support/gated-wal.ts";
 import { silentLog } from "../support/silent-log.ts";
@@ -16,7 +16,8 @@ test("a log that was opened while its predecessor had a write in flight stores n
   const { wal, gated } = gate();
   const node = await new TestNode({ wal }).start(1);
   await node.create(NAME);
-  const open = (apply: (record: GroupRecord) => void = () => {}) => GroupLog.open({ streams: node.streams, log: silentLog }, NAME, apply);
+  const open = (apply: (record: GroupRecord) => void = () => {}) =>
+    StateLog.open({ streams: node.streams, log: silentLog }, NAME, 1, apply);
   const previous = await open();
   gated().hold();
   previous.write(commitOf(10));

@@ -1,0 +1,325 @@
+/**
+ * Runs one subscription on the owner of its stream: wakes a worker when a linked stream has new records, and keeps the worker's lease.
+ *
+ * ```
+ *  idle ─▶ due ─▶ announced (pull-wake only) ─▶ leased ─▶ idle, when the worker is done or the lease expires
+ *           └── a failed attempt is repeated with the same wake
+ * ```
+ *
+ * The state in memory runs ahead of the stream. So nothing leaves the node until it is durable, and a runner whose write fails ends.
+ * Its successor starts from what is stored, and gives a lease its full length again.
+ */
+import { liveEntry } from "../groups/units.ts";
+import { assert } from "../lib/assert.ts";
+import type { Clock, Timer } from "../lib/clock.ts";
+import { isPicoError, PicoError } from "../lib/errors.ts";
+import { SUBSCRIPTION_EXPLICIT_STREAMS_MAX } from "../lib/limits.ts";
+import { type Random, randomHex } from "../lib/random.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import type { View } from "../metadata/state/view.ts";
+import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
+import type { TopicService } from "../topics/topic-service.ts";
+import type { SubscriptionKeys } from "./keys.ts";
+import { Links, type StreamLink } from "./links.ts";
+import type { Notifier, NotifyResult } from "./notifier.ts";
+import {
+  type StoredCursor,
+  type StoredWake,
+  SUBSCRIPTION_RECORD_VERSION,
+  type SubscriptionRecord,
+  snapshotRecords,
+  type WakeState,
+} from "./record-format.ts";
+import { Selection } from "./selection.ts";
+import {
+  type Ack,
+  type Offer,
+  rejection,
+  type SubscriptionConfig,
+  type SubscriptionDescription,
+  type WakeClaim,
+} from "./subscription-service.ts";
+import { TailLookup } from "./tail-lookup.ts";
+
+const RETRY_MS_MIN = 1000;
+const RETRY_MS_MAX = 60_000;
+const RETRY_JITTER = 0.2;
+/** A handler may finish its wake by callback before it responds. Its request stays open this long, so that it is not cancelled. */
+const FINISHED_ATTEMPT_GRACE_MS = 5000;
+
+export const INITIAL_STATE: WakeState = { generation: 0, wake: null, failure: null };
+
+export interface RunnerDeps extends StateLogDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly view: View;
+  readonly topics: Pick<TopicService, "tailsOf">;
+  readonly keys: SubscriptionKeys;
+  readonly notifier: Pick<Notifier, "notify">;
+  readonly onEnded: (runner: Runner) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+export class Runner {
+  readonly links: Links;
+  readonly lookup: TailLookup;
+  #state = INITIAL_STATE;
+  #baseUrl: string | null = null;
+  /** The attempt to deliver the current wake, while it lasts. */
+  #attempt: AbortController | null = null;
+  #leaseTimer: Timer | null = null;
+  #retryTimer: Timer | null = null;
+  #isEnded = false;
+
+  private constructor(
+    private readonly deps: RunnerDeps,
+    readonly log: StateLog<SubscriptionRecord>,
+    readonly config: SubscriptionConfig,
+  ) {
+    const { view, clock } = deps;
+    this.links = new Links(view, new Selection(config));
+    this.lookup = new TailLookup({
+      ...deps,
+      findAll: () => this.links.selection.findStreamIds(view, clock),
+      exists: (streamId) => liveEntry(view, streamId) !== null,
+      onTails: (tails) => this.noteTails(tails),
+    });
+  }
+
+  static async load(deps: RunnerDeps, streamName: string): Promise<Runner> {
+    const records: SubscriptionRecord[] = [];
+    const log = await StateLog.open<SubscriptionRecord>(deps, streamName, SUBSCRIPTION_RECORD_VERSION, (record) => records.push(record));
+    const config = records[0]?.config;
+    if (config === undefined) throw new PicoError("corrupt", `${streamName} does not begin with a configuration`, { where: streamName });
+    const runner = new Runner(deps, log, config);
+    for (const record of records) runner.#apply(record);
+    return runner;
+  }
+
+  /** Call it once new tails are passed to this runner. */
+  start(): void {
+    const { wake, failure } = this.#state;
+    if (wake?.phase === "leased") this.#renewLease();
+    // The wall clock may have stepped, or be another node's.
+    if (failure !== null) this.#pause(Math.min(failure.retryAtMs - this.deps.clock.nowMs(), RETRY_MS_MAX * (1 + RETRY_JITTER)));
+    this.lookup.request("all");
+  }
+
+  end(): void {
+    if (this.#isEnded) return;
+    this.#isEnded = true;
+    this.#leaseTimer?.cancel();
+    this.#retryTimer?.cancel();
+    this.#attempt?.abort();
+    this.#attempt = null;
+    this.lookup.stop();
+    this.deps.onEnded(this);
+  }
+
+  get isFailing(): boolean {
+    return this.#state.failure !== null;
+  }
+
+  noteTails(tails: Iterable<readonly [streamId: number, tail: number]>): void {
+    for (const [streamId, tail] of tails) this.links.noteTail(streamId, tail);
+    this.#advance();
+  }
+
+  /** Also stores `baseUrl`, if it is given. */
+  describe(baseUrl = this.#baseUrl): Promise<SubscriptionDescription> {
+    return this.#respond(() => {
+      if (baseUrl !== this.#baseUrl) this.#write({ baseUrl });
+      const createdAtMs = this.deps.view.streamById(this.log.streamId)?.createdAtMs ?? 0;
+      return { config: this.config, createdAtMs, failure: this.#state.failure, links: this.links.listAll() };
+    });
+  }
+
+  /** `tails` has the cursors of each name, which are used unless the name is linked already. */
+  link(tails: ReadonlyMap<string, readonly StoredCursor[]>): Promise<void> {
+    const { selection } = this.links;
+    return this.#respond(() => {
+      const linked = [...tails.keys()].filter((name) => !selection.explicit.has(name));
+      checkExplicitCount(selection.explicit.size + linked.length);
+      if (linked.length > 0)
+        this.#write({ linked, cursors: linked.flatMap((name) => (selection.includes(name) ? [] : (tails.get(name) ?? []))) });
+    });
+  }
+
+  unlink(name: string): Promise<void> {
+    return this.#respond(() => {
+      if (this.links.selection.explicit.has(name)) this.#write({ unlinked: [name] });
+    });
+  }
+
+  get isLeased(): boolean {
+    return this.#state.wake?.phase === "leased";
+  }
+
+  claim(worker: string): Promise<Offer> {
+    return this.#respond(() => {
+      const { wake, generation } = this.#state;
+      if (wake?.phase === "leased") {
+        const message = `worker ${JSON.stringify(wake.holder)} holds the lease`;
+        throw rejection("ALREADY_CLAIMED", message, { holder: wake.holder, generation });
+      }
+      if (!this.links.hasWork) {
+        // The worker has used up the wake's event, so later records need a new one.
+        if (wake !== null) this.#finishWake([]);
+        throw rejection("NO_PENDING_WORK", "no linked stream has new records");
+      }
+      const offer = this.#offer("leased", worker);
+      this.#cancelPause();
+      this.#renewLease();
+      return offer;
+    });
+  }
+
+  /** `tokenWakeId` is the wake that the claim's token was issued for. */
+  acknowledge(claim: WakeClaim, tokenWakeId: string, acks: readonly Ack[], isDone: boolean): Promise<boolean> {
+    return this.#respond(() => {
+      const { wake, generation } = this.#state;
+      if (wake === null || wake.id !== tokenWakeId || wake.id !== claim.wakeId || generation !== claim.generation) {
+        throw rejection("FENCED", `wake ${claim.wakeId} of generation ${claim.generation} is not in progress, so no ack was stored`);
+      }
+      const cursors = this.links.resolveAcks(acks);
+      if (isDone) return this.#finishWake(cursors);
+      if (cursors.length > 0) this.#write({ cursors });
+      // A callback shows that the webhook arrived, whatever becomes of its response.
+      if (wake.phase !== "leased") this.#setPhase(wake, "leased");
+      this.#renewLease();
+      return false;
+    });
+  }
+
+  async #respond<T>(request: () => T): Promise<T> {
+    if (this.#isEnded) throw changed(this.log.name);
+    return this.log.confirm(request, () => this.end());
+  }
+
+  #apply(record: SubscriptionRecord): void {
+    this.#state = record.state ?? this.#state;
+    if (record.baseUrl !== undefined) this.#baseUrl = record.baseUrl;
+    this.links.apply(record);
+  }
+
+  #write(record: SubscriptionRecord): void {
+    const { log, links, config } = this;
+    this.#apply(record);
+    log.write(record);
+    if (log.isSnapshotDue) {
+      const linked = [...links.selection.explicit];
+      log.writeSnapshot(snapshotRecords({ config, baseUrl: this.#baseUrl, state: this.#state, linked, cursors: links.prune() }));
+    }
+    log.whenDurable().catch(() => this.end());
+  }
+
+  /** Starts the next attempt, if one is due. */
+  #advance(): void {
+    const { wake, failure } = this.#state;
+    if (this.#isEnded || this.#attempt !== null || (wake !== null && wake.phase !== "due")) return;
+    if (this.links.hasWork) {
+      if (this.#retryTimer === null) this.#deliver().catch(this.deps.onFatal);
+    } else if ((wake !== null || failure !== null) && this.lookup.isComplete) this.#finishWake([]);
+  }
+
+  /** Stores the current wake, or a new one, in the given phase, and returns what a worker needs for it. */
+  #offer(phase: StoredWake["phase"], holder: string | null): Offer & { readonly links: readonly StreamLink[] } {
+    const { keys, random } = this.deps;
+    const { wake, failure } = this.#state;
+    const generation = this.#state.generation + (wake === null ? 1 : 0);
+    const wakeId = wake?.id ?? `w_${randomHex(random, 12)}`;
+    const token = keys.issueToken(this.log.streamId, wakeId);
+    const links = this.links.listForWake();
+    const state = { generation, wake: { id: wakeId, phase, holder }, failure: phase === "due" ? failure : null };
+    this.#write({ state, cursors: this.links.missingCursors(links) });
+    return { config: this.config, wakeId, generation, token, links };
+  }
+
+  async #deliver(): Promise<void> {
+    const attempt = new AbortController();
+    this.#attempt = attempt;
+    let links: readonly StreamLink[] = [];
+    let result: NotifyResult;
+    try {
+      const offer = await this.#respond(() => this.#offer("due", null));
+      if (this.#attempt !== attempt) return;
+      links = offer.links;
+      if (this.config.delivery.type === "webhook") this.#renewLease();
+      result = await this.deps.notifier.notify(offer, this.#baseUrl, attempt.signal);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      result = { kind: "failed", problem: error.message };
+    }
+    if (this.#attempt !== attempt) return;
+    this.#attempt = null;
+    const { wake } = this.#state;
+    if (result.kind === "done") this.#finishWake(this.links.cursorsAtTails(links));
+    else if (wake?.phase === "leased") return;
+    else if (result.kind === "failed") this.#fail(result.problem, wake);
+    else {
+      assert(wake !== null, "a wake lasts as long as its attempt");
+      this.#setPhase(wake, this.config.delivery.type === "webhook" ? "leased" : "announced");
+    }
+  }
+
+  #setPhase(wake: StoredWake, phase: "announced" | "leased"): void {
+    this.#cancelPause();
+    this.#write({ state: { ...this.#state, wake: { ...wake, phase }, failure: null } });
+  }
+
+  /** Returns whether another wake follows. */
+  #finishWake(cursors: readonly StoredCursor[]): boolean {
+    const attempt = this.#attempt;
+    if (attempt !== null) this.deps.clock.schedule(FINISHED_ATTEMPT_GRACE_MS, () => attempt.abort());
+    this.#attempt = null;
+    this.#leaseTimer?.cancel();
+    this.#cancelPause();
+    this.#write({ state: { ...this.#state, wake: null, failure: null }, cursors });
+    const { hasWork } = this.links;
+    this.#advance();
+    return hasWork;
+  }
+
+  /** `wake` is the one to attempt again, or null for a new one. */
+  #fail(message: string, wake: StoredWake | null): void {
+    const { clock, random, log } = this.deps;
+    const count = (this.#state.failure?.count ?? 0) + 1;
+    const jitter = 1 + RETRY_JITTER * (2 * random.fraction() - 1);
+    const delayMs = Math.round(Math.min(RETRY_MS_MIN * 2 ** (count - 1), RETRY_MS_MAX) * jitter);
+    if (count === 1) log.warn("failed to deliver a wake; retrying", { subscription: this.config.id, reason: message });
+    this.#leaseTimer?.cancel();
+    this.#write({ state: { ...this.#state, wake, failure: { count, message, retryAtMs: clock.nowMs() + delayMs } } });
+    this.#pause(delayMs);
+  }
+
+  #pause(delayMs: number): void {
+    this.#retryTimer?.cancel();
+    this.#retryTimer = this.deps.clock.schedule(Math.max(1, delayMs), () => {
+      this.#retryTimer = null;
+      this.#advance();
+    });
+  }
+
+  #cancelPause(): void {
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
+  }
+
+  #renewLease(): void {
+    const { leaseTtlMs } = this.config;
+    this.#leaseTimer?.cancel();
+    this.#leaseTimer = this.deps.clock.schedule(leaseTtlMs, () => {
+      this.#attempt?.abort();
+      this.#attempt = null;
+      if (this.isLeased) this.#finishWake([]);
+      else this.#fail(`the webhook neither responded nor called back within lease_ttl_ms (${leaseTtlMs})`, null);
+    });
+  }
+}
+
+export function checkExplicitCount(count: number): void {
+  const limit = SUBSCRIPTION_EXPLICIT_STREAMS_MAX;
+  if (count <= limit) return;
+  throw new PicoError("capacity_exceeded", `the subscription would name ${count} streams, the limit is ${limit}; use a pattern`, { limit });
+}

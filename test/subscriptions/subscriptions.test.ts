@@ -1,0 +1,145 @@
+/** The timing of wakes, leases and retries, and what survives a restart, on a manual clock. */
+import { afterEach, expect, test } from "bun:test";
+import { subscriptionStreamName, type WebhookResponse } from "../../src/subscriptions/subscription-service.ts";
+import { ManualClock, settled } from "../support/manual-clock.ts";
+import { memoryBackends, startMemoryCore } from "../support/memory-core.ts";
+import { pendingOf, type Wake } from "../support/subscription-requests.ts";
+
+const NAME = { root: "", id: "s" };
+const LEASE_MS = 5000;
+const DONE = { status: 200, body: Buffer.from('{"done": true}') };
+const ACCEPTED = { status: 202, body: Buffer.from("") };
+const DOWN = { status: 503, body: Buffer.from("") };
+
+let abandon = () => {};
+afterEach(() => abandon());
+
+async function setUp(response: WebhookResponse | "never") {
+  const clock = new ManualClock();
+  const calls: { wake: Wake; atMs: number; signal: AbortSignal }[] = [];
+  const webhooks = {
+    findProblem: async () => null,
+    post({ body }: { body: Uint8Array }, signal: AbortSignal) {
+      calls.push({ wake: JSON.parse(Buffer.from(body).toString()), atMs: clock.monotonicMs(), signal });
+      return stage.response === "never" ? new Promise<never>(() => {}) : Promise.resolve(stage.response);
+    },
+  };
+  const deps = { ...memoryBackends(clock), webhooks, secret: () => "secret" };
+  const stage = {
+    clock,
+    calls,
+    response,
+    core: await startMemoryCore(clock, deps),
+    async create(name: string) {
+      const records = [{ key: null, headers: [], body: Buffer.from("1") }];
+      await settled(
+        stage.core.streams.create({
+          name,
+          records,
+          contentType: "text/plain",
+          ttlSeconds: null,
+          expiresAtMs: null,
+          isClosed: false,
+          fork: null,
+        }),
+      );
+    },
+    async restart() {
+      await settled(stage.core.stop());
+      stage.core = await startMemoryCore(clock, deps);
+    },
+    callBack({ wake_id: wakeId, generation, callback_token: token = "" }: Wake, isDone = false) {
+      return settled(stage.core.subscriptions.acknowledge(NAME, { wakeId, generation, token }, [], isDone));
+    },
+    describe: () => settled(stage.core.subscriptions.describe(NAME)),
+  };
+  abandon = () => stage.core.abandon();
+  const delivery = { type: "webhook", url: "https://worker.example" } as const;
+  await settled(
+    stage.core.subscriptions.create({ ...NAME, delivery, pattern: "*", streams: [], leaseTtlMs: LEASE_MS, description: null }, null),
+  );
+  await stage.create("/a");
+  await clock.advance(100);
+  expect(calls).toHaveLength(1);
+  return stage;
+}
+
+test("retries back off from 1 s to 60 s, and keep their schedule and their wake across a restart", async () => {
+  const stage = await setUp(DOWN);
+  await stage.clock.advance(20_000);
+  await stage.restart();
+  await stage.clock.advance(240_000);
+  const { calls } = stage;
+  for (const [index, seconds] of [1, 2, 4, 8, 16, 32, 60, 60].entries()) {
+    expect((calls[index + 1].atMs - calls[index].atMs) / 1000).toBeWithin(0.8 * seconds - 0.01, 1.2 * seconds + 0.01);
+  }
+  expect(new Set(calls.map(({ wake }) => wake.wake_id)).size).toBe(1);
+  stage.response = DONE;
+  await stage.clock.advance(72_000);
+  expect(await stage.describe()).toMatchObject({ failure: null, links: [{ position: 1 }] });
+});
+
+test("a lease lasts while the worker calls back, also across a restart, and its end starts a new wake", async () => {
+  const stage = await setUp(ACCEPTED);
+  const { wake } = stage.calls[0];
+  for (let round = 0; round < 4; round++) {
+    if (round === 2) await stage.restart();
+    await stage.clock.advance(LEASE_MS - 500);
+    await stage.callBack(wake);
+  }
+  expect(stage.calls).toHaveLength(1);
+  await stage.clock.advance(LEASE_MS);
+  expect(stage.calls.map((call) => call.wake.generation)).toEqual([1, 2]);
+  await expect(stage.callBack(wake)).rejects.toMatchObject({ details: { subscriptionCode: "FENCED" } });
+});
+
+test("a webhook that does not respond is cancelled when the lease ends, and retried after a pause", async () => {
+  const stage = await setUp("never");
+  await stage.clock.advance(LEASE_MS);
+  expect(stage.calls.map(({ signal }) => signal.aborted)).toEqual([true]);
+  expect((await stage.describe()).failure?.message).toContain("within lease_ttl_ms");
+  await stage.clock.advance(1200);
+  expect(stage.calls).toHaveLength(2);
+});
+
+test("a handler may finish its wake before it responds", async () => {
+  const stage = await setUp("never");
+  expect(await stage.callBack(stage.calls[0].wake, true)).toBe(true);
+  await stage.clock.advance(1000);
+  expect(stage.calls.map(({ signal }) => signal.aborted)).toEqual([false, false]);
+});
+
+test("a failure is cleared when its records are deleted", async () => {
+  const stage = await setUp(DOWN);
+  await settled(stage.core.streams.delete("/a"));
+  await stage.clock.advance(5000);
+  expect([stage.calls.length, (await stage.describe()).failure]).toEqual([1, null]);
+});
+
+test("a wake lists at most 1,000 streams, and each stream is delivered once across snapshots and a restart", async () => {
+  const stage = await setUp(ACCEPTED);
+  const names = Array.from({ length: 1100 }, (_, index) => `/s${index}`);
+  await Promise.all(names.map(stage.create));
+  stage.response = DONE;
+  await stage.clock.advance(LEASE_MS);
+  expect(stage.calls.slice(1).map(({ wake }) => wake.streams.length)).toEqual([1000, 101]);
+  // Long names make the log grow quickly.
+  const linked = Array.from({ length: 400 }, (_, index) => `/x/${index}`.padEnd(900, "x"));
+  await settled(stage.core.subscriptions.addStreams(NAME, linked));
+  await stage.clock.advance(1000);
+  expect(stage.core.metadata.view.streamByName(subscriptionStreamName(NAME))?.startOffset).toBeGreaterThan(0);
+  await stage.restart();
+  await stage.create(linked[0]);
+  await stage.clock.advance(2000);
+  expect(stage.calls.slice(3).map(({ wake }) => pendingOf(wake))).toEqual([[`${linked[0].slice(1)} 0-1`]]);
+});
+
+test("an idle subscription keeps no stream open", async () => {
+  const stage = await setUp(DONE);
+  await settled(stage.core.engine.uploadNow());
+  await stage.clock.advance(90_000);
+  expect(stage.core.streams.sessionCount).toBe(0);
+  await stage.create("/b");
+  await stage.clock.advance(100);
+  expect(stage.calls.map(({ wake }) => pendingOf(wake))).toEqual([["a 0-1"], ["b 0-1"]]);
+});
