@@ -39,6 +39,7 @@ const FOLDER_ORDER: readonly string[] = [
   "engine",
   "engine/recovery",
   "mirror",
+  "files",
   "streams",
   "streams/sessions",
   "streams/retention",
