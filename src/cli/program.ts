@@ -10,6 +10,7 @@ import { ADMIN_GROUP } from "./admin/admin.ts";
 import { APPEND_COMMAND } from "./append/append.ts";
 import { completionCommand } from "./completion/completion.ts";
 import { GLOBAL_FLAGS } from "./connection/client-flags.ts";
+import { EXPORT_COMMAND } from "./export/export.ts";
 import type { CommandDefinition } from "./framework/command-definition.ts";
 import type { CommandGroup } from "./framework/command-group.ts";
 import { type FlagDefinition, toOption, variablesOf } from "./framework/flag-definition.ts";
@@ -18,6 +19,7 @@ import { formatError } from "./framework/format-error.ts";
 import { OutputClosed, type ProgramProcess } from "./framework/program-process.ts";
 import { hasColors, paint } from "./framework/terminal-colors.ts";
 import { GROUP_COMMANDS } from "./group/group.ts";
+import { IMPORT_COMMAND } from "./import/import.ts";
 import { BACKUP_COMMAND } from "./server/backup.ts";
 import { DOCTOR_COMMAND } from "./server/doctor.ts";
 import { RESTORE_COMMAND } from "./server/restore.ts";
@@ -48,6 +50,8 @@ const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   CLOSE_COMMAND,
   DELETE_COMMAND,
   TRIM_COMMAND,
+  EXPORT_COMMAND,
+  IMPORT_COMMAND,
   TOPIC_GROUP,
   GROUP_COMMANDS,
   ADMIN_GROUP,

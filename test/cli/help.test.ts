@@ -6,7 +6,8 @@ import { join } from "node:path";
 import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
-const COMMANDS = "serve create head append read tail ls close delete trim topic group admin backup restore doctor completion".split(" ");
+const COMMANDS =
+  "serve create head append read tail ls close delete trim export import topic group admin backup restore doctor completion".split(" ");
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set"];
 const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc".split(" ");
@@ -125,6 +126,8 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico ls --endp", ["--endpoint"]],
   ["pico read --delimiter n", ["newline", "nul", "none"]],
   ["pico append --key", ["--key", "--key-field"]],
+  ["pico export /s --format ", ["parquet", "jsonl"]],
+  ["pico import /s --key", ["--key-column"]],
   ["pico topic ", [...TOPIC_COMMANDS, "help"]],
   ["pico group ", [...GROUP_COMMANDS, "help"]],
   ["pico topic set --ret", ["--retention", "--retention-bytes"]],

@@ -33,7 +33,9 @@ function valueCase(path: string, { names, takes, words }: CompletionFlag): strin
   return [`    ${pattern}) COMPREPLY=($(compgen ${found} -- "$word")); return ;;`];
 }
 
-function wordCase(path: string, { flags, words }: CompletionCommand): string {
+function wordCase(path: string, { flags, words, takesFiles }: CompletionCommand): string {
   const names = flags.flatMap((flag) => flag.names).join(" ");
-  return `    "${path}") if [[ $word == -* ]]; then COMPREPLY=($(compgen -W "${names}" -- "$word")); else COMPREPLY=($(compgen -W "${words.join(" ")}" -- "$word")); fi ;;`;
+  // With no candidates, the default option makes Readline complete file names. bash 3 has no compopt.
+  const operand = takesFiles ? "compopt -o default 2>/dev/null" : `COMPREPLY=($(compgen -W "${words.join(" ")}" -- "$word"))`;
+  return `    "${path}") if [[ $word == -* ]]; then COMPREPLY=($(compgen -W "${names}" -- "$word")); else ${operand}; fi ;;`;
 }

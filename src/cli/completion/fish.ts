@@ -21,9 +21,10 @@ ${all.flatMap(([path, command]) => linesOf(program.name, path, command)).join("\
 `;
 }
 
-function linesOf(program: string, path: string, { flags, words, commands }: CompletionCommand): string[] {
+function linesOf(program: string, path: string, { flags, words, takesFiles, commands }: CompletionCommand): string[] {
   const start = `complete -c ${program} -n ${quote(`__pico_at "${path}"`)}`;
   return [
+    ...(takesFiles ? [`${start} -F`] : []),
     ...words.map((word) => `${start} -a ${word} -d ${quote(commands.find(({ name }) => name === word)?.summary ?? "")}`),
     ...flags.map((flag) => `${start} ${namesOf(flag)}${valuePart(flag)} -d ${quote(flag.help)}`),
   ];

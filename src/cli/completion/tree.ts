@@ -7,6 +7,8 @@ export interface CompletionCommand {
   readonly flags: readonly CompletionFlag[];
   /** The words that can follow: its subcommands, or the choices of its operand. */
   readonly words: readonly string[];
+  /** Whether the command has a `FILE` operand. */
+  readonly takesFiles: boolean;
   readonly commands: readonly CompletionCommand[];
 }
 
@@ -34,7 +36,8 @@ function readCommand(command: Command, inherited: readonly CompletionFlag[]): Co
   const words =
     visible.length > 0 ? visible.map((one) => one.name()) : command.registeredArguments.flatMap(({ argChoices }) => argChoices ?? []);
   const commands = visible.map((one) => (one.name() === "help" ? { ...readCommand(one, []), words } : readCommand(one, shared)));
-  return { name: command.name(), summary: command.summary() || command.description(), flags, words, commands };
+  const takesFiles = command.registeredArguments.some((operand) => operand.name() === "FILE");
+  return { name: command.name(), summary: command.summary() || command.description(), flags, words, takesFiles, commands };
 }
 
 /** Returns every command with its full path, such as `pico admin nodes`, starting with the root. */

@@ -32,12 +32,12 @@ function valueCase(path: string, { names, takes, words }: CompletionFlag): strin
   return [`    (${pattern}) ${found}; return ;;`];
 }
 
-function wordCase(path: string, { flags, words, commands }: CompletionCommand): string {
+function wordCase(path: string, { flags, words, takesFiles, commands }: CompletionCommand): string {
   const flagItems = flags.flatMap(({ names, help }) => names.map((name) => item(name, help)));
   const wordItems = words.map((word) => item(word, commands.find(({ name }) => name === word)?.summary ?? ""));
   return `    ("${path}")
       if [[ $PREFIX == -* ]]; then found=(${flagItems.join(" ")}); _describe -o flag found
-      else found=(${wordItems.join(" ")}); _describe word found; fi ;;`;
+      else ${takesFiles ? "_files" : `found=(${wordItems.join(" ")}); _describe word found`}; fi ;;`;
 }
 
 function item(name: string, help: string): string {

@@ -137,6 +137,19 @@ test("a node serves the metrics and the activity report that the sources define"
   expect((await node.stop("SIGTERM")).exitCode).toBe(0);
 });
 
+test("the executable contains the CSV and Parquet libraries, which it loads on demand", async () => {
+  using directory = temporaryDirectory();
+  const node = await serve(["--data-dir", join(directory.path, "data")]);
+  writeFileSync(join(directory.path, "rows.csv"), "id;name\n1;Ada\n");
+  const results = [];
+  for (const line of ["create /a", "create /b", "import /a rows.csv", "export /a", "import /b a", "read /b --raw"]) {
+    results.push(await run(line.split(" "), directory.path, { PICO_ENDPOINT: node.pico ?? "" }));
+  }
+  expect((await node.stop("SIGTERM")).exitCode).toBe(0);
+  expect(results.filter(({ exitCode }) => exitCode !== 0)).toEqual([]);
+  expect(results.at(-1)?.output).toBe('{"id":"1","name":"Ada"}\n');
+});
+
 test("a second process on the same data directory exits with 1 and a one-line error", async () => {
   using directory = temporaryDirectory();
   const args = ["--data-dir", join(directory.path, "data")];

@@ -1,0 +1,94 @@
+/** `pico export`: writes a range of a stream or topic as Parquet or JSON Lines files. */
+import { join, resolve } from "node:path";
+import { FILE_BYTES_TARGET, FILE_FORMATS } from "../../files/encoder.ts";
+import { loadEncoder } from "../../files/load-encoder.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
+import { openPicoTopic, openStream } from "../connection/open-stream.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
+import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { unsupported } from "../framework/format-error.ts";
+import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
+import { ProgressLine } from "../framework/progress-line.ts";
+import { toPlainLine } from "../framework/terminal-text.ts";
+import { RANGE_FLAGS, readRange, streamPages, topicPages } from "./record-range.ts";
+import { SegmentFiles } from "./segment-files.ts";
+import { StagedFiles } from "./staged-files.ts";
+
+export const EXPORT_COMMAND: CommandDefinition = {
+  name: "export",
+  summary: "write a stream or topic as Parquet or JSON Lines files",
+  description: [
+    "Writes the records to DIR/STREAM/date=DAY/, where DuckDB, pandas, Spark or jq can read them, and prints the path of each file. " +
+      "A file holds one segment's records of one day in UTC, up to about 128 MiB. pico import reads the files back.",
+    "The files appear only when all of them are complete. If one already exists, the command fails and changes nothing.",
+    'The summary on stderr ends with "next=..." or "position=...", the value for --from or --position that continues the export.',
+  ],
+  operands: [STREAM_OPERAND],
+  flags: [
+    {
+      ...defineCallFlag("--output", "DIR", "directory in which the stream's directory is created", "the current directory"),
+      short: "-o",
+    },
+    defineCallFlag("--format", FILE_FORMATS.join("|"), "format of the files", "parquet"),
+    ...RANGE_FLAGS,
+    RETRY_FLAG,
+  ],
+  isClient: true,
+  examples: [
+    { line: "pico export /orders --output lake", description: "write all records as Parquet files under lake/orders" },
+    { line: "pico export /orders --format jsonl --since 2h --until 1h", description: "write one hour as JSON Lines" },
+    { line: "pico export /orders --partition 3 --from 100 --before 200", description: "write 100 records of one partition" },
+  ],
+  run: exportRecords,
+};
+
+async function exportRecords({ operands: [name = ""], values, self }: CommandCall): Promise<number> {
+  const settings = readClientSettings(values);
+  const format = values.choice("--format", FILE_FORMATS) ?? "parquet";
+  const output = values.text("--output")?.text ?? ".";
+  const range = readRange(values, self.clock.nowMs());
+  if (settings.protocol === "ds") throw unsupported("export: Durable Streams carries no timestamps, keys or headers; use --protocol pico");
+  const progress = new ProgressLine(self);
+  const notice = new OutageNotice(self, readRetryMs(values), progress);
+  const topic = openPicoTopic(settings, name, notice);
+  const state = await topic.head();
+  const { id: streamId } = await topic.describe({ activeOnly: true });
+  const pages =
+    state.kind === "stream" || range.part !== null
+      ? streamPages(openStream(settings, name, notice, range.part), topic.name, range)
+      : topicPages(topic, state, range);
+
+  await using staged = new StagedFiles(resolve(self.workingDirectory, output), self.random);
+  const options = { streamName: topic.name, streamId, contentType: state.contentType, format, fileBytesTarget: FILE_BYTES_TARGET };
+  const files = new SegmentFiles(options, staged, await loadEncoder(format));
+  // A first signal lets the current page arrive, so that the unfinished files can be removed.
+  let isInterrupted = false;
+  self.onStopSignal(() => {
+    if (isInterrupted) self.exitImmediately(EXIT_CODE_INTERRUPTED);
+    isInterrupted = true;
+  });
+  let continuation: string | null = null;
+  try {
+    for await (const page of pages) {
+      if (isInterrupted) break;
+      await files.add(page.records);
+      continuation = page.continuation;
+      progress.show(() => `${formatCount(files.recordCount, "record")} read, ${formatBytes(files.sizeBytes)} written`);
+    }
+  } finally {
+    progress.clear();
+  }
+  if (isInterrupted) {
+    self.errors.write("pico: interrupted; nothing was exported\n");
+    return EXIT_CODE_INTERRUPTED;
+  }
+  await files.finish();
+  await staged.publish();
+  await self.output.write(utf8Encoder.encode(files.paths.map((path) => `${join(output, path)}\n`).join("")));
+  const summary = `records=${files.recordCount} files=${files.paths.length}`;
+  self.errors.write(`${summary}${continuation === null ? "" : ` ${toPlainLine(continuation)}`}\n`);
+  return 0;
+}

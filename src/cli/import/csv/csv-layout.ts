@@ -1,0 +1,88 @@
+/** Finds the delimiter and the header of a CSV file in its first lines. Pure. */
+import { utf8Decoder } from "../../../lib/bytes.ts";
+import { InvalidFile } from "../input/invalid-file.ts";
+import type { ReadOptions } from "../input/reader.ts";
+import { type CsvDialect, type CsvRow, csvRows } from "./csv-rows.ts";
+
+/** In order of preference. A comma is last because it is the most likely to occur inside cells, as in `1,5;2,5`. */
+const DELIMITERS = ["\t", ";", "|", ","];
+/** Excel reads the delimiter from such a first line. */
+const DELIMITER_LINE = /^"?sep=(.)"?\s*$/i;
+/** A title and the notes below it have at most this many lines. */
+const TITLE_LINES_MAX = 20;
+
+export interface CsvLayout extends CsvDialect {
+  /** The line of the header, or of the first row if there is no header. */
+  readonly firstLine: number;
+  /** The number of cells that most rows have. */
+  readonly width: number;
+  /** The lines above the header that are not blank. */
+  readonly titleLines: readonly number[];
+}
+
+interface Candidate extends CsvLayout {
+  /** The number of rows that look like part of the table. */
+  readonly score: number;
+}
+
+/** `sample` holds the first lines of the file. */
+export function detectLayout(sample: readonly Uint8Array[], options: ReadOptions): CsvLayout {
+  const declared = DELIMITER_LINE.exec(utf8Decoder.decode(sample[0]))?.[1];
+  const firstLine = options.headerLine ?? (declared === undefined ? 1 : 2);
+  const given = options.delimiter ?? declared;
+  const hasTitle = options.headerLine === null && options.columns === null;
+  const candidates = (given === undefined ? DELIMITERS : [given]).map((delimiter) => tryDelimiter(sample, firstLine, delimiter, hasTitle));
+  // Without any evidence, the file has a single column, and a later comma is an error.
+  return candidates.reduce((best, next) => (next.score > best.score || best.score === 0 ? next : best));
+}
+
+function tryDelimiter(sample: readonly Uint8Array[], from: number, delimiter: string, hasTitle: boolean): Candidate {
+  const rows = sampleRows(sample, from, { delimiter, isPadded: false });
+  const header = (hasTitle ? findHeader(rows) : undefined) ?? rows[0];
+  const firstLine = header?.line ?? from;
+  const names = header?.cells ?? [];
+  const isPadded =
+    delimiter !== "\t" && names.length > 1 && names.slice(1).every((name, at) => name.startsWith(" ") || names[at]?.endsWith(" "));
+  const table = sampleRows(sample, firstLine, { delimiter, isPadded });
+  const width = commonWidth(table);
+  const titleLines = rows.filter(({ line }) => line < firstLine).map(({ line }) => line);
+  const score = names.length < 2 ? 0 : table.filter(({ cells }) => cells.length === width).length;
+  return { delimiter, isPadded, firstLine, width, titleLines, score };
+}
+
+/** Stops at a malformed row. The reader reports it, unless it is only the cut end of the sample. */
+function sampleRows(sample: readonly Uint8Array[], from: number, dialect: CsvDialect): CsvRow[] {
+  const rows: CsvRow[] = [];
+  try {
+    for (const row of csvRows(sample.slice(from - 1), from, dialect)) rows.push(row);
+  } catch (error) {
+    if (!(error instanceof InvalidFile)) throw error;
+  }
+  return rows;
+}
+
+/**
+ * Skips a title: rows with text only in the first cell, comments, and narrow rows that a blank line separates from the table. Any other
+ * row is the header, even if it does not fit the rows below, so that a doubtful file fails and does not lose rows.
+ */
+function findHeader(rows: readonly CsvRow[]): CsvRow | undefined {
+  const usedWidth = commonWidth(rows.map(({ line, cells }) => ({ line, cells: cells.slice(0, cells.findLastIndex(isFilled) + 1) })));
+  const width = commonWidth(rows);
+  if (width < 2 && rows.filter(({ cells }) => cells.length > 1).length < 2) return undefined;
+  const top = rows.filter(({ line }) => line <= TITLE_LINES_MAX + 1);
+  const isTitle = ({ cells }: CsvRow) => !cells.slice(1).some(isFilled) || (cells[0]?.startsWith("#") === true && cells.length !== width);
+  const isNarrow = (row: CsvRow) => isTitle(row) || row.cells.length !== width || row.cells.findLastIndex(isFilled) + 1 < usedWidth;
+  const firstFull = top.findIndex((row) => !isNarrow(row));
+  const afterGap = top.slice(0, firstFull + 1).findLastIndex((row, at) => at > 0 && row.line > (top[at - 1]?.line ?? 0) + 1);
+  return top.slice(Math.max(0, afterGap)).find((row) => !isTitle(row));
+}
+
+/** Returns the most frequent number of cells, and the larger one in a tie. */
+function commonWidth(rows: readonly CsvRow[]): number {
+  const groups = [...Map.groupBy(rows, ({ cells }) => cells.length)];
+  return groups.sort(([leftWidth, left], [rightWidth, right]) => right.length - left.length || rightWidth - leftWidth)[0]?.[0] ?? 0;
+}
+
+function isFilled(cell: string): boolean {
+  return cell.trim() !== "";
+}

@@ -1,0 +1,126 @@
+/** Reads CSV. Each row becomes a JSON object of strings, because a guessed type would change values such as `007` or `1.234`. */
+import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
+import { formatCount } from "../../../lib/format-count.ts";
+import { boundedText } from "../../../lib/plain-text.ts";
+import type { InputFile } from "../input/input-file.ts";
+import { InvalidFile } from "../input/invalid-file.ts";
+import type { FileRow, ReadContext } from "../input/reader.ts";
+import { textLines } from "../input/text-lines.ts";
+import { type CsvLayout, detectLayout } from "./csv-layout.ts";
+import { type CsvRow, csvRows } from "./csv-rows.ts";
+
+/** Detection reads this many lines after the given header line, or stops at this size. */
+const SAMPLE_LINES = 200;
+const SAMPLE_BYTES = 1_000_000;
+const EXCERPT_CHARACTERS = 200;
+/** A number, date or time. */
+const DATA_CELL = /^[-+]?\d[\d.,:/TZ +-]*$/;
+const TOTAL_CELL = /^(?:grand )?totals?:?\n/i;
+
+export function* readCsv(file: InputFile, context: ReadContext): Generator<FileRow, void, undefined> {
+  const { columns, headerLine, keyColumn } = context.options;
+  const sample = readSample(file, context);
+  if (headerLine !== null && headerLine > sample.length) {
+    throw new InvalidFile(`--header-line ${headerLine} is past the end: the file has ${formatCount(sample.length, "line")}`);
+  }
+  const layout = detectLayout(sample, context.options);
+  for (const line of layout.titleLines) {
+    const text = quote(utf8Decoder.decode(sample[line - 1]));
+    context.note(`skipped line ${line}, ${text}, as a title above the header on line ${layout.firstLine}; --header-line overrides this`);
+  }
+  const rows = csvRows(textLines(file, context).drop(layout.firstLine - 1), layout.firstLine, layout);
+  const header = columns === null ? rows.next().value : { line: layout.firstLine, cells: columns };
+  if (header === undefined) return;
+  const names = readNames(header, columns === null && headerLine === null);
+  const keyIndex = keyColumn === null ? null : findColumn(names, keyColumn, header.line);
+  const prefixes = names.map((name, at) => `${JSON.stringify(name || unnamedColumn(at))}:`);
+  const usedUnnamed = new Set<number>();
+  let last: CsvRow | null = null;
+  for (const row of rows) {
+    const { line, cells } = row;
+    if (names.length > 1 && cells.length === names.length && cells.every((cell, at) => cell.trim() === names[at])) {
+      context.note(`skipped line ${line}, which repeats the header`);
+      continue;
+    }
+    checkWidth(row, names, layout);
+    last = row;
+    const key = keyIndex === null ? null : (cells[keyIndex] ?? "");
+    if (key === "") throw new InvalidFile(`line ${line} has no value in the key column ${JSON.stringify(keyColumn)}; add one`);
+    let members = "";
+    for (const [at, prefix] of prefixes.entries()) {
+      const cell = cells[at] ?? "";
+      if (names[at] === "" && cell === "") continue;
+      if (names[at] === "") usedUnnamed.add(at);
+      members += `${members === "" ? "" : ","}${prefix}${JSON.stringify(cell)}`;
+    }
+    const body = utf8Encoder.encode(`{${members}}`);
+    yield { number: line, isKeyed: true, key: key === null ? null : utf8Encoder.encode(key), headers: [], body };
+  }
+  for (const at of usedUnnamed) {
+    context.note(
+      `column ${at + 1} has no name on line ${header.line}, so it is called ${unnamedColumn(at)}; --header-line selects another header`,
+    );
+  }
+  if (last !== null && TOTAL_CELL.test(last.cells.join("\n").trim()))
+    context.note(`line ${last.line} looks like a total, but counts as a record`);
+}
+
+/** Spreadsheets are careless about letter case, so an exact match is preferred but not required. */
+function findColumn(names: readonly string[], wanted: string, line: number): number {
+  if (names.includes(wanted)) return names.indexOf(wanted);
+  const matches = names.flatMap((name, at) => ((name || unnamedColumn(at)).toLowerCase() === wanted.toLowerCase() ? [at] : []));
+  if (matches.length === 1 && matches[0] !== undefined) return matches[0];
+  throw new InvalidFile(
+    `the header on line ${line} has no column ${quote(wanted)}, only ${listOf(names)}; correct --key-column or --header-line`,
+  );
+}
+
+function readSample(file: InputFile, context: ReadContext): Uint8Array[] {
+  const headerLine = context.options.headerLine ?? 1;
+  const sample: Uint8Array[] = [];
+  let size = 0;
+  for (const line of textLines(file, { ...context, advance: () => {} })) {
+    sample.push(line);
+    size += sample.length > headerLine ? line.length : 0;
+    if (sample.length >= headerLine + SAMPLE_LINES || size >= SAMPLE_BYTES) break;
+  }
+  return sample;
+}
+
+/** Returns the column names, with "" for a column that has none. */
+function readNames({ line, cells }: CsvRow, isGuessed: boolean): string[] {
+  const names = cells.map((cell) => cell.trim());
+  const data = isGuessed ? names.find((name) => DATA_CELL.test(name)) : undefined;
+  if (data !== undefined) {
+    const remedy = `name the columns with --columns if the file has no header, or confirm it with --header-line ${line}`;
+    throw new InvalidFile(`line ${line} should be the header, but ${quote(data)} looks like data; ${remedy}`);
+  }
+  const fields = names.map((name, at) => name || unnamedColumn(at));
+  const repeated = fields.find((name, at) => fields.indexOf(name) < at);
+  if (repeated !== undefined) throw new InvalidFile(`the header on line ${line} has two columns named ${quote(repeated)}; rename one`);
+  return names;
+}
+
+function unnamedColumn(index: number): string {
+  return `column${index + 1}`;
+}
+
+/** Only empty cells at the end may be missing or extra, and extra ones only if most rows have them. Otherwise cells may have shifted. */
+function checkWidth({ line, cells }: CsvRow, names: readonly string[], { width, delimiter }: CsvLayout): void {
+  if (cells.length === names.length) return;
+  const isShort = cells.length < names.length;
+  const rest = isShort ? names.slice(cells.length) : cells.slice(names.length);
+  if ((isShort || cells.length === width) && rest.every((text) => text.trim() === "")) return;
+  const found = `line ${line} has ${formatCount(cells.length, "cell")} (${quote(cells.join(delimiter))})`;
+  const expected = `${formatCount(names.length, "column")} (${listOf(names)})`;
+  const remedy = isShort ? "complete or remove the line" : `put quotes around cells that contain ${JSON.stringify(delimiter)}`;
+  throw new InvalidFile(`${found}, but the header has ${expected}; ${remedy}, or set --delimiter or --header-line`);
+}
+
+function listOf(names: readonly string[]): string {
+  return boundedText(names.map((name) => JSON.stringify(name)).join(", "), EXCERPT_CHARACTERS);
+}
+
+function quote(text: string): string {
+  return JSON.stringify(text.slice(0, EXCERPT_CHARACTERS));
+}

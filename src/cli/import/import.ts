@@ -1,0 +1,113 @@
+/** `pico import`: appends the rows of Parquet, JSON Lines and CSV files. */
+import { isStreamError } from "../../client/core/stream-error.ts";
+import { OFFSET_MAX } from "../../lib/limits.ts";
+import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
+import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
+import { openPicoTopic } from "../connection/open-stream.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
+import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { defineCallFlag, flagGroup } from "../framework/flag-definition.ts";
+import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
+import { describeError, unsupported } from "../framework/format-error.ts";
+import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
+import { ProgressLine } from "../framework/progress-line.ts";
+import { toPlainLine } from "../framework/terminal-text.ts";
+import { inExportOrder } from "./export-order.ts";
+import { InvalidFile } from "./input/invalid-file.ts";
+import { IMPORT_FORMATS, type ReadOptions } from "./input/reader.ts";
+import { ImportRun } from "./run.ts";
+import { findSources } from "./sources.ts";
+
+export const IMPORT_COMMAND: CommandDefinition = {
+  name: "import",
+  summary: "append the rows of Parquet, JSON Lines or CSV files",
+  description: [
+    "Appends each row as a JSON object, in order. Files that pico export wrote give back their keys, headers and bodies. A directory " +
+      "stands for the files in it and below it.",
+    "All files are checked first, so an invalid one appends nothing. If the import is interrupted or killed, run the same command " +
+      "again: it appends only the missing records. After a complete import it appends none, unless --label differs.",
+    "The delimiter and header of a CSV file are detected, and its cells become strings. Skipped lines are reported on stderr.",
+  ],
+  operands: [STREAM_OPERAND, { name: "FILE...", help: "files or directories" }],
+  flags: [
+    { ...defineCallFlag("--key-column", "COLUMN", "take each record's key from this column, such as id or user.id", null), short: "-k" },
+    defineCallFlag("--format", IMPORT_FORMATS.join("|"), "format of the files", "by their names"),
+    defineCallFlag("--encoding", INPUT_ENCODINGS.join("|"), `encoding of text files: ${INPUT_ENCODINGS.join(", ")}`, "UTF-8 or UTF-16"),
+    defineCallFlag("--label", "TEXT", "makes this a separate import, to append the same records again", null),
+    RETRY_FLAG,
+    ...flagGroup("CSV:", [
+      defineCallFlag("--delimiter", "CHARACTER", 'character between cells, or "tab"', "detected"),
+      defineCallFlag("--header-line", "NUMBER", "line that holds the column names, counted from 1", "detected"),
+      defineCallFlag("--columns", "NAMES", "comma-separated column names, for files without a header", null),
+    ]),
+  ],
+  isClient: true,
+  examples: [
+    { line: "pico import /orders orders.csv --key-column id", description: "append each row, with its id as the key" },
+    { line: "pico import /orders-copy lake/orders", description: "append the records that pico export wrote" },
+    { line: "pico import /readings 2029.csv 2030.csv --columns time,celsius", description: "read two files that have no header" },
+  ],
+  run: importFiles,
+};
+
+async function importFiles({ operands: [name = "", ...operands], values, self }: CommandCall): Promise<number> {
+  const settings = readClientSettings(values);
+  const options = readOptions(values);
+  const label = values.text("--label")?.text ?? "";
+  if (settings.protocol === "ds") throw unsupported("import: Durable Streams carries no keys or headers; use --protocol pico");
+  const progress = new ProgressLine(self);
+  const note = (text: string): void => {
+    progress.clear();
+    self.errors.write(`pico: ${toPlainLine(text)}\n`);
+  };
+  const topic = openPicoTopic(settings, name, new OutageNotice(self, readRetryMs(values), progress));
+  const found = await findSources(operands, self.workingDirectory, note);
+  const state = await topic.head();
+  const stopping = new AbortController();
+  self.onStopSignal(() => (stopping.signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));
+  const run = new ImportRun(options, { clock: self.clock, progress, note, signal: stopping.signal });
+  try {
+    const sources = await inExportOrder(found, options);
+    await run.check(sources);
+    await run.append(sources, topic, state, label);
+  } catch (error) {
+    progress.clear();
+    if (stopping.signal.aborted) {
+      note(`interrupted; ${describeStop(run, error)}`);
+      return EXIT_CODE_INTERRUPTED;
+    }
+    if (!(error instanceof InvalidFile || isStreamError(error))) throw error;
+    throw new Error(`${describeError(error)}; ${describeStop(run, error)}`, { cause: error });
+  }
+  progress.clear();
+  if (run.recordCount > 0 && run.appendedCount === 0) note("these records were already imported; to append them again, add --label TEXT");
+  self.errors.write(`records=${run.recordCount} appended=${run.appendedCount}\n`);
+  return 0;
+}
+
+/** Throws `settings`. */
+function readOptions(values: FlagValues): ReadOptions {
+  values.assertAtMostOne(["--header-line", "--columns"]);
+  const given = values.text("--delimiter");
+  const delimiter = given?.text.replace(/^(?:tab|\\t)$/, "\t") ?? null;
+  if (given !== null && !/^[^"\r\n]$/u.test(delimiter ?? ""))
+    throw invalidFlagValue(given, "is not a delimiter; use one character, such as ; or tab");
+  return {
+    format: values.choice("--format", IMPORT_FORMATS),
+    encoding: values.choice("--encoding", INPUT_ENCODINGS),
+    keyColumn: values.text("--key-column")?.text ?? null,
+    delimiter,
+    headerLine: values.number("--header-line", 1, OFFSET_MAX),
+    columns: values.text("--columns")?.text.split(",") ?? null,
+  };
+}
+
+/** Says what is stored, and how to continue. */
+function describeStop({ hasSent, durableCount, recordCount }: ImportRun, error: unknown): string {
+  if (!hasSent) return "nothing was appended";
+  if (isStreamError(error, "not_found") || isStreamError(error, "gone")) return "the stream was deleted during the import";
+  const durable = `at least ${durableCount} of ${recordCount} records are durable`;
+  if (isStreamError(error, "closed")) return durable;
+  const limit = isStreamError(error, "payload_too_large") ? "raise the server's --max-request-size, then " : "";
+  return `${durable}; to resume, ${error instanceof InvalidFile ? "restore the file, then " : limit}run the same command again`;
+}

@@ -1,0 +1,46 @@
+/** What the readers of the three formats have in common. */
+import type { NewRecord } from "../../../engine/records/record.ts";
+import type { InputEncoding } from "../../append/input-encoding.ts";
+import type { InputFile } from "./input-file.ts";
+
+export const IMPORT_FORMATS = ["parquet", "jsonl", "csv"] as const;
+export type ImportFormat = (typeof IMPORT_FORMATS)[number];
+
+/** Null means that a setting is detected. */
+export interface ReadOptions {
+  readonly format: ImportFormat | null;
+  readonly encoding: InputEncoding | null;
+  /** Null means no key, or the stored key of an exported record. */
+  readonly keyColumn: string | null;
+  readonly delimiter: string | null;
+  readonly headerLine: number | null;
+  /** The column names of a CSV file that has no header. */
+  readonly columns: readonly string[] | null;
+}
+
+export interface ReadContext {
+  readonly options: ReadOptions;
+  /** Reports a decision that the user should check, such as a skipped title. */
+  note(text: string): void;
+  /** Reports the share of the file that has been read, from 0 to 1. */
+  advance(fraction: number): void;
+}
+
+export interface FileRow extends NewRecord {
+  /** The line on which the record starts, or its row in a Parquet file. Both count from 1. */
+  readonly number: number;
+  /** Present if the key was taken from the key column already. */
+  readonly isKeyed?: true;
+  /** Present if the file is an export. */
+  readonly origin?: RecordOrigin;
+}
+
+/** Where an exported record was stored. A column that the file lacks counts as 0. */
+export interface RecordOrigin {
+  readonly segment: number;
+  readonly timestampMs: number;
+  readonly seq: number;
+}
+
+/** Yields a file's records in bounded memory. Throws `InvalidFile` or `InvalidInput`. */
+export type FileReader = (file: InputFile, context: ReadContext) => Iterable<FileRow>;

@@ -1,0 +1,78 @@
+/** Reads Parquet. Each row becomes a JSON object, unless the file is an export. */
+import { type FileMetaData, parquetMetadata, parquetSchema, type RowGroup, type SchemaTree } from "hyparquet";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { messageOf } from "../../../lib/errors.ts";
+import { errnoOf } from "../../../storage/file/errors.ts";
+import { exportedRow, isExport } from "../input/exported-row.ts";
+import type { InputFile } from "../input/input-file.ts";
+import { InvalidFile } from "../input/invalid-file.ts";
+import type { FileRow, ReadContext } from "../input/reader.ts";
+import { ColumnCursor } from "./column-cursor.ts";
+import { fieldReader } from "./field-json.ts";
+import { InvalidScalar } from "./scalar-json.ts";
+
+/** The file ends with the length of its metadata and `PAR1`. */
+const TRAILER_BYTES = 8;
+/** The columns of an export whose stored bytes are the record's. */
+const BYTES_COLUMNS = ["key", "key_binary", "value", "value_binary"];
+
+type CellReader = () => Uint8Array | string;
+
+export function* readParquet(file: InputFile, { advance }: ReadContext): Generator<FileRow, void, undefined> {
+  let number = 0;
+  let column = "";
+  try {
+    const metadata = readMetadata(file);
+    const root = parquetSchema(metadata);
+    const names = root.children.map(({ element }) => element.name);
+    const prefixes = names.map((name) => `${JSON.stringify(name)}:`);
+    const isExported = isExport(names, "the file");
+    for (const group of metadata.row_groups) {
+      const readers = cellReaders(file, root, group, isExported);
+      for (let left = Number(group.num_rows); left > 0; left--) {
+        number += 1;
+        const cells = readers.map((read, at) => {
+          column = names[at] ?? "";
+          return read();
+        });
+        advance(number / Number(metadata.num_rows));
+        if (isExported) yield exportedRow((name) => cells[names.indexOf(name)] ?? "null", "row", number);
+        else yield { number, key: null, headers: [], body: utf8Encoder.encode(`{${cells.map((cell, at) => `${prefixes[at]}${cell}`)}}`) };
+      }
+    }
+  } catch (error) {
+    if (error instanceof InvalidFile || errnoOf(error) === "EIO") throw error;
+    const subject = number === 0 ? "the Parquet metadata" : `row ${number}, column ${JSON.stringify(column)}`;
+    if (error instanceof InvalidScalar) throw new InvalidFile(`${subject} has ${error.message}`);
+    throw new InvalidFile(`${subject} cannot be decoded (${messageOf(error)}); copy or save the file again`, { cause: error });
+  }
+}
+
+function readMetadata(file: InputFile): FileMetaData {
+  const trailer = Buffer.from(file.read(Math.max(0, file.sizeBytes - TRAILER_BYTES), TRAILER_BYTES));
+  if (trailer.toString("latin1", 4) !== "PAR1") {
+    throw new InvalidFile("the file does not end like a Parquet file, so it is incomplete, encrypted or in another format; save it again");
+  }
+  const length = Math.min(file.sizeBytes, trailer.readUInt32LE(0) + TRAILER_BYTES);
+  return parquetMetadata(file.read(file.sizeBytes - length, length).buffer, { geoparquet: false });
+}
+
+function cellReaders(file: InputFile, root: SchemaTree, group: RowGroup, isExported: boolean): CellReader[] {
+  const chunks = group.columns.values();
+  const open = (schemaPath: SchemaTree[]): ColumnCursor => {
+    const chunk = chunks.next().value;
+    if (chunk?.meta_data === undefined || chunk.file_path) throw new Error("a column is encrypted or stored in another file");
+    return new ColumnCursor(file, chunk.meta_data, schemaPath);
+  };
+  return root.children.map((node): CellReader => {
+    const { name, type, converted_type: converted } = node.element;
+    // In a file that was converted from JSON Lines, a binary column is text and holds base64.
+    const isBase64 = name.endsWith("_binary") && converted !== undefined;
+    if (!isExported || !BYTES_COLUMNS.includes(name) || type !== "BYTE_ARRAY" || isBase64) return fieldReader(node, [root], open).read;
+    const cursor = open([root, node]);
+    return () => {
+      const value = cursor.take();
+      return value instanceof Uint8Array ? value : "null";
+    };
+  });
+}

@@ -1,0 +1,88 @@
+/** Reads one file as the records to append, with their keys, and names the file in every error. */
+import { isJson, membersOf } from "../../files/json-text.ts";
+import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { messageOf } from "../../lib/errors.ts";
+import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
+import { errnoOf } from "../../storage/file/errors.ts";
+import { InvalidInput } from "../append/invalid-input.ts";
+import { keyOfValue } from "../append/record-key.ts";
+import { encodedBytesOf } from "./batches.ts";
+import { detectFormat, loadReader } from "./file-format.ts";
+import { InputFile } from "./input/input-file.ts";
+import { InvalidFile } from "./input/invalid-file.ts";
+import type { FileRow, ReadContext } from "./input/reader.ts";
+import type { Source } from "./sources.ts";
+
+/** Throws `InvalidFile`, and so does the iteration. */
+export async function openRows(source: Source, context: ReadContext): Promise<Iterable<FileRow>> {
+  try {
+    using file = new InputFile(source.path);
+    const format = context.options.format ?? detectFormat(source.name, file);
+    const read = await loadReader(format);
+    return completeRows(source, (input) => read(input, context), format === "parquet" ? "row" : "line", context.options.keyColumn);
+  } catch (error) {
+    throw inFile(source, error);
+  }
+}
+
+function* completeRows(
+  source: Source,
+  read: (file: InputFile) => Iterable<FileRow>,
+  unit: string,
+  keyColumn: string | null,
+): Generator<FileRow, void, undefined> {
+  try {
+    using file = new InputFile(source.path);
+    for (const found of read(file)) {
+      const row = source.partitions.length === 0 || found.origin !== undefined ? found : withPartitions(found, source);
+      const record = keyColumn === null || row.isKeyed === true ? row : { ...row, key: keyOf(row, keyColumn, unit) };
+      checkLimits(record, unit);
+      yield record;
+    }
+  } catch (error) {
+    throw inFile(source, error);
+  }
+}
+
+/** Adds the columns that only the directories' names hold. */
+function withPartitions(row: FileRow, { partitions }: Source): FileRow {
+  const text = utf8Decoder.decode(row.body ?? undefined);
+  if (!text.startsWith("{")) return row;
+  const members = membersOf(text);
+  const added = partitions.filter(([column]) => !members.has(column)).map((pair) => pair.map((part) => JSON.stringify(part)).join(":"));
+  if (added.length === 0) return row;
+  return { ...row, body: utf8Encoder.encode(`${text.slice(0, -1)}${members.size === 0 ? "" : ","}${added.join(",")}}`) };
+}
+
+function keyOf({ body, number, origin }: FileRow, column: string, unit: string): Uint8Array {
+  const remedy = "correct it, or change --key-column";
+  if (body === null || (origin !== undefined && !isJson(decodeUtf8(body) ?? ""))) {
+    throw new InvalidFile(`${unit} ${number} has a value that is not JSON, so it has no field ${JSON.stringify(column)}; ${remedy}`);
+  }
+  try {
+    return utf8Encoder.encode(keyOfValue(body, column, { firstLine: number, lastLine: number }));
+  } catch (error) {
+    throw error instanceof InvalidInput ? new InvalidFile(`${error.message.replace(/^line/, unit)}; ${remedy}`) : error;
+  }
+}
+
+function checkLimits(row: FileRow, unit: string): void {
+  if (row.headers.length > RECORD_HEADERS_MAX) {
+    throw new InvalidFile(`${unit} ${row.number} has ${row.headers.length} headers, but the limit is ${RECORD_HEADERS_MAX}; remove some`);
+  }
+  if (encodedBytesOf(row) > REQUEST_BYTES_MAX) {
+    throw new InvalidFile(`${unit} ${row.number} is longer than ${REQUEST_BYTES_MAX} bytes, the largest record; remove it`);
+  }
+}
+
+function inFile({ name }: Source, error: unknown): unknown {
+  if (error instanceof InvalidInput) return new InvalidFile(`${name}: ${error.message}; ${remedyOf(error)}`, { cause: error });
+  return error instanceof InvalidFile || errnoOf(error) !== null
+    ? new InvalidFile(`${name}: ${messageOf(error)}`, { cause: error })
+    : error;
+}
+
+function remedyOf({ remedy }: InvalidInput): string {
+  if (remedy.kind === "decode") return `use --encoding ${remedy.encoding}, or save the file as UTF-8`;
+  return remedy.kind === "convert" ? "save the file as UTF-8" : "correct or remove it";
+}

@@ -1,0 +1,191 @@
+/** `pico import` of files as people save them, against a real node. */
+import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import { parquetWriteBuffer } from "hyparquet-writer";
+import { textOf, useFileCommands } from "../file-commands.ts";
+
+setDefaultTimeout(60_000);
+const { client, pico, recordsOf, write } = useFileCommands();
+
+let streamCount = 0;
+
+/** Imports into a new stream. Returns its records as `key body`. */
+async function importPaths(words: string) {
+  const name = `/s${streamCount++}`;
+  await client().stream(name).create();
+  const { exitCode, errors } = await pico(`import ${name} ${words}`);
+  return { exitCode, errors, records: (await recordsOf(name)).map(({ key, body }) => `${textOf(key)} ${textOf(body)}`) };
+}
+
+function importFile(name: string, content: string | Uint8Array, flags = "") {
+  write(name, content);
+  return importPaths(`${name} ${flags}`.trim());
+}
+
+const rejected = (message: string) => ({ exitCode: 1, records: [], errors: expect.stringContaining(message) });
+const utf16 = (text: string) => Buffer.from(text, "utf16le");
+
+describe("CSV", () => {
+  const CLEAN = 'id,name,note\n007,Zoë,"1,5"\n8,"A ""B""","two\nlines"\n9,5" disk,\n';
+  const SEMICOLONS = 'id;name;note\n007;Zoë;1,5\n8;"A ""B""";"two\nlines"\n9;5" disk;\n';
+  const RECORDS = [
+    '007 {"id":"007","name":"Zoë","note":"1,5"}',
+    '8 {"id":"8","name":"A \\"B\\"","note":"two\\nlines"}',
+    '9 {"id":"9","name":"5\\" disk","note":""}',
+  ];
+
+  test.each<[string, string | Uint8Array, string?]>([
+    ["a clean file", CLEAN],
+    ["a byte order mark", `\ufeff${CLEAN}`],
+    ["CRLF", CLEAN.replaceAll("\n", "\r\n")],
+    ["CR", CLEAN.replaceAll("\n", "\r")],
+    ["no final line ending", CLEAN.trimEnd()],
+    ["UTF-16LE with tabs", utf16(`\ufeff${SEMICOLONS.replaceAll(";", "\t")}`)],
+    ["UTF-16BE without a byte order mark", utf16(CLEAN).swap16()],
+    ["Windows-1252", Buffer.from(CLEAN, "latin1"), "--encoding windows-1252"],
+    ["semicolons", SEMICOLONS],
+    ["a sep= line", `sep=:\n${SEMICOLONS.replaceAll(";", ":")}`],
+    ["a given delimiter", SEMICOLONS.replaceAll(";", "^"), "--delimiter ^"],
+    ["spaces after commas", 'id, name, note\n007, Zoë, "1,5"\n8, "A ""B""", "two\nlines"\n9, 5" disk, \n'],
+    ["blank rows", `\n${CLEAN.replace("\n8", "\n\n,,\n  \n8")},,\n\n`],
+    ["a title", `Orders\n${CLEAN}`],
+    ["a title with delimiters", `Orders,,\nExported:,2030-01-31,\n,,\n${CLEAN}`],
+    ["a title with a comma above semicolons", `Orders, by day\n\n${SEMICOLONS}`],
+    ["a given header line", `a,b,c\n${CLEAN}`, "--header-line 2"],
+    ["no header", CLEAN.replace(/.*\n/, ""), "--columns id,name,note"],
+    ["a repeated header", CLEAN.replace("\n9", "\n\ufeffid,name,note\n9")],
+    ["a delimiter at the end of each row", 'id,name,note\n007,Zoë,"1,5",\n8,"A ""B""","two\nlines",\n9,5" disk,,\n'],
+  ])("%s gives the same records", async (_, content, flags = "") => {
+    expect(await importFile("a.csv", content, `-k id ${flags}`)).toMatchObject({ exitCode: 0, records: RECORDS });
+  });
+
+  test("the key column may differ in case", async () => {
+    expect(await importFile("a.csv", CLEAN, "-k ID")).toMatchObject({ exitCode: 0, records: RECORDS });
+  });
+
+  test("a column without a name and a total are imported with a note", async () => {
+    const { records, errors } = await importFile("a.csv", ",sum\nx,1\nTotal,1\n");
+    expect(records).toHaveLength(2);
+    expect(errors).toMatch(/column 1 has no name on line 1, .*\n.*line 3 looks like a total/);
+  });
+
+  test("a skipped title is reported with its text", async () => {
+    const { errors } = await importFile("a.csv", `Orders\n\n${CLEAN}`);
+    expect(errors).toStartWith('pico: a.csv: skipped line 1, "Orders", as a title above the header on line 3;');
+  });
+
+  test.each([
+    ["one column", "name\nAda\nBob\n", ['{"name":"Ada"}', '{"name":"Bob"}']],
+    ["decimal commas", "a;b\n1,5;2,5\n3,5;4,5\n", ['{"a":"1,5","b":"2,5"}', '{"a":"3,5","b":"4,5"}']],
+    ["semicolons inside cells", "id,tags\nx,a;b;c\ny,d;e;f\n", ['{"id":"x","tags":"a;b;c"}', '{"id":"y","tags":"d;e;f"}']],
+    ["an index without a name", ",a\n0,x\n", ['{"column1":"0","a":"x"}']],
+    ["a blank line after sparse rows", "a,b,c\nx,,\n\ny,z,w\n", ['{"a":"x","b":"","c":""}', '{"a":"y","b":"z","c":"w"}']],
+    ["only a header", "a,b\n", []],
+    ["nothing", "", []],
+  ])("a file with %s loses no cell", async (_, content, bodies) => {
+    expect(await importFile("a.csv", content)).toMatchObject({ exitCode: 0, records: bodies.map((body) => `null ${body}`) });
+  });
+
+  test.each<[string, string | Uint8Array, string?]>([
+    ['line 6 has 1 cell ("Total"), but the header has 3 columns', `${CLEAN}Total\n`],
+    ["line 6 has 4 cells", `${CLEAN}10,Smith, Jo,\n`.replaceAll("\n", "\r\n")],
+    ["line 2 has 3 cells", "name,age\nAda,Bob,Cy\nDi,Ed,Flo\n"],
+    ["line 6 opens a quote that is never closed", `${CLEAN}10,"Jo,x\n11,Al,y\n`],
+    ["line 6 has a quoted cell that continues after its closing quote", `${CLEAN}10,"Jo,x\n11,"Al",y\n`],
+    ['line 1 should be the header, but "007" looks like data', CLEAN.replace(/.*\n/, "")],
+    ['the header on line 1 has two columns named "a"', "a,b,a\n1,2,3\n"],
+    ["line 2 is not UTF-8", Buffer.from(CLEAN, "latin1")],
+    ['the header on line 1 has no column "key", only "id", "name", "note"', CLEAN, "-k key"],
+    ['line 5 has no value in the key column "note"', CLEAN, "-k note"],
+    ["--header-line 9 is past the end", CLEAN, "--header-line 9"],
+    ["the file is compressed with gzip", Bun.gzipSync(CLEAN)],
+  ])("nothing is appended if %s", async (message, content, flags = "") => {
+    expect(await importFile("a.csv", content, flags)).toEqual(rejected(`pico: a.csv: ${message}`));
+  });
+});
+
+describe("JSON Lines", () => {
+  const VALUES = ['{"user":{"id":12345678901234567890},"total":1.10}', '{"user":{"id":"é"}}'];
+  const CLEAN = `${VALUES.join("\n")}\n`;
+
+  test.each<[string, string | Uint8Array]>([
+    ["a clean file", CLEAN],
+    ["a byte order mark, CRLF and blank lines", `\ufeff${CLEAN.replaceAll("\n", " \r\n\r\n")}`],
+    ["UTF-16", utf16(`\ufeff${CLEAN}`)],
+    ["values on several lines", CLEAN.replaceAll("{", "{\n  ")],
+    ["one array", `[ ${VALUES.join(", ")} ]`],
+  ])("%s gives the same records, with every digit", async (_, content) => {
+    const records = [`12345678901234567890 ${VALUES[0]}`, `é ${VALUES[1]}`];
+    expect(await importFile("a.jsonl", content, "-k user.id")).toMatchObject({ exitCode: 0, records });
+  });
+
+  const EXPORTED = '{"key":null,"key_binary":null,"headers":[],"value":{"id":1},"value_binary":null';
+
+  test("--key-column replaces the keys of an export", async () => {
+    expect(await importFile("a.jsonl", `${EXPORTED}}`, "-k id")).toMatchObject({ records: ['1 {"id":1}'] });
+  });
+
+  test.each<[string, string, string?]>([
+    ["line 3 is not valid JSON", `${CLEAN}{"user":"cut`],
+    ['line 3 has no field "user.id"', `${CLEAN}{"id":1}`, "-k user.id"],
+    ["line 1 refers to a payload", `${EXPORTED},"payload_key":"c/payloads/1"}`],
+    ['line 1 has the columns of an export and also "extra"', `${EXPORTED},"extra":1}`],
+    ["line 2 lacks the columns of an export", `${EXPORTED}}\n{"a":1}`],
+    ["line 1 has a value_binary that is not base64", `${EXPORTED.replace(/null$/, '"?"')}}`],
+  ])("nothing is appended if %s", async (message, content, flags = "") => {
+    expect(await importFile("a.jsonl", content, flags)).toEqual(rejected(`pico: a.jsonl: ${message}`));
+  });
+});
+
+describe("Parquet", () => {
+  const columnData = [
+    { name: "id", data: [2n ** 62n + 1n, null] },
+    { name: "name", data: ["Ada", "Bob"] },
+  ];
+  const FILE = new Uint8Array(parquetWriteBuffer({ columnData }));
+
+  test("rows become JSON objects, whatever the file's name", async () => {
+    const records = ['Ada {"id":4611686018427387905,"name":"Ada"}', 'Bob {"id":null,"name":"Bob"}'];
+    expect(await importFile("part-0", FILE, "-k name")).toMatchObject({ exitCode: 0, records });
+  });
+
+  test.each<[string, Uint8Array, string?]>([
+    ['row 2 has null in field "id"', FILE, "-k id"],
+    ["the file does not end like a Parquet file", FILE.subarray(0, -20)],
+    ['row 1, column "id" cannot be decoded', FILE.slice().fill(0xff, 4, 20)],
+  ])("nothing is appended if %s", async (message, content, flags = "") => {
+    expect(await importFile("a.parquet", content, flags)).toEqual(rejected(`pico: a.parquet: ${message}`));
+  });
+});
+
+describe("operands", () => {
+  test("a directory is read in natural order, with the columns in its directories' names", async () => {
+    write("table/region=e%2Fu/part-10.csv", "id\nc\n");
+    write("table/region=e%2Fu/part-2.jsonl", '{"id":"b"}\n');
+    write("table/region=__HIVE_DEFAULT_PARTITION__/part-0.jsonl", '{"id":"a"}\n');
+    for (const name of ["_SUCCESS", ".hidden.csv", "README.md"]) write(`table/${name}`, "x\ny\n");
+    expect(await importPaths("table -k id")).toEqual({
+      exitCode: 0,
+      records: ['a {"id":"a","region":null}', 'b {"id":"b","region":"e/u"}', 'c {"id":"c","region":"e/u"}'],
+      errors: "pico: table/README.md: skipped, because the name does not show a known format\nrecords=3 appended=3\n",
+    });
+  });
+
+  test("an invalid later file keeps the earlier ones from being appended", async () => {
+    write("good.jsonl", "{}\n".repeat(25_000));
+    write("bad.jsonl", "{\n");
+    expect(await importPaths("good.jsonl bad.jsonl")).toEqual(rejected("nothing was appended"));
+  });
+
+  test.each([
+    ["missing.csv", 2, 'FILE "missing.csv" does not exist'],
+    ["-", 2, "reads its input twice"],
+    ["notes.txt notes.txt", 2, "is given twice"],
+    ["empty", 2, 'FILE "empty" has no .parquet'],
+    ["notes.txt", 1, "use --format csv, jsonl or parquet"],
+    ["notes.txt --delimiter ab", 2, '--delimiter "ab" is not a delimiter'],
+  ])("import %s fails with the cause", async (words, exitCode, message) => {
+    write("notes.txt", "a,b\n");
+    write("empty/_SUCCESS", "");
+    expect(await importPaths(words)).toEqual({ ...rejected(message), exitCode });
+  });
+});

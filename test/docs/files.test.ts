@@ -1,0 +1,37 @@
+/** Runs the walkthrough in docs/files.md verbatim, and checks the page's columns against the program. */
+import { expect, test } from "bun:test";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { COLUMNS } from "../../src/files/columns.ts";
+import { serveNode } from "../support/command.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
+
+const root = join(import.meta.dir, "../..");
+const page = readFileSync(join(root, "docs/files.md"), "utf8");
+const OUTPUT_MARK = /^#> ?/;
+
+const withoutDaysAndIds = (text: string) => text.replaceAll(/date=[\d-]{10}\/export-\d+/g, "date=DAY/export-ID");
+
+test("the walkthrough prints what the page shows", async () => {
+  await using directory = await makeTemporaryFolder();
+  const node = await serveNode(join(directory.path, "data"));
+  const walkthrough = /^```sh\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";
+  const wrapper = `#!/bin/sh\nexec "${process.execPath}" "${join(root, "src/cli/main.ts")}" "$@"\n`;
+  writeFileSync(join(directory.path, "pico"), wrapper, { mode: 0o755 });
+  const shell = Bun.spawn(["bash", "-c", `exec 2>&1\n${walkthrough}`], {
+    cwd: directory.path,
+    env: { PATH: `${directory.path}:${process.env.PATH ?? ""}`, HOME: directory.path, PICO_ENDPOINT: node.picoUrl },
+    stdio: ["ignore", "pipe", "inherit"],
+  });
+  const output = await shell.stdout.text();
+  expect(await node.stop()).toBe(0);
+  const expected = walkthrough.split("\n").filter((line) => OUTPUT_MARK.test(line));
+  expect(expected.length).toBeGreaterThan(10);
+  expect(withoutDaysAndIds(output)).toBe(withoutDaysAndIds(expected.map((line) => `${line.replace(OUTPUT_MARK, "")}\n`).join("")));
+}, 120_000);
+
+test("the page lists every column, in order", () => {
+  const section = page.split("### Columns")[1]?.split("\n## ")[0] ?? "";
+  const firstCells = section.match(/^\| `[^|]+/gm) ?? [];
+  expect(firstCells.join("").match(/\w+/g)).toEqual([...COLUMNS]);
+});
