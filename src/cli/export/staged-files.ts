@@ -4,10 +4,10 @@
  */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { PicoError } from "../../lib/errors.ts";
+import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { durableMkdir, syncDirectory } from "../../storage/file/durable-mkdir.ts";
-import { errnoOf, withFileErrors } from "../../storage/file/errors.ts";
+import { errnoOf } from "../../storage/file/errors.ts";
 import { statPath } from "../../storage/file/path-info.ts";
 
 /** What link(2) returns on a file system without hard links, such as exFAT. */
@@ -33,17 +33,17 @@ export class StagedFiles implements AsyncDisposable {
   async create(path: string): Promise<StagedFile> {
     const target = join(this.#root, path);
     if ((await statPath(target)) !== null) throw fileExists(target);
-    if (this.#files.length === 0) await withFileErrors("export", this.#root, () => durableMkdir(this.#directory));
+    if (this.#files.length === 0) await this.#write(() => durableMkdir(this.#directory));
     const staged = join(this.#directory, `${this.#files.length}.partial`);
     this.#files.push({ staged, target });
-    return { path, append: (bytes) => withFileErrors("export", this.#root, () => fs.appendFile(staged, bytes)) };
+    return { path, append: (bytes) => this.#write(() => fs.appendFile(staged, bytes)) };
   }
 
   /** Makes every file visible. If one fails, those before it are removed again. */
   async publish(): Promise<void> {
     const published: string[] = [];
     try {
-      await withFileErrors("export", this.#root, async () => {
+      await this.#write(async () => {
         for (const { staged } of this.#files) {
           await using handle = await fs.open(staged, "r+");
           await handle.sync();
@@ -65,6 +65,16 @@ export class StagedFiles implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     // The directory is hidden and harmless, and an error here would replace the one that ended the export.
     await fs.rm(this.#directory, { recursive: true, force: true }).catch(() => undefined);
+  }
+
+  async #write(work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+    } catch (error) {
+      if (isPicoError(error)) throw error;
+      const remedy = "check its permissions and free space, or choose another --output";
+      throw new PicoError("storage_failed", `cannot write to ${this.#root}: ${messageOf(error)}; ${remedy}`, { path: this.#root }, error);
+    }
   }
 }
 

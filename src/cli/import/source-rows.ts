@@ -10,33 +10,28 @@ import { encodedBytesOf } from "./batches.ts";
 import { detectFormat, loadReader } from "./file-format.ts";
 import { InputFile } from "./input/input-file.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
-import type { FileRow, ReadContext } from "./input/reader.ts";
+import type { FileReader, FileRow, ReadContext } from "./input/reader.ts";
 import type { Source } from "./sources.ts";
 
 /** Throws `InvalidFile`, and so does the iteration. */
 export async function openRows(source: Source, context: ReadContext): Promise<Iterable<FileRow>> {
   try {
     using file = new InputFile(source.path);
-    const format = context.options.format ?? detectFormat(source.name, file);
-    const read = await loadReader(format);
-    return completeRows(source, (input) => read(input, context), format === "parquet" ? "row" : "line", context.options.keyColumn);
+    const read = await loadReader(context.options.format ?? detectFormat(source.name, file));
+    return completeRows(source, read, context);
   } catch (error) {
     throw inFile(source, error);
   }
 }
 
-function* completeRows(
-  source: Source,
-  read: (file: InputFile) => Iterable<FileRow>,
-  unit: string,
-  keyColumn: string | null,
-): Generator<FileRow, void, undefined> {
+function* completeRows(source: Source, read: FileReader, context: ReadContext): Generator<FileRow, void, undefined> {
+  const { keyColumn } = context.options;
   try {
     using file = new InputFile(source.path);
-    for (const found of read(file)) {
+    for (const found of read(file, context)) {
       const row = source.partitions.length === 0 || found.origin !== undefined ? found : withPartitions(found, source);
-      const record = keyColumn === null || row.isKeyed === true ? row : { ...row, key: keyOf(row, keyColumn, unit) };
-      checkLimits(record, unit);
+      const record = keyColumn === null || row.isKeyed === true ? row : { ...row, key: keyOf(row, keyColumn) };
+      checkLimits(record);
       yield record;
     }
   } catch (error) {
@@ -54,7 +49,7 @@ function withPartitions(row: FileRow, { partitions }: Source): FileRow {
   return { ...row, body: utf8Encoder.encode(`${text.slice(0, -1)}${members.size === 0 ? "" : ","}${added.join(",")}}`) };
 }
 
-function keyOf({ body, number, origin }: FileRow, column: string, unit: string): Uint8Array {
+function keyOf({ body, unit, number, origin }: FileRow, column: string): Uint8Array {
   const remedy = "correct it, or change --key-column";
   if (body === null || (origin !== undefined && !isJson(decodeUtf8(body) ?? ""))) {
     throw new InvalidFile(`${unit} ${number} has a value that is not JSON, so it has no field ${JSON.stringify(column)}; ${remedy}`);
@@ -66,12 +61,14 @@ function keyOf({ body, number, origin }: FileRow, column: string, unit: string):
   }
 }
 
-function checkLimits(row: FileRow, unit: string): void {
+function checkLimits(row: FileRow): void {
   if (row.headers.length > RECORD_HEADERS_MAX) {
-    throw new InvalidFile(`${unit} ${row.number} has ${row.headers.length} headers, but the limit is ${RECORD_HEADERS_MAX}; remove some`);
+    throw new InvalidFile(
+      `${row.unit} ${row.number} has ${row.headers.length} headers, but the limit is ${RECORD_HEADERS_MAX}; remove some`,
+    );
   }
   if (encodedBytesOf(row) > REQUEST_BYTES_MAX) {
-    throw new InvalidFile(`${unit} ${row.number} is longer than ${REQUEST_BYTES_MAX} bytes, the largest record; remove it`);
+    throw new InvalidFile(`${row.unit} ${row.number} is longer than ${REQUEST_BYTES_MAX} bytes, the largest record; remove it`);
   }
 }
 

@@ -7,7 +7,7 @@ import { AWKWARD_RECORDS } from "../../support/awkward-records.ts";
 import { bodiesByKey, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(60_000);
-const { client, pathOf, pico, recordsOf, succeed } = useFileCommands();
+const { client, pathOf, pico, recordsOf, succeed, write } = useFileCommands();
 
 const linesOf = (text: string) => text.split("\n").slice(0, -1);
 const keyed = (from: number, count: number) => Array.from({ length: count }, (_, at) => ({ key: `k${at % 7}`, body: `${from + at}` }));
@@ -104,6 +104,13 @@ test("an existing file is not overwritten, and a failed or interrupted export le
   expect([readFileSync(path), readdirSync(pathOf("twice"))]).toEqual([before, ["twice"]]);
   const interrupted = await pico("export /twice -o interrupted", { onStarted: (interrupt) => interrupt() });
   expect([interrupted.exitCode, existsSync(pathOf("interrupted"))]).toEqual([130, false]);
+});
+
+test("an output that is not a directory is named, with the remedy", async () => {
+  await client().stream("/blocked").create({ body: "first" });
+  write("blocked", "");
+  const { exitCode, errors } = await pico("export /blocked -o blocked");
+  expect([exitCode, errors]).toEqual([1, expect.stringMatching(/^pico: cannot write to .*blocked: .* choose another --output\n$/)]);
 });
 
 test("staged files stay hidden, and none appears if another process takes one of their names", async () => {

@@ -127,6 +127,7 @@ describe("JSON Lines", () => {
   test.each<[string, string, string?]>([
     ["line 3 is not valid JSON", `${CLEAN}{"user":"cut`],
     ['line 3 has no field "user.id"', `${CLEAN}{"id":1}`, "-k user.id"],
+    ['element 2 has no field "id"', '[{"id":1},{}]', "-k id"],
     ["line 1 refers to a payload", `${EXPORTED},"payload_key":"c/payloads/1"}`],
     ['line 1 has the columns of an export and also "extra"', `${EXPORTED},"extra":1}`],
     ["line 2 lacks the columns of an export", `${EXPORTED}}\n{"a":1}`],

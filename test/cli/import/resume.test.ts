@@ -1,6 +1,9 @@
 /** An import that stops at any point appends exactly the missing records when it is run again. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
+import type { NewRecord } from "../../../src/engine/records/record.ts";
+import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
+import { decodePicoBinaryBatch, encodePicoBinaryAppend } from "../../../src/protocol/codec/pico-binary-batch.ts";
 import { bodiesByKey, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);
@@ -10,8 +13,8 @@ const { client, pathOf, pico, recordsOf, succeed, url, write } = useFileCommands
 const LINES = Array.from({ length: 400 }, (_, n) => `${`{"id":"k${n % 23}","n":${n},"padding":"`.padEnd(10_280)}"}`);
 const EXPECTED = bodiesByKey(LINES.map((line) => ({ key: Buffer.from(JSON.parse(line).id), headers: [], body: Buffer.from(line) })));
 
-/** Forwards requests to the node. `intercept` gets each batch's sequence and a function that forwards it, and may respond instead. */
-function proxy(intercept: (seq: number, forward: () => Promise<Response>) => Promise<Response>) {
+/** Forwards requests to the node. `intercept` gets each batch's sequence and a function that forwards it, or a part of it. */
+function proxy(intercept: (seq: number, forward: (keep?: (record: NewRecord) => boolean) => Promise<Response>) => Promise<Response>) {
   const server = Bun.serve({
     hostname: "127.0.0.1",
     port: 0,
@@ -19,7 +22,13 @@ function proxy(intercept: (seq: number, forward: () => Promise<Response>) => Pro
       const { pathname, search } = new URL(request.url);
       const { method, headers } = request;
       const body = method === "POST" ? await request.bytes() : null;
-      const forward = () => fetch(`${url()}${pathname}${search}`, { method, headers, body });
+      headers.delete("content-length");
+      const forward = (keep = (_: NewRecord) => true) =>
+        fetch(`${url()}${pathname}${search}`, {
+          method,
+          headers,
+          body: body && encodePicoBinaryAppend(decodePicoBinaryBatch(body).filter(keep)),
+        });
       return method === "POST" ? intercept(Number(headers.get("pico-producer-seq")), forward) : forward();
     },
   });
@@ -66,6 +75,21 @@ test.each<[string, string, (name: string) => Promise<unknown>]>([
   expect((await succeed(`import ${name} rows.jsonl -k id`)).errors).toBe("records=400 appended=100\n");
   expect((await succeed(`import ${name} rows.jsonl -k id`)).errors).toMatch(/already imported.*\nrecords=400 appended=0\n$/);
   expect(bodiesByKey(await recordsOf(name))).toEqual(EXPECTED);
+});
+
+test("a batch that only one partition stored is completed", async () => {
+  write("rows.jsonl", LINES.join("\n"));
+  await succeed("create /partial --partitions 3");
+  await using gateway = proxy(async (seq, forward) => {
+    if (seq !== 2) return forward();
+    await forward(({ key }) => key !== null && partitionOf(hashKey(key), 3) === 0);
+    return new Response(null, { status: 400 });
+  });
+  expect(await pico(`import /partial rows.jsonl -k id --endpoint ${gateway.url}`)).toMatchObject({ exitCode: 1 });
+  const storedCount = (await recordsOf("/partial")).length;
+  expect(storedCount).toBeWithin(201, 300);
+  expect((await succeed("import /partial rows.jsonl -k id")).errors).toBe(`records=400 appended=${400 - storedCount}\n`);
+  expect(bodiesByKey(await recordsOf("/partial"))).toEqual(EXPECTED);
 });
 
 test("a lost response is retried, and a failure says how to resume", async () => {

@@ -54,7 +54,7 @@ export function* readCsv(file: InputFile, context: ReadContext): Generator<FileR
       members += `${members === "" ? "" : ","}${prefix}${JSON.stringify(cell)}`;
     }
     const body = utf8Encoder.encode(`{${members}}`);
-    yield { number: line, isKeyed: true, key: key === null ? null : utf8Encoder.encode(key), headers: [], body };
+    yield { unit: "line", number: line, isKeyed: true, key: key === null ? null : utf8Encoder.encode(key), headers: [], body };
   }
   for (const at of usedUnnamed) {
     context.note(

@@ -4,7 +4,7 @@ import type { RecordHeader } from "../../../engine/records/record.ts";
 import { COLUMNS, type Column, RECORD_COLUMNS } from "../../../files/columns.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { InvalidFile } from "./invalid-file.ts";
-import type { FileRow } from "./reader.ts";
+import type { FileRow, RowPosition } from "./reader.ts";
 
 /** A query engine adds `date` from the directory's name. */
 const KNOWN_COLUMNS: ReadonlySet<string> = new Set([...COLUMNS, "date"]);
@@ -22,7 +22,7 @@ export function isExport(columns: readonly string[], subject: string): boolean {
   );
 }
 
-export function exportedRow(cellOf: CellOf, unit: "line" | "row", number: number): FileRow {
+export function exportedRow(cellOf: CellOf, { unit, number }: RowPosition): FileRow {
   const invalid = (problem: string) => new InvalidFile(`${unit} ${number} ${problem}`);
   if (cellOf("payload_key") !== "null") {
     throw invalid("refers to a payload, which is not in the file; remove the rows whose payload_key is not null");
@@ -49,7 +49,7 @@ export function exportedRow(cellOf: CellOf, unit: "line" | "row", number: number
     timestampMs: Date.parse(String(parsed(cellOf("timestamp")))) || 0,
     seq: Number(cellOf("seq")) || 0,
   };
-  return { number, origin, key: bytesOf("key"), headers: headers.map(header), body: bytesOf("value") };
+  return { unit, number, origin, key: bytesOf("key"), headers: headers.map(header), body: bytesOf("value") };
 }
 
 function parsed(cell: Uint8Array | string): unknown {

@@ -1,32 +1,33 @@
 /** Reads JSON Lines, pretty-printed values, or one array of objects. A value becomes a body as it is written, unless the file is an export. */
 import { membersOf } from "../../../files/json-text.ts";
-import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
+import { utf8Decoder } from "../../../lib/bytes.ts";
 import { JsonValues } from "../../append/json-values.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/limits.ts";
 import { splitJsonArray } from "../../output/json-elements.ts";
 import { exportedRow, isExport } from "./exported-row.ts";
 import type { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
-import type { FileRow, ReadContext } from "./reader.ts";
+import type { FileRow, ReadContext, RowPosition } from "./reader.ts";
 import { textLines } from "./text-lines.ts";
 
-interface JsonValue {
+const OPENING_BRACE = 0x7b;
+
+interface JsonValue extends RowPosition {
   readonly bytes: Uint8Array;
-  readonly line: number;
 }
 
 export function* readJsonLines(file: InputFile, context: ReadContext): Generator<FileRow, void, undefined> {
   let isExported: boolean | null = null;
-  for (const { bytes, line } of unwrapArray(jsonValues(file, context))) {
+  for (const { bytes, unit, number } of unwrapArray(jsonValues(file, context))) {
     const members: ReadonlyMap<string, string> | null = isExported === false ? null : membersOf(utf8Decoder.decode(bytes));
-    if (members !== null && isExport([...members.keys()], `line ${line}`)) {
+    if (members !== null && isExport([...members.keys()], `${unit} ${number}`)) {
       isExported = true;
-      yield exportedRow((column) => members.get(column) ?? "null", "line", line);
+      yield exportedRow((column) => members.get(column) ?? "null", { unit, number });
     } else if (isExported === true) {
-      throw new InvalidFile(`line ${line} lacks the columns of an export, which the lines before it have; move it to a separate file`);
+      throw new InvalidFile(`${unit} ${number} lacks the columns of an export, which those before it have; move it to a separate file`);
     } else {
       isExported = false;
-      yield { number: line, key: null, headers: [], body: bytes };
+      yield { unit, number, key: null, headers: [], body: bytes };
     }
   }
 }
@@ -38,7 +39,7 @@ function* jsonValues(file: InputFile, context: ReadContext): Generator<JsonValue
     number += 1;
     const line = values.openLine ?? number;
     const bytes = values.add(text, number);
-    if (bytes !== null) yield { bytes: trimmed(bytes), line };
+    if (bytes !== null) yield { bytes: trimmed(bytes), unit: "line", number: line };
   }
   values.end();
 }
@@ -53,9 +54,9 @@ function* unwrapArray(values: Generator<JsonValue, void, undefined>): Generator<
     return yield* values;
   }
   const elements = splitJsonArray(first.bytes).map(trimmed);
-  const [openingBrace] = utf8Encoder.encode("{");
   if (elements.length === 1 && elements[0]?.length === 0) return;
-  yield* elements.every((bytes) => bytes[0] === openingBrace) ? elements.map((bytes) => ({ bytes, line: first.line })) : [first];
+  if (first.bytes[0] === OPENING_BRACE || elements.some((bytes) => bytes[0] !== OPENING_BRACE)) yield first;
+  else for (const [at, bytes] of elements.entries()) yield { bytes, unit: "element", number: at + 1 };
 }
 
 function trimmed(bytes: Uint8Array): Uint8Array {

@@ -26,9 +26,14 @@ export interface ReadContext {
   advance(fraction: number): void;
 }
 
-export interface FileRow extends NewRecord {
-  /** The line on which the record starts, or its row in a Parquet file. Both count from 1. */
+/** Where a record starts in its file, for messages. */
+export interface RowPosition {
+  readonly unit: "line" | "row" | "element";
+  /** Counts from 1. */
   readonly number: number;
+}
+
+export interface FileRow extends NewRecord, RowPosition {
   /** Present if the key was taken from the key column already. */
   readonly isKeyed?: true;
   /** Present if the file is an export. */

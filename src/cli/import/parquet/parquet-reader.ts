@@ -36,8 +36,15 @@ export function* readParquet(file: InputFile, { advance }: ReadContext): Generat
           return read();
         });
         advance(number / Number(metadata.num_rows));
-        if (isExported) yield exportedRow((name) => cells[names.indexOf(name)] ?? "null", "row", number);
-        else yield { number, key: null, headers: [], body: utf8Encoder.encode(`{${cells.map((cell, at) => `${prefixes[at]}${cell}`)}}`) };
+        if (isExported) yield exportedRow((name) => cells[names.indexOf(name)] ?? "null", { unit: "row", number });
+        else
+          yield {
+            unit: "row",
+            number,
+            key: null,
+            headers: [],
+            body: utf8Encoder.encode(`{${cells.map((cell, at) => `${prefixes[at]}${cell}`)}}`),
+          };
       }
     }
   } catch (error) {
