@@ -6,6 +6,7 @@ import { ourServer } from "./subjects.ts";
 export interface BenchNode {
   readonly server: ServerProcess;
   readonly pico: string;
+  readonly durableStreams: string;
   readonly admin: string;
 }
 
@@ -48,9 +49,10 @@ export class LocalCluster {
     const stores = ["--storage", `1@file://${at("objects")}`, "--wal", `2@file://${at(`wal-${nodeId}`)}`];
     const flags = nodeCount === 1 ? [] : ["--node-id", String(nodeId), "--meta-url", `sqlite:${at("meta.db")}`, ...stores];
     const prepared = await ourServer({ id: "pico", checkout, fromSource, flags }).prepare(at(`data-${nodeId}`));
-    const { pico } = prepared.endpoints;
+    const { pico, durableStreams } = prepared.endpoints;
     if (pico === null) throw new Error("the server has no Pico listener");
-    return { server: await ServerProcess.start(prepared, at(`log-${nodeId}`)), pico, admin: new URL(prepared.probe.url).origin };
+    const server = await ServerProcess.start(prepared, at(`log-${nodeId}`));
+    return { server, pico, durableStreams, admin: new URL(prepared.probe.url).origin };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
