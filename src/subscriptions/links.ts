@@ -87,15 +87,15 @@ export class Links {
   }
 
   /**
-   * Returns the cursors that the acks set, or throws `INVALID_OFFSET`. An ack of a stream that was deleted during the wake is ignored,
-   * even if the name has a new stream by now: no wake has listed that one, so it has no cursor.
+   * Returns the cursors that the acks set, or throws `INVALID_OFFSET`. An ack of a stream that was unlinked or deleted during the wake is
+   * ignored, even if the name has a new stream by now: no wake has listed that one, so it has no cursor.
    */
   resolveAcks(acks: readonly Ack[]): StoredCursor[] {
     return acks.flatMap(({ unit, position }): StoredCursor[] => {
       const reject = (problem: string) => rejection("INVALID_OFFSET", `${problem}, so no ack was stored`);
       const entry = this.#acknowledgeable(unit);
       if (entry === null) {
-        if (this.selection.includes(unit) || this.selection.includes(unit.replace(/\?[^?]*$/, ""))) return [];
+        if (position === 0 || this.#mayHaveBeenListed(unit)) return [];
         throw reject(`stream ${unit} is not linked to the subscription`);
       }
       const acked = this.#cursors.get(entry.streamId)?.position ?? 0;
@@ -104,6 +104,10 @@ export class Links {
       if (position > tail) throw reject(`offset ${position} of ${unit} is beyond its tail ${tail}`);
       return [[entry.streamId, position]];
     });
+  }
+
+  isProgress(cursors: readonly StoredCursor[]): boolean {
+    return cursors.some(([streamId, position]) => position > (this.#cursors.get(streamId)?.position ?? 0));
   }
 
   /** Returns the cursors that acknowledge everything that the links show, except those that would move back. */
@@ -141,6 +145,12 @@ export class Links {
   #readySegments(topicName: string): Set<number> {
     const units = unitsOf(this.view, topicName, this.#cursors);
     return new Set(units.flatMap(({ entry, blockedBy }) => (blockedBy.length === 0 ? [entry.streamId] : [])));
+  }
+
+  #mayHaveBeenListed(unit: string): boolean {
+    const entry = findUnit(this.view, unit);
+    if (entry !== null && entry !== "removed" && this.#cursors.has(entry.streamId)) return true;
+    return this.selection.includes(unit) || this.selection.includes(unit.replace(/\?[^?]*$/, ""));
   }
 
   #acknowledgeable(unit: string): StreamEntry | null {

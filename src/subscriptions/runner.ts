@@ -44,6 +44,8 @@ import { TailLookup } from "./tail-lookup.ts";
 const RETRY_MS_MIN = 1000;
 const RETRY_MS_MAX = 60_000;
 const RETRY_JITTER = 0.2;
+const FREE_WAKES_WITHOUT_PROGRESS = 2;
+const ANNOUNCE_INTERVAL_MS_MAX = 3_600_000;
 /** A handler may finish its wake by callback before it responds. Its request stays open this long, so that it is not cancelled. */
 const FINISHED_ATTEMPT_GRACE_MS = 5000;
 
@@ -70,6 +72,10 @@ export class Runner {
   #attempt: AbortController | null = null;
   #leaseTimer: Timer | null = null;
   #retryTimer: Timer | null = null;
+  /** The wakes in a row that a worker ended without moving a cursor. -1 once the current one has moved one. */
+  #wakesWithoutProgress = 0;
+  /** How often the current wake has been announced in vain. */
+  #unclaimedCount = 0;
   #isEnded = false;
 
   private constructor(
@@ -101,6 +107,7 @@ export class Runner {
   start(): void {
     const { wake, failure } = this.#state;
     if (wake?.phase === "leased") this.#renewLease();
+    if (wake?.phase === "announced") this.#awaitClaim();
     // The wall clock may have stepped, or be another node's.
     if (failure !== null) this.#pause(Math.min(failure.retryAtMs - this.deps.clock.nowMs(), RETRY_MS_MAX * (1 + RETRY_JITTER)));
     this.lookup.request("all");
@@ -183,7 +190,8 @@ export class Runner {
         throw rejection("FENCED", `wake ${claim.wakeId} of generation ${claim.generation} is not in progress, so no ack was stored`);
       }
       const cursors = this.links.resolveAcks(acks);
-      if (isDone) return this.#finishWake(cursors);
+      if (this.links.isProgress(cursors)) this.#wakesWithoutProgress = -1;
+      if (isDone) return this.#finishByWorker(cursors);
       if (cursors.length > 0) this.#write({ cursors });
       // A callback shows that the webhook arrived, whatever becomes of its response.
       if (wake.phase !== "leased") this.#setPhase(wake, "leased");
@@ -217,10 +225,9 @@ export class Runner {
   /** Starts the next attempt, if one is due. */
   #advance(): void {
     const { wake, failure } = this.#state;
-    if (this.#isEnded || this.#attempt !== null || (wake !== null && wake.phase !== "due")) return;
-    if (this.links.hasWork) {
-      if (this.#retryTimer === null) this.#deliver().catch(this.deps.onFatal);
-    } else if ((wake !== null || failure !== null) && this.lookup.isComplete) this.#finishWake([]);
+    if (this.#isEnded || this.#attempt !== null || wake?.phase === "leased" || this.#retryTimer !== null) return;
+    if (this.links.hasWork) this.#deliver().catch(this.deps.onFatal);
+    else if ((wake !== null || failure !== null) && this.lookup.isComplete) this.#finishWake([]);
   }
 
   /** Stores the current wake, or a new one, in the given phase, and returns what a worker needs for it. */
@@ -266,13 +273,38 @@ export class Runner {
   #setPhase(wake: StoredWake, phase: "announced" | "leased"): void {
     this.#cancelPause();
     this.#write({ state: { ...this.#state, wake: { ...wake, phase }, failure: null } });
+    if (phase === "announced") this.#awaitClaim();
+  }
+
+  /** The event may have been trimmed, or its reader may have failed, so an unclaimed wake is announced again, ever more rarely. */
+  #awaitClaim(): void {
+    this.#pause(Math.min(this.config.leaseTtlMs * 2 ** this.#unclaimedCount++, ANNOUNCE_INTERVAL_MS_MAX));
+  }
+
+  /** A worker that keeps ending wakes without an ack would otherwise be woken in a tight loop. */
+  #finishByWorker(cursors: readonly StoredCursor[]): boolean {
+    const excessCount = ++this.#wakesWithoutProgress - FREE_WAKES_WITHOUT_PROGRESS;
+    if (excessCount <= 0 || !this.links.hasWork) return this.#finishWake(cursors);
+    this.#detachAttempt();
+    this.#fail(
+      `the last ${this.#wakesWithoutProgress} wakes ended without an ack that moved a cursor; send acks with done`,
+      null,
+      excessCount,
+    );
+    return true;
+  }
+
+  #detachAttempt(): void {
+    const attempt = this.#attempt;
+    if (attempt !== null) this.deps.clock.schedule(FINISHED_ATTEMPT_GRACE_MS, () => attempt.abort());
+    this.#attempt = null;
   }
 
   /** Returns whether another wake follows. */
   #finishWake(cursors: readonly StoredCursor[]): boolean {
-    const attempt = this.#attempt;
-    if (attempt !== null) this.deps.clock.schedule(FINISHED_ATTEMPT_GRACE_MS, () => attempt.abort());
-    this.#attempt = null;
+    if (this.links.isProgress(cursors)) this.#wakesWithoutProgress = 0;
+    this.#unclaimedCount = 0;
+    this.#detachAttempt();
     this.#leaseTimer?.cancel();
     this.#cancelPause();
     this.#write({ state: { ...this.#state, wake: null, failure: null }, cursors });
@@ -282,9 +314,8 @@ export class Runner {
   }
 
   /** `wake` is the one to attempt again, or null for a new one. */
-  #fail(message: string, wake: StoredWake | null): void {
+  #fail(message: string, wake: StoredWake | null, count = (this.#state.failure?.count ?? 0) + 1): void {
     const { clock, random, log } = this.deps;
-    const count = (this.#state.failure?.count ?? 0) + 1;
     const jitter = 1 + RETRY_JITTER * (2 * random.fraction() - 1);
     const delayMs = Math.round(Math.min(RETRY_MS_MIN * 2 ** (count - 1), RETRY_MS_MAX) * jitter);
     if (count === 1) log.warn("failed to deliver a wake; retrying", { subscription: this.config.id, reason: message });

@@ -109,6 +109,31 @@ test("a handler may finish its wake before it responds", async () => {
   expect(stage.calls.map(({ signal }) => signal.aborted)).toEqual([false, false]);
 });
 
+test("a worker that keeps ending wakes without acks is woken ever more rarely", async () => {
+  const stage = await setUp(ACCEPTED);
+  for (let finished = 0; stage.clock.monotonicMs() < 10_000; await stage.clock.advance(100)) {
+    if (stage.calls.length > finished) await stage.callBack(stage.calls[finished++].wake, true);
+  }
+  expect(stage.calls).toHaveLength(6);
+  expect((await stage.describe()).failure?.message).toContain("send acks");
+});
+
+test("an unclaimed wake is announced again at doubling intervals, until it is claimed", async () => {
+  const stage = await setUp(DONE);
+  const { subscriptions, streams } = stage.core;
+  const name = { root: "/pull", id: "p" };
+  const delivery = { type: "pull-wake", wakeStream: "/pull/wake" } as const;
+  await stage.create(delivery.wakeStream);
+  await settled(subscriptions.create({ ...name, delivery, pattern: "*", streams: [], leaseTtlMs: LEASE_MS, description: null }, null));
+  await stage.create("/pull/a");
+  const eventCount = async () => (await streams.head(delivery.wakeStream)).nextOffset - 1;
+  await stage.clock.advance(6.5 * LEASE_MS);
+  expect(await eventCount()).toBe(3);
+  expect((await settled(subscriptions.claim(name, "w"))).generation).toBe(1);
+  await stage.clock.advance(0.9 * LEASE_MS);
+  expect(await eventCount()).toBe(3);
+});
+
 test("a failure is cleared when its records are deleted", async () => {
   const stage = await setUp(DOWN);
   await settled(stage.core.streams.delete("/a"));

@@ -29,10 +29,11 @@ export class WebhookClient implements WebhookTransport {
     private readonly resolve: Resolver = resolveWithSystem,
   ) {}
 
-  /** A host that does not resolve yet is accepted. Every call checks again. */
+  /** A host that does not resolve yet is judged as if it were public. Every call checks again. */
   async findProblem(text: string): Promise<string | null> {
     const url = new URL(text);
     const addresses = await this.#addressesOf(url).catch(() => []);
+    if (addresses.length === 0) return this.policy.findProblemIfPublic(url);
     const problems = addresses.map((address) => this.policy.findProblem(url, address));
     return problems.includes(null) ? null : (problems[0] ?? null);
   }

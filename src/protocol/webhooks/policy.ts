@@ -69,8 +69,14 @@ export class WebhookPolicy {
     const [bare = ""] = address.split("%");
     if (isIP(bare) === 0) return `${host} resolves to ${address}, which is not an IP address`;
     if (this.#allowedNames.has(host) || this.#allowedRanges.includes(bare)) return null;
-    const remedy = `start the server with --webhook-allow ${host}`;
-    if (this.#notPublic.includes(bare)) return `${host} is not a public address; to allow it, ${remedy}`;
-    return url.protocol === "https:" ? null : `a webhook must use https; to allow http, ${remedy}`;
+    if (this.#notPublic.includes(bare))
+      return `${host} is not a public address; to allow it, start the server with --webhook-allow ${host}`;
+    return this.findProblemIfPublic(url);
+  }
+
+  findProblemIfPublic(url: URL): string | null {
+    const host = hostOf(url);
+    if (url.protocol === "https:" || this.#allowedNames.has(host)) return null;
+    return `a webhook must use https; to allow http, start the server with --webhook-allow ${host}`;
   }
 }

@@ -66,7 +66,7 @@ describe.each(["one node", "two nodes"] as const)("%s", (setup) => {
     const wake = await requests.claim();
     const offset = (await requests.stream("POST", "events/a", [2])).headers.get("stream-next-offset");
     const ack = (...acks: object[]) => outcomeOf(requests.ack(wake, { acks, done: false }));
-    for (const wrong of [{ offset: "3" }, { offset: "-1" }, { offset: "0", stream: "elsewhere" }]) {
+    for (const wrong of [{ offset: "3" }, { offset: "-1" }, { offset: "1", stream: "elsewhere" }]) {
       expect(await ack({ stream: "events/a", offset }, { stream: "events/a", ...wrong })).toBe("409 INVALID_OFFSET");
     }
     expect(pendingOf(await requests.json("GET"))).toEqual(["events/a 0-2"]);
@@ -111,12 +111,15 @@ describe.each(["one node", "two nodes"] as const)("%s", (setup) => {
     await requests.stream("POST", "manual", [2]);
     await requests.stream("PUT", "later", [1]);
     await eventually("all are pending", async () => pendingOf(await requests.json("GET")).join() === "events/a 0-1,later 0-1,manual 1-2");
+    const wake = await requests.claim();
     for (const path of ["events%2Fa", "manual", "never/linked"])
       expect(await outcomeOf(requests.send("DELETE", `/streams/${path}`))).toBe("204");
     expect((await requests.json("GET")).streams).toMatchObject([
       { path: "events/a", link_type: "glob", has_pending: true },
       { path: "later", link_type: "explicit" },
     ]);
+    // The wake still lists the unlinked stream.
+    expect(await (await requests.ack(wake)).json()).toEqual({ ok: true, next_wake: false });
   });
 
   test("a segment of a topic is listed once its parent is acknowledged", async () => {

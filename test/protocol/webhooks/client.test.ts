@@ -28,6 +28,12 @@ test("a name that resolves to a forbidden address gets no request", async () => 
   expect(count).toBe(0);
 });
 
+test("a host that does not resolve is accepted only for HTTPS", async () => {
+  const client = new WebhookClient(systemClock, new WebhookPolicy([], true), () => Promise.reject(new Error("unknown host")));
+  expect(await client.findProblem("https://worker.test")).toBeNull();
+  expect(await client.findProblem("http://worker.test")).toContain("must use https");
+});
+
 test("a redirect is not followed", async () => {
   await using server = serve(({ url }) => (url.endsWith("/moved") ? new Response("moved") : Response.redirect("/moved", 307)));
   expect((await post(server.url.href)).status).toBe(307);
