@@ -56,6 +56,7 @@ function moveOne(shares: Share[], emptiest: (name: string) => Share | null): boo
       const to = emptiest(name);
       const streamId = to !== null && from.count - to.count >= 2 ? streamIds.pop() : undefined;
       if (to === null || streamId === undefined) continue;
+      if (streamIds.length === 0) from.units.delete(name);
       from.count -= 1;
       add(to, name, streamId);
       return true;

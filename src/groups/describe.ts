@@ -14,7 +14,9 @@ export async function describeGroup(view: View, coordinator: Coordinator, findTa
     const stored = Array.from(membership.members.values(), (member) => member.stored);
     const holders = new Map(stored.flatMap((member) => heldBy(member).map((streamId) => [streamId, member.memberId] as const)));
     const committed = [...offsets.byStreamId.keys()].flatMap((streamId) => liveEntry(view, streamId) ?? []);
-    const names = new Set([...membership.subscribedNames(), ...committed.map((entry) => sourceName(view, entry))]);
+    // A consumer that fails before its first commit leaves no offsets, but its group still lags.
+    const subscribed = membership.stored.lastSubscription ?? membership.subscribedNames();
+    const names = new Set([...subscribed, ...committed.map((entry) => sourceName(view, entry))]);
     return {
       state: membership.state,
       generation: membership.generation,

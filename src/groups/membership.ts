@@ -34,9 +34,12 @@ export class Membership {
   readonly #previous = new Map<number, string>();
   #units: UnitsByName = new Map();
   #hasUnsavedChange = false;
+  /** That of the member that was removed last. */
+  #lastSubscription: readonly string[];
 
   /** The members' timers start again, because their last heartbeats went to another coordinator. */
-  constructor({ generation, members }: StoredMembership, nowMs: number) {
+  constructor({ generation, members, lastSubscription = [] }: StoredMembership, nowMs: number) {
+    this.#lastSubscription = lastSubscription;
     this.generation = generation;
     for (const stored of members) {
       this.members.set(stored.memberId, { stored, lastSeenMs: nowMs, isJoining: false, revokedSinceMs: nowMs });
@@ -53,6 +56,7 @@ export class Membership {
     return {
       generation: this.generation,
       members: Array.from(this.members.values(), ({ stored }) => stored).filter(({ generation }) => generation > 0),
+      ...(this.members.size === 0 ? { lastSubscription: this.#lastSubscription } : {}),
     };
   }
 
@@ -163,6 +167,7 @@ export class Membership {
   /** `successorId` is the member that should get the same units. */
   #remove({ stored }: Member, successorId: string | null): void {
     this.members.delete(stored.memberId);
+    this.#lastSubscription = stored.subscription;
     for (const [streamId, memberId] of this.#previous) {
       if (memberId === stored.memberId && successorId !== null) this.#previous.set(streamId, successorId);
     }

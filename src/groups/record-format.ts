@@ -29,6 +29,8 @@ export interface StoredMember {
 export interface StoredMembership {
   readonly generation: number;
   readonly members: readonly StoredMember[];
+  /** In a group without members, the subscription of the last one. */
+  readonly lastSubscription?: readonly string[];
 }
 
 export type StoredOffset = readonly [streamId: number, position: number, metadata: string | null];

@@ -10,7 +10,7 @@ import { Semaphore } from "../../lib/async/semaphore.ts";
 import { Deadline } from "../core/deadline.ts";
 import { pause } from "../core/environment.ts";
 import { CLIENT_RETRY_MS_MIN } from "../core/limits.ts";
-import { isStreamError } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { Page } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 import type { LiveSource } from "../live/live-reader.ts";
@@ -143,7 +143,7 @@ export class Fetcher<Item> {
         idleReads = page.records.length === 0 ? idleReads + 1 : 0;
       } catch (error) {
         if (!isMissing(error)) await budget.again(error, signal);
-        else if (++missingReads >= MISSING_READS_MAX) throw error;
+        else if (++missingReads >= MISSING_READS_MAX) throw explainMissing(error, cursor);
         else {
           await pause(clock, POLL_MS_MAX, signal);
           cursor.source = openUnit(unit);
@@ -215,6 +215,12 @@ export class Fetcher<Item> {
       poll.end();
     }
   }
+}
+
+function explainMissing(error: unknown, { unit, from }: Cursor<unknown>): unknown {
+  if (!isStreamError(error, "bad_request")) return error;
+  const message = `failed to read ${unit.unit} from the group's position ${from} (${error.message}); reset the group if that position is wrong`;
+  return new StreamError("bad_request", message, { cause: error });
 }
 
 /** A read gets `bad_request` if the stream was created again and is shorter. */

@@ -82,6 +82,16 @@ export const groupCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "group: a group whose only member left before its first commit still has a lag",
+    async run({ pico, name }) {
+      const group = pico.group(name);
+      await pico.stream(name).create();
+      await pico.stream(name).append(numbered(0, 10));
+      await take(group.consume([name]), 1);
+      equal((await group.describe()).units, [{ unit: name, memberId: null, position: null, tail: 10, lag: 10, blockedBy: [] }], "units");
+    },
+  },
+  {
     name: "group: a loop that is not live also reads the segments that its commits unlock",
     async run({ pico, name }) {
       const topic = pico.topic(`${name}/ü ?segment=1`);
