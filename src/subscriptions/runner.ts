@@ -3,7 +3,7 @@
  *
  * ```
  *  idle ─▶ due ─▶ announced (pull-wake only) ─▶ leased ─▶ idle, when the worker is done or the lease expires
- *           └── a failed attempt is repeated with the same wake
+ *           └── a failed attempt is repeated with the same wake, unless a webhook's retry lists a new stream
  * ```
  *
  * The state in memory runs ahead of the stream. So nothing leaves the node until it is durable, and a runner whose write fails ends.
@@ -233,13 +233,16 @@ export class Runner {
   /** Stores the current wake, or a new one, in the given phase, and returns what a worker needs for it. */
   #offer(phase: StoredWake["phase"], holder: string | null): Offer & { readonly links: readonly StreamLink[] } {
     const { keys, random } = this.deps;
-    const { wake, failure } = this.#state;
+    const { failure } = this.#state;
+    const links = this.links.listForWake();
+    const cursors = this.links.missingCursors(links);
+    // A failed attempt may have reached the webhook. Its acks name streams, so they must not apply to a new stream of the same name.
+    const wake = cursors.length > 0 && this.config.delivery.type === "webhook" ? null : this.#state.wake;
     const generation = this.#state.generation + (wake === null ? 1 : 0);
     const wakeId = wake?.id ?? `w_${randomHex(random, 12)}`;
     const token = keys.issueToken(this.log.streamId, wakeId);
-    const links = this.links.listForWake();
     const state = { generation, wake: { id: wakeId, phase, holder }, failure: phase === "due" ? failure : null };
-    this.#write({ state, cursors: this.links.missingCursors(links) });
+    this.#write({ state, cursors });
     return { config: this.config, wakeId, generation, token, links };
   }
 

@@ -168,3 +168,15 @@ test("an idle subscription keeps no stream open", async () => {
   await stage.clock.advance(100);
   expect(stage.calls.map(({ wake }) => pendingOf(wake))).toEqual([["a 0-1"], ["b 0-1"]]);
 });
+
+test("a late ack of a deleted stream does not pass to a new stream that a retry has listed under its name", async () => {
+  const stage = await setUp(DOWN);
+  const { wake_id: wakeId, generation, callback_token: token = "" } = stage.calls[0].wake;
+  await settled(stage.core.streams.delete("/a"));
+  await stage.create("/a");
+  await stage.clock.advance(1500);
+  expect(stage.calls).toHaveLength(2);
+  const ack = stage.core.subscriptions.acknowledge(NAME, { wakeId, generation, token }, [{ unit: "/a", position: 1 }], true);
+  await expect(settled(ack)).rejects.toMatchObject({ details: { subscriptionCode: "FENCED" } });
+  expect((await stage.describe()).links).toMatchObject([{ position: 0, tail: 1 }]);
+});
