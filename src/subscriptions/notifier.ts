@@ -8,6 +8,7 @@ import { type PeerDeps, sendToPeer } from "../topics/send-to-peer.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { callbackUrl, linkDocument, linkPath } from "./documents.ts";
 import type { SubscriptionKeys } from "./keys.ts";
+import { ownerListener } from "./owner-listener.ts";
 import { type AnnounceMessage, type AnnounceReply, decodeMessage, encodeMessage } from "./peer-format.ts";
 import type { Offer, WebhookTransport } from "./subscription-service.ts";
 
@@ -80,7 +81,7 @@ export class Notifier {
     const event = JSON.stringify({ type: "wake", subscription_id: config.id, stream, generation, ts: clock.nowMs() });
     const message: AnnounceMessage = { type: "announce", wakeStream, event };
     if (metadata.view.streamByName(wakeStream) === null && metadata.view.topics.byName(wakeStream) === null) await refreshView(metadata);
-    const route = await router.route(wakeStream, "durableStreams");
+    const route = await router.route(wakeStream, ownerListener(metadata.view, metadata.view.streamByName(wakeStream)));
     let problem = route.kind === "unavailable" ? route.reason : null;
     if (route.kind === "here") ({ problem } = await this.appendEvent(message));
     if (route.kind === "elsewhere") {

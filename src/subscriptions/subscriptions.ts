@@ -125,7 +125,7 @@ export class Subscriptions implements SubscriptionService {
       const message = `the subscription would start with ${streamIds.length} streams, the limit is ${limit}; use a narrower pattern`;
       throw new PicoError("capacity_exceeded", message, { limit });
     }
-    const tails = await findTails(this.deps.topics, streamIds);
+    const tails = await findTails({ topics: this.deps.topics, view: this.deps.metadata.view }, streamIds);
     for (const streamId of streamIds) {
       const entry = tails.has(streamId) ? null : liveEntry(this.deps.metadata.view, streamId);
       if (entry !== null) throw unavailable(`the tail of stream ${entry.name} cannot be read now`);

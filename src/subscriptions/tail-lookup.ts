@@ -2,18 +2,24 @@
 import { backoffMs } from "../lib/async/backoff.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
+import type { View } from "../metadata/state/view.ts";
 import type { TopicService } from "../topics/topic-service.ts";
+import { ownerListener } from "./owner-listener.ts";
 
 const BATCH_SIZE = 256;
 const RETRY_MS_MIN = 250;
 const RETRY_MS_MAX = 10_000;
 
 /** Leaves out the streams whose owners do not respond. */
-export async function findTails(topics: Pick<TopicService, "tailsOf">, streamIds: readonly number[]): Promise<Map<number, number>> {
+export async function findTails(
+  { topics, view }: Pick<TailLookupDeps, "topics" | "view">,
+  streamIds: readonly number[],
+): Promise<Map<number, number>> {
   const tails = new Map<number, number>();
   for (let from = 0; from < streamIds.length; from += BATCH_SIZE) {
-    for (const [streamId, tail] of await topics.tailsOf(streamIds.slice(from, from + BATCH_SIZE), "durableStreams"))
-      tails.set(streamId, tail);
+    const batches = Map.groupBy(streamIds.slice(from, from + BATCH_SIZE), (streamId) => ownerListener(view, view.streamById(streamId)));
+    for (const [listener, batch] of batches)
+      for (const [streamId, tail] of await topics.tailsOf(batch, listener)) tails.set(streamId, tail);
   }
   return tails;
 }
@@ -21,6 +27,7 @@ export async function findTails(topics: Pick<TopicService, "tailsOf">, streamIds
 export interface TailLookupDeps {
   readonly clock: Clock;
   readonly random: Random;
+  readonly view: View;
   readonly topics: Pick<TopicService, "tailsOf">;
   /** Returns every stream of interest. */
   readonly findAll: () => Promise<Iterable<number>>;
@@ -68,7 +75,7 @@ export class TailLookup {
   }
 
   async #run(): Promise<void> {
-    const { topics, findAll, exists, onTails } = this.deps;
+    const { findAll, exists, onTails } = this.deps;
     while (!this.#isStopped && (this.#isAllQueued || this.#queued.size > 0)) {
       if (this.#isAllQueued) {
         this.#isAllQueued = false;
@@ -78,7 +85,7 @@ export class TailLookup {
       }
       const batch = [...this.#queued.values().take(BATCH_SIZE)];
       for (const streamId of batch) this.#queued.delete(streamId);
-      const tails = await findTails(topics, batch);
+      const tails = await findTails(this.deps, batch);
       this.#failed.push(...batch.filter((streamId) => !tails.has(streamId) && exists(streamId)));
       onTails(tails);
     }
