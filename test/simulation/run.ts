@@ -1,8 +1,8 @@
 /**
  * Runs the simulator. `bun test/simulation/run.ts --seeds 200 --from 1` runs a range of seeds and `--seed 17` runs one.
  * `--verbose` prints every step, and `--cluster` simulates several nodes. Some seeds have topics, and some of those have
- * consumer groups. With `--topics` or `--groups`, all do. Seeds are spread over one process per core. The last line
- * reports how many passed and failed.
+ * consumer groups and subscriptions. With `--topics` or `--groups`, all do. Seeds are spread over one process per core. The
+ * last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
 import { availableParallelism } from "node:os";
@@ -50,7 +50,7 @@ interface Arguments {
   readonly isCluster: boolean;
   /** Give every seed topics. */
   readonly hasTopics: boolean;
-  /** Give every seed topics and consumer groups. */
+  /** Give every seed topics, consumer groups and subscriptions. */
   readonly hasGroups: boolean;
   readonly jobs: number;
   readonly isVerbose: boolean;

@@ -3,6 +3,7 @@ import { composeNodeFactory } from "./cluster/compose-node.ts";
 import { drawClusterOptions } from "./scenario/cluster-options.ts";
 import { withGroups } from "./scenario/group-options.ts";
 import { drawOptions } from "./scenario/options.ts";
+import { withSubscriptions } from "./scenario/subscription-options.ts";
 import { withTopics } from "./scenario/topic-options.ts";
 import { runSimulation } from "./simulation.ts";
 
@@ -11,7 +12,7 @@ const RUN_MS_MAX = 120_000;
 
 test.each([
   ["one node", drawOptions("repeat")],
-  ["several nodes, topics and groups", withGroups(withTopics(drawClusterOptions("repeat")))],
+  ["several nodes, topics, groups and subscriptions", withSubscriptions(withGroups(withTopics(drawClusterOptions("repeat"))))],
 ])(
   "the same seed gives the same trace with %s",
   async (_what, options) => {

@@ -24,6 +24,7 @@ import { createActors, drawPlans } from "./scenario/cast.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
+import { SubscriptionScenario } from "./scenario/subscription-scenario.ts";
 import { TopicScenario } from "./scenario/topic-scenario.ts";
 import { forbidRealWorld } from "./world/forbidden.ts";
 import { World } from "./world/world.ts";
@@ -113,6 +114,8 @@ class Run {
   readonly #topics: TopicScenario | null;
   /** Null in a run without consumer groups. */
   readonly #groups: GroupScenario | null;
+  /** Null in a run without subscriptions. */
+  readonly #subscriptions: SubscriptionScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -133,7 +136,10 @@ class Run {
     };
     this.#model = new Model(world, this.#checker, listLagMs);
     this.#retention = new RetentionChecker(world, this.#model, topicModel);
-    this.#checker.onApplied = (command, { details }, atMs) => this.#retention.noteApplied(command, details, atMs);
+    this.#checker.onApplied = (command, { details }, atMs) => {
+      this.#retention.noteApplied(command, details, atMs);
+      this.#subscriptions?.noteApplied(command);
+    };
     const ownership = new OwnershipChecker(world, this.#checker);
     const client = new Client(world, cluster, (response) => ownership.note(response));
     const requests = new Requests(world, client, this.#model);
@@ -142,11 +148,13 @@ class Run {
     const topicDeps = { stage: this.#stage, cluster, client, model: topicModel, checker: this.#checker };
     this.#topics = options.topics === null ? null : new TopicScenario(topicDeps, options.topics);
     this.#groups = options.groups === null ? null : new GroupScenario(topicDeps, options.groups, topicNames);
+    this.#subscriptions = options.subscriptions === null ? null : new SubscriptionScenario(topicDeps, options.subscriptions, topicNames);
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
   dispose(): void {
     this.#cluster.database.close();
+    this.#subscriptions?.dispose();
   }
 
   play(): void {
@@ -159,8 +167,9 @@ class Run {
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
     const streamActors = steady === null ? createActors(this.#stage, this.#cluster, this.#checker, this.#options) : [];
-    const actors = [...streamActors, ...(this.#topics?.createActors() ?? []), ...(this.#groups?.createActors() ?? [])];
+    const actors = [...streamActors, ...[this.#topics, this.#groups, this.#subscriptions].flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
+    this.#subscriptions?.start();
     this.#startLaggingPeer();
     let acting = actors.length;
     for (const actor of actors) {
@@ -197,7 +206,8 @@ class Run {
     if (this.#options.cluster !== null) this.#cluster.runAll();
     this.#untilUp("the end");
     this.#readBack("through the running nodes");
-    this.#drainGroups();
+    this.#drain(this.#groups, "the groups");
+    this.#drain(this.#subscriptions, "the subscriptions");
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
     this.#untilUp("a crash at the end");
     this.#readBack("after a crash");
@@ -250,6 +260,7 @@ class Run {
       this.#model.checkFinal(present, how);
       await this.#topics?.readBack(PAGE_TIMEOUT_MS);
       await this.#groups?.readBack();
+      await this.#subscriptions?.readBack();
       this.#checker.checkLiveObjects();
       checkInvariants(this.#checker.state);
       this.#checkStates();
@@ -259,16 +270,16 @@ class Run {
     world.runUntil(() => isDone, STEP_LIMIT_MS, `reading back ${how}`);
   }
 
-  #drainGroups(): void {
+  #drain(scenario: GroupScenario | SubscriptionScenario | null, who: string): void {
     const world = this.#world;
-    if (world.failure !== null || this.#groups === null) return;
+    if (world.failure !== null || scenario === null) return;
     let isDone = false;
     world.spawn(
-      this.#groups.drain().then(() => {
+      scenario.drain().then(() => {
         isDone = true;
       }),
     );
-    world.runUntil(() => isDone, STEP_LIMIT_MS, "the groups to read what is left");
+    world.runUntil(() => isDone, STEP_LIMIT_MS, `${who} to read what is left`);
   }
 
   /** Returns null if the stream does not exist, which the model verifies. Retries on any other failure. */

@@ -1,9 +1,10 @@
 /**
- * The network between nodes, which carries their messages about topic segments. A message or its reply can be delayed or lost, and
- * a message can arrive long after its sender gave up. As `PeerTransport` requires, the sender sees `unavailable` only if the
- * receiver has not acted on the message and never will.
+ * The network between nodes, which carries their messages about topic segments and subscriptions. A message or its reply can be
+ * delayed or lost, and a message can arrive long after its sender gave up. As `PeerTransport` requires, the sender sees `unavailable`
+ * only if the receiver has not acted on the message and never will.
  */
 import { isPicoError, PicoError, unavailable } from "../../../src/lib/errors.ts";
+import { isSubscriptionMessage } from "../../../src/subscriptions/peer-format.ts";
 import type { PeerTransport } from "../../../src/topics/topic-service.ts";
 import type { Serving } from "../clients/client.ts";
 import type { Prng } from "../world/prng.ts";
@@ -87,7 +88,7 @@ export class PeerNetwork {
     });
   }
 
-  #serve(call: Call, { process, topics }: Serving, message: Uint8Array): void {
+  #serve(call: Call, { process, topics, subscriptions }: Serving, message: Uint8Array): void {
     const { world } = this;
     const unlisten = process.onDeath(() => this.#reply(call, responseLost()));
     const respond = (result: Uint8Array | PicoError): void => {
@@ -101,7 +102,8 @@ export class PeerNetwork {
     process.deliver(() => {
       if (call.connection.signal.aborted) end();
       else call.connection.signal.addEventListener("abort", end, { once: true });
-      topics.servePeer(message, ended.signal).then(respond, (error: unknown) => {
+      const service = isSubscriptionMessage(message) ? subscriptions : topics;
+      service.servePeer(message, ended.signal).then(respond, (error: unknown) => {
         if (isPicoError(error, "unavailable")) respond(unavailable("the node cannot serve requests now"));
         else if (!process.isDead) world.record(error);
       });

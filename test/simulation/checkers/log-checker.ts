@@ -6,7 +6,6 @@
  * snapshot it checks that the rows equal the state at that index. `store-checker.ts` checks creates and deletes in the store.
  */
 
-import { groupStreamName } from "../../../src/groups/group-service.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { apply } from "../../../src/metadata/apply/apply.ts";
 import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
@@ -21,6 +20,7 @@ import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { SimDatabase } from "../backends/sim-database.ts";
 import type { DatabaseTime, StreamHistory, StreamIncarnation } from "../model/stream-history.ts";
 import type { TopicHistory } from "../model/topics/topic-history.ts";
+import { isHiddenStream } from "../scenario/hidden-streams.ts";
 import { TOPIC_PREFIX } from "../scenario/topic-options.ts";
 import type { World } from "../world/world.ts";
 import { ClusterWatch } from "./cluster-watch.ts";
@@ -223,9 +223,8 @@ export class LogChecker implements StreamHistory {
         this.onAcquired(command.streamId, command.to);
         break;
       case "create_stream":
-        // A stream that is to be grown belongs to the topics' history from the start. Clients never see a group's stream.
-        if (!command.name.startsWith(TOPIC_PREFIX) && !command.name.startsWith(groupStreamName("")))
-          this.#created(command, this.#databaseTime(row.atMs));
+        // A stream that is to be grown belongs to the topics' history from the start.
+        if (!command.name.startsWith(TOPIC_PREFIX) && !isHiddenStream(command.name)) this.#created(command, this.#databaseTime(row.atMs));
         break;
       case "delete_stream":
         this.#removed(command.streamId, null, isFromDeadProcess);

@@ -6,9 +6,10 @@
  * multi-page read shows the stream as of its start, which the model checks against what the client knew at that time. A
  * response to a request that arrived later means that the stream has two owners.
  */
-import { groupStreamName } from "../../../src/groups/group-service.ts";
+
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
 import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";
+import { isHiddenStream } from "../scenario/hidden-streams.ts";
 import type { World } from "../world/world.ts";
 import type { LogChecker } from "./log-checker.ts";
 
@@ -49,9 +50,8 @@ export class OwnershipChecker {
   note(response: ServedResponse): void {
     const { what, name, arrivedMs } = response;
     if (OWNERLESS_OPERATIONS.has(what)) return;
-    // Groups are never deleted, so the name of a group's stream identifies it.
-    const group = name.startsWith(groupStreamName("")) ? this.checker.state.streamByName(name) : null;
-    if (group !== null) this.noteStream(group.streamId, response);
+    const hidden = isHiddenStream(name) ? this.checker.state.streamByName(name) : null;
+    if (hidden !== null) this.noteStream(hidden.streamId, response);
     const incarnation = this.checker.incarnationsOf(name).at(-1);
     // Skip the check unless it is certain which incarnation of the stream the response is about.
     if (incarnation === undefined || incarnation.removedMs !== null || incarnation.createdMs >= arrivedMs) return;

@@ -10,6 +10,7 @@ import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Route, Router } from "../../../src/ownership/router.ts";
 import type { MaybePromise, StreamService } from "../../../src/streams/stream-service.ts";
+import type { SubscriptionService } from "../../../src/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/topics/topic-service.ts";
 import type { ServedResponse } from "../checkers/ownership-checker.ts";
 import type { Prng } from "../world/prng.ts";
@@ -22,6 +23,7 @@ export interface Serving {
   readonly service: StreamService;
   readonly topics: TopicService;
   readonly groups: GroupService;
+  readonly subscriptions: SubscriptionService;
   readonly built: { readonly router: Router | null; readonly registration: RegistrationName | null };
 }
 

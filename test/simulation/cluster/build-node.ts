@@ -7,6 +7,7 @@ import type { GroupService } from "../../../src/groups/group-service.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Router } from "../../../src/ownership/router.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
+import type { SubscriptionService } from "../../../src/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/topics/topic-service.ts";
 import type { SimDisk } from "../backends/sim-disk.ts";
 import type { SimProcess } from "../world/process.ts";
@@ -35,6 +36,7 @@ export interface BuiltNode {
   readonly service: StreamService | null;
   readonly topics: TopicService | null;
   readonly groups: GroupService | null;
+  readonly subscriptions: SubscriptionService | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
   /** Null until the node has registered. */

@@ -6,6 +6,7 @@ import { SimService } from "../backends/service-link.ts";
 import { SimBucket } from "../backends/sim-bucket.ts";
 import { SimDatabase } from "../backends/sim-database.ts";
 import { SimDisk } from "../backends/sim-disk.ts";
+import { WebhookNetwork } from "../backends/webhook-network.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import type { Entrance, Serving, Subject } from "../clients/client.ts";
 import type { SimulationOptions } from "../scenario/options.ts";
@@ -44,6 +45,7 @@ export class Cluster implements Entrance {
   readonly database: SimDatabase;
   readonly databaseService: SimService;
   readonly peers: PeerNetwork;
+  readonly webhooks: WebhookNetwork;
   readonly nodes: readonly SimNode[];
   /** Set before the nodes start if the run has topics. */
   segmentObservers: SegmentObservers | null = null;
@@ -63,6 +65,7 @@ export class Cluster implements Entrance {
     this.database = new SimDatabase(world, options.cluster?.database);
     this.databaseService = new SimService(world, "database", options.database, "database_failed");
     this.peers = new PeerNetwork(world, options.topics?.peers ?? NO_FAULTS, (address) => this.at(address));
+    this.webhooks = new WebhookNetwork(world, options.subscriptions?.webhooks ?? NO_FAULTS);
     const prng = world.prng.branch("hosts");
     const build = makeBuild(this);
     this.nodes = Array.from({ length: options.nodeCount }, (_, at) => {

@@ -53,7 +53,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const sql = new SimSqlStore(cluster.database, new ServiceLink(cluster.databaseService, process, nodeId), process);
     const incarnationLock = hasIncarnationLock(options, nodeId) ? EXCLUSIVE_INCARNATION_LOCK : NO_INCARNATION_LOCK;
     const peers = cluster.peers.transportOf(process, nodeId);
-    const base = { clock, random, log, sql, store, peers, settings: settingsOf(options, nodeId), incarnationLock };
+    const webhooks = cluster.webhooks.transportOf(process);
+    const secret = () => "the secret of a simulated cluster";
+    const base = { clock, random, log, sql, store, peers, webhooks, secret, settings: settingsOf(options, nodeId), incarnationLock };
     const stopped = Promise.withResolvers<{ readonly error: unknown }>();
     let core: NodeCore | null = null;
 
@@ -81,7 +83,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       if (cluster.segmentObservers !== null) watchSegments(core, environment, cluster.segmentObservers);
       void core.failed.then((error) => stopped.resolve({ error }));
       const pico = options.cluster === null ? null : addressOf(nodeId);
-      await core.start({ pico, durableStreams: null, admin: null });
+      await core.start({ pico, durableStreams: options.subscriptions?.hasListener === true ? pico : null, admin: null });
     };
     const built: BuiltNode = {
       get service() {
@@ -92,6 +94,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       },
       get groups() {
         return core?.groups ?? null;
+      },
+      get subscriptions() {
+        return core?.subscriptions ?? null;
       },
       // Single-node runs bypass the router.
       get router() {

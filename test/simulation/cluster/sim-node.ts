@@ -64,8 +64,9 @@ export class SimNode {
     const service = built?.service ?? null;
     const topics = built?.topics ?? null;
     const groups = built?.groups ?? null;
-    if (process === null || built === null || service === null || topics === null || groups === null) return null;
-    return { process, service, topics, groups, built };
+    const subscriptions = built?.subscriptions ?? null;
+    if (process === null || built === null || service === null || topics === null || groups === null || subscriptions === null) return null;
+    return { process, service, topics, groups, subscriptions, built };
   }
 
   /** Starts the node and keeps it running. */

@@ -87,6 +87,9 @@ const COMMON_KINDS: readonly string[] = [
   "group records delivered",
   "group handover",
   "group gets a child segment",
+  "subscription webhook",
+  "subscription claimed",
+  "subscription gets a child segment",
 ];
 
 /** Kinds for single-node runs, which may lose their database. */
@@ -148,6 +151,9 @@ const CLUSTER_KINDS: readonly string[] = [
   "group member crashes",
   "group member stalls",
   "group member fenced",
+  "move for a subscription",
+  "subscription ack of an older wake",
+  "fault webhook response lost",
 ];
 
 /** The number of seeds from which a missing kind fails the suite. */

@@ -8,6 +8,7 @@ import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.t
 import { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
 import type { GroupOptions } from "./group-options.ts";
+import type { SubscriptionOptions } from "./subscription-options.ts";
 import type { TopicOptions } from "./topic-options.ts";
 
 export type WalKind = "local" | "object";
@@ -21,6 +22,8 @@ export interface SimulationOptions {
   readonly topics: TopicOptions | null;
   /** Null for a run without consumer groups. */
   readonly groups: GroupOptions | null;
+  /** Null for a run without subscriptions. */
+  readonly subscriptions: SubscriptionOptions | null;
   readonly walKind: WalKind;
   /** The faults end after this many client requests and at least `crashesMin` crashes. */
   readonly operations: number;
@@ -98,6 +101,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     cluster: null,
     topics: null,
     groups: null,
+    subscriptions: null,
     walKind: prng.chance(0.6) ? "local" : "object",
     operations: prng.between(OPERATIONS_MIN, OPERATIONS_MIN * 2),
     crashesMin: CRASHES_MIN,

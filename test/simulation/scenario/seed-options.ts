@@ -3,13 +3,14 @@ import { drawClusterOptions } from "./cluster-options.ts";
 import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
 import { drawSteadyOptions } from "./steady-load.ts";
+import { withSubscriptions } from "./subscription-options.ts";
 import { withTopics } from "./topic-options.ts";
 
 /** A run with topics takes about three times as long as one without. */
 const TOPICS_EVERY_SEEDS = 9;
 /** These cluster runs with topics have a steady load instead of faults. */
 const STEADY_EVERY_SEEDS = 10;
-/** These runs have topics and groups, and take about four times as long as a plain one. */
+/** These runs have topics, groups and subscriptions, and take about five times as long as a plain one. */
 const GROUPS_EVERY_SEEDS = 37;
 
 export interface RunKind {
@@ -25,7 +26,7 @@ export function drawSeedOptions(
   fixed: Partial<SimulationOptions> = {},
 ): SimulationOptions {
   const options = isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
-  if (hasGroups || Number(seed) % GROUPS_EVERY_SEEDS === 0) return withGroups(withTopics(options));
+  if (hasGroups || Number(seed) % GROUPS_EVERY_SEEDS === 0) return withSubscriptions(withGroups(withTopics(options)));
   if (!hasTopics && Number(seed) % TOPICS_EVERY_SEEDS !== 0) return options;
   return isCluster && Number(seed) % STEADY_EVERY_SEEDS === 0 ? drawSteadyOptions(seed) : withTopics(options);
 }

@@ -10,6 +10,7 @@ import { composeNodeFactory } from "../cluster/compose-node.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
 import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
+import { type SubscriptionOptions, withSubscriptions } from "../scenario/subscription-options.ts";
 import { TOPIC_PREFIX, type TopicOptions, withTopics } from "../scenario/topic-options.ts";
 import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
 import { AcknowledgeOutOfOrder } from "./acknowledge-out-of-order.ts";
@@ -26,6 +27,7 @@ import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
+import { confirmAckEarly, lookUpTailsOnce, showWakeEarly } from "./subscription-faults.ts";
 import { chooseTailStateByCommitOrder } from "./tail-state-by-commit-order.ts";
 import { TombstoneLeaves } from "./tombstone-leaves.ts";
 import { inheritNoMarks, mergeMarksByMaximum, rerouteOnlyTurnedAway } from "./topic-marks.ts";
@@ -46,6 +48,8 @@ export interface Variant {
   readonly topics?: Partial<TopicOptions>;
   /** The same for consumer groups, which need `topics` too. */
   readonly groups?: Partial<GroupOptions>;
+  /** The same for subscriptions. */
+  readonly subscriptions?: Partial<SubscriptionOptions>;
   /** Patches the classes in this process. Returns a function that undoes the patch. */
   readonly install: () => () => void;
 }
@@ -170,6 +174,36 @@ const LOST_WRITES: ClusterConditions = {
     store: { ...NO_FAULTS, delayMs: 20, loseRequestChance: 0.1, timeoutMs: 1000 },
   },
   cluster: { ...STABLE_NODES.cluster, neverRestartChance: 0, lateRestartChance: 0 },
+};
+
+/** Many streams that are rarely appended to, on nodes that crash. An append that a node has not reported is often a stream's last. */
+const UNREPORTED_APPENDS: ClusterConditions = {
+  options: {
+    ...STABLE_NODES.options,
+    streamCount: 15,
+    appenders: 8,
+    producers: 0,
+    readers: 0,
+    liveReaders: 0,
+    thinkMs: 300,
+    operations: 0,
+    keepsPace: true,
+    crashEveryMs: 20_000,
+    crashesMin: 1,
+    stopEveryMs: null,
+  },
+  cluster: { ...STABLE_NODES.cluster, moveEveryMs: null, neverRestartChance: 0, lateRestartChance: 0 },
+};
+
+/** Subscriptions that follow every stream, and whose workers respond immediately. */
+const PROMPT_WORKERS: Partial<SubscriptionOptions> = {
+  types: ["webhook", "pull-wake", "webhook", "pull-wake"],
+  patterns: ["**"],
+  thinkMs: 20,
+  stallChance: 0,
+  workerNameBytes: 1,
+  moveEveryMs: null,
+  webhooks: NO_FAULTS,
 };
 
 /** One group whose members learn of changes immediately and never fail. */
@@ -402,14 +436,52 @@ export const VARIANTS: readonly Variant[] = [
     groups: { ...PROMPT_MEMBERS, leaveChance: 0.1, moveEveryMs: 300 },
     install: forgetAssignment,
   },
+  {
+    name: "no-tail-lookup-after-gap",
+    fault: "a subscription does not look up its tails after a gap in a feed or the end of a node",
+    factory: composeNodeFactory(),
+    cluster: UNREPORTED_APPENDS,
+    topics: {
+      ...RESHAPES,
+      producers: 0,
+      appenders: 0,
+      readers: 0,
+      thinkMs: 2000,
+      reshapeEveryMs: 10_000,
+      moveEveryMs: null,
+      partitionEveryMs: null,
+      peers: { ...NO_FAULTS, delayMs: 700 },
+    },
+    subscriptions: PROMPT_WORKERS,
+    install: lookUpTailsOnce,
+  },
+  {
+    name: "wake-shown-before-durable",
+    fault: "a wake is handed to a worker when its write starts, before it is durable",
+    factory: composeNodeFactory(),
+    cluster: LOST_WRITES,
+    topics: { ...RESHAPES, readers: 0, thinkMs: 50, reshapeEveryMs: 2000 },
+    subscriptions: PROMPT_WORKERS,
+    install: showWakeEarly,
+  },
+  {
+    name: "ack-confirmed-before-durable",
+    fault: "a worker's ack is confirmed when its write starts, before it is durable",
+    factory: composeNodeFactory(),
+    cluster: LOST_WRITES,
+    topics: { ...RESHAPES, readers: 0, thinkMs: 50, reshapeEveryMs: 2000 },
+    subscriptions: { ...PROMPT_WORKERS, types: ["pull-wake", "pull-wake", "pull-wake"] },
+    install: confirmAckEarly,
+  },
 ];
 
 /** Draws the options of a run that should catch `variant`. */
 export function drawVariantOptions(variant: Variant, seed: string, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
-  const { cluster, topics, groups } = variant;
+  const { cluster, topics, groups, subscriptions } = variant;
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
   if (topics === undefined) return options;
+  if (subscriptions !== undefined) return withSubscriptions(withTopics(options, topics), subscriptions);
   return groups === undefined ? withTopics(options, topics) : withGroups(withTopics(options, topics), groups);
 }
 

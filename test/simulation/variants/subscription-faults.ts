@@ -1,0 +1,45 @@
+/** Variants of the runner of a subscription. */
+import { StateLog } from "../../../src/streams/state-log.ts";
+import { TailLookup } from "../../../src/subscriptions/tail-lookup.ts";
+import { patchMethod } from "./patch-method.ts";
+
+/** A subscription looks up all its tails when it starts, but not after a gap in a feed or the end of a node. */
+export function lookUpTailsOnce(): () => void {
+  const started = new WeakSet<TailLookup>();
+  return patchMethod(
+    TailLookup.prototype,
+    "request",
+    (request) =>
+      function (this: TailLookup, streamIds) {
+        if (streamIds !== "all" || !started.has(this)) request.call(this, streamIds);
+        started.add(this);
+      },
+  );
+}
+
+export function showWakeEarly(): () => void {
+  return respondEarly((result) => typeof result === "object" && result !== null && "wakeId" in result);
+}
+
+/** Only an ack has a boolean result. */
+export function confirmAckEarly(): () => void {
+  return respondEarly((result) => typeof result === "boolean");
+}
+
+/** The chosen results are returned as soon as their writes have started. */
+function respondEarly(isChosen: (result: unknown) => boolean): () => void {
+  return patchMethod(
+    StateLog.prototype,
+    "confirm",
+    (confirm) =>
+      function <T>(this: StateLog<object>, request: () => T, onOutdated: () => void) {
+        const early = Promise.withResolvers<T>();
+        const observed = (): T => {
+          const result = request();
+          if (isChosen(result)) early.resolve(result);
+          return result;
+        };
+        return Promise.race([early.promise, confirm.call(this, observed, onOutdated) as Promise<T>]);
+      },
+  );
+}
