@@ -25,6 +25,7 @@ export type ErrorCode =
   | "offset_gone" // read below the trim point; details `start`, `tail`
   | "capacity_exceeded" // a documented limit of the stream is reached
   | "payload_too_large" // request body over the limit; details `limit`, `size`
+  | "payload_mismatch" // a payload differs from its reservation; detail `what` is `size` or `sha256`
   | "method_not_allowed"
   | "forbidden_origin" // a cross-origin page, or an unknown host
   // The server cannot serve the request now, but a retry may succeed.

@@ -1,10 +1,12 @@
 /** An in-memory object store for tests, simulations and servers that need no persistence. Bytes are copied on both write and read. */
 
+import { concatBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { SortedMap } from "../lib/collections/sorted-map.ts";
 import { PicoError } from "../lib/errors.ts";
+import { verifiedChunks } from "./chunks.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "./object-key.ts";
-import type { DeleteOutcome, ListedObject, ListPage, ObjectStore } from "./object-store.ts";
+import type { DeleteOutcome, Digest, ListedObject, ListPage, ObjectStore, StoredDigest } from "./object-store.ts";
 
 interface StoredObject {
   readonly bytes: Uint8Array;
@@ -29,6 +31,12 @@ export class MemoryObjectStore implements ObjectStore {
     return "created";
   }
 
+  async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
+    this.#checkOpen("create");
+    checkObjectKey("create", key);
+    return this.create(key, concatBytes(await Array.fromAsync(verifiedChunks(chunks, digest))));
+  }
+
   async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
     this.#checkOpen("read");
     checkObjectKey("read", key);
@@ -42,6 +50,11 @@ export class MemoryObjectStore implements ObjectStore {
     this.#checkOpen("size");
     checkObjectKey("size", key);
     return this.#objects.get(key)?.bytes.length ?? null;
+  }
+
+  async digest(key: string): Promise<StoredDigest | null> {
+    const sizeBytes = await this.size(key);
+    return sizeBytes === null ? null : { sizeBytes, sha256: null };
   }
 
   async list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {

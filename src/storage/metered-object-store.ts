@@ -7,7 +7,7 @@ import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
-import type { DeleteOutcome, ListPage, ObjectStore } from "./object-store.ts";
+import type { DeleteOutcome, Digest, ListPage, ObjectStore, Presigner, StoredDigest } from "./object-store.ts";
 
 export const STORE_OPERATIONS = ["create", "read", "size", "list", "delete"] as const;
 export type StoreOperation = (typeof STORE_OPERATIONS)[number];
@@ -89,9 +89,20 @@ export class MeteredObjectStore implements ObjectStore {
     return this.#store.description;
   }
 
+  get presigner(): Presigner | undefined {
+    return this.#store.presigner;
+  }
+
   async create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
     const outcome = await this.#metrics.timed("create", this.#store.create(key, bytes));
     if (outcome === "created") this.#metrics.addBytes("create", bytes.length);
+    return outcome;
+  }
+
+  /** Only the bytes are counted. The duration, and most failures, depend on the source and say nothing about the store. */
+  async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
+    const outcome = await this.#store.createStreamed(key, chunks, digest);
+    if (outcome === "created") this.#metrics.addBytes("create", digest.sizeBytes);
     return outcome;
   }
 
@@ -103,6 +114,10 @@ export class MeteredObjectStore implements ObjectStore {
 
   size(key: string): Promise<number | null> {
     return this.#metrics.timed("size", this.#trackOutage(this.#store.size(key)));
+  }
+
+  digest(key: string): Promise<StoredDigest | null> {
+    return this.#metrics.timed("size", this.#trackOutage(this.#store.digest(key)));
   }
 
   list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {

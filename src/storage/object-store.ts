@@ -9,6 +9,8 @@
  *   `storage_failed` or `storage_full`. Every call has a timeout.
  * - The only other error is `durability`. After a failed fsync, every create rejects with it until the process restarts, and
  *   so does a read of anything that the fsync should have covered.
+ * - `createStreamed` also rejects with `payload_mismatch`, or with the error of its source, and stores nothing in either case.
+ *   It times out only if the store stalls, so the source needs a timeout of its own.
  * - A key has at most 512 bytes and consists of `/`-separated segments of `[A-Za-z0-9._-]`, none of which is `.` or `..`.
  *   Callers must not use a key that is also a directory of another key (`a` and `a/b`), because some stores reject that.
  */
@@ -35,12 +37,50 @@ export type DeleteOutcome =
 
 export type DeleteFailure = Extract<DeleteOutcome, { readonly deleted: false }>;
 
+/** Identifies an object's bytes. */
+export interface Digest {
+  readonly sizeBytes: number;
+  /** 64 lower-case hex digits. */
+  readonly sha256: string;
+}
+
+export interface StoredDigest {
+  readonly sizeBytes: number;
+  /** Null unless the store verified a checksum when the object was created, and reports it. */
+  readonly sha256: string | null;
+}
+
+export interface PresignOptions {
+  readonly validSeconds: number;
+  /** The origin at which the holder of the URL reaches the store, or null if it is the one that this process uses. */
+  readonly origin: string | null;
+}
+
+/** A PUT that needs no credentials. The headers must be sent as they are, together with the signed `Content-Length`. */
+export interface PresignedUpload {
+  readonly url: string;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+/** Lets a client without credentials reach one object. Sends no request to the store. Rejects with `storage_failed`. */
+export interface Presigner {
+  /** The upload cannot replace an object or have another size. Some stores accept other bytes, and then report no checksum. */
+  upload(key: string, digest: Digest, options: PresignOptions): Promise<PresignedUpload>;
+  /** Returns a URL whose response is an attachment of this content type. */
+  download(key: string, contentType: string, options: PresignOptions): Promise<string>;
+}
+
 export interface ObjectStore {
   /** For messages and logs, without secrets: `file:///var/lib/pico/objects`. */
   readonly description: string;
+  /** Absent if clients cannot reach the store. */
+  readonly presigner?: Presigner | undefined;
 
   /** Creates the object if the key is absent. Otherwise returns `exists` and leaves the existing object unchanged. */
   create(key: string, bytes: Uint8Array): Promise<"created" | "exists">;
+
+  /** Like `create`, in bounded memory and without retries. The object is created only if the bytes match `digest`. */
+  createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists">;
 
   /**
    * Reads the whole object, or the range `[start, end)` clipped to its size. Returns null if the key is absent. The caller
@@ -50,6 +90,9 @@ export interface ObjectStore {
 
   /** Returns the size in bytes, or null if the key is absent. */
   size(key: string): Promise<number | null>;
+
+  /** Returns what the store knows about the object's bytes without reading them, or null if the key is absent. */
+  digest(key: string): Promise<StoredDigest | null>;
 
   /** Lists up to `limit` (1 to 1000) keys that start with `prefix` and are greater than `after`. */
   list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage>;

@@ -99,6 +99,8 @@ function watch(inner: ObjectStore): { store: ObjectStore; drained: () => Promise
   const store: ObjectStore = {
     description: inner.description,
     create: (...args) => track(inner.create(...args)),
+    createStreamed: (...args) => track(inner.createStreamed(...args)),
+    digest: (...args) => track(inner.digest(...args)),
     read: (...args) => track(inner.read(...args)),
     size: (...args) => track(inner.size(...args)),
     list: (...args) => track(inner.list(...args)),

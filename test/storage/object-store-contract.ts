@@ -1,8 +1,11 @@
 /** The contract tests for every object store. Each implementation registers them with a factory that creates an empty store. */
+
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { MIB } from "../../src/lib/limits.ts";
+import { hashChunks, readChunks } from "../../src/storage/chunks.ts";
 import { listAll, type ObjectStore } from "../../src/storage/object-store.ts";
+import { chunksOf, digestOf } from "../support/payload-bytes.ts";
 
 export interface ObjectStoreFixture {
   readonly store: ObjectStore;
@@ -51,6 +54,54 @@ export function describeObjectStore(name: string, makeFixture: () => Promise<Obj
     afterAll(async () => {
       await fixture.dispose();
     }, 60_000);
+
+    describe("streamed create", () => {
+      const bytes = patternBytes(2 * MIB + 5);
+      const digest = digestOf(bytes);
+
+      test("the object reads back in chunks from another client", async () => {
+        expect(await store.createStreamed("streamed/one", chunksOf(bytes), digest)).toBe("created");
+        expect(await hashChunks(readChunks(fixture.twin, "streamed/one", { start: 0, end: bytes.length }))).toBe(digest.sha256);
+        expect(await codeOf(hashChunks(readChunks(store, "streamed/one", { start: 0, end: bytes.length + 1 })))).toBe("storage_failed");
+      });
+
+      test("a second create returns exists and keeps the original bytes", async () => {
+        await store.create("streamed/two", bytesOf("first"));
+        expect(await store.createStreamed("streamed/two", chunksOf(bytesOf("other")), digestOf(bytesOf("other")))).toBe("exists");
+        expect(await store.read("streamed/two")).toEqual(bytesOf("first"));
+      });
+
+      test("stores an empty object", async () => {
+        expect(await store.createStreamed("streamed/empty", chunksOf(bytesOf("")), digestOf(bytesOf("")))).toBe("created");
+        expect(await store.size("streamed/empty")).toBe(0);
+      });
+
+      test.each([
+        ["too few bytes", bytes.subarray(1), digest],
+        ["too many bytes", bytes, digestOf(bytes.subarray(0, 200_000))],
+        ["bytes for an empty object", bytes, digestOf(bytesOf(""))],
+        ["other bytes", bytes.toReversed(), digest],
+      ])("stores nothing for %s", async (_, sent, expected) => {
+        expect(await codeOf(store.createStreamed("streamed/wrong", chunksOf(sent), expected))).toBe("payload_mismatch");
+        expect(await store.size("streamed/wrong")).toBeNull();
+      });
+
+      test("rejects with the error of its source and stores nothing", async () => {
+        async function* failing(): AsyncGenerator<Uint8Array> {
+          yield* chunksOf(bytes.subarray(0, MIB));
+          throw new Error("the source failed");
+        }
+        expect(await codeOf(store.createStreamed("streamed/cut", failing(), digest))).toBe("not a PicoError: Error: the source failed");
+        expect(await store.size("streamed/cut")).toBeNull();
+      });
+
+      test("the digest has the size, and no hash other than the right one", async () => {
+        await store.createStreamed("streamed/digest", chunksOf(bytes), digest);
+        const found = await fixture.twin.digest("streamed/digest");
+        expect({ ...found, sha256: found?.sha256 ?? digest.sha256 }).toEqual(digest);
+        expect(await store.digest("streamed/absent")).toBeNull();
+      });
+    });
 
     describe("create and read", () => {
       test("an object reads back unchanged, including from another client", async () => {

@@ -129,7 +129,12 @@ export class FakeS3 {
 
   async #serve(incoming: IncomingMessage, response: ServerResponse): Promise<void> {
     const parts: Uint8Array[] = [];
-    for await (const part of incoming) parts.push(part as Uint8Array);
+    try {
+      for await (const part of incoming) parts.push(part as Uint8Array);
+    } catch {
+      // The client aborted its upload, which then has no effect.
+      return;
+    }
     const url = new URL(incoming.url ?? "", "http://fake");
     const [, bucket, ...key] = decodeURIComponent(url.pathname).split("/");
     const request: FakeRequest = {

@@ -1,7 +1,9 @@
 /** An in-memory store that records each call, with hooks to fail calls, lose responses and hide keys. */
+import { concatBytes } from "../../src/lib/bytes.ts";
 import { PicoError } from "../../src/lib/errors.ts";
+import { verifiedChunks } from "../../src/storage/chunks.ts";
 import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
-import type { DeleteOutcome, ListPage, ObjectStore } from "../../src/storage/object-store.ts";
+import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../../src/storage/object-store.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 export class FaultyStore implements ObjectStore {
@@ -35,6 +37,15 @@ export class FaultyStore implements ObjectStore {
     const outcome = await this.inner.create(key, bytes);
     this.onDone("create");
     return outcome;
+  }
+
+  async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
+    return this.create(key, concatBytes(await Array.fromAsync(verifiedChunks(chunks, digest))));
+  }
+
+  async digest(key: string): Promise<StoredDigest | null> {
+    const sizeBytes = await this.size(key);
+    return sizeBytes === null ? null : { sizeBytes, sha256: null };
   }
 
   async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {

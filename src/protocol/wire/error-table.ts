@@ -35,6 +35,7 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   capacity_exceeded: exposed(429, "capacity_exceeded"),
   // The Pico protocol specifies this code for an oversized body.
   payload_too_large: exposed(413, "internal"),
+  payload_mismatch: exposed(422, "payload_mismatch"),
   method_not_allowed: exposed(405, "method_not_allowed"),
   forbidden_origin: exposed(403, "permission_denied"),
   unavailable: exposed(503, "unavailable"),

@@ -20,14 +20,17 @@
  * Every create fails on a file system without hard links. A create also fails if its key names a directory (`a` when `a/b`
  * exists).
  */
-import fs from "node:fs/promises";
+
+import fs, { type FileHandle } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { withTimeout } from "../../lib/async/with-timeout.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
+import { MIB } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
+import { verifiedChunks } from "../chunks.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "../object-key.ts";
-import type { DeleteOutcome, ListPage, ObjectStore } from "../object-store.ts";
+import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../object-store.ts";
 import { DurableDirectories, directoryOf, durableMkdir, removeIfEmpty } from "./durable-mkdir.ts";
 import { errnoOf, fileError, isPathMissing, unknownFileOutcome } from "./errors.ts";
 import { FILE_CALL_TIMEOUT_MS, TEMPORARY_FILE_KEEP_MS } from "./limits.ts";
@@ -40,6 +43,9 @@ const EMPTY_DIRECTORIES_MAX = 100_000;
 
 /** A create fails only if its directory is removed just before the link this many times in a row. */
 const LINK_ATTEMPTS_MAX = 10;
+
+/** A streamed create syncs after this many bytes, so that its last sync is short and does not hold up those of the WAL. */
+const STREAMED_SYNC_BYTES = 64 * MIB;
 
 export interface FileObjectStoreOptions {
   /** The root directory, created if missing. */
@@ -57,6 +63,9 @@ interface CreateProgress {
   /** The link call was issued, so the object may exist. */
   isLinking: boolean;
 }
+
+/** Writes and syncs the temporary file of a create. Null if that is already done. */
+type WriteTemporary = (() => Promise<void>) | null;
 
 export class FileObjectStore implements ObjectStore {
   readonly description: string;
@@ -89,13 +98,55 @@ export class FileObjectStore implements ObjectStore {
   }
 
   async create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
-    this.#checkCall("create", key);
-    const path = this.#pathOf(key);
-    if (this.#overdueCreates > 0) {
-      throw fileError("create", path, key, new Error("an earlier create timed out and is still waiting for the file system"));
+    this.#checkCreate(key);
+    const temporary = this.#newTemporaryPath();
+    return this.#createWithTimeout(key, temporary, () => writeSynced(temporary, bytes));
+  }
+
+  async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
+    this.#checkCreate(key);
+    const temporary = this.#newTemporaryPath();
+    try {
+      await this.#writeChunks(key, temporary, verifiedChunks(chunks, digest));
+    } catch (error) {
+      await removeTemporary(temporary);
+      throw error;
     }
+    return this.#createWithTimeout(key, temporary, null);
+  }
+
+  /** Each call to the file system has its own timeout, because the source may take any time. */
+  async #writeChunks(key: string, temporary: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    const handle = await this.#withTimeout("create", key, fs.open(temporary, "wx"));
+    try {
+      let unsyncedBytes = 0;
+      for await (const chunk of chunks) {
+        await this.#withTimeout("create", key, writeAll(handle, chunk));
+        unsyncedBytes += chunk.length;
+        if (unsyncedBytes < STREAMED_SYNC_BYTES) continue;
+        await this.#withTimeout("create", key, handle.datasync());
+        unsyncedBytes = 0;
+      }
+      await this.#withTimeout("create", key, handle.datasync());
+    } finally {
+      await this.#withTimeout("create", key, handle.close());
+    }
+  }
+
+  #checkCreate(key: string): void {
+    this.#checkCall("create", key);
+    if (this.#overdueCreates === 0) return;
+    throw fileError("create", this.#pathOf(key), key, new Error("an earlier create timed out and is still waiting for the file system"));
+  }
+
+  #newTemporaryPath(): string {
+    return join(this.#root, TEMPORARY_DIRECTORY, randomHex(this.#random, 16));
+  }
+
+  #createWithTimeout(key: string, temporary: string, write: WriteTemporary): Promise<"created" | "exists"> {
+    const path = this.#pathOf(key);
     const progress: CreateProgress = { isTimedOut: false, isLinking: false };
-    const work = this.#create(key, bytes, progress);
+    const work = this.#create(key, temporary, write, progress);
     return withTimeout(this.#clock, this.#timeoutMs, work, () => {
       progress.isTimedOut = true;
       this.#overdueCreates += 1;
@@ -116,6 +167,11 @@ export class FileObjectStore implements ObjectStore {
   async size(key: string): Promise<number | null> {
     this.#checkCall("size", key);
     return this.#withTimeout("size", key, this.#size(key));
+  }
+
+  async digest(key: string): Promise<StoredDigest | null> {
+    const sizeBytes = await this.size(key);
+    return sizeBytes === null ? null : { sizeBytes, sha256: null };
   }
 
   async list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
@@ -157,25 +213,23 @@ export class FileObjectStore implements ObjectStore {
     }
   }
 
-  async #create(key: string, bytes: Uint8Array, progress: CreateProgress): Promise<"created" | "exists"> {
-    const temporary = join(this.#root, TEMPORARY_DIRECTORY, randomHex(this.#random, 16));
+  async #create(key: string, temporary: string, write: WriteTemporary, progress: CreateProgress): Promise<"created" | "exists"> {
     try {
-      const outcome = await this.#writeAndLink(temporary, bytes, key, progress);
+      const outcome = await this.#writeAndLink(temporary, write, key, progress);
       // Start the sync immediately, so that reads of this key wait until its directory is durable.
       await this.#directories.sync([directoryOf(key)]).catch((error) => {
         throw unknownFileOutcome("create", this.#pathOf(key), key, error);
       });
       return outcome;
     } finally {
-      // If this fails, the file is removed when the store is next opened, once it is an hour old.
-      await fs.rm(temporary, { force: true }).catch(() => undefined);
+      await removeTemporary(temporary);
     }
   }
 
-  async #writeAndLink(temporary: string, bytes: Uint8Array, key: string, progress: CreateProgress): Promise<"created" | "exists"> {
+  async #writeAndLink(temporary: string, write: WriteTemporary, key: string, progress: CreateProgress): Promise<"created" | "exists"> {
     try {
       this.#directories.checkNoSyncFailed();
-      await writeSynced(temporary, bytes);
+      await write?.();
       return await this.#link(temporary, key, progress);
     } catch (error) {
       throw fileError("create", this.#pathOf(key), key, error);
@@ -314,14 +368,23 @@ function deleteFailure(key: string, error: unknown): DeleteOutcome {
 async function writeSynced(path: string, bytes: Uint8Array): Promise<void> {
   const handle = await fs.open(path, "wx");
   try {
-    let written = 0;
-    while (written < bytes.length) {
-      const { bytesWritten } = await handle.write(bytes, written, bytes.length - written);
-      if (bytesWritten === 0) throw new Error(`write made no progress at byte ${written} of ${bytes.length}`);
-      written += bytesWritten;
-    }
+    await writeAll(handle, bytes);
     await handle.datasync();
   } finally {
     await handle.close();
   }
+}
+
+async function writeAll(handle: FileHandle, bytes: Uint8Array): Promise<void> {
+  let written = 0;
+  while (written < bytes.length) {
+    const { bytesWritten } = await handle.write(bytes, written, bytes.length - written);
+    if (bytesWritten === 0) throw new Error(`write made no progress at byte ${written} of ${bytes.length}`);
+    written += bytesWritten;
+  }
+}
+
+/** If this fails, the file is removed when the store is next opened, once it is an hour old. */
+async function removeTemporary(path: string): Promise<void> {
+  await fs.rm(path, { force: true }).catch(() => undefined);
 }

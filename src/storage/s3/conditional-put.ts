@@ -7,7 +7,7 @@ import { equalBytes } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { readWhole } from "./get.ts";
-import type { S3Connection } from "./transport/connection.ts";
+import type { ObjectResponse, S3Connection } from "./transport/connection.ts";
 import { badResponse } from "./transport/errors.ts";
 import type { S3Retrier } from "./transport/retry.ts";
 import { hashBody } from "./transport/sha256.ts";
@@ -32,12 +32,7 @@ export async function createObject(
   const call = { operation: "create", key, isWrite: true, bytes: bytes.length };
   const outcome = await calls.run(call, async (signal): Promise<"created" | "exists"> => {
     const response = await connection.request({ method: "PUT", key: storeKey, headers, body: bytes, bodySha256, signal }, [200, 201, 412]);
-    if (response.status === 412) return "exists";
-    if (response.body.length > 0 && new TextDecoder().decode(response.body).includes("<Error")) {
-      throw badResponse(response.status, `the ${response.status} response contains an error document`);
-    }
-    if (response.headers.get("etag") === null) throw badResponse(response.status, `the ${response.status} response has no ETag`);
-    return "created";
+    return outcomeOfPut(response);
   });
   if (outcome === "created") return outcome;
 
@@ -64,7 +59,17 @@ export async function createObject(
   }
 }
 
-function encryptionHeaders({ config: { encryption } }: S3Connection): Readonly<Record<string, string>> {
+/** Throws `S3Error` for a success that a healthy store never sends. */
+export function outcomeOfPut({ status, headers, body }: ObjectResponse): "created" | "exists" {
+  if (status === 412) return "exists";
+  if (body.length > 0 && new TextDecoder().decode(body).includes("<Error")) {
+    throw badResponse(status, `the ${status} response contains an error document`);
+  }
+  if (headers.get("etag") === null) throw badResponse(status, `the ${status} response has no ETag`);
+  return "created";
+}
+
+export function encryptionHeaders({ config: { encryption } }: S3Connection): Readonly<Record<string, string>> {
   if (encryption === null) return {};
   const { algorithm, kmsKeyId } = encryption;
   return {

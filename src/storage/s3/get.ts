@@ -3,7 +3,9 @@
  * to its end. A 404 means that the key is absent only with the code `NoSuchKey`, because a missing bucket or a misconfigured
  * gateway also returns 404.
  */
+
 import { clipRange } from "../object-key.ts";
+import type { StoredDigest } from "../object-store.ts";
 import type { ObjectResponse, S3Connection } from "./transport/connection.ts";
 import { badResponse, hasS3Code } from "./transport/errors.ts";
 import type { DownloadProgress, S3Retrier } from "./transport/retry.ts";
@@ -58,6 +60,23 @@ export function readSize(deps: ReadDeps, key: string, storeKey: string): Promise
     rangeBody(response, { start: 0, end: 1 });
     return totalOf(response);
   });
+}
+
+/** Returns null if the key is absent. */
+export async function readDigest(deps: ReadDeps, key: string, storeKey: string): Promise<StoredDigest | null> {
+  const found = await deps.calls.run({ operation: "size", key, isWrite: false, bytes: 0 }, async (signal) => {
+    const request = { method: "HEAD", key: storeKey, headers: { "x-amz-checksum-mode": "ENABLED" }, signal } as const;
+    const { status, headers } = await deps.connection.request(request, [200, 400, 404]);
+    const length = headers.get("content-length") ?? "";
+    // The checksum of a multipart upload has a suffix, and is not a hash of the bytes.
+    const checksum = /^[A-Za-z0-9+/]{43}=$/.exec(headers.get("x-amz-checksum-sha256") ?? "")?.[0];
+    if (status !== 200 || checksum === undefined || !/^\d+$/.test(length)) return null;
+    return { sizeBytes: Number(length), sha256: Uint8Array.fromBase64(checksum).toHex() };
+  });
+  if (found !== null) return found;
+  // The store has no checksums, or the HEAD failed without saying why.
+  const sizeBytes = await readSize(deps, key, storeKey);
+  return sizeBytes === null ? null : { sizeBytes, sha256: null };
 }
 
 async function get(

@@ -10,16 +10,19 @@
  * - Every call and every attempt has a timeout, and retries are bounded (`transport/retry.ts`).
  * - Responses are validated, not trusted: their lengths, required fields and keys are checked.
  */
+
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey } from "../object-key.ts";
-import type { DeleteOutcome, ListPage, ObjectStore } from "../object-store.ts";
+import type { DeleteOutcome, Digest, ListPage, ObjectStore, Presigner, StoredDigest } from "../object-store.ts";
 import { type BucketSettings, readBucketSettings } from "./bucket-settings.ts";
 import { createObject } from "./conditional-put.ts";
 import { S3Deleter } from "./delete.ts";
-import { readRange, readSize, readWhole } from "./get.ts";
+import { readDigest, readRange, readSize, readWhole } from "./get.ts";
 import { S3Lister } from "./list.ts";
+import { S3Presigner } from "./presigner.ts";
+import { createObjectStreamed } from "./streamed-put.ts";
 import type { S3Config } from "./transport/config.ts";
 import { S3Connection } from "./transport/connection.ts";
 import { S3Error, storeError } from "./transport/errors.ts";
@@ -34,6 +37,10 @@ export interface S3ObjectStoreOptions {
 
 export class S3ObjectStore implements ObjectStore {
   readonly description: string;
+  /** Absent for a directory bucket, whose session credentials last only five minutes. */
+  readonly presigner: Presigner | undefined;
+  readonly #clock: Clock;
+  readonly #closed = new AbortController();
   readonly #random: Random;
   readonly #connection: S3Connection;
   readonly #calls: S3Retrier;
@@ -41,6 +48,8 @@ export class S3ObjectStore implements ObjectStore {
   readonly #deleter: S3Deleter;
 
   private constructor({ config, clock, random, log }: S3ObjectStoreOptions, connection: S3Connection) {
+    this.presigner = config.isExpress ? undefined : new S3Presigner(connection);
+    this.#clock = clock;
     this.#random = random;
     this.#connection = connection;
     this.#calls = new S3Retrier({ ...config, endpoint: connection.origin }, clock, random);
@@ -65,6 +74,12 @@ export class S3ObjectStore implements ObjectStore {
     return createObject({ calls: this.#calls, connection: this.#connection, random: this.#random }, key, this.#storeKey(key), bytes);
   }
 
+  async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
+    this.#check("create", key);
+    const deps = { connection: this.#connection, clock: this.#clock, closed: this.#closed.signal };
+    return createObjectStreamed(deps, key, this.#storeKey(key), chunks, digest);
+  }
+
   async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
     this.#check("read", key);
     const deps = { calls: this.#calls, connection: this.#connection };
@@ -77,6 +92,11 @@ export class S3ObjectStore implements ObjectStore {
   async size(key: string): Promise<number | null> {
     this.#check("size", key);
     return readSize({ calls: this.#calls, connection: this.#connection }, key, this.#storeKey(key));
+  }
+
+  async digest(key: string): Promise<StoredDigest | null> {
+    this.#check("size", key);
+    return readDigest({ calls: this.#calls, connection: this.#connection }, key, this.#storeKey(key));
   }
 
   async list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
@@ -104,6 +124,7 @@ export class S3ObjectStore implements ObjectStore {
   }
 
   async close(): Promise<void> {
+    this.#closed.abort();
     this.#calls.close();
     this.#connection.close();
   }

@@ -83,6 +83,8 @@ export class ReadOnlyStore implements ObjectStore {
   }
 
   create = unsupported;
+  createStreamed = unsupported;
+  digest = unsupported;
   size = unsupported;
   list = unsupported;
   delete = unsupported;

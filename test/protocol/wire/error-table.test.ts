@@ -22,6 +22,7 @@ test("wire codes and statuses match the protocol", () => {
     offset_gone: "410 offset_gone",
     capacity_exceeded: "429 capacity_exceeded",
     payload_too_large: "413 internal",
+    payload_mismatch: "422 payload_mismatch",
     method_not_allowed: "405 method_not_allowed",
     forbidden_origin: "403 permission_denied",
     unavailable: "503 unavailable",

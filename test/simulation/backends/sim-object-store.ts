@@ -1,5 +1,7 @@
 /** The `ObjectStore` of one process. Each call reaches the simulated bucket through a `ServiceLink`. */
-import type { DeleteOutcome, ListPage, ObjectStore } from "../../../src/storage/object-store.ts";
+import { concatBytes } from "../../../src/lib/bytes.ts";
+import { verifiedChunks } from "../../../src/storage/chunks.ts";
+import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../../../src/storage/object-store.ts";
 import type { ServiceLink } from "./service-link.ts";
 import type { SimBucket } from "./sim-bucket.ts";
 
@@ -24,6 +26,15 @@ export class SimObjectStore implements ObjectStore {
     const sent = bytes.slice();
     this.#repeatLater(key, sent);
     return this.link.call(`create ${key}`, "write", () => this.bucket.create(key, sent));
+  }
+
+  async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
+    return this.create(key, concatBytes(await Array.fromAsync(verifiedChunks(chunks, digest))));
+  }
+
+  async digest(key: string): Promise<StoredDigest | null> {
+    const sizeBytes = await this.size(key);
+    return sizeBytes === null ? null : { sizeBytes, sha256: null };
   }
 
   read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {

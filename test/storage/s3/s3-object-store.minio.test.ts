@@ -1,11 +1,14 @@
 /** Runs the object store contract against a real MinIO. */
-import { expect, test } from "bun:test";
+
+import { beforeAll, describe, expect, test } from "bun:test";
 import type { MinioServer } from "../../../scripts/minio.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
+import type { Presigner } from "../../../src/storage/object-store.ts";
 import { S3ObjectStore } from "../../../src/storage/s3/s3-object-store.ts";
 import type { S3Config } from "../../../src/storage/s3/transport/config.ts";
 import { describeOnMinio } from "../../support/minio.ts";
+import { digestOf, sampleBytes } from "../../support/payload-bytes.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { describeObjectStore } from "../object-store-contract.ts";
 
@@ -37,6 +40,45 @@ describeOnMinio("S3 on MinIO", (server) => {
         await twin.close();
       },
     };
+  });
+
+  describe("presigned requests", () => {
+    const bytes = sampleBytes(70_000);
+    const options = { validSeconds: 3600, origin: null };
+    let store: S3ObjectStore;
+    let presigner: Presigner;
+    beforeAll(async () => {
+      store = await openStore(configFor(server(), await newBucket(), "some/prefix/"));
+      if (store.presigner === undefined) throw new Error("a bucket has a presigner");
+      presigner = store.presigner;
+    }, 60_000);
+
+    test("an upload succeeds once, and the store then reports its checksum", async () => {
+      const { url, headers } = await presigner.upload("a/once", digestOf(bytes), options);
+      expect((await fetch(url, { method: "PUT", headers, body: bytes })).status).toBe(200);
+      expect((await fetch(url, { method: "PUT", headers, body: bytes })).status).toBe(412);
+      expect(await store.digest("a/once")).toEqual(digestOf(bytes));
+    });
+
+    test("an upload is rejected with other bytes, another size or without its condition", async () => {
+      const { url, headers } = await presigner.upload("a/wrong", digestOf(bytes), options);
+      const { "if-none-match": _, ...unconditional } = headers;
+      expect((await fetch(url, { method: "PUT", headers, body: bytes.toReversed() })).status).toBe(400);
+      expect((await fetch(url, { method: "PUT", headers, body: bytes.subarray(1) })).status).toBe(403);
+      expect((await fetch(url, { method: "PUT", headers: unconditional, body: bytes })).ok).toBe(false);
+      expect(await store.digest("a/wrong")).toBeNull();
+    });
+
+    test("a download is an attachment of the given type, also at another origin", async () => {
+      await store.create("a/read", bytes);
+      const origin = server().endpoint.replace("127.0.0.1", "localhost");
+      const url = await presigner.download("a/read", 'text/plain; note="it\'s (mine)"', { ...options, origin });
+      expect(url).toStartWith(`${origin}/`);
+      const response = await fetch(url);
+      expect(response.headers.get("content-type")).toBe('text/plain; note="it\'s (mine)"');
+      expect(response.headers.get("content-disposition")).toBe("attachment");
+      expect(await response.bytes()).toEqual(bytes);
+    });
   });
 
   test("stores with different prefixes in one bucket are isolated", async () => {

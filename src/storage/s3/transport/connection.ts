@@ -8,10 +8,12 @@
  * - Requests are signed with our estimate of the store's time. Only a `RequestTimeTooSkewed` response updates the estimate.
  * - The signature covers the body, so the store never accepts bytes that differ from those sent.
  */
+
 import { type S3Client, S3ServiceException } from "@aws-sdk/client-s3";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/limits.ts";
+import type { PresignOptions } from "../../object-store.ts";
 import { formatS3Location, type S3Config } from "./config.ts";
 import { type CredentialProvider, type Credentials, standardCredentials } from "./credentials.ts";
 import { type ObjectEndpoint, openClient } from "./endpoint.ts";
@@ -42,7 +44,8 @@ export interface ObjectRequest {
   /** The full key, including the prefix. */
   readonly key: string;
   readonly headers?: Readonly<Record<string, string>>;
-  readonly body?: Uint8Array;
+  /** A stream needs `bodySha256` and a `content-length` header. */
+  readonly body?: Uint8Array | ReadableStream<Uint8Array>;
   /** The result of `hashBody(body)`. */
   readonly bodySha256?: string;
   readonly signal: AbortSignal;
@@ -50,6 +53,11 @@ export interface ObjectRequest {
   readonly progress?: DownloadProgress;
   /** Maximum size of a 206 response. @default S3_OBJECT_BYTES_MAX */
   readonly rangeBytesMax?: number;
+}
+
+export interface PresignRequest extends Pick<ObjectRequest, "method" | "key">, PresignOptions {
+  readonly headers: Readonly<Record<string, string>>;
+  readonly parameters: Readonly<Record<string, string>>;
 }
 
 export interface ObjectResponse {
@@ -125,6 +133,18 @@ export class S3Connection {
     throw this.#adjustForRetry(parseRejection(response, body));
   }
 
+  /** Returns a URL with which anyone can send this request. Throws `S3Error` if there are no credentials. */
+  async presign({ method, key, headers, parameters, origin, validSeconds }: PresignRequest): Promise<string> {
+    const own = this.#objects.url;
+    const isVirtualHosted = own.pathname === "/";
+    const url = new URL(origin ?? own.origin);
+    if (origin !== null && isVirtualHosted) url.hostname = `${this.config.bucket}.${url.hostname}`;
+    const path = `${isVirtualHosted ? "" : own.pathname}/${key}`;
+    const { credentials } = await this.#identity();
+    const validity = { atMs: this.#clock.nowMs() + this.#skewMs, validSeconds };
+    return `${url.origin}${path}?${this.#signer.presign({ method, host: url.host, path, headers }, parameters, credentials, validity)}`;
+  }
+
   /** Makes one SDK call. `run` must pass its own abort signal to the command. */
   async control<Output>(run: (client: S3Client) => Promise<Output>): Promise<Output> {
     try {
@@ -161,7 +181,7 @@ export class S3Connection {
         host: url.host,
         path,
         headers: { ...headers, ...identity.headers },
-        bodySha256: bodySha256 ?? (body === undefined ? EMPTY_SHA256 : await hashBody(body)),
+        bodySha256: bodySha256 ?? (body instanceof Uint8Array ? await hashBody(body) : EMPTY_SHA256),
       },
       identity.credentials,
       this.#clock.nowMs() + this.#skewMs,

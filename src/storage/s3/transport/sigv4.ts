@@ -1,6 +1,7 @@
 /**
- * Signs object requests with header-based AWS Signature Version 4
- * (https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html). Supports only paths that need no escaping.
+ * Signs object requests with AWS Signature Version 4, in a header
+ * (https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html) or in the query. Supports only paths that need
+ * no escaping.
  *
  * The SDK's general signer would add about 0.15 ms to each append to a bucket, a tenth of the append's overhead on top of its
  * PUT (`docs/benchmarks.md`). Tests check that both signers produce the same signatures.
@@ -38,7 +39,7 @@ export class S3Signer {
 
   /** Returns all headers to send except `host`, which the HTTP client adds. `atMs` is the store's wall-clock time. */
   sign({ method, host, path, headers, bodySha256 }: SignableRequest, credentials: Credentials, atMs: number): Record<string, string> {
-    const time = new Date(atMs).toISOString().replace(/[-:]|\.\d+/g, "");
+    const time = timeOf(atMs);
     const day = time.slice(0, 8);
     const sent: Record<string, string> = { ...headers, "x-amz-content-sha256": bodySha256, "x-amz-date": time };
     if (credentials.sessionToken !== undefined) sent["x-amz-security-token"] = credentials.sessionToken;
@@ -54,6 +55,35 @@ export class S3Signer {
     return sent;
   }
 
+  /** Returns the query of a presigned URL, which includes `parameters`. The body is not signed. */
+  presign(
+    { method, host, path, headers }: Omit<SignableRequest, "bodySha256">,
+    parameters: Readonly<Record<string, string>>,
+    credentials: Credentials,
+    { atMs, validSeconds }: { readonly atMs: number; readonly validSeconds: number },
+  ): string {
+    const time = timeOf(atMs);
+    const day = time.slice(0, 8);
+    const scope = `${day}/${this.region}/${this.service}/aws4_request`;
+    const signed = sortedEntries({ ...headers, host });
+    const signedNames = signed.map(([name]) => name).join(";");
+    const query = sortedEntries({
+      ...parameters,
+      "X-Amz-Algorithm": ALGORITHM,
+      "X-Amz-Credential": `${credentials.accessKeyId}/${scope}`,
+      "X-Amz-Date": time,
+      "X-Amz-Expires": String(validSeconds),
+      "X-Amz-SignedHeaders": signedNames,
+      ...(credentials.sessionToken === undefined ? {} : { "X-Amz-Security-Token": credentials.sessionToken }),
+    })
+      .map(([name, value]) => `${name}=${escapeParameter(value)}`)
+      .join("&");
+    const canonicalHeaders = signed.map(([name, value]) => `${name}:${canonicalValue(value)}\n`).join("");
+    const canonicalRequest = `${method}\n${path}\n${query}\n${canonicalHeaders}\n${signedNames}\nUNSIGNED-PAYLOAD`;
+    const signature = hmac(this.#keyOf(credentials, day), `${ALGORITHM}\n${time}\n${scope}\n${sha256Hex(canonicalRequest)}`).toHex();
+    return `${query}&X-Amz-Signature=${signature}`;
+  }
+
   #keyOf(credentials: Credentials, day: string): Uint8Array {
     if (this.#signingKey?.credentials === credentials && this.#signingKey.day === day) return this.#signingKey.key;
     const parts = [day, this.region, this.service, "aws4_request"];
@@ -61,6 +91,19 @@ export class S3Signer {
     this.#signingKey = { credentials, day, key };
     return key;
   }
+}
+
+function timeOf(atMs: number): string {
+  return new Date(atMs).toISOString().replace(/[-:]|\.\d+/g, "");
+}
+
+function sortedEntries(values: Readonly<Record<string, string>>): [string, string][] {
+  return Object.entries(values).sort(([left], [right]) => (left < right ? -1 : 1));
+}
+
+/** SigV4 escapes five characters that `encodeURIComponent` leaves. */
+function escapeParameter(value: string): string {
+  return encodeURIComponent(value).replace(/[!'()*]/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`);
 }
 
 /** Trims a header value and collapses runs of whitespace, as SigV4 requires. */

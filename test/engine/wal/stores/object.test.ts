@@ -44,6 +44,8 @@ class FaultyStore implements ObjectStore {
   failsWholeDelete = false;
   failsRead = false;
   readonly #inner = new MemoryObjectStore(systemClock);
+  readonly createStreamed = this.#inner.createStreamed.bind(this.#inner);
+  readonly digest = this.#inner.digest.bind(this.#inner);
 
   create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
     return this.#inner.create(key, bytes);
