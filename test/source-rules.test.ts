@@ -51,6 +51,7 @@ const FOLDER_ORDER: readonly string[] = [
   "topics/read",
   "topics/service",
   "topics/policy",
+  "payloads",
   "groups",
   "subscriptions",
   "protocol/wire",

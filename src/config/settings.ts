@@ -93,6 +93,8 @@ export interface Settings {
   readonly isRetentionPaused?: boolean;
   /** `--webhook-allow`: host names, addresses and address ranges. @default [] */
   readonly webhookTargets?: readonly string[];
+  /** The store's origin for the clients of payloads, or `node` to send payloads through the nodes. @default the origin that the node uses */
+  readonly payloadEndpoint?: string | null;
 
   /** The command log is mirrored into the object store, so that `pico restore` can rebuild the database. @default with s3:// and a SQLite file */
   readonly isMirrored: boolean;

@@ -37,6 +37,7 @@ import type { OwnerLiveness } from "../ownership/owner-liveness.ts";
 import type { Router } from "../ownership/router.ts";
 import { Transfers } from "../ownership/transfers.ts";
 import { ViewRouter } from "../ownership/view-router.ts";
+import { Payloads } from "../payloads/payloads.ts";
 import type { OwnershipGate } from "../streams/ownership-gate.ts";
 import { CommittedReads } from "../streams/service/committed-reads.ts";
 import { Streams } from "../streams/service/streams.ts";
@@ -71,6 +72,7 @@ export class NodeCore {
   readonly blockCache: BlockCache;
   readonly streams: Streams;
   readonly topics: Topics;
+  readonly payloads: Payloads;
   readonly groups: Groups;
   readonly subscriptions: Subscriptions;
   readonly committed: CommittedReads;
@@ -200,6 +202,7 @@ export class NodeCore {
       webhooks: context.webhooks,
       secret: context.secret,
     });
+    this.payloads = new Payloads({ ...context, clusterId: settings.clusterId, endpoint: settings.payloadEndpoint ?? null });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,

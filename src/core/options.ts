@@ -29,6 +29,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly acceptsMissing?: boolean;
   /** Trim nothing by retention. @default false */
   readonly isRetentionPaused?: boolean;
+  /** The store's origin for the clients of payloads, or `node` to send payloads through the nodes. @default the origin that the node uses */
+  readonly payloadEndpoint?: string | null;
   /** Mirror the command log to the object store. @default false */
   readonly isMirrored?: boolean;
   /** See `MirrorOptions`. */

@@ -339,7 +339,8 @@ export class Engine {
    */
   append(log: StreamLog, tail: TailFold, append: StreamAppend, completion: EntryCompletion): void {
     const writer = this.#openWriter();
-    if (append.producer?.partitionCount !== undefined) writer.formatVersion = 2;
+    if (append.hasReferences === true) writer.formatVersion = 3;
+    else if (append.producer?.partitionCount !== undefined) writer.formatVersion = Math.max(writer.formatVersion, 2);
     const needsBase = log.lastNumber <= (this.#uploads?.cutNumber ?? 0);
     let encoded: readonly EncodedEntry[] = [];
     // `at` may differ from where the entries were encoded: an append that overfills a segment moves into the next.

@@ -26,6 +26,11 @@ export type ErrorCode =
   | "capacity_exceeded" // a documented limit of the stream is reached
   | "payload_too_large" // request body over the limit; details `limit`, `size`
   | "payload_mismatch" // a payload differs from its reservation; detail `what` is `size` or `sha256`
+  | "payload_missing" // an append names a payload that was not uploaded
+  | "payload_exists" // a second upload with the same ticket
+  | "invalid_ticket" // a payload ticket that this cluster did not issue
+  | "expired_ticket"
+  | "foreign_ticket" // a payload ticket of another stream or topic
   | "method_not_allowed"
   | "forbidden_origin" // a cross-origin page, or an unknown host
   // The server cannot serve the request now, but a retry may succeed.

@@ -70,6 +70,15 @@ export const SUBSCRIPTION_INITIAL_STREAMS_MAX = 100_000;
 export const SUBSCRIPTION_WAKE_STREAMS_MAX = 1000;
 export const SUBSCRIPTIONS_PER_NODE_MAX = 100_000;
 
+// Payloads.
+/** The most that S3 accepts in a single PUT. */
+export const PAYLOAD_BYTES_MAX = 5 * 1024 * MIB;
+export const PAYLOAD_CONTENT_TYPE_BYTES_MAX = 255;
+/** Payloads per append. Each costs a request to the store. */
+export const BATCH_PAYLOADS_MAX = 256;
+/** Concurrent uploads and downloads that pass through one node. Each holds a few MiB. */
+export const PAYLOAD_TRANSFERS_MAX = 128;
+
 // Reads.
 /** Default page and SSE chunk (`--max-chunk-size`). */
 export const PAGE_BYTES_DEFAULT = 64 * KIB;

@@ -80,6 +80,7 @@ const FEATURES: Partial<Readonly<Record<StoredType, string>>> = {
   set_retention: "retention",
   create_topic: "topics",
   grow_topic: "topics",
+  note_payloads: "payloads",
 };
 
 export class MetadataLog implements Metadata {

@@ -226,6 +226,7 @@ class Node implements RunningNode {
     const context: ProtocolContext = {
       service: core.streams,
       topics: core.topics,
+      payloads: core.payloads,
       groups: core.groups,
       subscriptions: core.subscriptions,
       committed: core.committed,
@@ -367,6 +368,7 @@ function coreSettings(settings: Settings): NodeCoreSettings {
     isMirrored: settings.isMirrored,
     acceptsMissing: settings.acceptsMissing,
     isRetentionPaused: settings.isRetentionPaused ?? false,
+    payloadEndpoint: settings.payloadEndpoint ?? null,
     scrubIntervalMs: settings.scrubIntervalSeconds * 1000,
   };
 }

@@ -13,6 +13,7 @@
 import type { PageSlice } from "../engine/read/page-builder.ts";
 import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
+import type { PicoError } from "../lib/errors.ts";
 import type { ForkOrigin, StreamSettings } from "../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../metadata/commands/retention.ts";
 import type { TopicEntry } from "../metadata/state/topic-entries.ts";
@@ -83,6 +84,15 @@ export interface AppendRequest {
   readonly mimeType: string | null;
   /** Set if the stream is a topic segment to which these records were routed by key. */
   readonly routed?: RoutedRecords;
+  /** Must be set if any record is a payload reference. Checked last, so not for a producer's duplicate. */
+  readonly payloads?: PayloadTerms | undefined;
+}
+
+/** What the owner needs to know about the payloads of a request. The parts of an append to a topic all get the same. */
+export interface PayloadTerms {
+  readonly tickets: readonly { readonly scopeId: number; readonly period: number; readonly expiresAtMs: number }[];
+  /** Why an upload is not acceptable, or null if all are. */
+  readonly error: PicoError | null;
 }
 
 export interface RoutedRecords {

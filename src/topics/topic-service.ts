@@ -15,7 +15,7 @@ import type { SegmentEntry } from "../metadata/state/entries.ts";
 import type { TopicEntry } from "../metadata/state/topic-entries.ts";
 import type { ListenerKind, RouteElsewhere } from "../ownership/router.ts";
 import type { LastPosition, SincePosition } from "../streams/read-position.ts";
-import type { AppendResult, MaybePromise } from "../streams/stream-service.ts";
+import type { AppendResult, MaybePromise, PayloadTerms } from "../streams/stream-service.ts";
 
 export type TopicShape = { readonly partitions: number } | Pick<Scaling, "minSegments" | "maxSegments">;
 
@@ -49,6 +49,7 @@ export interface TopicAppendRequest {
   readonly partitionCount: number | null;
   /** See `AppendRequest`. */
   readonly mimeType: string | null;
+  readonly payloads?: PayloadTerms | undefined;
   readonly listener: ListenerKind;
   /** Return `elsewhere` instead of passing the records on, if they all belong to one segment on another node. */
   readonly mayRedirect: boolean;

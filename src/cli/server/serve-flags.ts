@@ -67,6 +67,12 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
       "copy the command log to --storage, for pico restore: auto, on or off",
       "auto, which is on with s3:// and SQLite",
     ),
+    defineFlag(
+      "--payload-endpoint",
+      "URL|node",
+      "where clients send and fetch payloads with s3:// storage: the store's public URL, or this node",
+      "the endpoint of --storage",
+    ),
   ]),
 
   ...flagGroup("Network:", [

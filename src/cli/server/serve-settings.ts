@@ -48,6 +48,7 @@ import { isWebhookTarget } from "../../protocol/webhooks/policy.ts";
 import {
   assertBindAllowed,
   type FlagValues,
+  invalidFlagAddress,
   invalidFlagValue,
   parseAdvertisedUrl,
   parseHost,
@@ -121,6 +122,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
     isRetentionPaused: values.isOn("--pause-retention"),
+    payloadEndpoint: readPayloadEndpoint(values),
     routing: values.choice("--routing", ROUTING_MODES) ?? "redirect",
     ...listeners,
     streamOrigins: { allowedOrigins: values.list("--cors-origin").map(parseOrigin), allowedHosts },
@@ -162,6 +164,16 @@ const IS_LOST_WITH_MACHINE: Readonly<Record<StateLocations["storage"]["kind"], b
 function readMirrored(values: FlagValues, { storage, metadata }: StateLocations): boolean {
   const word = values.choice("--mirror", ["auto", "on", "off"]) ?? "auto";
   return word === "auto" ? !IS_LOST_WITH_MACHINE[storage.kind] && metadata.kind === "sqlite-file" : word === "on";
+}
+
+/** A path would be part of what the node signs, and a proxy that removes it would break the signature. */
+function readPayloadEndpoint(values: FlagValues): string | null {
+  const given = values.text("--payload-endpoint");
+  if (given === null) return null;
+  if (given.text === "node") return given.text;
+  const url = URL.parse(given.text);
+  if (url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`) return url.origin;
+  throw invalidFlagAddress(given, "is not a URL without a path, such as https://s3.example.com, or the word node");
 }
 
 /** Returns the first automatic id for `auto`. Throws `settings`. */

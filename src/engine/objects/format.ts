@@ -27,8 +27,10 @@
  *     u32  position of the filter   u32  its length   u32  length of the top index
  *     u64  checksum of filter and top index
  *     text cluster id
- *     u16  length of the footer     u16  version, 1   u32  0x5049434f
+ *     u16  length of the footer     u16  version      u32  0x5049434f
  *     u64  checksum of the footer's bytes before this one
+ *
+ * The version is 2 if a batch may have payload references, and otherwise 1.
  *
  * Invariants: every byte that a reader trusts is covered by a checksum that it has already read. The footer covers the
  * filter and top index, the top index covers the leaves, and the leaves cover the blocks. The footer names the object and
@@ -41,7 +43,7 @@ import type { RecordPosition } from "../../metadata/commands/command.ts";
 import { readU32, readU64 } from "../records/record-batch-view.ts";
 
 export const DATA_OBJECT_MAGIC = "PICODATA";
-const DATA_OBJECT_VERSION = 1;
+const DATA_OBJECT_VERSION_MAX = 2;
 const FOOTER_MAGIC = 0x5049434f;
 
 export const DIRECTORY_ENTRY_BYTES = 12;
@@ -73,6 +75,7 @@ export interface DataObjectFooter {
   /** Checksum of the filter and top index together. */
   readonly headChecksum: bigint;
   readonly clusterId: string;
+  readonly mayHaveReferences: boolean;
 }
 
 export function encodeFooter(out: ByteWriter, footer: DataObjectFooter): void {
@@ -93,7 +96,7 @@ export function encodeFooter(out: ByteWriter, footer: DataObjectFooter): void {
   out.bigU64(footer.headChecksum);
   out.text(footer.clusterId);
   out.u16(out.length - start + FOOTER_END_BYTES);
-  out.u16(DATA_OBJECT_VERSION);
+  out.u16(footer.mayHaveReferences ? 2 : 1);
   out.u32(FOOTER_MAGIC);
   out.bigU64(checksum64(out.buffer.subarray(start, out.length)));
 }
@@ -111,12 +114,13 @@ export function decodeFooter(bytes: Uint8Array, what: string): { readonly footer
   if (!isOurs || reader.bigU64() !== checksum64(bytes.subarray(start, bytes.length - CHECKSUM_BYTES))) {
     throw new PicoError("corrupt", `${what}: the footer is corrupt`, { where: what });
   }
-  if (version !== DATA_OBJECT_VERSION) {
-    const message = `${what}: a data object of version ${version}, this program reads version ${DATA_OBJECT_VERSION}`;
+  if (version === 0 || version > DATA_OBJECT_VERSION_MAX) {
+    const message = `${what}: a data object of version ${version}, this program reads up to version ${DATA_OBJECT_VERSION_MAX}`;
     throw new PicoError("incompatible", message, { where: what, version });
   }
   const fields = new ByteReader(bytes, start, bytes.length - FOOTER_END_BYTES, what);
   const footer: DataObjectFooter = {
+    mayHaveReferences: version >= 2,
     objectId: fields.u64(),
     level: fields.u8(),
     streamCount: fields.u32(),

@@ -115,6 +115,7 @@ class ObjectInProgress {
   readonly states = new BlockSectionWriter(new ByteWriter(4096));
   readonly streamIds: number[] = [];
   recordCount = 0;
+  mayHaveReferences = false;
   first: RecordPosition | null = null;
   last: RecordPosition | null = null;
 
@@ -304,6 +305,7 @@ export class DataObjectWriter {
     const object = this.#openObject();
     object.records.startPart(stream.streamId, this.#pendingFrom);
     mergeRecordBatches(object.out, this.#pending, this.#pendingFrom, this.#pendingTo);
+    object.mayHaveReferences ||= this.#pending.some((batch) => batch.mayHaveReferences);
     object.recordCount += this.#pendingTo - this.#pendingFrom;
     object.extendRange(stream.streamId, this.#pendingFrom, this.#pendingTo - 1);
     this.#pending = [];
@@ -343,6 +345,7 @@ export class DataObjectWriter {
         topLength,
         headChecksum: checksum64(out.buffer.subarray(filterPosition, out.length)),
         clusterId: this.#clusterId,
+        mayHaveReferences: object.mayHaveReferences,
       }),
     );
     this.#bytesExpected = Math.max(0, this.#bytesExpected - out.length);

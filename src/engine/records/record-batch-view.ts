@@ -3,7 +3,7 @@
  * in the same layout. `record-batch.ts` writes it.
  *
  *     at  0  u32  byte length of the whole batch, this field included
- *     at  4  u8   flags: bit 0 = plain (no keys, no headers, no null bodies)
+ *     at  4  u8   flags: bit 0 = plain (no keys, no headers, no null bodies), bit 1 = may have payload references
  *     at  5  u64  base offset: of the first record
  *     at 13  u32  count of records, at least 1
  *     at 17  u64  timestamp of the first record, ms since 1970
@@ -13,8 +13,8 @@
  *                   varint  body length + 1; 0 = null
  *                   and, unless the batch is plain:
  *                   varint  key length + 1; 0 = null; then the key
- *                   varint  count of headers; each: varint name length, name (UTF-8),
- *                           varint value length + 1 (0 = null), value
+ *                   varint  count of headers, plus 512 if the record is a payload reference (only with bit 1)
+ *                           each header: varint name length, name (UTF-8), varint value length + 1 (0 = null), value
  *     then        the bodies, concatenated, to the end of the batch
  *
  * Invariants: whatever the bytes are, a view never reads outside its batch, and iteration ends because each record takes
@@ -31,6 +31,10 @@ import type { RecordHeader, StoredRecord } from "./record.ts";
 export const BATCH_HEADER_BYTES = 29;
 export const BATCH_META_LENGTH_AT = 25;
 export const BATCH_FLAG_PLAIN = 1;
+/** Never set together with `BATCH_FLAG_PLAIN`. */
+export const BATCH_FLAG_REFERENCES = 2;
+/** Added to the header count of a payload reference. No version has ever stored a record with this many headers. */
+export const REFERENCE_MARK = 512;
 /** Minimum size of one record in the meta section. */
 const META_BYTES_MIN = 2;
 
@@ -55,6 +59,8 @@ export class RecordBatchView {
   readonly baseTimestampMs: number;
   /** No keys, no headers, no null bodies. */
   readonly isPlain: boolean;
+  /** False only if no record is a payload reference. */
+  readonly mayHaveReferences: boolean;
   /** Position of the meta section in `bytes`. */
   readonly metaStart: number;
   /** Position of the first body in `bytes`; the bodies reach to the end of the batch. */
@@ -74,9 +80,10 @@ export class RecordBatchView {
     this.count = readU32(bytes, start + 13);
     this.baseTimestampMs = readU64(bytes, start + 17);
     this.isPlain = (flags & BATCH_FLAG_PLAIN) !== 0;
+    this.mayHaveReferences = flags === BATCH_FLAG_REFERENCES;
     this.metaStart = start + BATCH_HEADER_BYTES;
     this.bodiesStart = this.metaStart + metaBytes;
-    if (flags > BATCH_FLAG_PLAIN) throw corrupt(start, `its flags are ${flags}`);
+    if (flags > BATCH_FLAG_REFERENCES) throw corrupt(start, `its flags are ${flags}`);
     if (this.byteLength > bytes.length - start) throw corrupt(start, "it extends past the end of the buffer");
     if (this.byteLength < BATCH_HEADER_BYTES + metaBytes) throw corrupt(start, "its meta section is longer than the batch");
     if (this.count < 1 || metaBytes < this.count * META_BYTES_MIN) throw corrupt(start, "its count does not fit its meta section");
@@ -164,6 +171,7 @@ export class RecordCursor {
   bodyStart: number;
   /** -1 for a null body. */
   bodyLength = 0;
+  isReference = false;
   /** Where the record's meta begins, and where its key begins if the batch is not plain. */
   metaStart: number;
   extrasStart: number;
@@ -216,13 +224,14 @@ export class RecordCursor {
     this.#at = this.extrasStart;
     const key = this.#nullableBytes();
     const headers: RecordHeader[] = [];
-    for (let count = this.#varint(); count > 0; count--) {
+    for (let count = this.#headerCount(); count > 0; count--) {
       const name = decodeUtf8(this.#bytes(this.#varint()));
       if (name === null) throw corrupt(this.batch.start, "a header name is not UTF-8");
       headers.push({ name, value: this.#nullableBytes() });
     }
     this.#at = end;
-    return { offset, timestampMs, key, headers, body: this.body() };
+    const record = { offset, timestampMs, key, headers, body: this.body() };
+    return this.isReference ? { ...record, isReference: true } : record;
   }
 
   /** Copies the key and headers in their stored form. For a plain batch, writes a null key and no headers. */
@@ -233,10 +242,17 @@ export class RecordCursor {
 
   #skipExtras(): void {
     this.sizeBytes += this.#skip(Math.max(0, this.#varint() - 1));
-    for (let count = this.#varint(); count > 0; count--) {
+    for (let count = this.#headerCount(); count > 0; count--) {
       this.sizeBytes += this.#skip(this.#varint());
       this.sizeBytes += this.#skip(Math.max(0, this.#varint() - 1));
     }
+  }
+
+  /** Also sets `isReference`. */
+  #headerCount(): number {
+    const stored = this.#varint();
+    this.isReference = stored >= REFERENCE_MARK && this.batch.mayHaveReferences;
+    return this.isReference ? stored - REFERENCE_MARK : stored;
   }
 
   #skip(count: number): number {

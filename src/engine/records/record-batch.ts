@@ -6,14 +6,21 @@ import { assert } from "../../lib/assert.ts";
 import { type ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import type { PackedBatch } from "./packed-records.ts";
 import type { NewRecord } from "./record.ts";
-import { BATCH_FLAG_PLAIN, BATCH_HEADER_BYTES, BATCH_META_LENGTH_AT, type RecordBatchView } from "./record-batch-view.ts";
+import {
+  BATCH_FLAG_PLAIN,
+  BATCH_FLAG_REFERENCES,
+  BATCH_HEADER_BYTES,
+  BATCH_META_LENGTH_AT,
+  REFERENCE_MARK,
+  type RecordBatchView,
+} from "./record-batch-view.ts";
 
 const BATCH_BYTES_MAX = 2 ** 32 - 1;
 
 /** Writes the records of one append: they have consecutive offsets from `baseOffset` and one timestamp. */
 export function encodeRecordBatch(out: ByteWriter, baseOffset: number, timestampMs: number, records: readonly NewRecord[]): void {
   const isPlain = records.every(isPlainRecord);
-  const start = startBatch(out, isPlain, baseOffset, records.length, timestampMs);
+  const start = startBatch(out, flagsOf(isPlain, !isPlain && records.some(isReference)), baseOffset, records.length, timestampMs);
   for (const record of records) {
     out.u8(0);
     out.varint(record.body === null ? 0 : record.body.length + 1);
@@ -27,7 +34,7 @@ export function encodeRecordBatch(out: ByteWriter, baseOffset: number, timestamp
 /** Writes a batch of one record that has only a body, which is the most common append. */
 export function encodeSingleBody(out: ByteWriter, offset: number, timestampMs: number, body: Uint8Array): void {
   out.reserve(BATCH_HEADER_BYTES + 9 + body.length);
-  const start = startBatch(out, true, offset, 1, timestampMs);
+  const start = startBatch(out, BATCH_FLAG_PLAIN, offset, 1, timestampMs);
   out.u8(0);
   out.varint(body.length + 1);
   endMeta(out, start);
@@ -37,7 +44,7 @@ export function encodeSingleBody(out: ByteWriter, offset: number, timestampMs: n
 
 /** Writes a batch of records that are already packed. */
 export function encodePackedBatch(out: ByteWriter, baseOffset: number, timestampMs: number, batch: PackedBatch): void {
-  const start = startBatch(out, true, baseOffset, batch.length, timestampMs);
+  const start = startBatch(out, BATCH_FLAG_PLAIN, baseOffset, batch.length, timestampMs);
   out.bytes(batch.meta);
   endMeta(out, start);
   out.bytes(batch.bodies);
@@ -59,7 +66,8 @@ export function mergeRecordBatches(
   assert(first !== undefined && first.baseOffset <= fromOffset, "the batches hold the first offset");
   const isPlain = parts.every((batch) => batch.isPlain);
   let timestampMs = first.cursorAt(fromOffset).timestampMs;
-  const start = startBatch(out, isPlain, fromOffset, toOffset - fromOffset, timestampMs);
+  const flags = flagsOf(isPlain, !isPlain && parts.some((batch) => batch.mayHaveReferences));
+  const start = startBatch(out, flags, fromOffset, toOffset - fromOffset, timestampMs);
   let offset = fromOffset;
   for (const batch of parts) {
     assert(offset === fromOffset || batch.baseOffset === offset, "the batches follow each other");
@@ -93,16 +101,24 @@ export function mergeRecordBatches(
   endBatch(out, start);
 }
 
-function isPlainRecord(record: NewRecord): boolean {
-  return record.key === null && record.headers.length === 0 && record.body !== null;
+export function isPlainRecord(record: NewRecord): boolean {
+  return record.key === null && record.headers.length === 0 && record.body !== null && !isReference(record);
+}
+
+export function isReference(record: NewRecord): boolean {
+  return record.isReference === true;
+}
+
+function flagsOf(isPlain: boolean, mayHaveReferences: boolean): number {
+  return isPlain ? BATCH_FLAG_PLAIN : mayHaveReferences ? BATCH_FLAG_REFERENCES : 0;
 }
 
 /** Returns where the batch begins. Both lengths are filled in by `endMeta` and `endBatch`. */
-function startBatch(out: ByteWriter, isPlain: boolean, baseOffset: number, count: number, timestampMs: number): number {
+function startBatch(out: ByteWriter, flags: number, baseOffset: number, count: number, timestampMs: number): number {
   assert(count >= 1, "a batch holds a record");
   const start = out.length;
   out.u32(0);
-  out.u8(isPlain ? BATCH_FLAG_PLAIN : 0);
+  out.u8(flags);
   out.u64(baseOffset);
   out.u32(count);
   out.u64(timestampMs);
@@ -122,7 +138,7 @@ function endBatch(out: ByteWriter, start: number): void {
 
 function writeExtras(out: ByteWriter, record: NewRecord): void {
   writeNullable(out, record.key);
-  out.varint(record.headers.length);
+  out.varint(record.headers.length + (isReference(record) ? REFERENCE_MARK : 0));
   for (const header of record.headers) {
     out.lengthPrefixed(utf8Encoder.encode(header.name));
     writeNullable(out, header.value);

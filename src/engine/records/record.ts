@@ -10,6 +10,8 @@ export interface NewRecord {
   /** Ordered, and may contain duplicates. At most `RECORD_HEADERS_MAX`. */
   readonly headers: readonly RecordHeader[];
   readonly body: Uint8Array | null;
+  /** Present if the record refers to a payload, and its body is the claim check. Only the server sets it. */
+  readonly isReference?: true;
 }
 
 export interface StoredRecord extends NewRecord {

@@ -3,9 +3,11 @@
  * and committed whole, so the append is atomic. The first entry carries the base. The last carries the producer, the
  * `Stream-Seq` and the close.
  */
+
 import type { ByteWriter } from "../../lib/bytes.ts";
 import { type NewRecords, PackedBatch, PackedRecords } from "../records/packed-records.ts";
 import type { NewRecord } from "../records/record.ts";
+import { isPlainRecord } from "../records/record-batch.ts";
 import type { TailFold } from "../records/tail-fold.ts";
 import type { ProducerStamp } from "../records/tail-state.ts";
 import { type EntryRecords, encodeWalEntry, type WalEntryHead } from "./entry.ts";
@@ -21,6 +23,8 @@ export interface StreamAppend {
   readonly producer: ProducerStamp | null;
   readonly streamSeq: string | null;
   readonly closes: boolean;
+  /** Must be true if any record is a payload reference. @default false */
+  readonly hasReferences?: boolean;
 }
 
 /** Positions count from the start of the append's first entry. */
@@ -70,6 +74,6 @@ function storedForm(records: readonly NewRecord[] | PackedBatch): EntryRecords {
   if (records instanceof PackedBatch) return records;
   const [first] = records;
   if (first === undefined) return null;
-  if (records.length === 1 && first.body !== null && first.key === null && first.headers.length === 0) return first.body;
+  if (records.length === 1 && isPlainRecord(first)) return first.body;
   return records;
 }

@@ -5,7 +5,7 @@
  *
  *     u32     byte length of the whole entry, this field included
  *     u8      flags: 1 = base, 2 = producer, 4 = Stream-Seq, 8 = closes the stream, 16 = records,
- *             32 = partition count (only in a WAL segment of version 2)
+ *             32 = partition count (only in a WAL segment of version 2 or later)
  *     varint  stream id
  *     varint  change number: the stream's entries count up by one
  *     varint  next offset, after this entry's records

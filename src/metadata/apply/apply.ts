@@ -20,6 +20,7 @@ import type { ApplyContext } from "./context.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyCompact, applyDestroy, applyPrepare, applyRemove } from "./object.ts";
 import { applyAcquire, applyFinishTransfer, applyHandOver, applyRelease, applyStartTransfer } from "./ownership.ts";
+import { applyClosePayloads, applyForgetPayloads, applyMarkPayloadsSwept, applyNotePayloads } from "./payload.ts";
 import { applyRequestReshape, applyReshape, applySkipReshape } from "./reshape.ts";
 import { applyRetentionTrim, applySetRetention } from "./retention.ts";
 import { applyCreate, applyDelete, applyExpire, applyTrim } from "./stream.ts";
@@ -129,6 +130,14 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
       return applyCloseSegment(context, command);
     case "remove_segment":
       return applyRemoveSegment(context, command);
+    case "note_payloads":
+      return applyNotePayloads(context, command);
+    case "close_payloads":
+      return applyClosePayloads(context, command);
+    case "mark_payloads_swept":
+      return applyMarkPayloadsSwept(context, command);
+    case "forget_payloads":
+      return applyForgetPayloads(context, command);
     case "prepare_objects":
       return applyPrepare(context, command);
     case "commit":

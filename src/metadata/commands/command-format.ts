@@ -11,6 +11,7 @@
  * Type numbers are permanent. An unknown type throws `incompatible` and stops the node, because skipping the command would make
  * this node's state diverge from its peers'.
  */
+
 import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { CHECKSUM_BYTES, checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -46,10 +47,11 @@ import {
   writeWalLocation,
 } from "./field-format.ts";
 import type { CommandOf } from "./outcome.ts";
+import { readPayloadFields, writePayloadFields } from "./payload-commands.ts";
 import { readTopicFields, writeTopicFields } from "./topic-command-format.ts";
 
 /** The highest command version that this build reads and writes. */
-export const COMMAND_VERSION = 4;
+export const COMMAND_VERSION = 5;
 
 /** A create with retention is stored as a type of its own, so that every node can still read a create without. */
 export type StoredType = Command["type"] | "create_stream_with_retention";
@@ -71,6 +73,10 @@ const VERSIONS: Partial<Readonly<Record<StoredType, number>>> = {
   reshape: 4,
   close_segment: 4,
   remove_segment: 4,
+  note_payloads: 5,
+  close_payloads: 5,
+  mark_payloads_swept: 5,
+  forget_payloads: 5,
 };
 
 const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
@@ -108,6 +114,10 @@ const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
   reshape: 54,
   close_segment: 55,
   remove_segment: 56,
+  note_payloads: 80,
+  close_payloads: 81,
+  mark_payloads_swept: 82,
+  forget_payloads: 83,
 };
 const TYPES = invert(TYPE_NUMBERS);
 
@@ -273,6 +283,12 @@ function writeFields(writer: ByteWriter, command: Command): void {
     case "remove_objects":
       writeList(writer, command.objectIds, writeNumber);
       return;
+    case "note_payloads":
+    case "close_payloads":
+    case "mark_payloads_swept":
+    case "forget_payloads":
+      writePayloadFields(writer, command);
+      return;
     default:
       writeTopicFields(writer, command);
   }
@@ -351,6 +367,11 @@ function readFields(reader: ByteReader, type: StoredType): Command {
     case "destroy_objects":
     case "remove_objects":
       return { type, objectIds: readList(reader, readNumber) };
+    case "note_payloads":
+    case "close_payloads":
+    case "mark_payloads_swept":
+    case "forget_payloads":
+      return readPayloadFields(reader, type);
     default:
       return readTopicFields(reader, type);
   }

@@ -6,7 +6,9 @@
  * Every command has a proposer: the registration that wrote its log row. Once the proposer is fenced or ended, its commands are
  * rejected with `proposer_dead`.
  */
+
 import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { PayloadCommand } from "./payload-commands.ts";
 import type { Retention, RetentionChange } from "./retention.ts";
 import type { TopicCommand } from "./topic-commands.ts";
 
@@ -129,6 +131,7 @@ export type Command =
   | { readonly type: "start_transfer"; readonly streamId: number; readonly toNodeId: number; readonly deadlineMs: number }
   | { readonly type: "finish_transfer"; readonly streamId: number }
   | TopicCommand
+  | PayloadCommand
   // Objects.
   | {
       readonly type: "prepare_objects";

@@ -9,10 +9,12 @@
  * | `s<stream id>` | stream |
  * | `o<object id>` | data object |
  * | `t<topic id>` | topic (`topic-format.ts`) |
+ * | `p<scope id>` | payloads of a stream or topic |
  *
  * The value does not repeat what is in the key. The functions below define the field order; shared fields and permanent codes
  * are in `../commands/field-format.ts`. An unknown row version or key prefix throws `incompatible`.
  */
+
 import { unreachable } from "../../lib/assert.ts";
 import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -47,11 +49,20 @@ import {
 } from "../commands/field-format.ts";
 import { withRetention } from "../commands/retention.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
+import type { PayloadScopeEntry } from "./payload-scope.ts";
 import type { TopicEntry } from "./topic-entries.ts";
 import { readSegmentDetails, readTopicEntry, writeSegmentDetails, writeTopicEntry } from "./topic-format.ts";
 
 /** The latest version of each kind of row. A row is written in the lowest version that can represent it. */
-const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = { counters: 2, node: 1, registration: 1, stream: 3, object: 1, topic: 1 };
+const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = {
+  counters: 2,
+  node: 1,
+  registration: 1,
+  stream: 3,
+  object: 1,
+  topic: 1,
+  payloads: 1,
+};
 
 /** Cluster-wide values, stored in a single row. */
 export interface Counters {
@@ -72,12 +83,13 @@ export type StateRow =
   | { readonly kind: "registration"; readonly entry: RegistrationEntry }
   | { readonly kind: "stream"; readonly entry: StreamEntry }
   | { readonly kind: "object"; readonly entry: ObjectEntry }
-  | { readonly kind: "topic"; readonly entry: TopicEntry };
+  | { readonly kind: "topic"; readonly entry: TopicEntry }
+  | { readonly kind: "payloads"; readonly entry: PayloadScopeEntry };
 
 /** A parsed row key. */
 export type RowName =
   | { readonly kind: "counters" }
-  | { readonly kind: "node" | "stream" | "object" | "topic"; readonly id: number }
+  | { readonly kind: "node" | "stream" | "object" | "topic" | "payloads"; readonly id: number }
   | { readonly kind: "registration"; readonly name: RegistrationName };
 
 export const COUNTERS_KEY = "c";
@@ -86,6 +98,7 @@ export const registrationKey = (name: RegistrationName): string => `r${formatReg
 export const streamKey = (streamId: number): string => `s${streamId}`;
 export const objectRowKey = (objectId: number): string => `o${objectId}`;
 export const topicKey = (topicId: number): string => `t${topicId}`;
+export const payloadScopeKey = (scopeId: number): string => `p${scopeId}`;
 
 const REGISTRATION_STATE_NUMBERS: Readonly<Record<RegistrationEntry["state"], number>> = { live: 1, fenced: 2, ended: 3 };
 const REGISTRATION_STATES = invert(REGISTRATION_STATE_NUMBERS);
@@ -117,6 +130,11 @@ export function encodeRowValue(row: StateRow): Uint8Array {
       break;
     case "topic":
       writeTopicEntry(writer, row.entry);
+      break;
+    case "payloads":
+      writer.varint(row.entry.lastPeriod);
+      writer.varint(row.entry.closedBelow);
+      writer.varint(row.entry.sweptBelow);
       break;
     default:
       unreachable(row);
@@ -164,12 +182,17 @@ function readRow(reader: ByteReader, name: RowName, version: number): StateRow {
       return { kind: "object", entry: readObjectEntry(reader, name.id) };
     case "topic":
       return { kind: "topic", entry: readTopicEntry(reader, name.id) };
+    case "payloads":
+      return {
+        kind: "payloads",
+        entry: { scopeId: name.id, lastPeriod: reader.varint(), closedBelow: reader.varint(), sweptBelow: reader.varint() },
+      };
     default:
       return unreachable(name);
   }
 }
 
-const KEY_FORM = /^(?:c|([nsot])(-?\d{1,16})|r(-?\d{1,10})@(\d{1,16}))$/;
+const KEY_FORM = /^(?:c|([nsotp])(-?\d{1,16})|r(-?\d{1,10})@(\d{1,16}))$/;
 
 /** Throws `incompatible` for an unknown kind of key. */
 export function parseRowKey(key: string): RowName {
@@ -184,6 +207,7 @@ export function parseRowKey(key: string): RowName {
     if (nodeId === undefined) return { kind: "counters" };
     return { kind: "registration", name: { nodeId: Number(nodeId), nodeEpoch: Number(nodeEpoch) } };
   }
+  if (letter === "p") return { kind: "payloads", id: Number(id) };
   return { kind: letter === "n" ? "node" : letter === "s" ? "stream" : letter === "o" ? "object" : "topic", id: Number(id) };
 }
 

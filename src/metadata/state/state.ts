@@ -11,6 +11,7 @@
  * - An object has one state; only live ones are found by `liveObjectsOf`.
  * - Every change to a row is reported to the hash and the dirty set before it is made.
  */
+
 import { assert } from "../../lib/assert.ts";
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
@@ -21,6 +22,7 @@ import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./e
 import { NameIndex } from "./name-index.ts";
 import { ObjectCounts, type ObjectStats } from "./object-counts.ts";
 import { ObjectIndex } from "./object-index.ts";
+import type { PayloadScopeEntry } from "./payload-scope.ts";
 import { type ChainEnd, RegistrationTable } from "./registration-table.ts";
 import { ShrunkStreams } from "./shrunk-streams.ts";
 import {
@@ -29,6 +31,7 @@ import {
   nodeKey,
   objectRowKey,
   parseRowKey,
+  payloadScopeKey,
   registrationKey,
   type StateRow,
   streamKey,
@@ -57,6 +60,7 @@ export class MetadataState implements View {
   readonly #nodes = new Map<number, NodeEntry>();
   readonly #registrations = new RegistrationTable();
   readonly #objects = new Map<number, ObjectEntry>();
+  readonly #payloadScopes = new Map<number, PayloadScopeEntry>();
   readonly #preparedIds = new Set<number>();
   readonly #liveObjects = new ObjectIndex();
   readonly #objectCounts = new ObjectCounts();
@@ -205,6 +209,14 @@ export class MetadataState implements View {
     for (const node of this.#nodes.values()) if (!node.isRemoved) yield node;
   }
 
+  payloadScope(scopeId: number): PayloadScopeEntry | null {
+    return this.#payloadScopes.get(scopeId) ?? null;
+  }
+
+  payloadScopes(): Iterable<PayloadScopeEntry> {
+    return this.#payloadScopes.values();
+  }
+
   object(objectId: number): ObjectEntry | null {
     return this.#objects.get(objectId) ?? null;
   }
@@ -263,6 +275,8 @@ export class MetadataState implements View {
         return rowOf("object", this.object(name.id));
       case "topic":
         return rowOf("topic", this.topics.byId(name.id));
+      case "payloads":
+        return rowOf("payloads", this.payloadScope(name.id));
     }
   }
 
@@ -274,6 +288,7 @@ export class MetadataState implements View {
     for (const { streamId } of this.#streams.values()) yield streamKey(streamId);
     for (const objectId of this.#objects.keys()) yield objectRowKey(objectId);
     for (const { topicId } of this.topics.all()) yield topicKey(topicId);
+    for (const scopeId of this.#payloadScopes.keys()) yield payloadScopeKey(scopeId);
   }
 
   /** Returns the count and sum of all rows. They are the same on every node at the same index. */
@@ -305,6 +320,9 @@ export class MetadataState implements View {
         break;
       case "topic":
         this.topics.put(row.entry);
+        break;
+      case "payloads":
+        this.#payloadScopes.set(row.entry.scopeId, row.entry);
         break;
     }
   }
@@ -379,6 +397,16 @@ export class MetadataState implements View {
   removeTopic(entry: TopicEntry): void {
     this.#touch(topicKey(entry.topicId), rowOf("topic", this.topics.byId(entry.topicId)));
     this.topics.remove(entry);
+  }
+
+  putPayloadScope(entry: PayloadScopeEntry): void {
+    this.#touch(payloadScopeKey(entry.scopeId), rowOf("payloads", this.payloadScope(entry.scopeId)));
+    this.#payloadScopes.set(entry.scopeId, entry);
+  }
+
+  removePayloadScope(scopeId: number): void {
+    this.#touch(payloadScopeKey(scopeId), rowOf("payloads", this.payloadScope(scopeId)));
+    this.#payloadScopes.delete(scopeId);
   }
 
   putObject(entry: ObjectEntry): void {

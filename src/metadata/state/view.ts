@@ -2,9 +2,11 @@
  * Read-only, in-memory queries over the metadata state, independent of its layout. The returned entries are immutable; the view
  * itself always reflects the latest applied row.
  */
+
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
 import type { ObjectStats } from "./object-counts.ts";
+import type { PayloadScopeEntry } from "./payload-scope.ts";
 import type { TopicView } from "./topic-table.ts";
 
 export interface View {
@@ -68,6 +70,11 @@ export interface View {
   node(nodeId: number): NodeEntry | null;
   /** Excludes removed nodes. */
   nodes(): Iterable<NodeEntry>;
+
+  /** Returns null if no payload was reserved for this stream or topic, or if it is deleted and none is left. */
+  payloadScope(scopeId: number): PayloadScopeEntry | null;
+  /** The state may change during iteration, as for `streams`. */
+  payloadScopes(): Iterable<PayloadScopeEntry>;
 
   object(objectId: number): ObjectEntry | null;
   /** Greater than every object id allocated so far. */

@@ -2,9 +2,11 @@
  * The JSON record format of the Pico protocol, for appends and reads. Valid UTF-8 is written as a string under the field's
  * name, and other bytes as base64 under `<name>_b64`. Null is preserved and is distinct from empty.
  */
+
 import { isUtf8 } from "node:buffer";
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { TICKET_PREFIX } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { base64Chunks, type Chunks, splitBytes } from "./chunks.ts";
@@ -96,12 +98,20 @@ function encodeBodyless(record: StoredRecord): string {
   let text = `{"seq":${record.offset},"timestamp":${record.timestampMs}`;
   if (record.key !== null) text += `,${encodeBytes("key", record.key)}`;
   if (record.headers.length > 0) text += `,"headers":[${record.headers.map(encodeHeader).join(",")}]`;
+  // The claim check is an object whose only member is `payload`.
+  if (record.isReference === true && record.body !== null) text += `,${utf8Decoder.decode(record.body).slice(1, -1)}`;
   return `${text},`;
 }
 
-function decodeRecord(value: unknown, index: number): NewRecord {
+function decodeRecord(value: unknown, index: number): NewRecord & { readonly ticket?: string } {
   const at = `records[${index}]`;
   if (!isObject(value)) throw badRequest(`${at} is not an object`);
+  // Any other value is an unknown member, as is the `payload` of a record that was read.
+  if (typeof value.payload === "string" && value.payload.startsWith(TICKET_PREFIX)) {
+    const record = decodeRecord({ body: null, ...value, payload: null }, index);
+    if (record.body !== null) throw badRequest(`${at} has both a body and a payload; send only one`);
+    return { ...record, ticket: value.payload };
+  }
   checkRecordMembers(value, at);
   return {
     key: decodeBytes(value.key, value.key_b64, `${at}.key`),

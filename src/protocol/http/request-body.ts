@@ -86,6 +86,13 @@ export class RequestBodies {
     return request.body === null ? null : { length, chunks: this.#countedChunks(exchange, request.body) };
   }
 
+  /** Returns a body that is not held in memory, so neither the size limit nor the budget applies. Throws `bad_request` as `read` does. */
+  stream(exchange: Exchange): BodyChunks {
+    const length = this.#checkedLength(exchange, Number.MAX_SAFE_INTEGER);
+    const { body } = exchange.request;
+    return { length, chunks: body === null ? once(EMPTY_BYTES) : this.#receive(exchange, body) };
+  }
+
   /** Returns the declared length, or null if there is none. Throws if the headers rule out reading the body. */
   #checkedLength({ headers }: Exchange, bytesMax: number): number | null {
     const encoding = headers["content-encoding"];

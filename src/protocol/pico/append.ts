@@ -1,7 +1,9 @@
 /** `POST /{name}`: append, close and trim. */
+
 import type { NewRecord } from "../../engine/records/record.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { mimeOf } from "../../lib/mime.ts";
+import type { SentRecord } from "../../payloads/payload-service.ts";
 import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
 import { picoBinaryBatchSteps } from "../codec/pico-binary-batch.ts";
 import { picoJsonBatchSteps } from "../codec/pico-json-batch.ts";
@@ -16,6 +18,7 @@ import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../w
 import { U64_MAX } from "../wire/integers.ts";
 import { checkFields } from "../wire/schema-check.ts";
 import type { PicoContext } from "./context.ts";
+import { checkTickets, hasTickets } from "./payload-records.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
@@ -28,8 +31,13 @@ export function appendToPico(context: PicoContext, exchange: Exchange, name: str
   return append(context, exchange, name, body);
 }
 
-/** Decodes a body into records according to its content type. An empty body has no records. */
-export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly NewRecord[]> {
+/** Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. */
+export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
+  const ticket = headers[PICO_HEADERS.payload];
+  if (ticket !== undefined && ticket !== "") {
+    if (body.length > 0) throw new PicoError("bad_request", "body must be empty with Pico-Payload", { what: "body" });
+    return [{ key: keyOf(headers), headers: NO_HEADERS, body: null, ticket }];
+  }
   if (body.length === 0) return [];
   const contentType = headers["content-type"];
   // Check the prefix first, so that an ordinary append does not have to parse its content type.
@@ -38,8 +46,12 @@ export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uin
     if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, picoJsonBatchSteps);
     if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(work, body, picoBinaryBatchSteps);
   }
+  return [{ key: keyOf(headers), headers: NO_HEADERS, body }];
+}
+
+function keyOf(headers: HeaderRecord): Uint8Array | null {
   const key = headers[PICO_HEADERS.key];
-  return [{ key: key === undefined ? null : headerBytes(key), headers: NO_HEADERS, body }];
+  return key === undefined ? null : headerBytes(key);
 }
 
 function append(context: PicoContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
@@ -52,17 +64,28 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   const request = readAppendRequest(headers, name);
   const attempt = (next: UndecodedAppend) => {
     const records = decodePicoBody(context.work, headers, body);
-    return records instanceof Promise ? records.then((ready) => submit(context, next, ready)) : submit(context, next, records);
+    return records instanceof Promise
+      ? records.then((ready) => submit(context, exchange, next, ready))
+      : submit(context, exchange, next, records);
   };
   // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
   return appendInOrder(context, exchange, request, attempt).then((result) => appendResponse(exchange, request.producer, result));
 }
 
-function submit({ service }: PicoContext, request: UndecodedAppend, records: readonly NewRecord[]): Promise<AppendResult> {
+function submit(context: PicoContext, exchange: Exchange, request: UndecodedAppend, records: readonly SentRecord[]): Promise<AppendResult> {
   if (records.length === 0 && !request.close) {
     throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the stream", { what: "body" });
   }
-  return service.append({ ...request, records });
+  return hasTickets(records) ? submitWithPayloads(context, exchange, request, records) : context.service.append({ ...request, records });
+}
+
+async function submitWithPayloads(
+  context: PicoContext,
+  exchange: Exchange,
+  request: UndecodedAppend,
+  records: readonly SentRecord[],
+): Promise<AppendResult> {
+  return context.service.append({ ...request, ...(await checkTickets(context, exchange, records)) });
 }
 
 function readAppendRequest(headers: HeaderRecord, name: string): UndecodedAppend {

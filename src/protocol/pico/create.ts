@@ -1,4 +1,5 @@
 /** `PUT /{name}`: creates a stream, or confirms that it exists with the same settings. */
+
 import { PicoError } from "../../lib/errors.ts";
 import type { CreateRequest } from "../../streams/stream-service.ts";
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";
@@ -12,6 +13,7 @@ import { checkFields, invalidField } from "../wire/schema-check.ts";
 import { encodeStreamPath } from "../wire/stream-name.ts";
 import { decodePicoBody } from "./append.ts";
 import type { PicoContext } from "./context.ts";
+import { rejectTickets } from "./payload-records.ts";
 import { picoResponse, stateHeaders } from "./responses.ts";
 import { picoCreateHeaders } from "./schemas.ts";
 
@@ -19,9 +21,10 @@ export async function createInPico(context: PicoContext, exchange: Exchange, nam
   const body = await context.bodies.read(exchange);
   const request = readCreateRequest(exchange.headers, name);
   // Not awaited on their own, so the decoded records can be collected while the create waits.
-  const { isNew, info } = await Promise.resolve(decodePicoBody(context.work, exchange.headers, body)).then((records) =>
-    createConditionally(context.service, exchange.headers, { ...request, records }),
-  );
+  const { isNew, info } = await Promise.resolve(decodePicoBody(context.work, exchange.headers, body)).then((records) => {
+    rejectTickets(records);
+    return createConditionally(context.service, exchange.headers, { ...request, records });
+  });
   const head = stateHeaders(info);
   if (isNew) head.location = picoLocation(exchange, name);
   return picoResponse(exchange, isNew ? 201 : 200, null, head);

@@ -2,6 +2,7 @@
  * Routes a Pico request and dispatches it by method to `create.ts`, `append.ts`, `read.ts`, `live.ts` or `head-delete.ts`. Used
  * by the Pico listener, and by the admin listener under a path prefix.
  */
+
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { serveGroupRequest } from "../groups/routes.ts";
@@ -10,6 +11,7 @@ import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { isGroupsPath } from "../pipeline/groups-path.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
+import { isPayloadsPath } from "../pipeline/payloads-path.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
 import { findSubscriptionsPath } from "../pipeline/subscriptions-path.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
@@ -25,6 +27,7 @@ import type { PicoContext } from "./context.ts";
 import { createInPico, picoLocation } from "./create.ts";
 import { committedHeadOfPico, deleteFromPico, headOfPico } from "./head-delete.ts";
 import { listPico } from "./list.ts";
+import { servePayloadRequest } from "./payload-routes.ts";
 import { readCommittedFromPico, readFromPico } from "./read.ts";
 import { bodylessNotFound, picoError, picoOptions, picoResponse } from "./responses.ts";
 import { appendToPicoTopic } from "./topic-append.ts";
@@ -43,6 +46,7 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
       const current = context();
       if (current === null) throw unavailable("this node is starting or stopping");
       if (isGroupsPath(exchange.rawPath)) return serveGroupRequest(topicProtocol(current), exchange);
+      if (isPayloadsPath(exchange.rawPath)) return servePayloadRequest(current, exchange);
       return exchange.rawPath === "/" ? handleRoot(current, exchange) : routeRequest(topicProtocol(current), exchange);
     },
     preflight: picoOptions,

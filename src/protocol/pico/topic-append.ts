@@ -1,4 +1,5 @@
 /** `POST /{topic}`: appends records by key, and closes the topic. */
+
 import { PicoError } from "../../lib/errors.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
@@ -13,6 +14,7 @@ import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../w
 import { U64_MAX } from "../wire/integers.ts";
 import { checkFields } from "../wire/schema-check.ts";
 import { decodePicoBody } from "./append.ts";
+import { checkTickets, hasTickets } from "./payload-records.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
@@ -36,7 +38,8 @@ export async function appendToPicoTopic(protocol: TopicProtocol, exchange: Excha
       what: PICO_HEADERS.producerId,
     });
   }
-  return writeToTopic(protocol, exchange, topic, { records, producer, mimeType: null, close }, (parts, head) => {
+  const checked = hasTickets(records) ? await checkTickets(protocol.context, exchange, records) : { records };
+  return writeToTopic(protocol, exchange, topic, { ...checked, producer, mimeType: null, close }, (parts, head) => {
     if (parts.length > 1) {
       head["content-type"] = "application/json";
       return picoResponse(exchange, 200, JSON.stringify(parts.map((part) => describePart(part, topic))), head);

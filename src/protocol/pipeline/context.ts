@@ -1,10 +1,12 @@
 /** The settings and dependencies of a protocol listener. */
+
 import type { GroupService } from "../../groups/group-service.ts";
 import type { InvariantError } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Router } from "../../ownership/router.ts";
+import type { PayloadService } from "../../payloads/payload-service.ts";
 import type { OwnershipGate } from "../../streams/ownership-gate.ts";
 import type { CommittedService, StreamService } from "../../streams/stream-service.ts";
 import type { SubscriptionService } from "../../subscriptions/subscription-service.ts";
@@ -39,6 +41,7 @@ export interface ProtocolSettings {
 export interface ProtocolContext {
   readonly service: StreamService;
   readonly topics: TopicService;
+  readonly payloads: PayloadService;
   readonly groups: GroupService;
   readonly subscriptions: SubscriptionService;
   /** Reads any stream from data objects, whichever node owns it. */

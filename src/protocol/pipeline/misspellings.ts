@@ -41,6 +41,7 @@ export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = [
   ...SHARED_HEADERS.map((key) => [PICO[key], DS[key]] as const),
   [PICO.partitions, DS.partitions],
   [PICO.key, null],
+  [PICO.payload, null],
   [PICO.matchSeq, null],
   [PICO.trimSeq, null],
 ];

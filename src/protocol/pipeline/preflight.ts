@@ -1,8 +1,10 @@
 /** The headers of a response to OPTIONS, which browsers send before a request from another origin. */
+
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { CONFIG_METHODS, isConfigPath } from "./config-path.ts";
 import { groupMethods, isGroupsPath } from "./groups-path.ts";
 import { isLayoutPath, LAYOUT_METHODS } from "./layout-path.ts";
+import { isPayloadsPath, payloadMethods } from "./payloads-path.ts";
 import { splitSubscriptionsPath, subscriptionMethods } from "./subscriptions-path.ts";
 
 const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
@@ -18,6 +20,7 @@ export function allowedMethods({ rawPath }: Exchange): string {
   if (isGroupsPath(rawPath)) return groupMethods(rawPath);
   const subscriptionsPath = splitSubscriptionsPath(rawPath);
   if (subscriptionsPath !== null) return subscriptionMethods(subscriptionsPath);
+  if (isPayloadsPath(rawPath)) return payloadMethods(rawPath);
   if (isLayoutPath(rawPath)) return LAYOUT_METHODS;
   return isConfigPath(rawPath) ? CONFIG_METHODS : STREAM_METHODS;
 }

@@ -9,7 +9,7 @@ import { readPartitionCount } from "../wire/topic-headers.ts";
 import { checkWriteConditions } from "./lifecycle.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
-export interface TopicWrite extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless"> {
+export interface TopicWrite extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless" | "payloads"> {
   /** Closes the topic after the records, of which there may then be none. */
   readonly close: boolean;
 }
@@ -25,7 +25,7 @@ export async function writeToTopic(
   respond: Respond,
 ): Promise<Response> {
   const { context, names, listener, routing } = protocol;
-  const { records, producer, mimeType, close, isGapless = false } = write;
+  const { records, producer, mimeType, close, payloads, isGapless = false } = write;
   const { name } = before;
   checkWriteConditions(exchange.headers);
   const partitionCount = readPartitionCount(exchange.headers, names);
@@ -33,7 +33,7 @@ export async function writeToTopic(
   const result =
     records.length === 0 && !isGapless
       ? null
-      : await context.topics.append({ name, records, producer, isGapless, partitionCount, mimeType, listener, mayRedirect });
+      : await context.topics.append({ name, records, producer, isGapless, partitionCount, mimeType, payloads, listener, mayRedirect });
   if (result?.kind === "elsewhere") return routing.redirect(exchange, result);
   const parts = result?.parts ?? [];
   const topic = close ? await closeAfter(protocol, name, parts) : (result?.topic ?? before);

@@ -7,7 +7,7 @@ import type { Exchange, HeaderRecord, ResponseHeaders } from "../http/exchange.t
 import { bodyOfUnknownLength, NO_STORE } from "../http/response.ts";
 import { addRetentionHeaders, readRetentionHeaders } from "../pipeline/retention-headers.ts";
 import { ContentTypeField, isFlagSet } from "../wire/field-schemas.ts";
-import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
+import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../wire/header-names.ts";
 import { checkFields, compileFields, titleCase } from "../wire/schema-check.ts";
 import { readShape } from "../wire/topic-headers.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
@@ -41,6 +41,7 @@ function rejectStreamFeatures({ names }: TopicProtocol, headers: HeaderRecord, b
   }
   if (headers[DURABLE_STREAMS_HEADERS.forkedFrom]) throw reject(DURABLE_STREAMS_HEADERS.forkedFrom, "only a plain stream can be a fork");
   if (isFlagSet(headers[names.closed])) throw reject(names.closed, "create the topic first, then close it with POST");
+  if (headers[PICO_HEADERS.payload]) throw reject(PICO_HEADERS.payload, "create the topic first, then reserve and append the payload");
   if (body.length > 0) throw new PicoError("bad_request", "a topic is created empty; send its records with POST", { what: "body" });
 }
 

@@ -36,6 +36,11 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   // The Pico protocol specifies this code for an oversized body.
   payload_too_large: exposed(413, "internal"),
   payload_mismatch: exposed(422, "payload_mismatch"),
+  payload_missing: exposed(409, "payload_missing"),
+  payload_exists: exposed(412, "payload_exists"),
+  invalid_ticket: exposed(403, "invalid_ticket"),
+  expired_ticket: exposed(403, "expired_ticket"),
+  foreign_ticket: exposed(403, "foreign_ticket"),
   method_not_allowed: exposed(405, "method_not_allowed"),
   forbidden_origin: exposed(403, "permission_denied"),
   unavailable: exposed(503, "unavailable"),

@@ -23,6 +23,7 @@ export const PICO_HEADERS = {
   position: "pico-position",
   partial: "pico-partial",
   key: "pico-key",
+  payload: "pico-payload",
   matchSeq: "pico-match-seq",
   trimSeq: "pico-trim-seq",
   producerId: "pico-producer-id",

@@ -12,6 +12,7 @@ import type { Outcome, StreamSettings } from "../../metadata/commands/command.ts
 import type { RetentionChange } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { scopeIdOf } from "../../metadata/state/payload-scope.ts";
 import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
 import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
 import { checkPrecondition } from "../sessions/append-decision.ts";
@@ -269,7 +270,8 @@ export class Streams implements StreamService {
       this.#deadlines.touch(session);
       // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
       if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
-      const ack = session.append(request);
+      const scope = request.payloads === undefined ? null : this.#metadata.view.payloadScope(scopeIdOf(session.entry));
+      const ack = session.append(request, scope?.closedBelow ?? 0);
       if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.entry, size, ack);
       return this.#deadlines.touchUntilAcked(session, ack);
     });

@@ -7,6 +7,7 @@
  * - The durable tail never passes the assigned tail, and readers never pass the durable tail.
  * - A response that depends on assigned state waits until that state is durable.
  */
+
 import { type Engine, notDurable } from "../../engine/engine.ts";
 import type { EntryCompletion, StreamLog } from "../../engine/log-cache/log-cache.ts";
 import type { PageBuilder } from "../../engine/read/page-builder.ts";
@@ -22,6 +23,7 @@ import type { AppendRequest, AppendResult, MaybePromise, ReadPage, ReadRequest, 
 import { type AppendState, decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
 import { decideKeyedAppend } from "./keyed-append.ts";
+import { checkPayloads } from "./payload-rule.ts";
 import { resolvePosition } from "./read-position.ts";
 import { WaiterList } from "./waiter-list.ts";
 
@@ -181,8 +183,9 @@ export class StreamSession implements AppendState {
     };
   }
 
-  append(request: AppendRequest): Promise<AppendResult> {
-    const { routed } = request;
+  /** `closedBelow` is the lowest period whose payloads the stream still accepts. */
+  append(request: AppendRequest, closedBelow = 0): Promise<AppendResult> {
+    const { routed, payloads } = request;
     // Checked before the producer: the children, not this segment, know whether a retry is a duplicate.
     if (routed !== undefined && this.isSealed)
       throw unavailable(`${request.name} is sealed`, { details: { ownedElsewhere: request.name } });
@@ -191,6 +194,8 @@ export class StreamSession implements AppendState {
     switch (decision.kind) {
       case "write": {
         const timestampMs = this.engine.nextTimestampMs(this.tail);
+        const rejection = payloads === undefined ? null : checkPayloads(payloads, this.entry, timestampMs, closedBelow);
+        if (rejection !== null) return this.reject(rejection);
         if (!this.#hasProducerCapacity(request.producer, timestampMs)) return this.reject(tooManyProducers());
         return this.#write(decision.records === undefined ? request : { ...request, records: decision.records }, timestampMs);
       }
@@ -224,6 +229,7 @@ export class StreamSession implements AppendState {
     const { producer, records, streamSeq, close: closes } = request;
     const startOffset = this.tail.nextOffset;
     const hasRecords = records.length > 0;
+    const hasReferences = request.payloads !== undefined;
     const result: AppendResult = {
       kind: "appended",
       startOffset: hasRecords ? startOffset : null,
@@ -234,7 +240,7 @@ export class StreamSession implements AppendState {
     };
     return new Promise((resolve, reject) => {
       const completion = this.#completionOf(result, resolve, reject);
-      this.engine.append(this.log, this.tail, { records, timestampMs, producer, streamSeq, closes }, completion);
+      this.engine.append(this.log, this.tail, { records, timestampMs, producer, streamSeq, closes, hasReferences }, completion);
     });
   }
 

@@ -59,7 +59,7 @@ export class LocalSegments implements SegmentHandlers {
 
   /** Does the work of `#attempt` without its closure and its async frame, which would be allocated for each part of every batch. */
   #appendPart(
-    { producer, mimeType }: SegmentRequests["append"],
+    { producer, mimeType, payloads }: SegmentRequests["append"],
     routed: AppendPart,
     nowMs: number,
   ): MaybePromise<PartResult<AppendResult>> {
@@ -69,7 +69,7 @@ export class LocalSegments implements SegmentHandlers {
     if (!isSegment(entry)) return OUTDATED;
     if (view.topics.byId(entry.segment.topicId)?.scaling !== null) this.#sampleOf(streamId).add(records, hashes, nowMs);
     try {
-      const request = { name: entry.name, records, close: false, producer, matchTail: null, streamSeq: null, mimeType, routed };
+      const request = { name: entry.name, records, close: false, producer, matchTail: null, streamSeq: null, mimeType, routed, payloads };
       return streams.append(request).then(toDone, toFailure);
     } catch (error) {
       return toFailure(error);

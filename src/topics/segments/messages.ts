@@ -3,7 +3,7 @@ import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { PicoError } from "../../lib/errors.ts";
-import type { AppendResult, RoutedRecords } from "../../streams/stream-service.ts";
+import type { AppendResult, PayloadTerms, RoutedRecords } from "../../streams/stream-service.ts";
 
 export interface SegmentPart {
   readonly streamId: number;
@@ -18,7 +18,12 @@ export interface ReadPart extends SegmentPart {
 }
 
 export interface SegmentRequests {
-  readonly append: { readonly parts: readonly AppendPart[]; readonly producer: ProducerStamp | null; readonly mimeType: string | null };
+  readonly append: {
+    readonly parts: readonly AppendPart[];
+    readonly producer: ProducerStamp | null;
+    readonly mimeType: string | null;
+    readonly payloads?: PayloadTerms | undefined;
+  };
   /** The limits (`merge-runs.ts`) are for all parts together. */
   readonly read: {
     readonly parts: readonly ReadPart[];

@@ -5,8 +5,10 @@
  *     text  the message as JSON, in which each `records` and `hashes` member is 0
  *           the values of those members, in the order in which they occur
  */
+
 import { PackedBatch, PackedRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
+import { isReference } from "../../engine/records/record-batch.ts";
 import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { type ErrorCode, type ErrorDetails, PicoError } from "../../lib/errors.ts";
 import { readList, writeList } from "../../metadata/commands/field-format.ts";
@@ -17,6 +19,8 @@ const VERSION = 1;
 const NEW_RECORDS = 1;
 const STORED_RECORDS = 2;
 const PACKED_RECORDS = 3;
+/** Precedes a list with payload references, and is followed by one byte per record. Only a cluster that has payloads sends it. */
+const REFERENCE_MARKS = 4;
 
 /** `index` is how far the sender has applied the command log. */
 export interface PeerRequest<Operation extends SegmentOperation = SegmentOperation> {
@@ -58,7 +62,7 @@ export function decodePeerMessage<Message extends PeerRequest | PeerReply>(bytes
   const message: Message = JSON.parse(reader.text(), (member, value) => {
     if (member === "records") return readRecords(reader);
     if (member === "hashes") return readList(reader, (source) => source.u32());
-    if (member === "error") return toError(value);
+    if (member === "error" && value !== null) return toError(value);
     return typeof value?.bigint === "string" ? BigInt(value.bigint) : value;
   });
   reader.expectEnd();
@@ -75,14 +79,21 @@ function writeRecords(out: ByteWriter, records: Records): void {
     writeList(out, records.batches, writePackedBatch);
     return;
   }
+  if (records.some(isReference)) {
+    out.u8(REFERENCE_MARKS);
+    out.lengthPrefixed(Uint8Array.from(records, (record) => Number(isReference(record))));
+  }
   out.u8(records[0] !== undefined && "offset" in records[0] ? STORED_RECORDS : NEW_RECORDS);
   writeList<NewRecord | StoredRecord>(out, records, writeRecord);
 }
 
 function readRecords(reader: ByteReader): Records {
-  const kind = reader.u8();
+  const first = reader.u8();
+  const marks = first === REFERENCE_MARKS ? reader.lengthPrefixed() : null;
+  const kind = marks === null ? first : reader.u8();
   if (kind === PACKED_RECORDS) return new PackedRecords(readList(reader, readPackedBatch));
-  return readList(reader, kind === STORED_RECORDS ? readStoredRecord : readRecord);
+  const records = readList(reader, kind === STORED_RECORDS ? readStoredRecord : readRecord);
+  return marks === null ? records : records.map((record, at) => (marks[at] === 1 ? { ...record, isReference: true } : record));
 }
 
 function writePackedBatch(out: ByteWriter, { length, meta, bodies }: PackedBatch): void {

@@ -104,7 +104,7 @@ export class TopicAppender {
       const parts = assignments.map((assignment) =>
         isGapless ? { streamId: assignment.entry.streamId, records, hashes, isGapless } : partOf(records, hashes, assignment),
       );
-      const results = await dispatcher.send("append", { parts, producer, mimeType }, listener);
+      const results = await dispatcher.send("append", { parts, producer, mimeType, payloads: request.payloads }, listener);
       const returned = new Set<number>();
       const isAnyStored = stored.length > 0 || results.some(({ kind }) => kind === "done");
       let outage: PicoError | null = null;

@@ -32,6 +32,7 @@ test("the defaults apply without flags and variables", () => {
     acceptsMissing: false,
     isRetentionPaused: false,
     webhookTargets: [],
+    payloadEndpoint: null,
     routing: "redirect",
     dataDirectory: "/home/me/data",
     metadata: { kind: "sqlite-file", path: "/home/me/data/meta.db" },
@@ -267,6 +268,15 @@ test("an upload starts before the backlog is full", () => {
   expect(read({ "--storage": "1@mem://d", "--wal": "2@mem://w?maxUnflushedBytes=1000" }).uploadBytes).toBe(400);
   expect(read({ "--wal-upload-threshold": "1" }).uploadBytes).toBe(1);
   expect(rejectedOrigin({ "--wal-upload-threshold": "0" })).toBe("--wal-upload-threshold");
+});
+
+test("--payload-endpoint takes an origin or the word node", () => {
+  expect(read({}).payloadEndpoint).toBeNull();
+  expect(read({ "--payload-endpoint": "node" }).payloadEndpoint).toBe("node");
+  expect(read({ "--payload-endpoint": "https://s3.example.com/" }).payloadEndpoint).toBe("https://s3.example.com");
+  for (const wrong of ["s3.example.com", "https://s3.example.com/bucket", "ftp://s3.example.com", "https://me:secret@s3.example.com"]) {
+    expect(rejectedOrigin({ "--payload-endpoint": wrong })).toBe("--payload-endpoint");
+  }
 });
 
 test("--mirror controls the mirror, which defaults to on only with S3 and a SQLite file", () => {

@@ -99,7 +99,7 @@ function flipped(bytes: Uint8Array, at: number): Uint8Array {
 function newerObject(bytes: Uint8Array): Uint8Array {
   const copy = bytes.slice();
   const view = new DataView(copy.buffer);
-  view.setUint16(copy.length - 14, 2);
+  view.setUint16(copy.length - 14, 3);
   const { length } = copy;
   view.setBigUint64(length - 8, checksum64(copy.subarray(length - view.getUint16(length - 16), length - 8)));
   return copy;

@@ -137,7 +137,7 @@ test("an unknown command type is incompatible, never skipped", () => {
 });
 
 test("a newer command version is incompatible", () => {
-  expect(codeOf(() => decodeBatch(sealed([5, 0]), "row 1"))).toBe("incompatible");
+  expect(codeOf(() => decodeBatch(sealed([6, 0]), "row 1"))).toBe("incompatible");
 });
 
 test("a batch with any bit flipped is corrupt", () => {
