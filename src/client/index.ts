@@ -5,7 +5,7 @@
 // Only the names exported here are public.
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
-export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit } from "./core/environment.ts";
+export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
 export type { CallOptions, ClientOptions } from "./core/options.ts";
 export type { RetryOptions, RetryPause } from "./core/retry.ts";
 export { isStreamError, StreamError, type StreamErrorCode, type StreamErrorFacts, type StreamErrorOptions } from "./core/stream-error.ts";
@@ -43,6 +43,8 @@ export type { GroupBatch } from "./group/consumer.ts";
 export type { GroupDescription, GroupMember, GroupOffset, GroupUnit } from "./group/documents.ts";
 export type { GroupStart } from "./group/options.ts";
 export type { GroupListOptions } from "./group/routes.ts";
+export { PayloadDownload, type PayloadReference } from "./payload/download.ts";
+export type { PayloadProgress, PayloadSource, PayloadTransferOptions, PayloadUploadOptions } from "./payload/source.ts";
 export { PicoClient, type PicoListOptions } from "./pico/client.ts";
 export {
   type GroupConsumeOptions,
@@ -53,6 +55,7 @@ export {
 } from "./pico/group.ts";
 export type { PicoListItem, PicoListPage } from "./pico/list.ts";
 export type { PicoPage, PicoPageOptions } from "./pico/page.ts";
+export type { PayloadRecordOptions } from "./pico/payload-record.ts";
 export { type PicoHeader, type PicoHeaderInput, PicoRecord, type PicoRecordInput } from "./pico/records.ts";
 export {
   type PicoAck,

@@ -1,8 +1,10 @@
 /** All cases of the client. */
+
 import { durableCases } from "./cases/durable-cases.ts";
 import { faultCases } from "./cases/fault-cases.ts";
 import { groupCases } from "./cases/group-cases.ts";
 import { liveCases } from "./cases/live-cases.ts";
+import { payloadCases } from "./cases/payload-cases.ts";
 import { picoCases } from "./cases/pico-cases.ts";
 import { producerCases } from "./cases/producer-cases.ts";
 import { retentionCases } from "./cases/retention-cases.ts";
@@ -20,4 +22,5 @@ export const clientCases: readonly ClientCase[] = [
   ...startCases,
   ...topicCases,
   ...groupCases,
+  ...payloadCases,
 ];

@@ -1,4 +1,5 @@
 /** The OpenAPI description of the Pico protocol, at the paths where the admin listener serves it. */
+
 import { type TSchema, Type as t } from "@sinclair/typebox";
 import { BATCH_RECORDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../protocol/pico/schemas.ts";
@@ -7,6 +8,7 @@ import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../protocol/wir
 import { PICO_PATH } from "../http/pico-mount.ts";
 import { groupOperations } from "./groups.ts";
 import type { BodySpec, HeaderSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
+import { PAYLOAD_PARAMETER, PayloadReference, payloadOperations } from "./payloads.ts";
 import {
   Bytes,
   COMMITTED_READ,
@@ -55,6 +57,7 @@ const PicoRecord = t.Object(
     ...bytesAs("key"),
     headers: t.Optional(t.Array(t.Object({ name: t.String(), ...bytesAs("value") }), { maxItems: RECORD_HEADERS_MAX })),
     ...bytesAs("body"),
+    payload: t.Optional(PayloadReference),
   },
   { $id: "PicoRecord" },
 );
@@ -70,6 +73,7 @@ const PicoBatch = t.Object(
         ...newBytesAs("key"),
         headers: OrNull(t.Array(t.Object({ name: t.String(), ...newBytesAs("value") }), { maxItems: RECORD_HEADERS_MAX })),
         ...newBytesAs("body"),
+        payload: t.Optional(t.Unknown({ description: "The ticket of an uploaded payload, in place of a body" })),
       }),
       { minItems: 1, maxItems: BATCH_RECORDS_MAX },
     ),
@@ -229,6 +233,7 @@ export function picoOperations(): readonly StreamOperation[] {
     ...configOperations(`${PICO_PATH}/_streams/{name}`, SHARED_ROUTE),
     ...layoutOperations(`${PICO_PATH}/_sys/topics/{name}`, SHARED_ROUTE),
     ...groupOperations(PICO_PATH + GROUPS_PATH, errorSpec),
+    ...payloadOperations({ tag: TAG, responses: { 403: FORBIDDEN, 500: FAILED, 503: UNAVAILABLE }, error: errorSpec }),
   ];
 }
 
@@ -301,7 +306,7 @@ function appendSpec(): StreamOperation["spec"] {
       "The three producer headers make retries safe: a repeated request is applied only once. " +
       "In a topic, each record goes to the segment of its key, and only the records of one segment are appended atomically. " +
       "There a producer's sequence may have gaps, but it must have only one request in flight.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoAppendHeaders), ...TOPIC.appendParameters],
+    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoAppendHeaders), PAYLOAD_PARAMETER, ...TOPIC.appendParameters],
     body: RECORDS_BODY,
     responses: {
       ...STREAM_RESPONSES,
@@ -326,7 +331,7 @@ function appendSpec(): StreamOperation["spec"] {
         headers: { ...SEQUENCE_HEADERS, ...PARTIAL },
       },
       403: errorSpec(
-        "The producer's epoch is stale (`fenced`), or the request's origin is not allowed (`permission_denied`)",
+        "The producer's epoch is stale (`fenced`), a payload's ticket is not valid (`invalid_ticket`, `expired_ticket`, `foreign_ticket`), or the request's origin is not allowed (`permission_denied`)",
         "fenced",
         "producer epoch 1 is stale: the current epoch is 2",
         {
@@ -336,7 +341,7 @@ function appendSpec(): StreamOperation["spec"] {
       ),
       409: errorSpec(
         "The stream is closed (`closed`), the producer skipped a sequence number (`sequence_gap`) or has already sent a later one to the topic (`stale_sequence`), " +
-          "or a retry was routed over another number of partitions (`conflict`)",
+          "a retry was routed over another number of partitions (`conflict`), or a payload was not uploaded (`payload_missing`)",
         "closed",
         "the stream is closed",
         {
@@ -352,6 +357,7 @@ function appendSpec(): StreamOperation["spec"] {
         "Pico-Next-Seq": NEXT_SEQ,
       }),
       413: TOO_LARGE,
+      422: errorSpec("An uploaded payload differs from its reservation", "payload_mismatch", "the payload has 4 bytes, not 5"),
       429: errorSpec(
         "The stream has reached its producer limit",
         "capacity_exceeded",

@@ -1,4 +1,5 @@
 /** `pico append`: each line of the input becomes a record. */
+
 import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../lib/limits.ts";
 import { randomBelow } from "../../lib/random.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
@@ -11,6 +12,7 @@ import { formatError, unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED, type ProgramProcess } from "../framework/program-process.ts";
 import { PARTITION_FLAG, readPart } from "../streams/part-flags.ts";
 import { AppendAcks } from "./acks.ts";
+import { appendFile } from "./append-file.ts";
 import { AppendHints } from "./hints.ts";
 import { INPUT_ENCODINGS } from "./input-encoding.ts";
 import { RECORD_FLAGS, readRecordFlags } from "./record-flags.ts";
@@ -23,7 +25,7 @@ export const CLI_TOPIC_PRODUCER_IDS = 256;
 
 export const APPEND_COMMAND: CommandDefinition = {
   name: "append",
-  summary: "append each line of stdin as a record",
+  summary: "append each line of stdin as a record, or a file as one",
   description: [
     "Reads UTF-8 lines from stdin and appends each as a record, in order and exactly once. A single line is sent immediately; lines " +
       "that arrive faster than the server responds are batched. The line ending is not part of the record, and is optional on the last " +
@@ -38,12 +40,20 @@ export const APPEND_COMMAND: CommandDefinition = {
       'without a key go to any segment. Acknowledgements name it, as in "segment=3 start=0 next=1", and may arrive out of order.',
     "If a response is lost, the request is retried without creating duplicates, even across a server restart. On failure, the command " +
       "reports how many lines are durable and how to resume. Running it again from the beginning appends everything again.",
+    "With --file, stdin is not read. The file, of up to 5 GiB, is uploaded to the object store as a payload, and one record that refers " +
+      "to it is appended. If the response to that append is lost, the command fails and the record may exist.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
+    defineCallFlag("--file", "PATH", "upload this file as a payload, and append one record that refers to it", null),
     ...RECORD_FLAGS,
     { ...PARTITION_FLAG, help: "append to this partition of a topic, whatever the keys" },
-    defineCallFlag("--content-type", "TYPE", "content type of the appended data; Durable Streams only", "the stream's type"),
+    defineCallFlag(
+      "--content-type",
+      "TYPE",
+      "content type of the appended data, over Durable Streams or with --file",
+      "the stream's type, or that of the file's extension",
+    ),
     defineCallFlag("--batch", "NUMBER", `maximum records per acknowledgement, 1 to ${BATCH_RECORDS_MAX}; only 1 over Durable Streams`, 1),
     defineCallFlag("--from-line", "NUMBER", "first line of the input to append, counted from 1", 1),
     defineCallFlag(
@@ -58,6 +68,7 @@ export const APPEND_COMMAND: CommandDefinition = {
   examples: [
     { line: "echo hello | pico append /logs/app", description: "append one record" },
     { line: "echo paid | pico append /orders --key o-17 --header source=shop", description: "append a record with a key and a header" },
+    { line: "pico append /videos --file big.mp4 --key u7", description: "append a large file by reference" },
     { line: "pico append /orders --key-field customer.id < orders.jsonl", description: "take each record's key from its JSON value" },
     {
       line: "pico append /logs/app --batch 1000 < app.log",
@@ -68,7 +79,10 @@ export const APPEND_COMMAND: CommandDefinition = {
       description: "follow a file, and wait up to an hour for the server",
     },
   ],
-  run: append,
+  run(call) {
+    const file = call.values.text("--file");
+    return file === null ? append(call) : appendFile(call, file);
+  },
 };
 
 async function append({ operands: [name = ""], values, self }: CommandCall): Promise<number> {

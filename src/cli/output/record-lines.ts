@@ -49,7 +49,7 @@ function positionOf(record: PicoRecord): number | string {
 }
 
 function jsonOf(record: PicoRecord): string {
-  const json = encodePicoJsonRecord({ ...record, offset: record.seq });
+  const json = encodePicoJsonRecord({ ...record, offset: record.seq, ...(record.payload === null ? {} : { isReference: true }) });
   return record instanceof TopicRecord ? `{"segment":${record.segment},${json.slice(1)}` : json;
 }
 

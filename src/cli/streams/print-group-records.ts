@@ -1,4 +1,5 @@
 /** What `pico read --group` does: prints this member's share of a stream or topic, and commits what it has written. */
+
 import { parseUnit } from "../../client/group/unit-name.ts";
 import type { PicoGroup, PicoGroupBatch } from "../../client/pico/group.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
@@ -16,15 +17,19 @@ import { EXIT_CODE_INTERRUPTED, type ProgramProcess } from "../framework/program
 import { shellQuote } from "../framework/shell-quote.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { printPage } from "../output/record-lines.ts";
+import { openPayloadSaver } from "../payload/save.ts";
 import { readRecordFormat } from "./read-flags.ts";
 
 /** Resolves with the exit code. A first interrupt lets the current batch finish, so that the output and the commit agree. */
-export async function printGroupRecords({ operands: [operand = ""], values, self }: CommandCall, groupName: RawValue): Promise<number> {
+export async function printGroupRecords(call: CommandCall, groupName: RawValue): Promise<number> {
+  const { operands, values, self } = call;
+  const [operand = ""] = operands;
   const settings = readClientSettings(values);
   const notice = new OutageNotice(self, readRetryMs(values));
   const group = openGroup(settings, groupName, notice);
   const topic = openPicoTopic(settings, operand, notice);
   const format = readRecordFormat(values, settings.protocol);
+  const saver = openPayloadSaver(call, settings, notice);
   const live = values.isOn("--follow") ? "long-poll" : "off";
   rejectPositionFlags(values, group.name, topic.name);
   // A group accepts a name that does not exist, which would hide a typo.
@@ -36,7 +41,9 @@ export async function printGroupRecords({ operands: [operand = ""], values, self
   try {
     for await (const batch of group.consume([topic.name], { live, bytesMax: CLI_PAGE_BYTES, clientId: "pico-read", signal })) {
       if (batch.skipped > 0) printNote(self, `skipped ${formatCount(batch.skipped, "trimmed record")} of ${batch.unit}`);
-      await printPage(self, { records: recordsOf(batch) }, format);
+      const page = { records: recordsOf(batch) };
+      await saver?.save(page, signal);
+      await printPage(self, page, format);
     }
   } catch (error) {
     if (signal.aborted && error === signal.reason) return EXIT_CODE_INTERRUPTED;

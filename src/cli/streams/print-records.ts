@@ -1,4 +1,5 @@
 /** What `pico read` and `pico tail` do: print a stream, one part of a topic, or a whole topic. */
+
 import { isStreamError } from "../../client/core/stream-error.ts";
 import type { From } from "../../client/core/stream-handle.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
@@ -15,19 +16,23 @@ import { unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED, OutputClosed, type ProgramProcess } from "../framework/program-process.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { printPage, type RecordFormat } from "../output/record-lines.ts";
+import { openPayloadSaver, type PayloadSaver } from "../payload/save.ts";
 import { partRequired, readPart } from "./part-flags.ts";
 import { readRecordFormat, readStart } from "./read-flags.ts";
 
 /** `defaultStart` applies if no flag gives a start. Resolves with the exit code. */
-export async function printRecords({ operands: [name = ""], values, self }: CommandCall, defaultStart: "start" | "tail"): Promise<number> {
+export async function printRecords(call: CommandCall, defaultStart: "start" | "tail"): Promise<number> {
+  const { operands, values, self } = call;
+  const [name = ""] = operands;
   const settings = readClientSettings(values);
   const isFollowing = values.isOn("--follow");
   const start = readStart(values, self.clock.nowMs());
   const format = readRecordFormat(values, settings.protocol);
   const part = readPart(values);
   const notice = new OutageNotice(self, readRetryMs(values));
+  const saver = openPayloadSaver(call, settings, notice);
   const printTopic = (from: From<string>) =>
-    printTopicPages(self, format, (signal) => topicPages(openPicoTopic(settings, name, notice), from, isFollowing, signal));
+    printTopicPages(self, format, saver, (signal) => topicPages(openPicoTopic(settings, name, notice), from, isFollowing, signal));
 
   const position = values.text("--position");
   if (position !== null) {
@@ -43,6 +48,7 @@ export async function printRecords({ operands: [name = ""], values, self }: Comm
   try {
     for await (const page of start === null && defaultStart === "tail" ? stream.tail(isFollowing) : stream.read(start, isFollowing)) {
       hasStarted = true;
+      await saver?.save(page);
       await printPage(self, page, format);
     }
     return 0;
@@ -78,6 +84,7 @@ async function* topicPages(topic: PicoTopic, from: From<string>, isFollowing: bo
 async function printTopicPages(
   self: ProgramProcess,
   format: RecordFormat,
+  saver: PayloadSaver | null,
   read: (signal: AbortSignal) => AsyncIterable<TopicPage>,
 ): Promise<number> {
   const stopping = new AbortController();
@@ -85,6 +92,7 @@ async function printTopicPages(
   let position: string | null = null;
   try {
     for await (const page of read(stopping.signal)) {
+      await saver?.save(page, stopping.signal);
       await printPage(self, page, format);
       position = page.next;
     }

@@ -1,7 +1,9 @@
 /** `pico read`: prints the records of a stream up to its tail. */
+
 import { RETRY_FLAG } from "../connection/client-flags.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { SAVE_FLAG } from "../payload/save.ts";
 import { PART_FLAGS } from "./part-flags.ts";
 import { printGroupRecords } from "./print-group-records.ts";
 import { printRecords } from "./print-records.ts";
@@ -17,6 +19,8 @@ export const READ_COMMAND: CommandDefinition = {
       "on stderr is the value for --position that continues the read. --segment or --partition reads one part like a stream.",
     "With --group, the command joins a consumer group, prints its share of the records that the group has not read, and commits what " +
       "it has written. With --follow too, it runs until it is interrupted.",
+    "With --save, each payload is downloaded, verified and stored as SEQUENCE.EXTENSION, or SEGMENT-SEQUENCE.EXTENSION in a read of a " +
+      "whole topic, before its record is printed. A file that is already complete is not downloaded again.",
     "Over Durable Streams, each line holds one server response, and its position is the offset after that data.",
     "If the server restarts, the command resumes after the last record it printed.",
   ],
@@ -30,6 +34,7 @@ export const READ_COMMAND: CommandDefinition = {
     defineCallFlag("--group", "GROUP", "read as a member of this consumer group, from where the group stopped", null),
     FOLLOW_FLAG,
     ...FORMAT_FLAGS,
+    SAVE_FLAG,
     RETRY_FLAG,
   ],
   isClient: true,
@@ -40,6 +45,7 @@ export const READ_COMMAND: CommandDefinition = {
     { line: "pico read /orders --last 10 --long", description: "print the last ten records with their times, keys and headers" },
     { line: "pico read /orders --raw | jq .total", description: "pass only the bodies to another program" },
     { line: "pico read /orders --partition 3 --from 100", description: "read one partition of a topic" },
+    { line: "pico read /videos --save out", description: "download the payloads of the records too" },
     { line: "pico read /orders --group billing -f", description: "share the topic with the other members of a group" },
   ],
   run(call) {

@@ -15,6 +15,16 @@ export interface FetchInit {
   readonly signal: AbortSignal;
 }
 
+/** Like `Fetch`, for the upload of a payload. Outside browsers, the body is a stream and the headers include its length. */
+export type Upload = (url: string, init: UploadInit) => Promise<Response>;
+
+export interface UploadInit {
+  readonly method: string;
+  readonly headers: Headers;
+  readonly body: Blob | ReadableStream<Uint8Array>;
+  readonly signal: AbortSignal;
+}
+
 /** The client's source of time and timers. */
 export interface ClientClock {
   /** Wall clock: milliseconds since 1970. */
@@ -38,6 +48,8 @@ export interface ClientRandom {
 /** The client's replaceable dependencies, for tests and unusual runtimes. */
 export interface ClientSeams {
   readonly fetch: Fetch;
+  /** @default the global `fetch` */
+  readonly upload?: Upload;
   readonly clock: ClientClock;
   readonly random: ClientRandom;
 }
@@ -60,6 +72,27 @@ export const globalSeams: ClientSeams = {
   },
   random: { fraction: () => Math.random() },
 };
+
+export const globalUpload: Upload = (url, init) => {
+  // Node keeps a copy of a streamed body unless the request can be neither redirected nor repeated with credentials.
+  const streaming = { duplex: "half", redirect: "error", window: null } as const;
+  return fetch(url, { ...init, ...streaming });
+};
+
+export interface Hasher {
+  update(bytes: Uint8Array): unknown;
+  digest(encoding: "hex"): string;
+}
+
+interface Runtime {
+  readonly process?: { getBuiltinModule?(name: string): unknown };
+}
+
+/** Returns the runtime's incremental SHA-256, or null in a browser, which has none. */
+export function nativeSha256(): Hasher | null {
+  const crypto = (globalThis as Runtime).process?.getBuiltinModule?.("node:crypto") as { createHash(name: string): Hasher } | undefined;
+  return crypto?.createHash("sha256") ?? null;
+}
 
 /** Resolves after `delayMs`; rejects with the signal's reason as soon as it aborts. */
 export function pause(clock: ClientClock, delayMs: number, signal?: AbortSignal): Promise<void> {

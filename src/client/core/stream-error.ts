@@ -18,6 +18,11 @@ export type StreamErrorCode =
   | "offset_gone" // facts: `start` (Pico), or `position` (a topic)
   | "capacity_exceeded"
   | "payload_too_large"
+  | "payload_missing"
+  | "payload_mismatch" // also a download whose bytes differ from its record
+  | "invalid_ticket"
+  | "expired_ticket"
+  | "foreign_ticket"
   | "method_not_allowed"
   // The server cannot handle the request now, or does not know its outcome.
   | "unavailable" // facts: `retryAfterMs`

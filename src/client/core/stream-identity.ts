@@ -24,9 +24,10 @@ export class StreamIdentity {
   }
 
   /** Records the tag of a response. Throws `gone` if it belongs to another incarnation. */
-  note(headers: Headers): void {
-    const reported = PAGE_TAG.exec(headers.get("etag") ?? "")?.[1];
-    if (reported === undefined) return;
+  note(headers: Headers, normalize: (tag: string) => string = (tag) => tag): void {
+    const found = PAGE_TAG.exec(headers.get("etag") ?? "")?.[1];
+    if (found === undefined) return;
+    const reported = normalize(found);
     this.#tag ??= reported;
     if (reported === this.#tag) return;
     throw new StreamError(

@@ -30,6 +30,8 @@ export interface HttpRequest {
   readonly body?: Uint8Array<ArrayBuffer> | undefined;
   /** True if the request is idempotent, and so safe to retry. */
   readonly isRepeatable: boolean;
+  /** A redirect leads to the object store, which must not get the token. @default false */
+  readonly mayLeaveCluster?: boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -119,6 +121,11 @@ export class Transport {
     return url !== null && isServerUrl(url) && !this.#exposesToken(this.#base, url);
   }
 
+  /** Returns the URL and the headers, with the token, of a request that the caller sends itself. */
+  prepare(request: HttpRequest): { readonly url: string; readonly headers: Headers } {
+    return { url: this.#base + request.path, headers: this.#headers(request) };
+  }
+
   /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
   async attempt(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
@@ -172,8 +179,8 @@ export class Transport {
     let url = (request.address ?? this.#base) + request.path;
     for (;;) {
       trail.push(url);
-      const response = await this.#sendTo(url, request, signal);
-      const next = this.#nextHop(response, url, hops);
+      const response = await this.#sendTo(url, request, signal, hops.length > 0 && request.mayLeaveCluster === true);
+      const next = this.#nextHop(response, url, hops, request.mayLeaveCluster === true);
       if (next === null) return this.#checked(response, request);
       discard(response);
       hops.push(url);
@@ -182,8 +189,9 @@ export class Transport {
     }
   }
 
-  async #sendTo(url: string, request: HttpRequest, signal: AbortSignal): Promise<Response> {
+  async #sendTo(url: string, request: HttpRequest, signal: AbortSignal, isOutside: boolean): Promise<Response> {
     const headers = this.#headers(request);
+    if (isOutside) headers.delete("authorization");
     const { method, body } = request;
     const init = { method, headers, signal, ...(body === undefined ? {} : { body }) };
     const response = await this.#fetch(url, { ...init, redirect: "manual" });
@@ -206,9 +214,9 @@ export class Transport {
   }
 
   /** Returns the URL to request next, or null if the response is final. */
-  #nextHop(response: Response, url: string, hops: readonly string[]): string | null {
+  #nextHop(response: Response, url: string, hops: readonly string[], mayLeaveCluster: boolean): string | null {
     // The browser followed a cross-origin redirect and dropped the token, so resend the request there with it.
-    if (response.redirected && response.status === 401 && this.#token !== null && response.url !== url) {
+    if (!mayLeaveCluster && response.redirected && response.status === 401 && this.#token !== null && response.url !== url) {
       return this.#checkHop(response.url, url, hops);
     }
     if (!REDIRECTS.includes(response.status)) return null;
@@ -234,9 +242,14 @@ export class Transport {
 
   async #checked(response: Response, request: HttpRequest): Promise<Response> {
     if (response.ok) return response;
+    throw await this.errorOf(response, request);
+  }
+
+  /** Reads an error response. */
+  async errorOf(response: Response, request: HttpRequest): Promise<StreamError> {
     const text = await readBodyPrefix(response, CLIENT_ERROR_BYTES_MAX);
     const retryAfterMs = parseRetryAfter(response.headers.get("retry-after"), this.seams.clock.nowMs());
-    throw this.#toError({ request, status: response.status, headers: response.headers, text, retryAfterMs });
+    return this.#toError({ request, status: response.status, headers: response.headers, text, retryAfterMs });
   }
 
   /** Converts a failure of `fetch` or of reading the body to a `StreamError`. If the caller aborted, returns the abort reason. */

@@ -1,8 +1,11 @@
 /** The Pico protocol client: opens streams, topics and consumer groups by name, and lists them. */
+
 import type { CallOptions, ClientOptions } from "../core/options.ts";
 import { normalizeName, queryOf } from "../core/stream-path.ts";
 import { type GroupListOptions, listGroups } from "../group/routes.ts";
 import { Transport } from "../http/transport.ts";
+import { PayloadDownload, type PayloadReference } from "../payload/download.ts";
+import type { PayloadTransferOptions } from "../payload/source.ts";
 import { picoError } from "./errors.ts";
 import { PicoGroup } from "./group.ts";
 import { type PicoListItem, type PicoListPage, readListPage } from "./list.ts";
@@ -52,6 +55,11 @@ export class PicoClient {
   /** Like `stream`, but returns the handle of a topic. It also works with a plain stream, which counts as one partition. */
   topic(name: string): PicoTopic {
     return new PicoTopic(this.#transport, normalizeName(name));
+  }
+
+  /** Returns the download of a record's `payload` without sending a request. Call its `bytes`, `blob` or `stream`. */
+  payload(reference: PayloadReference, options: PayloadTransferOptions = {}): PayloadDownload {
+    return new PayloadDownload(this.#transport, reference, options);
   }
 
   /** Returns the handle of a consumer group without sending a request. Throws `bad_request` if the name is invalid. */

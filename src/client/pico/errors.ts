@@ -21,6 +21,11 @@ const WIRE_CODES: readonly string[] = [
   "match_failed",
   "offset_gone",
   "capacity_exceeded",
+  "payload_missing",
+  "payload_mismatch",
+  "invalid_ticket",
+  "expired_ticket",
+  "foreign_ticket",
   "method_not_allowed",
   "unavailable",
   "durability",
@@ -29,6 +34,15 @@ const WIRE_CODES: readonly string[] = [
 
 export function picoError(response: ErrorResponse): StreamError {
   const { request, status, headers, text } = response;
+  // Only the download of a payload is redirected to the object store.
+  if (status === 404 && text.includes("<Code>NoSuchKey</Code>")) {
+    return toStreamError(response, {
+      code: "not_found",
+      wireCode: "not_found",
+      message: "the payload is no longer in the store",
+      facts: {},
+    });
+  }
   // A gateway with no route to the server returns its own 404. Every Pico error has `no-store`, with or without a body.
   if (status === 404 && !headers.get("cache-control")?.includes("no-store")) {
     const message = `${request.method} ${request.path}: got a 404 from a gateway or a server other than PicoMQ (no Cache-Control: no-store)`;

@@ -1,4 +1,5 @@
 /** Plain, long-poll and SSE reads over the Pico protocol. Each call makes one attempt. */
+
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { isStreamError, malformed } from "../core/stream-error.ts";
@@ -13,6 +14,7 @@ import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
 import { searchPage } from "../live/start-search.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
+import { PageFormat, toBinaryTag } from "./page-format.ts";
 import { type PicoRecord, readBinaryPage, readJsonPage } from "./records.ts";
 
 /** Maximum attempts for a read from the start, which may race with further trims. */
@@ -23,6 +25,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
   readonly #path: string;
   readonly #options: PicoPageOptions;
   readonly #identity: StreamIdentity;
+  readonly #format = new PageFormat(readBinaryPage, readJsonPage);
   #cursor: string | null = null;
 
   constructor(transport: Transport, path: string, identity: StreamIdentity, options: PicoPageOptions) {
@@ -72,19 +75,23 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
     signal: AbortSignal | undefined,
   ): Promise<PicoPage> {
     const { recordsMax, bytesMax } = this.#options;
-    const path = withQuery(this.#path, { ...parameters, format: "binary", count: recordsMax, bytes: bytesMax });
-    const response = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
-    this.#cursor = response.headers.get(NAMES.cursor) ?? this.#cursor;
-    this.#identity.note(response.headers);
-    return { ...readPage(response, from), streamTag: this.#identity.tag };
+    const { response, records } = await this.#format.read(async (format) => {
+      const path = withQuery(this.#path, { ...parameters, format, count: recordsMax, bytes: bytesMax });
+      const received = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
+      this.#cursor = received.headers.get(NAMES.cursor) ?? this.#cursor;
+      this.#identity.note(received.headers, format === "json" ? toBinaryTag : undefined);
+      // Checked before the body is decoded, because the response for a topic or from another listener has none.
+      requireNumber(received.headers, NAMES.nextSeq);
+      return received;
+    });
+    return { ...readPage(response, records, from), streamTag: this.#identity.tag };
   }
 }
 
 type UntaggedPage = Omit<PicoPage, "streamTag">;
 
-function readPage({ status, headers, body }: HttpResponse, from: number | "tail" | null): UntaggedPage {
+function readPage({ headers }: HttpResponse, records: readonly PicoRecord[], from: number | "tail" | null): UntaggedPage {
   const next = requireNumber(headers, NAMES.nextSeq);
-  const records = status === 204 ? [] : readBinaryPage(body);
   checkContiguous(records, from === "tail" ? next : (from ?? next - records.length), next);
   return { records, next, isUpToDate: readFlag(headers, NAMES.upToDate), isEnd: readFlag(headers, NAMES.closed) };
 }

@@ -1,10 +1,12 @@
 /** Pico records as programs write and read them. */
+
 import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { decodePicoBinaryPage } from "../../protocol/codec/pico-binary-batch.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
 import { type BytesInput, isObject, parseJson, readInteger } from "../core/values.ts";
+import type { PayloadReference } from "../payload/download.ts";
 
 export interface PicoHeaderInput {
   readonly name: string;
@@ -54,6 +56,8 @@ export class PicoRecord {
     readonly headers: readonly PicoHeader[],
     /** The body, or null for a tombstone. */
     readonly body: Uint8Array | null,
+    /** Set if the record refers to a payload, which `PicoClient.payload` downloads. The body is then a small JSON description of it. */
+    readonly payload: PayloadReference | null = null,
   ) {}
 
   /** Decodes the body as UTF-8, replacing invalid bytes with U+FFFD. Returns an empty string for a tombstone. */
@@ -110,7 +114,15 @@ export function readJsonRecord(item: unknown): PicoRecord {
     readBytes(item, "key"),
     headers.map(readJsonHeader),
     readBytes(item, "body"),
+    item.payload === undefined ? null : readPayload(item.payload),
   );
+}
+
+function readPayload(item: unknown): PayloadReference {
+  if (isObject(item) && typeof item.sha256 === "string" && typeof item.contentType === "string" && typeof item.url === "string") {
+    return { size: readInteger(item, "size"), sha256: item.sha256, contentType: item.contentType, url: item.url };
+  }
+  throw malformed("the payload of a record has no hash, content type or URL");
 }
 
 function readJsonHeader(item: unknown): PicoHeader {

@@ -33,10 +33,13 @@ import {
 } from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
+import type { PayloadSource } from "../payload/source.ts";
+import { uploadPayload } from "../payload/upload.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
 import { hasSeveralParts, readTopicAppend } from "../topic/append.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
+import { type PayloadRecordOptions, sendPayloadRecord } from "./payload-record.ts";
 import { type PicoRecord, type PicoRecordInput, toNewRecord } from "./records.ts";
 
 export interface PicoStreamState extends StreamState<number> {
@@ -188,6 +191,31 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     if (list.length === 0) return Promise.reject(new StreamError("bad_request", "an append needs a record; to close a stream use close()"));
     const bodies = list.map((record) => encodePicoNewRecord(toNewRecord(record)));
     return this.#post(bodies, options, options.producer !== undefined);
+  }
+
+  /**
+   * Uploads a message of up to 5 GiB to the object store, and appends one record that refers to it. Resolves once both are durable.
+   *
+   * Errors: those of `append`; `payload_mismatch` if the source changes; `expired_ticket` if the upload takes more than an hour;
+   * `unsupported` if the server is too old.
+   *
+   * @example
+   * ```ts
+   * import { PicoClient } from "picomq/client";
+   *
+   * const client = new PicoClient({ url: "http://127.0.0.1:4437" });
+   * const videos = client.stream("/videos");
+   * await videos.create();
+   * await videos.appendPayload(new Blob([new Uint8Array(1_000_000)], { type: "video/mp4" }), { key: "u7" });
+   * for await (const { payload } of videos.records({ live: "off" })) {
+   *   if (payload !== null) console.log((await client.payload(payload).blob()).size);
+   * }
+   * ```
+   */
+  async appendPayload(source: PayloadSource, options: PayloadRecordOptions & PicoAppendOptions = {}): Promise<PicoAppendResult> {
+    const ticket = await uploadPayload(this.#transport, this.name, source, options);
+    const request = { ...this.#appendRequest([], options), isRepeatable: options.producer !== undefined };
+    return readAppend(await sendPayloadRecord(this.#transport, request, ticket, options), 1, options.producer);
   }
 
   /**

@@ -4,6 +4,7 @@
  * A plain stream has no topic-wide positions, so it is read as a stream, with positions that this file makes from its sequence
  * numbers.
  */
+
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
@@ -12,13 +13,14 @@ import { StreamIdentity } from "../core/stream-identity.ts";
 import { pathOf, withQuery } from "../core/stream-path.ts";
 import { isObject, parseJson } from "../core/values.ts";
 import { readFlag, requireText } from "../http/headers.ts";
-import type { Transport } from "../http/transport.ts";
+import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
 import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
 import { toSearchParameters } from "../live/start-search.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
+import { PageFormat } from "./page-format.ts";
 import { readBinaryTopicPage, readJsonTopicPage, type TopicPage, TopicRecord } from "./topic-page.ts";
 
 /** `stream:<tag>:<seq>`, with an empty tag if it is unknown. */
@@ -31,6 +33,7 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
   readonly #name: string;
   readonly #path: string;
   readonly #options: PicoPageOptions;
+  readonly #format = new PageFormat(readBinaryTopicPage, readJsonTopicPage);
 
   constructor(transport: Transport, name: string, options: PicoPageOptions) {
     this.#transport = transport;
@@ -100,22 +103,30 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
   }
 
   async #get(parameters: Parameters, signal: AbortSignal | undefined): Promise<TopicPage> {
+    const { response, records } = await this.#format.read((format) => this.#request({ ...parameters, format }, signal));
+    const { headers } = response;
+    return {
+      next: requireText(headers, NAMES.position),
+      records,
+      isUpToDate: readFlag(headers, NAMES.upToDate),
+      isEnd: readFlag(headers, NAMES.closed),
+      streamTag: null,
+    };
+  }
+
+  async #request(parameters: Parameters, signal: AbortSignal | undefined): Promise<HttpResponse> {
     const { recordsMax, bytesMax } = this.#options;
-    const path = withQuery(this.#path, { ...parameters, format: "binary", count: recordsMax, bytes: bytesMax });
-    const { status, headers, body } = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
+    const path = withQuery(this.#path, { ...parameters, count: recordsMax, bytes: bytesMax });
+    const response = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
+    const { headers } = response;
     if (!headers.has(NAMES.position) && headers.has(NAMES.nextSeq)) {
       throw new StreamError(
         "bad_request",
         `${this.#name} is a plain stream, and the position is not one of its own; read it from the start`,
       );
     }
-    return {
-      next: requireText(headers, NAMES.position),
-      records: status === 204 ? [] : readBinaryTopicPage(body),
-      isUpToDate: readFlag(headers, NAMES.upToDate),
-      isEnd: readFlag(headers, NAMES.closed),
-      streamTag: null,
-    };
+    requireText(headers, NAMES.position);
+    return response;
   }
 
   async #readStream(tag: string | null, read: (stream: PicoLiveSource) => Promise<PicoPage>): Promise<TopicPage> {

@@ -1,4 +1,5 @@
 /** A topic over the Pico protocol: one name for several streams, with order per key. */
+
 import { encodePicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
 import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
 import type { CallOptions } from "../core/options.ts";
@@ -6,12 +7,15 @@ import { readOutcome, StreamError } from "../core/stream-error.ts";
 import type { FollowOptions, PageReadOptions, ProducerStamp } from "../core/stream-handle.ts";
 import { pathOf } from "../core/stream-path.ts";
 import { toBytes } from "../core/values.ts";
-import type { Transport } from "../http/transport.ts";
+import type { HttpRequest, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
+import type { PayloadSource } from "../payload/source.ts";
+import { uploadPayload } from "../payload/upload.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
 import { TopicHandle } from "../topic/handle.ts";
 import { TopicProducer, type TopicProducerOptions } from "../topic/producer.ts";
 import type { PicoPageOptions } from "./page.ts";
+import { type PayloadRecordOptions, sendPayloadRecord } from "./payload-record.ts";
 import { type PicoRecordInput, toNewRecord } from "./records.ts";
 import { PicoStream } from "./stream.ts";
 import type { TopicPage, TopicRecord } from "./topic-page.ts";
@@ -42,7 +46,7 @@ export type PicoTopicProducer = TopicProducer<PicoRecordInput>;
 export type TopicSegmentReader = Pick<PicoStream, "name" | "head" | "read" | "follow" | "records" | "trim">;
 
 /** One partition as a stream. Appends go to it whatever their keys. */
-export type TopicPartition = TopicSegmentReader & Pick<PicoStream, "append" | "producer">;
+export type TopicPartition = TopicSegmentReader & Pick<PicoStream, "append" | "appendPayload" | "producer">;
 
 /**
  * A handle to one topic, returned by `PicoClient.topic`.
@@ -82,11 +86,27 @@ export class PicoTopic extends TopicHandle {
     const list: readonly PicoRecordInput[] = Array.isArray(records) ? records : [records];
     if (list.length === 0) throw new StreamError("bad_request", "an append needs a record; to close a topic use close()");
     const body = toBytes(encodePicoBinaryAppend(list.map(toNewRecord)));
+    const response = await this.#transport.request({ ...(await this.#appendRequest(options)), body });
+    return readOutcome(() => readTopicAppend(response));
+  }
+
+  /** Like `PicoStream.appendPayload`. The record goes to the segment of its key. */
+  async appendPayload(source: PayloadSource, options: PayloadRecordOptions & TopicAppendOptions = {}): Promise<TopicAppendResult> {
+    const ticket = await uploadPayload(this.#transport, this.name, source, options);
+    const response = await sendPayloadRecord(this.#transport, await this.#appendRequest(options), ticket, options);
+    return readOutcome(() => readTopicAppend(response));
+  }
+
+  async #appendRequest(options: TopicAppendOptions): Promise<HttpRequest> {
     const { producer, signal } = options;
     const partitions = options.partitions ?? (producer === undefined ? null : (await this.head(options)).partitions);
-    const request = { method: "POST", path: pathOf(this.name), headers: appendHeaders(producer, partitions), body, signal } as const;
-    const response = await this.#transport.request({ ...request, isRepeatable: producer !== undefined });
-    return readOutcome(() => readTopicAppend(response));
+    return {
+      method: "POST",
+      path: pathOf(this.name),
+      headers: appendHeaders(producer, partitions),
+      isRepeatable: producer !== undefined,
+      signal,
+    };
   }
 
   /**

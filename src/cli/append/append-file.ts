@@ -1,0 +1,70 @@
+/** `pico append --file`: uploads a file as a payload, and appends one record that refers to it. */
+import { openAsBlob } from "node:fs";
+import fs from "node:fs/promises";
+import { resolve } from "node:path";
+import type { PayloadRecordOptions } from "../../client/pico/payload-record.ts";
+import { messageOf } from "../../lib/errors.ts";
+import { formatBytes } from "../../lib/format-count.ts";
+import { PAYLOAD_BYTES_MAX } from "../../lib/limits.ts";
+import { errnoOf } from "../../storage/file/errors.ts";
+import { readClientSettings, readRetryMs } from "../connection/client-flags.ts";
+import { openPicoTopic } from "../connection/open-stream.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
+import type { CommandCall } from "../framework/command-definition.ts";
+import { invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
+import { unsupported } from "../framework/format-error.ts";
+import { ProgressLine } from "../framework/progress-line.ts";
+import { contentTypeOfFile } from "../payload/file-types.ts";
+import { formatProgressBar } from "../payload/progress-bar.ts";
+import { readPart } from "../streams/part-flags.ts";
+import { readRecordFlags } from "./record-flags.ts";
+
+/** These describe an input of lines. */
+const LINE_FLAGS = ["--key-field", "--batch", "--from-line", "--encoding"] as const;
+
+export async function appendFile({ operands: [name = ""], values, self }: CommandCall, file: RawValue): Promise<number> {
+  const settings = readClientSettings(values);
+  if (settings.protocol === "ds") throw unsupported("--file: Durable Streams has no payloads; use --protocol pico");
+  for (const flag of LINE_FLAGS) values.assertAtMostOne(["--file", flag]);
+  const { key, headers } = readRecordFlags(values, settings.protocol);
+  const part = readPart(values);
+  const progress = new ProgressLine(self);
+  const topic = openPicoTopic(settings, name, new OutageNotice(self, readRetryMs(values), progress));
+  const source = await openFile(file, self.workingDirectory);
+  const options: PayloadRecordOptions = {
+    key: "fixed" in key ? key.fixed : null,
+    headers,
+    contentType: values.text("--content-type")?.text ?? contentTypeOfFile(file.text),
+    onProgress: (state) => progress.show(() => formatProgressBar(state)),
+  };
+  // Finds a wrong name or address before the file is hashed.
+  const { kind } = await topic.head();
+  const isRouted = part === null || !("partition" in part);
+  if (!isRouted && kind === "elastic") throw unsupported(`${topic.name} has segments, which take records only by key; omit --partition`);
+  const appended = isRouted
+    ? topic.appendPayload(source, options).then(({ parts }) => parts[0])
+    : topic.partition(part.partition).appendPayload(source, options);
+  const ack = await appended.finally(() => progress.clear());
+  const segment = kind !== "stream" && ack !== undefined && "segment" in ack ? `segment=${ack.segment} ` : "";
+  self.errors.write(`${segment}start=${ack?.start ?? "-"} next=${ack?.next ?? "-"}\n`);
+  return 0;
+}
+
+/** Throws `settings`. */
+async function openFile(file: RawValue, workingDirectory: string): Promise<Blob> {
+  const path = resolve(workingDirectory, file.text);
+  const stats = await fs
+    .access(path, fs.constants.R_OK)
+    .then(() => fs.stat(path))
+    .catch((error: unknown) => {
+      throw invalidFlagValue(
+        file,
+        errnoOf(error) === "ENOENT" ? "does not exist; give the path of a file" : `cannot be read: ${messageOf(error)}`,
+      );
+    });
+  if (!stats.isFile()) throw invalidFlagValue(file, "is not a regular file; it is read twice, so write a pipe's data to a file first");
+  if (stats.size > PAYLOAD_BYTES_MAX) {
+    throw invalidFlagValue(file, `has ${formatBytes(stats.size)}, but a payload has at most ${formatBytes(PAYLOAD_BYTES_MAX)}; split it`);
+  }
+  return openAsBlob(path);
+}

@@ -1,0 +1,99 @@
+/** Downloads a payload and verifies it against its record. */
+import { concatBytes } from "../../lib/bytes.ts";
+import { type ClaimCheck, PAYLOADS_PATH } from "../../lib/claim-check.ts";
+import { StreamError } from "../core/stream-error.ts";
+import type { StreamingResponse, Transport } from "../http/transport.ts";
+import { newSha256 } from "./sha256.ts";
+import { collect, type PayloadTransferOptions, streamOf } from "./source.ts";
+
+const RANGE_NOT_SATISFIABLE = 416;
+
+/** What a record says about its payload. */
+export type PayloadReference = ClaimCheck;
+
+/**
+ * A payload, returned by `PicoClient.payload`. Each method downloads it, and continues where a broken connection ended.
+ *
+ * Errors: `not_found` if it has been removed; `payload_mismatch` if the bytes differ from the record.
+ */
+export class PayloadDownload {
+  readonly #transport: Transport;
+  readonly #reference: PayloadReference;
+  readonly #options: PayloadTransferOptions;
+
+  /** Use `PicoClient.payload` instead of calling this constructor. */
+  constructor(transport: Transport, reference: PayloadReference, options: PayloadTransferOptions) {
+    // The URL is appended to the server's, and the request has the token.
+    if (!reference.url.startsWith(`${PAYLOADS_PATH}/`) || /[%.\\]/.test(reference.url.split("?")[0] ?? "")) {
+      throw new StreamError(
+        "bad_request",
+        `${JSON.stringify(reference.url)} is not the URL of a payload; pass a record's payload unchanged`,
+      );
+    }
+    this.#transport = transport;
+    this.#reference = reference;
+    this.#options = options;
+  }
+
+  /** Uses bounded memory. The bytes are verified only when the stream ends without an error. */
+  stream(): ReadableStream<Uint8Array> {
+    return streamOf(this.#verified());
+  }
+
+  blob(): Promise<Blob> {
+    return collect(this.#verified(), this.#reference.contentType);
+  }
+
+  async bytes(): Promise<Uint8Array> {
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of this.#verified()) chunks.push(chunk);
+    return concatBytes(chunks);
+  }
+
+  async *#verified(): AsyncGenerator<Uint8Array, void, undefined> {
+    const { size: totalBytes, sha256 } = this.#reference;
+    const hasher = newSha256();
+    let doneBytes = 0;
+    for await (const chunk of this.#received()) {
+      doneBytes += chunk.length;
+      if (doneBytes > totalBytes) throw mismatch(`more than ${totalBytes} bytes`);
+      hasher.update(chunk);
+      this.#options.onProgress?.({ phase: "download", doneBytes, totalBytes });
+      yield chunk;
+    }
+    if (doneBytes < totalBytes) throw mismatch(`${doneBytes} bytes, not ${totalBytes}`);
+    const found = hasher.digest("hex");
+    if (found !== sha256) throw mismatch(`SHA-256 ${found}, not ${sha256}`);
+  }
+
+  async *#received(): AsyncGenerator<Uint8Array, void, undefined> {
+    const { url: path, size } = this.#reference;
+    const { signal } = this.#options;
+    const budget = this.#transport.budget();
+    let at = 0;
+    do {
+      let response: StreamingResponse | null = null;
+      const from = at;
+      try {
+        const headers = { range: at === 0 ? undefined : `bytes=${at}-` };
+        response = await this.#transport.open({ method: "GET", path, headers, isRepeatable: true, mayLeaveCluster: true, signal });
+        for (let chunk = await response.read(); chunk !== null; chunk = await response.read()) {
+          at += chunk.length;
+          budget.reset();
+          yield chunk;
+        }
+        // Node can report a broken connection as the end of the body, so ask for the rest as long as there is progress.
+        if (at === from) return;
+      } catch (error) {
+        if (error instanceof StreamError && error.status === RANGE_NOT_SATISFIABLE) return;
+        await budget.again(error, signal);
+      } finally {
+        response?.close();
+      }
+    } while (at === 0 || at < size);
+  }
+}
+
+function mismatch(problem: string): StreamError {
+  return new StreamError("payload_mismatch", `the downloaded payload has ${problem}; it was changed in the store or on the way`);
+}

@@ -1,0 +1,128 @@
+/** Reserves a payload and uploads its bytes, to the object store or to the node, whichever the reservation names. */
+import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
+import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import { Deadline } from "../core/deadline.ts";
+import { globalUpload, IS_BROWSER } from "../core/environment.ts";
+import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
+import { isObject, parseJson, toBytes } from "../core/values.ts";
+import { discard, readBodyPrefix } from "../http/response-body.ts";
+import type { HttpRequest, Transport } from "../http/transport.ts";
+import { chunksOf, type MeasuredSource, measure, type PayloadSource, type PayloadUploadOptions, streamOf } from "./source.ts";
+
+const STORE_ERROR_BYTES_MAX = 4096;
+/** The codes with which stores reject bytes that differ from the signed checksum. */
+const MISMATCH_CODES: readonly string[] = ["BadDigest", "XAmzContentChecksumMismatch"];
+/** A presigned PUT that got one of these may succeed later. */
+const TRANSIENT_STATUSES: readonly number[] = [408, 409, 429, 500, 502, 503, 504];
+const CORS_ADVICE = "; a web page needs a CORS rule on the bucket that allows it";
+
+interface Destination {
+  readonly url: string;
+  readonly headers: Headers;
+  /** Null if the upload goes to the object store. */
+  readonly toNode: HttpRequest | null;
+}
+
+/** Resolves with the ticket once the bytes are stored. */
+export async function uploadPayload(
+  transport: Transport,
+  name: string,
+  source: PayloadSource,
+  options: PayloadUploadOptions,
+): Promise<string> {
+  const { signal } = options;
+  const contentType = options.contentType ?? ((source instanceof Blob && source.type) || DEFAULT_CONTENT_TYPE);
+  const measured = await measure(source, options);
+  const body = toBytes(JSON.stringify({ stream: name, size: measured.size, sha256: measured.sha256, contentType }));
+  const request = { method: "POST", path: PAYLOADS_PATH, headers: { "content-type": "application/json" }, body, signal } as const;
+  const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
+    throw explainReservation(error);
+  });
+  const { ticket, destination } = readReservation(transport, response.body);
+  const attempt = (): Promise<void> => put(transport, destination, measured, options);
+  await transport.repeat(attempt, signal, measured.body instanceof Blob ? {} : { attemptsMax: 1 }).catch((error: unknown) => {
+    throw isStreamError(error) ? error.with({}, { isOutcomeUnknown: false }) : error;
+  });
+  return ticket;
+}
+
+/** Whatever became of the reservation, nothing was appended. A server without payloads rejects the path as a stream's name. */
+function explainReservation(error: unknown): unknown {
+  if (!isStreamError(error)) return error;
+  if (error.code !== "bad_request" || !error.message.includes("/_sys")) return error.with({}, { isOutcomeUnknown: false });
+  return new StreamError("unsupported", "the server does not support payloads; upgrade it", { cause: error });
+}
+
+function readReservation(transport: Transport, body: Uint8Array): { readonly ticket: string; readonly destination: Destination } {
+  const reservation = parseJson(new TextDecoder().decode(body));
+  const { ticket, upload } = isObject(reservation) ? reservation : {};
+  const { url, headers: given } = isObject(upload) ? upload : {};
+  if (typeof ticket !== "string" || typeof url !== "string" || !isObject(given)) throw malformed("the response is not a reservation");
+  const headers = Object.fromEntries(Object.entries(given).map(([name, value]) => [name, String(value)]));
+  if (!(PICO_HEADERS.payload in headers)) return { ticket, destination: { url, headers: new Headers(headers), toNode: null } };
+  // The node does not know the path prefix that a proxy adds.
+  const toNode: HttpRequest = { method: "PUT", path: url.slice(url.lastIndexOf(PAYLOADS_PATH)), headers, isRepeatable: true };
+  return { ticket, destination: { ...transport.prepare(toNode), toNode } };
+}
+
+/** Makes one attempt. It times out if no chunk is taken for the client's timeout, which a browser cannot tell. */
+async function put(transport: Transport, destination: Destination, source: MeasuredSource, options: PayloadUploadOptions): Promise<void> {
+  const { url, toNode } = destination;
+  const { signal, onProgress } = options;
+  const { size: totalBytes } = source;
+  const deadline = new Deadline(transport.seams.clock, signal);
+  const failures: unknown[] = [];
+  async function* watched(stream: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
+    let doneBytes = 0;
+    try {
+      for await (const chunk of chunksOf(stream)) {
+        doneBytes += chunk.length;
+        if (doneBytes > totalBytes) break;
+        deadline.set(transport.timeoutMs);
+        yield chunk;
+        onProgress?.({ phase: "upload", doneBytes, totalBytes });
+      }
+      if (doneBytes !== totalBytes)
+        throw new StreamError("payload_mismatch", `the source does not have the ${totalBytes} bytes that were reserved`);
+    } catch (error) {
+      failures.push(error);
+      deadline.end(true);
+    }
+  }
+  const headers = new Headers(destination.headers);
+  let { body } = source;
+  if (!IS_BROWSER) deadline.set(transport.timeoutMs);
+  if (!IS_BROWSER && totalBytes > 0) {
+    headers.set("content-length", String(totalBytes));
+    body = streamOf(watched(body instanceof Blob ? body.stream() : body));
+  } else if (totalBytes === 0) body = new Blob([]);
+  try {
+    onProgress?.({ phase: "upload", doneBytes: 0, totalBytes });
+    const response = await (transport.seams.upload ?? globalUpload)(url, { method: "PUT", headers, body, signal: deadline.signal });
+    // Only this call knows the key, so an object that exists is from an earlier attempt. The append checks it.
+    if (!response.ok && response.status !== 412) throw await (toNode === null ? storeError(response) : transport.errorOf(response, toNode));
+    discard(response);
+  } catch (error) {
+    if (signal?.aborted) throw signal.reason;
+    if (failures.length > 0) throw failures[0];
+    if (isStreamError(error)) throw error;
+    const reason = deadline.isExpired ? "timed out" : error instanceof Error ? error.message : String(error);
+    const advice = IS_BROWSER && toNode === null ? CORS_ADVICE : "";
+    // The query has the signature.
+    throw new StreamError("transport", `PUT ${url.split("?")[0]}: ${reason}${advice}`, { isRetryable: true, cause: error });
+  } finally {
+    deadline.end(true);
+  }
+  if (failures.length > 0) throw failures[0];
+  onProgress?.({ phase: "upload", doneBytes: totalBytes, totalBytes });
+}
+
+async function storeError(response: Response): Promise<StreamError> {
+  const { status } = response;
+  const text = await readBodyPrefix(response, STORE_ERROR_BYTES_MAX);
+  const [code = `status ${status}`, message = "no message"] = [/<Code>([^<]*)/, /<Message>([^<]*)/].map((form) => form.exec(text)?.[1]);
+  const description = `the object store rejected the upload: ${code}, ${message}`;
+  if (MISMATCH_CODES.includes(code)) return new StreamError("payload_mismatch", description, { status });
+  const isRetryable = TRANSIENT_STATUSES.includes(status) || code === "RequestTimeout";
+  return new StreamError(isRetryable ? "unavailable" : "request_failed", description, { status, isRetryable });
+}

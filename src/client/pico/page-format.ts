@@ -1,0 +1,36 @@
+/**
+ * Chooses the format in which a reader requests pages. The binary one is faster, but only JSON shows whether a body that looks like
+ * a claim check is one. So a reader starts with binary, and at the first such body requests that page again and stays with JSON.
+ */
+
+import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { resemblesClaimCheck } from "../../lib/claim-check.ts";
+import { decodeBase64, encodeBase64 } from "../core/base64.ts";
+import type { HttpResponse } from "../http/transport.ts";
+import type { PicoRecord } from "./records.ts";
+
+/** A stream's tag is `name:format:id` in base64. Programs store it, so it must not depend on the format that a reader has reached. */
+export function toBinaryTag(jsonTag: string): string {
+  return encodeBase64(utf8Encoder.encode(utf8Decoder.decode(decodeBase64(jsonTag)).replace(/:json:(\d+)$/, ":binary:$1")));
+}
+
+export class PageFormat<SomeRecord extends PicoRecord> {
+  #isJson = false;
+
+  constructor(
+    private readonly readBinary: (body: Uint8Array) => SomeRecord[],
+    private readonly readJson: (text: string) => SomeRecord[],
+  ) {}
+
+  async read(
+    get: (format: "binary" | "json") => Promise<HttpResponse>,
+  ): Promise<{ readonly response: HttpResponse; readonly records: SomeRecord[] }> {
+    const response = await get(this.#isJson ? "json" : "binary");
+    if (response.status === 204) return { response, records: [] };
+    if (this.#isJson) return { response, records: this.readJson(utf8Decoder.decode(response.body)) };
+    const records = this.readBinary(response.body);
+    if (!records.some(({ body }) => resemblesClaimCheck(body))) return { response, records };
+    this.#isJson = true;
+    return this.read(get);
+  }
+}
