@@ -137,7 +137,7 @@ export class NodeCore {
     this.mirror = mirror;
     this.engine = engine;
     this.blockCache = blockCache;
-    this.maintenance = new StoreMaintenance(context, isAllowed);
+    this.maintenance = new StoreMaintenance(context, isAllowed, (request) => this.topics.scanPayloads(request));
     this.gate = createOwnershipGate(context);
     this.failover = createFailover(context);
     this.history = new ClusterHistory(metadata);

@@ -13,6 +13,7 @@
 import type { PageSlice } from "../engine/read/page-builder.ts";
 import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
+import type { ClaimCheck } from "../lib/claim-check.ts";
 import type { PicoError } from "../lib/errors.ts";
 import type { ForkOrigin, StreamSettings } from "../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../metadata/commands/retention.ts";
@@ -93,6 +94,21 @@ export interface PayloadTerms {
   readonly tickets: readonly { readonly scopeId: number; readonly period: number; readonly expiresAtMs: number }[];
   /** Why an upload is not acceptable, or null if all are. */
   readonly error: PicoError | null;
+}
+
+export interface PayloadScanRequest {
+  readonly streamId: number;
+  /** A closed period, whose window is read. Null reads the whole stream. */
+  readonly period: number | null;
+  /** The `next` of the previous page, or null for the first. */
+  readonly from: number | null;
+}
+
+export interface PayloadScanPage {
+  /** May include references to other periods. */
+  readonly claims: readonly ClaimCheck[];
+  /** Null on the last page. */
+  readonly next: number | null;
 }
 
 export interface RoutedRecords {
@@ -216,6 +232,8 @@ export interface StreamService {
   park(streamId: number, waiter: Waiter): boolean;
   /** Removes a parked waiter without waking it. */
   unpark(streamId: number, waiter: Waiter): void;
+  /** Returns a page of the payload references that the stream or its forks still need. Does not renew a TTL. */
+  scanPayloads(request: PayloadScanRequest): Promise<PayloadScanPage>;
   /**
    * Works on any node, without ownership. Reflects every create and delete that any node acknowledged before the call. If the
    * database is unreachable, it uses this node's current view.

@@ -26,6 +26,8 @@ import type {
   ListRequest,
   ListResult,
   MaybePromise,
+  PayloadScanPage,
+  PayloadScanRequest,
   Precondition,
   ReadPage,
   ReadRequest,
@@ -38,6 +40,7 @@ import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
 import { StreamLister } from "./list.ts";
+import { scanPayloads } from "./payload-scan.ts";
 import { StreamReleaser } from "./release.ts";
 import { SegmentChanges } from "./segment-changes.ts";
 import { SessionChanges } from "./session-changes.ts";
@@ -352,6 +355,20 @@ export class Streams implements StreamService {
         throw error;
       },
     );
+  }
+
+  scanPayloads(request: PayloadScanRequest): Promise<PayloadScanPage> {
+    const settledTail = async ({ name, streamId }: StreamEntry): Promise<number> =>
+      this.#gated(() =>
+        this.#use(name, async (session) => {
+          if (session.streamId !== streamId) throw notFound(name);
+          // Until this node can write, a commit of its previous incarnation may still add records.
+          if (!this.#engine.isStarted) throw unavailable("this node is still starting");
+          await session.whenSettled();
+          return session.log.durableOffset;
+        }),
+      );
+    return scanPayloads({ metadata: this.#metadata, engine: this.#engine, settledTail }, request);
   }
 
   #countRead(page: ReadPage, startedMs: number): ReadPage {

@@ -35,7 +35,7 @@ export interface LocalSegmentsDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly view: View;
-  readonly streams: Pick<StreamService, "append" | "head" | "read" | "wait">;
+  readonly streams: Pick<StreamService, "append" | "head" | "read" | "wait" | "scanPayloads">;
 }
 
 export type SegmentHandlers = {
@@ -154,6 +154,10 @@ export class LocalSegments implements SegmentHandlers {
     const waitFor = (part: ReadPart) => this.deps.streams.wait(part.streamId, part.from, timeoutMs, done.signal).then(() => null);
     const results = parts.map((part) => this.#attempt(part, () => waitFor(part)).finally(end));
     return Promise.all(results).finally(() => signal.removeEventListener("abort", end));
+  }
+
+  scanPayloads({ parts }: SegmentRequests["scanPayloads"]): Promise<PartResults<"scanPayloads">> {
+    return mapConcurrently(parts, CONCURRENT_READS_MAX, (part) => this.#attempt(part, () => this.deps.streams.scanPayloads(part)));
   }
 
   async #attempt<Value>({ streamId }: SegmentPart, run: (entry: StreamEntry) => Promise<Value>): Promise<PartResult<Value>> {

@@ -3,7 +3,7 @@ import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { PicoError } from "../../lib/errors.ts";
-import type { AppendResult, PayloadTerms, RoutedRecords } from "../../streams/stream-service.ts";
+import type { AppendResult, PayloadScanPage, PayloadScanRequest, PayloadTerms, RoutedRecords } from "../../streams/stream-service.ts";
 
 export interface SegmentPart {
   readonly streamId: number;
@@ -35,6 +35,7 @@ export interface SegmentRequests {
   readonly locate: { readonly parts: readonly SegmentPart[]; readonly sinceMs: number | null };
   /** Returns when any part has something new, or after `timeoutMs`. */
   readonly wait: { readonly parts: readonly ReadPart[]; readonly timeoutMs: number };
+  readonly scanPayloads: { readonly parts: readonly PayloadScanRequest[] };
 }
 
 export type SegmentOperation = keyof SegmentRequests;
@@ -56,6 +57,7 @@ export interface SegmentValues {
   readonly read: SegmentRun;
   readonly locate: { readonly offset: number; readonly isSealed: boolean };
   readonly wait: null;
+  readonly scanPayloads: PayloadScanPage;
 }
 
 export type PartResult<Value> =

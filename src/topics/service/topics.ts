@@ -1,6 +1,6 @@
 /** Implements `TopicService` for one node, on top of its streams, the router and the command log. */
 import type { Clock } from "../../lib/clock.ts";
-import { PicoError } from "../../lib/errors.ts";
+import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -14,7 +14,7 @@ import type { ListenerKind, Router, RoutingMode } from "../../ownership/router.t
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { Streams } from "../../streams/service/streams.ts";
 import { gone } from "../../streams/sessions/session-table.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
+import type { MaybePromise, PayloadScanPage, PayloadScanRequest } from "../../streams/stream-service.ts";
 import { requireTopic } from "../find-topic.ts";
 import { TopicReader } from "../read/reader.ts";
 import { TopicWaits } from "../read/waits.ts";
@@ -90,6 +90,18 @@ export class Topics implements TopicService {
   async tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>> {
     const results = await this.#dispatcher.send("locate", { parts: streamIds.map((streamId) => ({ streamId })), sinceMs: null }, listener);
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
+  }
+
+  /** Runs `StreamService.scanPayloads` on the owner of any stream. */
+  async scanPayloads(request: PayloadScanRequest): Promise<PayloadScanPage> {
+    const { view } = this.#deps.metadata;
+    const entry = view.streamById(request.streamId);
+    const listener = entry !== null && view.ownerOf(entry)?.owner.addresses.pico === null ? "durableStreams" : "pico";
+    const [result] = await this.#dispatcher.send("scanPayloads", { parts: [request] }, listener);
+    if (result?.kind === "done") return result.value;
+    throw result?.kind === "failed"
+      ? result.error
+      : unavailable(`stream ${entry?.name ?? request.streamId} changed while it was being read`);
   }
 
   find(name: string): TopicEntry | null {

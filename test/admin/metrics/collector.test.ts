@@ -78,6 +78,7 @@ test("each background loop reports its last success", async () => {
     "log_tailer",
     "log_truncation",
     "maintenance",
+    "payload_sweep",
     "removal",
     "retention",
     "scrub",
