@@ -3,10 +3,12 @@
  * shared by the check before a database is created (`missing-database.ts`) and the check of an existing database against its stores
  * (`consistency-check.ts`). Any new kind of stored data that survives a restart belongs here.
  */
+
 import { markerPrefix } from "../engine/gc/markers.ts";
 import type { WalStore } from "../engine/wal/wal-store.ts";
 import { formatRegistration } from "../lib/identity/registration.ts";
 import { objectPrefix } from "../metadata/state/entries.ts";
+import { payloadsPrefix } from "../metadata/state/payload-key.ts";
 import { mirrorPrefix } from "../mirror/object-format.ts";
 import { listAll, type ObjectStore } from "../storage/object-store.ts";
 
@@ -25,6 +27,8 @@ export const CLUSTER_ARTIFACTS = {
   marker: (stores: ClusterStores) => firstKey(stores, markerPrefix(stores.clusterId)),
   /** Object ids are assigned by commands, so an empty database has no data objects. */
   dataObject: (stores: ClusterStores) => firstKey(stores, objectPrefix(stores.clusterId)),
+  /** A payload's key names a stream id, which a new database would assign again. */
+  payload: (stores: ClusterStores) => firstKey(stores, payloadsPrefix(stores.clusterId)),
   /** The mirror must belong to this database's log, or a node with mirroring enabled refuses to start (`Mirror.check`). */
   mirror: (stores: ClusterStores) => firstKey(stores, mirrorPrefix(stores.clusterId)),
   /** A node registers before it writes its first segment. */

@@ -9,6 +9,7 @@
  * 3. Copy the consecutive WAL segments after the committed position.
  * 4. Read the commands added since step 1. If they commit a segment that step 3 did not find, the node may have trimmed it, so
  *    start over; objects are not copied twice. If that segment exists now, it was written after step 3 and the copy is complete.
+ * 5. Copy the payloads (`payload-copy.ts`). If there are any, this takes at least two rounds.
  *
  * The backup also starts over if an object was deleted before step 2 reached it; the next metadata copy no longer lists it. Each
  * round copies only new objects, so rounds get shorter and no GC hold is needed.
@@ -19,6 +20,7 @@
  * - The backup sends no request to the node, takes none of its locks and changes none of its files.
  * - The metadata file gets its final name last, after everything else is on disk, so an interrupted backup is not a data directory.
  */
+
 import fs from "node:fs/promises";
 import { join } from "node:path";
 import { hasUploaded, missingWal } from "../backends/consistency-check.ts";
@@ -32,6 +34,7 @@ import { isPicoError, PicoError } from "../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
+import { scopeExists } from "../metadata/apply/payload.ts";
 import { decodeBatch } from "../metadata/commands/command-format.ts";
 import { MetadataLog } from "../metadata/metadata-log.ts";
 import { type ObjectEntry, objectKey, type RegistrationEntry } from "../metadata/state/entries.ts";
@@ -43,6 +46,7 @@ import { FileObjectStore } from "../storage/file/file-object-store.ts";
 import { FsWalDirectory } from "../storage/file/fs-wal-directory.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import { type BackupSources, findSources, prepareTarget } from "./paths.ts";
+import { type CopiedScopes, PayloadCopy } from "./payload-copy.ts";
 import { lateSyncDirectory, WalSource } from "./wal-copy.ts";
 
 export interface BackupOptions {
@@ -58,8 +62,8 @@ export interface BackupOptions {
 }
 
 export interface BackupProgress {
-  readonly step: "metadata" | "objects" | "wal";
-  /** Completed and total units of the step: objects, or the segments of one WAL. Both are 0 for the metadata. */
+  readonly step: "metadata" | "objects" | "wal" | "payloads";
+  /** Completed and total units of the step: objects, or the segments of one WAL. Both are 0 for the metadata, and the total is 0 for payloads. */
   readonly done: number;
   readonly total: number;
 }
@@ -75,12 +79,13 @@ export interface BackupReport {
   readonly objectBytes: number;
   readonly segments: number;
   readonly segmentBytes: number;
+  readonly payloads: number;
+  readonly payloadBytes: number;
 }
 
 /** A summary of the copied metadata. */
-interface CopiedMetadata {
+interface CopiedMetadata extends CopiedScopes {
   readonly nodeId: number;
-  readonly appliedIndex: number;
   readonly stateHash: string;
   readonly streams: number;
   readonly objects: readonly ObjectEntry[];
@@ -127,13 +132,21 @@ class Backup {
   }
 
   async run(): Promise<BackupReport> {
-    const { clock, random, target } = this.#options;
+    const { clock, random, target, onProgress } = this.#options;
     const metadata = new ReadOnlySqliteSource(this.#sources.metadataPath);
     const from = await FileObjectStore.open({ path: this.#sources.objectsDirectory, clock, random });
     const to = await FileObjectStore.open({ path: join(target, "objects"), clock, random });
+    const { clusterId } = this.#sources;
+    const payloads = new PayloadCopy({
+      clusterId,
+      metadata,
+      from,
+      to,
+      onProgress: (done) => onProgress({ step: "payloads", done, total: 0 }),
+    });
     try {
       for (let round = 1; round <= ROUNDS_MAX; round++) {
-        const report = await this.#tryOnce(metadata, from, to);
+        const report = await this.#tryOnce(metadata, from, to, payloads);
         if (report !== null) return report;
       }
     } finally {
@@ -149,15 +162,15 @@ class Backup {
   }
 
   /** Returns null if the node changed its files in a way that requires another round. */
-  async #tryOnce(metadata: ReadOnlySqliteSource, from: ObjectStore, to: ObjectStore): Promise<BackupReport | null> {
+  async #tryOnce(metadata: ReadOnlySqliteSource, from: ObjectStore, to: ObjectStore, payloads: PayloadCopy): Promise<BackupReport | null> {
     const copied = await this.#copyMetadata(metadata);
     if (!(await this.#copyObjects(copied, from, to))) return null;
     const wal = await this.#copyWals(metadata, copied);
-    if (wal === null) return null;
+    if (wal === null || !(await payloads.pass(copied))) return null;
     await this.#finish();
     const { nodeId, appliedIndex, stateHash, streams, objects } = copied;
     const objectBytes = objects.reduce((sum, { objectId }) => sum + (this.#copiedObjects.get(objectId) ?? 0), 0);
-    return { nodeId, appliedIndex, stateHash, streams, objects: objects.length, objectBytes, ...wal };
+    return { nodeId, appliedIndex, stateHash, streams, objects: objects.length, objectBytes, ...wal, ...payloads.stats };
   }
 
   async #copyMetadata(metadata: ReadOnlySqliteSource): Promise<CopiedMetadata> {
@@ -186,6 +199,8 @@ class Backup {
         streams: copy.view.streamCount,
         objects,
         unended,
+        hasPayloads: [...copy.view.payloadScopes()].length > 0,
+        hasScope: (scopeId) => scopeExists(copy.view, scopeId),
       };
     } finally {
       await store.close();

@@ -43,7 +43,7 @@ export class StoreMaintenance {
     const references = new References({ view: metadata.view, engine: deps.engine, scan, stopping: deps.stopping });
     this.sweeper = new PayloadSweeper({ ...common, references, isAllowed });
     const walStore = wal.objects === undefined || wal.objects === store ? null : wal.objects;
-    this.scrubber = new Scrubber({ ...common, walStore });
+    this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
     const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
     this.compaction = new CompactionLoop({ ...common, settings: compaction, isAllowed, onFatal });
     this.loops = [

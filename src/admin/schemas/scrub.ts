@@ -6,7 +6,9 @@ import { Count, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
 /** The node applies the defaults. They are not `default` keywords, because Elysia would then apply them too. */
 export const StartScrubRequest = t.Object(
   {
-    verify: t.Optional(t.Boolean({ description: "Read every live data object in full and verify its checksums. Default: false" })),
+    verify: t.Optional(
+      t.Boolean({ description: "Read every live data object and payload in full and verify its checksums. Default: false" }),
+    ),
     deleteOrphans: t.Optional(t.Boolean({ description: "Delete orphans that are old enough. Default: false" })),
     minAgeSeconds: t.Optional(
       t.Integer({
@@ -52,15 +54,18 @@ const ScrubRun = t.Object(
     keys: Count("Keys listed under the cluster's prefix"),
     bytes: Count("Total size of the listed keys"),
     liveObjects: Count("Live data objects when the scrub started"),
-    verified: t.Object({ count: Count("Data objects read in full without an error"), bytes: Count("Their total size") }),
-    missing: TruncatedList(t.Object({ key: Key, bytes: Count("Committed size") }), "Live data objects that are missing from the store"),
+    verified: t.Object({ count: Count("Data objects and payloads read in full without an error"), bytes: Count("Their total size") }),
+    missing: TruncatedList(
+      t.Object({ key: Key, bytes: Count("Committed size") }),
+      "Live data objects and payloads that are missing from the store",
+    ),
     wrongSize: TruncatedList(
       t.Object({ key: Key, expectedBytes: Count("Committed size"), foundBytes: Count("Size in the store") }),
-      "Live data objects whose size differs from the committed size",
+      "Live data objects and payloads whose size differs from the committed size",
     ),
     damaged: TruncatedList(
       t.Object({ key: Key, what: t.String({ description: "Which bytes are corrupt, and how" }) }),
-      "Live data objects with a checksum mismatch; checked only with `verify`",
+      "Live data objects and payloads with a checksum mismatch; checked only with `verify`",
     ),
     orphans: TruncatedList(
       t.Object({
@@ -77,8 +82,8 @@ const ScrubRun = t.Object(
       t.Object({
         ...StoredKey,
         reason: OneOf(
-          ["unknown_object", "unknown_registration", "unknown_kind"],
-          "`unknown_object`, `unknown_registration`: the database has never known it, so the database may be older than the store or belong to another cluster. `unknown_kind`: this version does not create such keys",
+          ["unknown_object", "unknown_registration", "unknown_payload", "unknown_kind"],
+          "`unknown_object`, `unknown_registration`, `unknown_payload`: the database has never known it, so the database may be older than the store or belong to another cluster. `unknown_kind`: this version does not create such keys",
         ),
       }),
       "Keys that the metadata cannot explain. They are never deleted",

@@ -67,13 +67,14 @@ async function backup({ values, self }: CommandCall): Promise<number> {
 }
 
 function describe(report: BackupReport, locations: StateLocations, target: string): string[] {
-  const { nodeId, streams, objects, objectBytes, segments, segmentBytes, appliedIndex, stateHash } = report;
+  const { nodeId, streams, objects, objectBytes, segments, segmentBytes, payloads, payloadBytes, appliedIndex, stateHash } = report;
   const node = nodeId === 1 ? "" : ` --node-id ${nodeId}`;
   const cluster = locations.clusterId === "picomq" ? "" : ` --cluster-id ${locations.clusterId}`;
   return [
     `backed up to ${target}`,
     `metadata: ${formatCount(streams, "stream")}, at index ${appliedIndex}, state hash ${stateHash}`,
     `records: ${formatCount(objects, "data object")} (${formatBytes(objectBytes)}), ${formatCount(segments, "WAL segment")} (${formatBytes(segmentBytes)})`,
+    ...(payloads === 0 ? [] : [`payloads: ${formatCount(payloads, "payload")} (${formatBytes(payloadBytes)})`]),
     "the backup contains everything acknowledged before the command started",
     `start a node on it: pico serve --data-dir ${target}${node}${cluster}`,
   ];

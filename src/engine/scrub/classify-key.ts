@@ -5,13 +5,16 @@
  * registration that wrote the segment has ended. A key that the metadata cannot explain is not an orphan. It may belong to a
  * newer database, a newer version or another application, so it is reported but never deleted.
  */
+
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import { scopeExists } from "../../metadata/apply/payload.ts";
 import { type ObjectEntry, parseObjectKey } from "../../metadata/state/entries.ts";
+import { parsePayloadKey } from "../../metadata/state/payload-key.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { TOMBSTONE_BYTES } from "../wal/segment-format.ts";
 
 /** The part of the view that classification needs. */
-export type ScrubView = Pick<View, "object" | "nextObjectId" | "registration">;
+export type ScrubView = Pick<View, "object" | "nextObjectId" | "registration" | "payloadScope" | "streamById" | "topics">;
 
 export type OrphanReason =
   /** A data object that is no longer in the metadata, written by a create that took effect after its delete. */
@@ -24,6 +27,8 @@ export type UnexplainedReason =
   | "unknown_object"
   /** A WAL segment of a registration that this database does not know. */
   | "unknown_registration"
+  /** A payload of a stream or topic that this database does not know. */
+  | "unknown_payload"
   /** A key in a format that this version does not write. */
   | "unknown_kind";
 
@@ -45,6 +50,7 @@ export function classifyKey(clusterId: string, key: string, sizeBytes: number, v
   const rest = key.slice(clusterId.length + 1);
   if (rest.startsWith("data/")) return classifyDataKey(clusterId, key, view);
   if (rest.startsWith("wal/")) return classifyWalKey(rest.slice("wal/".length), sizeBytes, view);
+  if (rest.startsWith("payloads/")) return classifyPayloadKey(clusterId, key, view);
   return OTHER_PREFIXES.some((prefix) => rest.startsWith(prefix)) ? KNOWN : { kind: "unexplained", reason: "unknown_kind" };
 }
 
@@ -58,6 +64,14 @@ function classifyDataKey(clusterId: string, key: string, view: ScrubView): KeyCl
   }
   if (entry.random !== random) return { kind: "unexplained", reason: "unknown_object" };
   return entry.state === "live" ? { kind: "live", entry } : KNOWN;
+}
+
+/** A payload is never an orphan: only a sweep can tell whether a record refers to it. */
+function classifyPayloadKey(clusterId: string, key: string, view: ScrubView): KeyClassification {
+  const name = parsePayloadKey(clusterId, key);
+  if (name === null) return { kind: "unexplained", reason: "unknown_kind" };
+  const isKnown = view.payloadScope(name.scopeId) !== null || scopeExists(view, name.scopeId);
+  return isKnown ? KNOWN : { kind: "unexplained", reason: "unknown_payload" };
 }
 
 /** Tombstones are kept permanently. They are recognized by their size, which no segment has. */

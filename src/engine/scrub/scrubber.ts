@@ -1,6 +1,6 @@
 /**
  * Compares the metadata with the keys under the cluster's prefix, and under `<cluster>/wal/` in a separate WAL store if there
- * is one. On request it also verifies all live objects or deletes orphans. Only one scrub runs at a time.
+ * is one. On request it also verifies all live objects and payloads, or deletes orphans. Only one scrub runs at a time.
  *
  * A run notes the live objects, lists and classifies all keys, looks up each live object that was not listed, verifies
  * checksums, and finally deletes.
@@ -16,6 +16,7 @@
 
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
+import type { ClaimCheck } from "../../lib/claim-check.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { MIB, OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
@@ -28,6 +29,7 @@ import type { ListedObject, ListPage, ObjectStore } from "../../storage/object-s
 import { classifyKey, type KeyClassification } from "./classify-key.ts";
 import { type DeletionBlocker, ScrubReport, type ScrubRequest, type ScrubRun } from "./report.ts";
 import { verifyObject } from "./verify-object.ts";
+import { verifyPayloads } from "./verify-payloads.ts";
 
 /** How many orphans one run remembers for deletion, at about 150 bytes each. The rest are left for the next run. */
 const SCRUB_ORPHANS_MAX = 100_000;
@@ -55,6 +57,8 @@ export interface ScrubberDeps {
   /** The separate WAL store. Null if the WAL is in `store` or not in an object store at all. */
   readonly walStore: ObjectStore | null;
   readonly guard: ScrubGuard;
+  /** Yields the references to payloads that a stream or topic still needs. */
+  readonly referencesOf: (scopeId: number) => AsyncIterable<ClaimCheck>;
 }
 
 /** A key and the store that listed it. */
@@ -129,7 +133,10 @@ export class Scrubber {
     const { clock } = this.#deps;
     try {
       const { orphans, badIds } = await this.#compare(run);
-      if (run.request.verifies) await this.#verify(run, badIds);
+      if (run.request.verifies) {
+        await this.#verify(run, badIds);
+        await this.#verifyPayloads(run);
+      }
       if (run.request.deletesOrphans) await this.#delete(run, orphans);
       this.#lastSuccessAtMs = clock.nowMs();
     } catch (error) {
@@ -275,6 +282,24 @@ export class Scrubber {
         else report.damaged.add({ key, what: boundedText(messageOf(error), PROBLEM_CHARACTERS_MAX) });
         return;
       }
+    }
+  }
+
+  async #verifyPayloads({ report, progress }: ScrubRun): Promise<void> {
+    const { clusterId, clock, metadata, referencesOf } = this.#deps;
+    const store: Pick<ObjectStore, "size" | "read"> = {
+      size: (key) => this.#withRetries(() => this.#deps.store.size(key)),
+      read: async (key, range) => {
+        const bytes = await this.#withRetries(() => this.#deps.store.read(key, range));
+        progress.done += bytes?.length ?? 0;
+        await sleep(clock, ((bytes?.length ?? 0) * 1000) / SCRUB_BYTES_PER_SECOND, this.#stopping.signal);
+        return bytes;
+      },
+    };
+    for (const { scopeId } of [...metadata.view.payloadScopes()]) {
+      // Only the records know the sizes of payloads.
+      progress.total = null;
+      await this.#withRetries(() => verifyPayloads({ clusterId, store, references: () => referencesOf(scopeId) }, report));
     }
   }
 

@@ -52,9 +52,10 @@ beforeEach(() => {
     metadata,
     guard: gate,
   };
-  scrubber = new Scrubber({ ...deps, store, walStore: null });
+  const referencesOf = async function* () {};
+  scrubber = new Scrubber({ ...deps, store, walStore: null, referencesOf });
   walStore = new FaultyStore(clock);
-  scrubberOfTwo = new Scrubber({ ...deps, store, walStore });
+  scrubberOfTwo = new Scrubber({ ...deps, store, walStore, referencesOf });
 });
 
 async function apply(command: Command): Promise<void> {
