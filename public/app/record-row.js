@@ -8,7 +8,7 @@ import { streamPath } from "./streams-api.js";
 /** With `truncate`, the row keeps only the start of a large body in memory. A record from a whole topic names its own segment. */
 export function recordRow(record, { name, segment: selected = null, mode, isOpen = false, truncate = false }) {
   const segment = record.segment ?? selected;
-  const size = sizeOf(record);
+  const size = record.payload?.size ?? sizeOf(record);
   const retained = truncate ? truncateBody(record) : record;
   const body = element("div", { class: "record-body" });
   const row = element(
@@ -20,7 +20,7 @@ export function recordRow(record, { name, segment: selected = null, mode, isOpen
       element("span", { class: "record-offset" }, record.segment === undefined ? String(record.seq) : `${record.segment}:${record.seq}`),
       element("time", { class: "record-time", title: formatInstant(record.timestamp) }, formatClock(record.timestamp)),
       element("span", { class: "record-key", title: "key" }, keyOf(record) ?? ""),
-      element("span", { class: "record-preview" }, previewOf(retained)),
+      element("span", { class: "record-preview" }, record.payload ? `payload, ${record.payload.contentType}` : previewOf(retained)),
       element("span", { class: "record-size" }, formatBytes(size)),
     ),
     body,
@@ -41,6 +41,7 @@ export function recordRow(record, { name, segment: selected = null, mode, isOpen
 
 function fillBody(container, record, { name, segment, mode, size }) {
   const { text, note, isHex } = formatBody(record, mode);
+  const href = record.payload ? `/pico${record.payload.url}` : streamPath(name, { segment, seq: record.seq, count: 1, format: "raw" });
   const fields = [
     record.segment === undefined ? null : ["Segment", element("a", { href: streamHref(name, { segment }) }, String(segment))],
     ["Offset", element("a", { href: streamHref(name, { segment, from: record.seq }) }, String(record.seq))],
@@ -62,11 +63,7 @@ function fillBody(container, record, { name, segment, mode, size }) {
       "p",
       { class: "record-note" },
       note === null ? "" : `${note} `,
-      element(
-        "a",
-        { href: streamPath(name, { segment, seq: record.seq, count: 1, format: "raw" }), download: `record-${record.seq}` },
-        "Download",
-      ),
+      element("a", { href, download: `record-${record.seq}` }, record.payload ? "Download the payload" : "Download"),
     ),
   );
 }

@@ -95,7 +95,7 @@ export class MetricsCollector {
 
 function coreStats(core: NodeCore): CoreStats {
   const { metadata, engine, streams, blockCache } = core;
-  const { gc, scrubber, compaction } = core.maintenance;
+  const { gc, sweeper, scrubber, compaction } = core.maintenance;
   return {
     streamCount: metadata.view.streamCount,
     openCount: streams.sessionCount,
@@ -104,6 +104,8 @@ function coreStats(core: NodeCore): CoreStats {
     retention: streams.retentionStats,
     topics: topicCounts(metadata.view.topics),
     subscriptions: core.subscriptions.stats,
+    payloads: core.payloads.stats,
+    payloadSweeps: sweeper.stats,
     reshapes: core.topics.worker.stats,
     appendRates: core.traffic,
     balance: core.balancer.stats,

@@ -197,6 +197,38 @@ const SUBSCRIPTIONS: readonly MetricDefinition[] = [
   ),
 ];
 
+const PAYLOADS: readonly MetricDefinition[] = [
+  coreCounter("pico_payload_reservations_total", "Payloads reserved", ({ payloads }) => payloads.reservedCount),
+  coreCounter("pico_payload_reserved_bytes_total", "Size of the payloads reserved", ({ payloads }) => payloads.reservedBytes),
+  coreCounter("pico_payload_uploaded_bytes_total", "Payload bytes uploaded through this node", ({ payloads }) => payloads.uploadedBytes),
+  coreCounter(
+    "pico_payload_downloaded_bytes_total",
+    "Payload bytes downloaded through this node",
+    ({ payloads }) => payloads.downloadedBytes,
+  ),
+  coreCounter(
+    "pico_payload_hashed_bytes_total",
+    "Payload bytes read to verify an append, because the store reported no SHA-256",
+    ({ payloads }) => payloads.hashedBytes,
+  ),
+  coreCounter(
+    "pico_payload_deletes_total",
+    "Payloads whose deletion the store confirmed",
+    ({ payloadSweeps }) => payloadSweeps.deletedCount,
+  ),
+  coreCounter("pico_payload_deleted_bytes_total", "Size of the payloads deleted", ({ payloadSweeps }) => payloadSweeps.deletedBytes),
+  coreCounter(
+    "pico_payload_delete_failures_total",
+    "Deletes of payloads that the store rejected or did not confirm",
+    ({ payloadSweeps }) => payloadSweeps.failureCount,
+  ),
+  coreGauge(
+    "pico_failing_payload_sweeps",
+    "Streams and topics whose last sweep of payloads failed",
+    ({ payloadSweeps }) => payloadSweeps.failingScopeCount,
+  ),
+];
+
 const BALANCING: readonly MetricDefinition[] = [
   coreGauge(
     "pico_traffic_records_per_second",
@@ -413,6 +445,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...TOPICS,
   ...GROUPS,
   ...SUBSCRIPTIONS,
+  ...PAYLOADS,
   ...BALANCING,
   ...WAL,
   ...UPLOADS,

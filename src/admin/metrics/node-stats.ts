@@ -1,4 +1,5 @@
 /** A node's statistics for operators: plain numbers, collected from its components on request. */
+
 import type { CompactionStats } from "../../engine/compaction/compactor.ts";
 import type { EngineStats } from "../../engine/engine.ts";
 import type { GcStats } from "../../engine/gc/collector.ts";
@@ -9,6 +10,8 @@ import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts
 import type { MetadataStats } from "../../metadata/metadata-log.ts";
 import type { ObjectStats } from "../../metadata/state/object-counts.ts";
 import type { BalanceStats } from "../../ownership/balance/balancer.ts";
+import type { PayloadStats } from "../../payloads/payloads.ts";
+import type { SweepStats } from "../../payloads/sweeper.ts";
 import type { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
 import type { RetentionStats } from "../../streams/retention/trimmer.ts";
@@ -46,6 +49,8 @@ export interface CoreStats {
   readonly retention: RetentionStats;
   readonly topics: TopicCounts;
   readonly subscriptions: SubscriptionStats;
+  readonly payloads: PayloadStats;
+  readonly payloadSweeps: SweepStats;
   readonly reshapes: Readonly<ReshapeStats>;
   /** This node's recent append rates. */
   readonly appendRates: AppendRates;
