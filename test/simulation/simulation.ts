@@ -24,6 +24,7 @@ import { createActors, drawPlans } from "./scenario/cast.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
+import { PAYLOAD_PHASE_MS_MIN, PayloadScenario } from "./scenario/payload-scenario.ts";
 import { SubscriptionScenario } from "./scenario/subscription-scenario.ts";
 import { TopicScenario } from "./scenario/topic-scenario.ts";
 import { forbidRealWorld } from "./world/forbidden.ts";
@@ -116,6 +117,8 @@ class Run {
   readonly #groups: GroupScenario | null;
   /** Null in a run without subscriptions. */
   readonly #subscriptions: SubscriptionScenario | null;
+  /** Null in a run without payloads. */
+  readonly #payloads: PayloadScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -149,6 +152,7 @@ class Run {
     this.#topics = options.topics === null ? null : new TopicScenario(topicDeps, options.topics);
     this.#groups = options.groups === null ? null : new GroupScenario(topicDeps, options.groups, topicNames);
     this.#subscriptions = options.subscriptions === null ? null : new SubscriptionScenario(topicDeps, options.subscriptions, topicNames);
+    this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
@@ -167,7 +171,8 @@ class Run {
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
     const streamActors = steady === null ? createActors(this.#stage, this.#cluster, this.#checker, this.#options) : [];
-    const actors = [...streamActors, ...[this.#topics, this.#groups, this.#subscriptions].flatMap((part) => part?.createActors() ?? [])];
+    const parts = [this.#topics, this.#groups, this.#subscriptions, this.#payloads];
+    const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
     this.#subscriptions?.start();
     this.#startLaggingPeer();
@@ -189,6 +194,7 @@ class Run {
       if (steady !== null) return world.nowMs >= steadyUntilMs;
       const surplus = operations() / this.#options.operations - 1;
       if (!this.#options.keepsPace) this.#stage.restMs = Math.max(0, surplus) * REST_MS;
+      if (this.#payloads !== null && world.nowMs < PAYLOAD_PHASE_MS_MIN) return false;
       // Do not end the load during a pause: its effects on the other nodes only show under load.
       const isPaused = this.#options.cluster !== null && this.#cluster.nodes.some(({ process }) => process?.isPaused === true);
       return !isPaused && this.#stage.slowdown === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
@@ -211,6 +217,7 @@ class Run {
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
     this.#untilUp("a crash at the end");
     this.#readBack("after a crash");
+    this.#drain(this.#payloads, "the sweeps of payloads");
     if (this.#options.settling === "early") this.#settleStore();
     this.#stopLaggingPeer();
     if (this.#options.isMirrored && world.failure === null) {
@@ -270,7 +277,7 @@ class Run {
     world.runUntil(() => isDone, STEP_LIMIT_MS, `reading back ${how}`);
   }
 
-  #drain(scenario: GroupScenario | SubscriptionScenario | null, who: string): void {
+  #drain(scenario: GroupScenario | SubscriptionScenario | PayloadScenario | null, who: string): void {
     const world = this.#world;
     if (world.failure !== null || scenario === null) return;
     let isDone = false;
@@ -279,7 +286,7 @@ class Run {
         isDone = true;
       }),
     );
-    world.runUntil(() => isDone, STEP_LIMIT_MS, `${who} to read what is left`);
+    world.runUntil(() => isDone, STEP_LIMIT_MS, `${who} to finish what is left`);
   }
 
   /** Returns null if the stream does not exist, which the model verifies. Retries on any other failure. */

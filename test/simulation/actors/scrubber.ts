@@ -48,6 +48,8 @@ export class ScrubStarter extends Actor {
 
 /** Returns the first finding that must never occur, or null. */
 function firstFinding({ missing, wrongSize, damaged, unexplained }: ScrubReport): string | null {
-  const [lost] = [...missing.items, ...wrongSize.items, ...damaged.items, ...unexplained.items];
+  // An upload can arrive after its stream is deleted and forgotten.
+  const unknown = unexplained.items.filter(({ reason }) => reason !== "unknown_payload");
+  const [lost] = [...missing.items, ...wrongSize.items, ...damaged.items, ...unknown];
   return lost === undefined ? null : JSON.stringify(lost);
 }

@@ -21,6 +21,7 @@ import type { SimDatabase } from "../backends/sim-database.ts";
 import type { DatabaseTime, StreamHistory, StreamIncarnation } from "../model/stream-history.ts";
 import type { TopicHistory } from "../model/topics/topic-history.ts";
 import { isHiddenStream } from "../scenario/hidden-streams.ts";
+import { PAYLOAD_PREFIX } from "../scenario/payload-options.ts";
 import { TOPIC_PREFIX } from "../scenario/topic-options.ts";
 import type { World } from "../world/world.ts";
 import { ClusterWatch } from "./cluster-watch.ts";
@@ -47,6 +48,7 @@ export class LogChecker implements StreamHistory {
   readonly #hashes = new Map<number, HashedRows>();
   readonly #incarnations = new Map<number, StreamIncarnation>();
   readonly #incarnationsOf = new Map<string, StreamIncarnation[]>();
+  readonly #payloadStreamIds = new Set<number>();
   readonly store: StoreChecker;
   readonly cluster: ClusterWatch;
   readonly #fences: FenceChecker;
@@ -224,10 +226,12 @@ export class LogChecker implements StreamHistory {
         break;
       case "create_stream":
         // A stream that is to be grown belongs to the topics' history from the start.
-        if (!command.name.startsWith(TOPIC_PREFIX) && !isHiddenStream(command.name)) this.#created(command, this.#databaseTime(row.atMs));
+        if (command.name.startsWith(PAYLOAD_PREFIX)) this.#payloadStreamIds.add(command.streamId);
+        else if (!command.name.startsWith(TOPIC_PREFIX) && !isHiddenStream(command.name))
+          this.#created(command, this.#databaseTime(row.atMs));
         break;
       case "delete_stream":
-        this.#removed(command.streamId, null, isFromDeadProcess);
+        if (!this.#payloadStreamIds.has(command.streamId)) this.#removed(command.streamId, null, isFromDeadProcess);
         break;
       case "expire_stream":
         this.#removed(command.streamId, this.#databaseTime(row.atMs));

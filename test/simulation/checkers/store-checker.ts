@@ -12,6 +12,7 @@ import type { MetadataState } from "../../../src/metadata/state/state.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { World } from "../world/world.ts";
+import type { PayloadChecker } from "./payload-checker.ts";
 
 /** The node id of the stand-in peer in `actors/lagging-peer.ts`. */
 export const LAGGING_PEER_ID = 77;
@@ -44,6 +45,8 @@ interface CommitMark {
 export class StoreChecker {
   /** A live node whose view may still refer to objects that have since been destroyed. */
   laggard: Laggard | null = null;
+  /** Null in a run without payloads. */
+  payloads: PayloadChecker | null = null;
   readonly #beats = new Map<string, Beats>();
   readonly #rowIds = new Map<number, string>();
   readonly #commits = new Map<string, CommitMark[]>();
@@ -180,6 +183,7 @@ export class StoreChecker {
   }
 
   #checkCreate(key: string, bytes: Uint8Array): void {
+    if (key.startsWith(`${this.clusterId}/payloads/`)) this.payloads?.noteCreate(key);
     const index = parseMarkerKey(this.clusterId, key);
     if (index === null) return;
     const marker = decodeMarker(bytes, this.clusterId, index);
@@ -197,6 +201,7 @@ export class StoreChecker {
     if (kind === "wal") this.#checkTrim(key, { nodeId: Number(third), nodeEpoch: Number(fourth) }, Number(fifth), bytes);
     else if (kind === "data") this.#checkObjectDelete(key, Number(fourth));
     else if (kind === "marker") this.#checkMarkerDelete(key, Number(third));
+    else if (kind === "payloads" && this.payloads !== null) this.payloads.checkDelete(key);
     else if (kind !== "mirror" && kind !== "probe") throw this.world.failed(`${key} was deleted, but is not a known kind of key`);
   }
 

@@ -5,10 +5,12 @@
  * In a cluster, a request goes to any node, whose router either serves it or redirects it to the owner. If no node serves the
  * stream at the moment, the client retries after a short delay.
  */
+
 import type { GroupService } from "../../../src/groups/group-service.ts";
 import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Route, Router } from "../../../src/ownership/router.ts";
+import type { PayloadService } from "../../../src/payloads/payload-service.ts";
 import type { MaybePromise, StreamService } from "../../../src/streams/stream-service.ts";
 import type { SubscriptionService } from "../../../src/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/topics/topic-service.ts";
@@ -24,6 +26,7 @@ export interface Serving {
   readonly topics: TopicService;
   readonly groups: GroupService;
   readonly subscriptions: SubscriptionService;
+  readonly payloads: PayloadService;
   readonly built: { readonly router: Router | null; readonly registration: RegistrationName | null };
 }
 

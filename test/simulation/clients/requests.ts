@@ -15,6 +15,7 @@ import type {
 } from "../../../src/streams/stream-service.ts";
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";
+import { PAYLOAD_PREFIX } from "../scenario/payload-options.ts";
 import { TOPIC_PREFIX } from "../scenario/topic-options.ts";
 import type { World } from "../world/world.ts";
 import type { Client, ClientResponse } from "./client.ts";
@@ -173,7 +174,7 @@ export class Requests {
       if (response.kind !== "value") return;
       for (const item of response.value.items) {
         this.world.check(after === null || item.name > after, () => `list: ${item.name} is listed after ${after}`);
-        if (!item.name.startsWith(TOPIC_PREFIX)) found.add(item.name);
+        if (!item.name.startsWith(TOPIC_PREFIX) && !item.name.startsWith(PAYLOAD_PREFIX)) found.add(item.name);
         after = item.name;
       }
       if (!response.value.hasMore) break;

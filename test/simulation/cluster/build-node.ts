@@ -2,10 +2,12 @@
  * The interface for building a simulated node: the real server components, with a simulated clock, randomness and backends. A
  * variant is another function of the same type.
  */
+
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
 import type { GroupService } from "../../../src/groups/group-service.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Router } from "../../../src/ownership/router.ts";
+import type { PayloadService } from "../../../src/payloads/payload-service.ts";
 import type { StreamService } from "../../../src/streams/stream-service.ts";
 import type { SubscriptionService } from "../../../src/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/topics/topic-service.ts";
@@ -37,6 +39,7 @@ export interface BuiltNode {
   readonly topics: TopicService | null;
   readonly groups: GroupService | null;
   readonly subscriptions: SubscriptionService | null;
+  readonly payloads: PayloadService | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
   /** Null until the node has registered. */

@@ -98,6 +98,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       get subscriptions() {
         return core?.subscriptions ?? null;
       },
+      get payloads() {
+        return core?.payloads ?? null;
+      },
       // Single-node runs bypass the router.
       get router() {
         return options.cluster === null ? null : (core?.router ?? null);

@@ -65,8 +65,9 @@ export class SimNode {
     const topics = built?.topics ?? null;
     const groups = built?.groups ?? null;
     const subscriptions = built?.subscriptions ?? null;
-    if (process === null || built === null || service === null || topics === null || groups === null || subscriptions === null) return null;
-    return { process, service, topics, groups, subscriptions, built };
+    const payloads = built?.payloads ?? null;
+    if (process === null || built === null || service === null || topics === null || groups === null) return null;
+    return subscriptions === null || payloads === null ? null : { process, service, topics, groups, subscriptions, payloads, built };
   }
 
   /** Starts the node and keeps it running. */

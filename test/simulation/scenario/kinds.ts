@@ -90,6 +90,9 @@ const COMMON_KINDS: readonly string[] = [
   "subscription webhook",
   "subscription claimed",
   "subscription gets a child segment",
+  "payload swept after its record",
+  "payload swept without a record",
+  "payload append rejected expired_ticket",
 ];
 
 /** Kinds for single-node runs, which may lose their database. */

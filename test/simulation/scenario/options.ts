@@ -2,12 +2,14 @@
  * The options that a seed determines before its run: the load, the faults, and which server limits are reduced. They are
  * printed with the seed, so that a failure report shows its conditions.
  */
+
 import type { CompactionSettings } from "../../../src/engine/compaction/settings.ts";
 import { type DiskFaultProfile, drawDiskFaultProfile } from "../backends/disk-fault-profile.ts";
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
 import type { GroupOptions } from "./group-options.ts";
+import type { PayloadOptions } from "./payload-options.ts";
 import type { SubscriptionOptions } from "./subscription-options.ts";
 import type { TopicOptions } from "./topic-options.ts";
 
@@ -24,6 +26,8 @@ export interface SimulationOptions {
   readonly groups: GroupOptions | null;
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
+  /** Null for a run without payloads. */
+  readonly payloads: PayloadOptions | null;
   readonly walKind: WalKind;
   /** The faults end after this many client requests and at least `crashesMin` crashes. */
   readonly operations: number;
@@ -102,6 +106,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     topics: null,
     groups: null,
     subscriptions: null,
+    payloads: null,
     walKind: prng.chance(0.6) ? "local" : "object",
     operations: prng.between(OPERATIONS_MIN, OPERATIONS_MIN * 2),
     crashesMin: CRASHES_MIN,

@@ -1,7 +1,9 @@
 /** Decides which kind of run a seed is, and draws its options. The seed's number decides, so that every range has its share of each. */
+
 import { drawClusterOptions } from "./cluster-options.ts";
 import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
+import { withPayloads } from "./payload-options.ts";
 import { drawSteadyOptions } from "./steady-load.ts";
 import { withSubscriptions } from "./subscription-options.ts";
 import { withTopics } from "./topic-options.ts";
@@ -12,21 +14,26 @@ const TOPICS_EVERY_SEEDS = 9;
 const STEADY_EVERY_SEEDS = 10;
 /** These runs have topics, groups and subscriptions, and take about five times as long as a plain one. */
 const GROUPS_EVERY_SEEDS = 37;
+/** These runs have payloads, unless they have topics. */
+const PAYLOADS_EVERY_SEEDS = 23;
 
 export interface RunKind {
   readonly isCluster: boolean;
   /** If false, the seed decides. */
   readonly hasTopics: boolean;
   readonly hasGroups: boolean;
+  readonly hasPayloads: boolean;
 }
 
 export function drawSeedOptions(
   seed: string,
-  { isCluster, hasTopics, hasGroups }: RunKind,
+  { isCluster, hasTopics, hasGroups, hasPayloads }: RunKind,
   fixed: Partial<SimulationOptions> = {},
 ): SimulationOptions {
   const options = isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
+  if (hasPayloads) return withPayloads(options);
   if (hasGroups || Number(seed) % GROUPS_EVERY_SEEDS === 0) return withSubscriptions(withGroups(withTopics(options)));
-  if (!hasTopics && Number(seed) % TOPICS_EVERY_SEEDS !== 0) return options;
+  if (!hasTopics && Number(seed) % TOPICS_EVERY_SEEDS !== 0)
+    return Number(seed) % PAYLOADS_EVERY_SEEDS === 0 ? withPayloads(options) : options;
   return isCluster && Number(seed) % STEADY_EVERY_SEEDS === 0 ? drawSteadyOptions(seed) : withTopics(options);
 }

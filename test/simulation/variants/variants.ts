@@ -10,6 +10,7 @@ import { composeNodeFactory } from "../cluster/compose-node.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
 import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
+import { withPayloads } from "../scenario/payload-options.ts";
 import { type SubscriptionOptions, withSubscriptions } from "../scenario/subscription-options.ts";
 import { TOPIC_PREFIX, type TopicOptions, withTopics } from "../scenario/topic-options.ts";
 import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
@@ -25,6 +26,7 @@ import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment } from "
 import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
+import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { confirmAckEarly, lookUpTailsOnce, showWakeEarly } from "./subscription-faults.ts";
@@ -50,6 +52,7 @@ export interface Variant {
   readonly groups?: Partial<GroupOptions>;
   /** The same for subscriptions. */
   readonly subscriptions?: Partial<SubscriptionOptions>;
+  readonly hasPayloads?: boolean;
   /** Patches the classes in this process. Returns a function that undoes the patch. */
   readonly install: () => () => void;
 }
@@ -473,6 +476,20 @@ export const VARIANTS: readonly Variant[] = [
     subscriptions: { ...PROMPT_WORKERS, types: ["pull-wake", "pull-wake", "pull-wake"] },
     install: confirmAckEarly,
   },
+  {
+    name: "sweep-ignores-fork",
+    fault: "a sweep deletes the payloads that only a fork still refers to",
+    factory: composeNodeFactory({ core: sweepWithoutForks }),
+    hasPayloads: true,
+    install: nothing,
+  },
+  {
+    name: "append-after-period-closed",
+    fault: "a reference is appended after its period was closed",
+    factory: composeNodeFactory({ core: appendAfterClose }),
+    hasPayloads: true,
+    install: nothing,
+  },
 ];
 
 /** Draws the options of a run that should catch `variant`. */
@@ -480,6 +497,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const { cluster, topics, groups, subscriptions } = variant;
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
+  if (variant.hasPayloads === true) return withPayloads(options);
   if (topics === undefined) return options;
   if (subscriptions !== undefined) return withSubscriptions(withTopics(options, topics), subscriptions);
   return groups === undefined ? withTopics(options, topics) : withGroups(withTopics(options, topics), groups);
