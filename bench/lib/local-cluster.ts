@@ -16,6 +16,8 @@ export interface ClusterOptions {
   readonly fromSource: boolean;
   /** The root of another checkout to run instead of this one. */
   readonly checkout?: string;
+  /** More flags for every node. */
+  readonly flags?: readonly string[];
 }
 
 export class LocalCluster {
@@ -43,12 +45,12 @@ export class LocalCluster {
 
   async #startNode(
     nodeId: number,
-    { nodeCount, fromSource, checkout = join(import.meta.dir, "../..") }: ClusterOptions,
+    { nodeCount, fromSource, flags: more = [], checkout = join(import.meta.dir, "../..") }: ClusterOptions,
   ): Promise<BenchNode> {
     const at = (path: string) => join(this.#directory, path);
     const stores = ["--storage", `1@file://${at("objects")}`, "--wal", `2@file://${at(`wal-${nodeId}`)}`];
     const flags = nodeCount === 1 ? [] : ["--node-id", String(nodeId), "--meta-url", `sqlite:${at("meta.db")}`, ...stores];
-    const prepared = await ourServer({ id: "pico", checkout, fromSource, flags }).prepare(at(`data-${nodeId}`));
+    const prepared = await ourServer({ id: "pico", checkout, fromSource, flags: [...flags, ...more] }).prepare(at(`data-${nodeId}`));
     const { pico, durableStreams } = prepared.endpoints;
     if (pico === null) throw new Error("the server has no Pico listener");
     const server = await ServerProcess.start(prepared, at(`log-${nodeId}`));
