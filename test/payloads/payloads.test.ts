@@ -169,7 +169,7 @@ describe("a reservation", () => {
       [{ stream: "/closed" }, 409, "/closed is closed"],
       [{ stream: "s" }, 400, "does not begin with a slash"],
       [{ size: -1 }, 400, "size must be the number of bytes; it is -1"],
-      [{ size: PAYLOAD_BYTES_MAX + 1 }, 413, `the limit is ${PAYLOAD_BYTES_MAX}`],
+      [{ size: PAYLOAD_BYTES_MAX + 1 }, 400, `the limit is ${PAYLOAD_BYTES_MAX}`],
       [{ sha256: "abc" }, 400, "sha256 must be 64 hex digits"],
       [{ contentType: "a/b\r\nc: d" }, 400, "contentType must be a media type"],
       [{ content_type: "a/b" }, 400, "unknown member"],

@@ -83,7 +83,6 @@ export function payloadOperations({ tag, responses, error }: PayloadRoutes): Str
         "gone",
         "stream /videos is deleted; forks still need its records",
       ),
-      413: error("The payload is larger than 5 GiB", "internal", "the payload has 6000000000 bytes, the limit is 5368709120"),
     },
   };
   const upload: OperationSpec = {

@@ -51,7 +51,7 @@ function readReservation(body: Uint8Array): ReserveRequest {
   if (!isWholeNumber(size)) throw invalidMember("size", "the number of bytes", size);
   if (size > PAYLOAD_BYTES_MAX) {
     const message = `the payload has ${size} bytes, the limit is ${PAYLOAD_BYTES_MAX}; split it into several`;
-    throw new PicoError("payload_too_large", message, { limit: PAYLOAD_BYTES_MAX, size });
+    throw new PicoError("bad_request", message, { what: "body" });
   }
   if (typeof sha256 !== "string" || !/^[0-9a-f]{64}$/i.test(sha256)) throw invalidMember("sha256", "64 hex digits", sha256);
   if (!isMediaType(contentType)) throw invalidMember("contentType", MEDIA_TYPE_EXPECTED, contentType);
