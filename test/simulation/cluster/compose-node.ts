@@ -64,6 +64,8 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       // The lock proves nothing about an incarnation that left no files in the WAL directory, and a dead one's heartbeat may arrive late.
       if (isPicoError(error, "locked")) return true;
       if (options.cluster === null) return false;
+      // A skip of the database's clock lets the log be truncated past a paused node, which then stops to load the snapshot.
+      if (options.payloads !== null && isPicoError(error, "fenced_node") && error.details.first !== undefined) return true;
       const self = core?.metadata.registration ?? null;
       if (!isPicoError(error, "fenced_node") || self === null) return false;
       // If two nodes fence each other concurrently, one fence is only a mark in the database, because its proposer was already fenced.
