@@ -52,6 +52,7 @@ const FOLDER_ORDER: readonly string[] = [
   "topics/service",
   "topics/policy",
   "payloads",
+  "export",
   "groups",
   "subscriptions",
   "protocol/wire",

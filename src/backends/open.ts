@@ -4,6 +4,7 @@ import type { MetadataSettings, Settings, StorageSettings } from "../config/sett
 import { LocalDiskWal } from "../engine/wal/stores/local.ts";
 import { ObjectWal } from "../engine/wal/stores/object.ts";
 import type { WalStore } from "../engine/wal/wal-store.ts";
+import type { FileStore } from "../export/file-service.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
@@ -22,6 +23,7 @@ import { openS3ObjectStore } from "../storage/s3/open.ts";
 import { type S3Config, sameS3Location } from "../storage/s3/transport/config.ts";
 import { awaitDatabase } from "./await-database.ts";
 import { checkBucket } from "./bucket-check.ts";
+import { defaultFilesRoot, LazyFileStore } from "./file-store.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, type IncarnationLock, NO_INCARNATION_LOCK } from "./incarnation-lock.ts";
 import { assertDatabaseNotMissing } from "./missing-database.ts";
 import { NodeIdLock } from "./node-id-lock.ts";
@@ -38,6 +40,7 @@ export interface Backends {
 }
 
 export interface OpenedBackends extends Backends {
+  readonly fileStore: FileStore;
   /** Counts the calls to buckets and to the data object directory. A local WAL is not an object store and is not counted. */
   readonly storeStats: StoreStats;
   close(): Promise<void>;
@@ -61,7 +64,9 @@ export async function openBackends(settings: Settings, log: Logger, stopping: Ab
       lock = await NodeIdLock.take({ directory, clock: systemClock, log, isOptional: settings.wal.kind !== "memory" });
       opened.push(lock);
     }
-    const stores = await openStores(settings, log, stopping, opened);
+    const fileStore = new LazyFileStore(settings.files ?? defaultFilesRoot(settings), log);
+    opened.push(fileStore);
+    const stores = { ...(await openStores(settings, log, stopping, opened)), fileStore };
     const { clusterId, isMirrored, metadata, wal } = settings;
     const existing = { ...stores, clusterId, isMirrored };
     const deps = { clock: systemClock, random: systemRandom, log, stopping };

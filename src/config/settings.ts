@@ -83,6 +83,8 @@ export interface Settings {
   readonly metadata: MetadataSettings;
   readonly storage: StorageSettings;
   readonly wal: WalSettings;
+  /** `--files`: the root of exported files. @default see `defaultFilesRoot` */
+  readonly files?: StorageSettings | undefined;
 
   /**
    * Start even if a previous incarnation's WAL or the newest data objects are partly or entirely missing. Acknowledged records that

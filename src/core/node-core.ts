@@ -15,6 +15,9 @@
 import type { Engine } from "../engine/engine.ts";
 import type { BlockCache } from "../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../engine/recovery/self-recovery.ts";
+import { Exporter } from "../export/exporter.ts";
+import { Files } from "../export/files.ts";
+import { openLocalBuilder } from "../files/file-builder.ts";
 import { Groups } from "../groups/groups.ts";
 import type { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { type RetryPolicy, retry } from "../lib/async/retry.ts";
@@ -38,6 +41,7 @@ import type { Router } from "../ownership/router.ts";
 import { Transfers } from "../ownership/transfers.ts";
 import { ViewRouter } from "../ownership/view-router.ts";
 import { Payloads } from "../payloads/payloads.ts";
+import { MemoryObjectStore } from "../storage/memory-object-store.ts";
 import type { OwnershipGate } from "../streams/ownership-gate.ts";
 import { CommittedReads } from "../streams/service/committed-reads.ts";
 import { Streams } from "../streams/service/streams.ts";
@@ -73,6 +77,8 @@ export class NodeCore {
   readonly streams: Streams;
   readonly topics: Topics;
   readonly payloads: Payloads;
+  readonly files: Files;
+  readonly exporter: Exporter;
   readonly groups: Groups;
   readonly subscriptions: Subscriptions;
   readonly committed: CommittedReads;
@@ -203,6 +209,10 @@ export class NodeCore {
       secret: context.secret,
     });
     this.payloads = new Payloads({ ...context, clusterId: settings.clusterId, endpoint: settings.payloadEndpoint ?? null });
+    const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
+    const { clusterId, fileBytes } = settings;
+    this.files = new Files({ ...shared, store });
+    this.exporter = new Exporter({ ...shared, clusterId, fileBytes, engine, store, openBuilder, router, isOwn, onFatal });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,
@@ -213,6 +223,7 @@ export class NodeCore {
       this.balancer.loop,
       this.topics.worker.loop,
       this.subscriptions.loop,
+      this.exporter.loop,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
     this.#start = new NodeStartup(context, (name) => this.#own.add(formatRegistration(name)));

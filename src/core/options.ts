@@ -3,6 +3,8 @@
 import type { Backends } from "../backends/open.ts";
 import type { CompactionSettings } from "../engine/compaction/settings.ts";
 import type { EngineSettings } from "../engine/engine.ts";
+import type { FileStore } from "../export/file-service.ts";
+import type { OpenFileBuilder } from "../files/file-builder.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
@@ -41,6 +43,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly compaction?: CompactionSettings;
   /** Bytes uploaded at a time when recovering a peer's WAL, or a previous incarnation's long WAL. @default RECOVERY_BATCH_BYTES */
   readonly recoveryBatchBytes?: number;
+  /** The size at which an exported file ends. @default FILE_BYTES_TARGET */
+  readonly fileBytes?: number;
 }
 
 export interface NodeDeps extends Backends {
@@ -52,6 +56,10 @@ export interface NodeDeps extends Backends {
   readonly streamStats?: StreamStats;
   /** Reaches the owners of topic segments. @default no other node can be reached */
   readonly peers?: PeerTransport;
+  /** Where exported files go. @default into memory */
+  readonly fileStore?: FileStore;
+  /** Encodes them. @default on this thread */
+  readonly openBuilder?: OpenFileBuilder;
   /** Delivers the webhooks of subscriptions. @default every URL is rejected */
   readonly webhooks?: WebhookTransport;
   /** Returns the cluster secret, or null until it is loaded. @default it is never loaded */

@@ -2,10 +2,6 @@
 import { MIB } from "../lib/limits.ts";
 import type { FileRecord } from "./columns.ts";
 
-/** Each is also the extension of its files. */
-export const FILE_FORMATS = ["parquet", "jsonl"] as const;
-export type FileFormat = (typeof FILE_FORMATS)[number];
-
 /** A file ends once it has this size. */
 export const FILE_BYTES_TARGET = 128 * MIB;
 

@@ -1,4 +1,5 @@
-import type { CreateEncoder, FileFormat } from "./encoder.ts";
+import type { FileFormat } from "../metadata/commands/file-commands.ts";
+import type { CreateEncoder } from "./encoder.ts";
 import { JsonLinesEncoder } from "./json-lines-encoder.ts";
 
 /** Loads the Parquet library on first use, so that a process that writes no files does not pay for it. */

@@ -1,6 +1,6 @@
 /** The paths of exported files below their root: `<stream>/date=<UTC day>/<source>-<first offset>.<format>`. */
 import { utf8Encoder } from "../lib/bytes.ts";
-import type { FileFormat } from "./encoder.ts";
+import type { FileFormat } from "../metadata/commands/file-commands.ts";
 
 const DAY_MS = 86_400_000;
 const OFFSET_DIGITS = 20;

@@ -4,8 +4,8 @@ import { GROUPS_IN_MEMORY_MAX } from "../lib/limits.ts";
 import type { Command } from "../metadata/commands/command.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import { streamIdsOf } from "../metadata/state/changed-streams.ts";
+import { sourceName } from "../topics/live-entry.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
-import { sourceName } from "./units.ts";
 
 /** The commands after which a group's stream is no longer, or will soon no longer be, served here. */
 const ENDS_COORDINATOR: ReadonlySet<Command["type"]> = new Set(["start_transfer", "release_stream", "delete_stream"]);

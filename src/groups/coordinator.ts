@@ -9,11 +9,12 @@ import { PicoError, unavailable } from "../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../lib/limits.ts";
 import type { View } from "../metadata/state/view.ts";
 import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
+import { liveEntry } from "../topics/live-entry.ts";
 import type { AssignedUnit, Assignment, HeldUnits, JoinRequest, MemberClaim, UnitCommit } from "./group-service.ts";
 import { heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
 import { GROUP_RECORD_VERSION, type GroupRecord, type StoredMembership } from "./record-format.ts";
-import { liveEntry, unitName, unitsOf } from "./units.ts";
+import { unitName, unitsOf } from "./units.ts";
 
 /** A coordinator without members leaves memory after this long without a request. */
 const IDLE_MS = 60_000;

@@ -1,9 +1,10 @@
 /** Describes a group for operators: its members, and how far it has come in each unit. */
 import type { View } from "../metadata/state/view.ts";
+import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { GroupDescription, UnitDescription } from "./group-service.ts";
 import { heldBy } from "./membership.ts";
-import { liveEntry, sourceName, unitName, unitsOf } from "./units.ts";
+import { unitName, unitsOf } from "./units.ts";
 
 /** Returns the durable tails of those of the streams whose owners respond, by stream id. */
 export type FindTails = (streamIds: readonly number[]) => Promise<ReadonlyMap<number, number>>;

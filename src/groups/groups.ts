@@ -7,6 +7,7 @@ import { requireUpgradedNodes } from "../metadata/log/upgraded-nodes.ts";
 import type { ListenerKind } from "../ownership/router.ts";
 import { STATE_STREAM } from "../streams/state-log.ts";
 import type { StreamService } from "../streams/stream-service.ts";
+import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { CoordinatorTable, type CoordinatorTableDeps } from "./coordinator-table.ts";
@@ -25,7 +26,7 @@ import {
 } from "./group-service.ts";
 import { unknownMember } from "./membership.ts";
 import { resolveCommits } from "./offsets.ts";
-import { findUnit, liveEntry, sourceName, unitName } from "./units.ts";
+import { findUnit, unitName } from "./units.ts";
 
 export interface GroupsDeps extends CoordinatorTableDeps {
   readonly random: Random;

@@ -2,9 +2,10 @@
 import { PicoError } from "../lib/errors.ts";
 import { GROUP_METADATA_BYTES_MAX, GROUP_OFFSETS_MAX } from "../lib/limits.ts";
 import type { View } from "../metadata/state/view.ts";
+import { liveEntry } from "../topics/live-entry.ts";
 import type { CommittedOffset, UnitCommit } from "./group-service.ts";
 import type { StoredOffset } from "./record-format.ts";
-import { findUnit, liveEntry } from "./units.ts";
+import { findUnit } from "./units.ts";
 
 export class GroupOffsets {
   readonly #byStreamId = new Map<number, CommittedOffset>();

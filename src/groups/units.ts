@@ -17,18 +17,6 @@ export interface Unit {
   readonly blockedBy: readonly StreamEntry[];
 }
 
-/** Returns null if the stream or its topic is deleted. */
-export function liveEntry(view: View, streamId: number): StreamEntry | null {
-  const entry = view.streamById(streamId);
-  if (entry === null || entry.isDeleted) return null;
-  return isSegment(entry) && topicOf(view, entry).status === "deleting" ? null : entry;
-}
-
-/** The name under which members subscribe to the unit. */
-export function sourceName(view: View, entry: StreamEntry): string {
-  return isSegment(entry) ? topicOf(view, entry).name : entry.name;
-}
-
 export function unitName(view: View, entry: StreamEntry): string {
   if (!isSegment(entry)) return entry.name;
   const topic = topicOf(view, entry);

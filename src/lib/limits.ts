@@ -59,6 +59,10 @@ export const GROUP_SESSION_MS_MAX = 300_000;
 /** Groups per node that have members, or had a request in the last minute. */
 export const GROUPS_IN_MEMORY_MAX = 100_000;
 
+export const FILES_INTERVAL_MS_MIN = 1000;
+/** A file ends at midnight anyway. */
+export const FILES_INTERVAL_MS_MAX = 86_400_000;
+
 export const SUBSCRIPTION_ID_BYTES_MAX = 255;
 export const SUBSCRIPTION_LEASE_MS_MIN = 1000;
 export const SUBSCRIPTION_LEASE_MS_DEFAULT = 30_000;

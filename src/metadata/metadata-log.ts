@@ -81,6 +81,7 @@ const FEATURES: Partial<Readonly<Record<StoredType, string>>> = {
   create_topic: "topics",
   grow_topic: "topics",
   note_payloads: "payloads",
+  set_files: "files",
 };
 
 export class MetadataLog implements Metadata {

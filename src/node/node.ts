@@ -30,6 +30,7 @@ import { assertLimitsAgree } from "../core/limit-checks.ts";
 import { END_NOTICE_MS } from "../core/limits.ts";
 import { NodeCore } from "../core/node-core.ts";
 import type { NodeCoreSettings, NodeDeps } from "../core/options.ts";
+import { BuilderThread } from "../files/builder-thread.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import { systemRandom } from "../lib/random.ts";
@@ -91,6 +92,7 @@ class Node implements RunningNode {
   readonly #log: Logger;
   readonly #metrics: MetricsCollector;
   readonly #work = new WorkQueue(systemClock);
+  readonly #builders = new BuilderThread(systemClock);
   readonly #stopping = new AbortController();
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
   #bound: { pico: string | null; durableStreams: string | null; admin: string | null } = { pico: null, durableStreams: null, admin: null };
@@ -135,7 +137,7 @@ class Node implements RunningNode {
     this.#startAdmin();
     this.#backends = await openBackends(settings, this.#log, this.#stopping.signal);
     this.#assertNotStopping();
-    const runtime = { clock: systemClock, random: systemRandom, log: this.#log };
+    const runtime = { clock: systemClock, random: systemRandom, log: this.#log, openBuilder: this.#builders.open };
     const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings), streamStats: this.#metrics.streams };
     const { metadata } = await retryWhileIdTaken(
       this.#log,
@@ -227,6 +229,7 @@ class Node implements RunningNode {
       service: core.streams,
       topics: core.topics,
       payloads: core.payloads,
+      files: core.files,
       groups: core.groups,
       subscriptions: core.subscriptions,
       committed: core.committed,
@@ -335,6 +338,7 @@ class Node implements RunningNode {
     this.#metrics.stop();
     if (this.#core !== null && this.#core.phase !== "stopped") this.#core.abandon();
     await Promise.all([...this.#listeners, ...(this.#admin === null ? [] : [this.#admin])].map((listener) => listener.stop(0)));
+    this.#builders.stop();
     await this.#backends?.close().catch((error) => this.#log.warn("a store did not close cleanly", { error }));
     this.#backends = null;
   }

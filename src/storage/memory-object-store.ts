@@ -5,7 +5,7 @@ import type { Clock } from "../lib/clock.ts";
 import { SortedMap } from "../lib/collections/sorted-map.ts";
 import { PicoError } from "../lib/errors.ts";
 import { verifiedChunks } from "./chunks.ts";
-import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "./object-key.ts";
+import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange, type KeyRule } from "./object-key.ts";
 import type { DeleteOutcome, Digest, ListedObject, ListPage, ObjectStore, StoredDigest } from "./object-store.ts";
 
 interface StoredObject {
@@ -19,13 +19,16 @@ export class MemoryObjectStore implements ObjectStore {
   readonly #objects = new SortedMap<string, StoredObject>(undefined, compareKeys);
   #isClosed = false;
 
-  constructor(clock: Clock) {
+  constructor(
+    clock: Clock,
+    private readonly keyRule: KeyRule = "object",
+  ) {
     this.#clock = clock;
   }
 
   async create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
     this.#checkOpen("create");
-    checkObjectKey("create", key);
+    checkObjectKey("create", key, this.keyRule);
     if (this.#objects.has(key)) return "exists";
     this.#objects.set(key, { bytes: Uint8Array.from(bytes), modifiedMs: this.#clock.nowMs() });
     return "created";
@@ -33,13 +36,13 @@ export class MemoryObjectStore implements ObjectStore {
 
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
     this.#checkOpen("create");
-    checkObjectKey("create", key);
+    checkObjectKey("create", key, this.keyRule);
     return this.create(key, concatBytes(await Array.fromAsync(verifiedChunks(chunks, digest))));
   }
 
   async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
     this.#checkOpen("read");
-    checkObjectKey("read", key);
+    checkObjectKey("read", key, this.keyRule);
     const stored = this.#objects.get(key);
     if (stored === undefined) return null;
     const { start, end } = clipRange(range, stored.bytes.length);
@@ -48,7 +51,7 @@ export class MemoryObjectStore implements ObjectStore {
 
   async size(key: string): Promise<number | null> {
     this.#checkOpen("size");
-    checkObjectKey("size", key);
+    checkObjectKey("size", key, this.keyRule);
     return this.#objects.get(key)?.bytes.length ?? null;
   }
 

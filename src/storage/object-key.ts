@@ -19,9 +19,12 @@ export function isObjectKey(key: string): boolean {
   return key.length <= OBJECT_KEY_BYTES_MAX && key.split("/").every(isKeySegment);
 }
 
+/** The keys of exported files may also contain `=` and `~`. A store with that rule cannot list or delete them. */
+export type KeyRule = "object" | "file";
+
 /** Throws `storage_failed` if `key` is invalid. */
-export function checkObjectKey(operation: string, key: string): void {
-  if (isObjectKey(key)) return;
+export function checkObjectKey(operation: string, key: string, rule: KeyRule = "object"): void {
+  if (isObjectKey(rule === "file" ? key.replace(/[=~]/g, "_") : key)) return;
   throw new PicoError(
     "storage_failed",
     `${operation} rejected: ${JSON.stringify(key)} is not an object key (segments of A-Z a-z 0-9 . _ - separated by /, at most ${OBJECT_KEY_BYTES_MAX} bytes)`,

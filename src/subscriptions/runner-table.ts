@@ -2,7 +2,7 @@
  * The subscriptions that run on this node. A subscription must run even if no request names it, so a loop loads those whose streams
  * this node owns, and acquires the unowned ones. The table passes each runner the appends and commands that concern it.
  */
-import { liveEntry, sourceName } from "../groups/units.ts";
+
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { mapConcurrently } from "../lib/async/map-concurrently.ts";
 import { isPicoError, unavailable } from "../lib/errors.ts";
@@ -12,6 +12,7 @@ import type { Metadata } from "../metadata/log/metadata.ts";
 import { streamIdsOf, streamsCreatedBy } from "../metadata/state/changed-streams.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
 import type { TailChanges } from "../streams/service/tail-feed.ts";
+import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import { Runner, type RunnerDeps } from "./runner.ts";
 import { RunnerIndex } from "./runner-index.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "./subscription-service.ts";

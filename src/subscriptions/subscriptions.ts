@@ -1,5 +1,5 @@
 /** Implements `SubscriptionService` for one node. */
-import { liveEntry } from "../groups/units.ts";
+
 import type { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { settlesWithin } from "../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../lib/errors.ts";
@@ -8,6 +8,7 @@ import { refreshView, requireCurrentView } from "../metadata/log/refresh-view.ts
 import { requireUpgradedNodes } from "../metadata/log/upgraded-nodes.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import { encodeStateRecord, STATE_STREAM } from "../streams/state-log.ts";
+import { liveEntry } from "../topics/live-entry.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { SubscriptionKeys } from "./keys.ts";
 import { Notifier } from "./notifier.ts";

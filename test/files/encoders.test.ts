@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { parquetMetadata, parquetReadObjects } from "hyparquet";
 import { COLUMNS, type FileRecord, fitsValueType, valueTypeOf } from "../../src/files/columns.ts";
-import { FILE_FORMATS, type FileFormat } from "../../src/files/encoder.ts";
 import { loadEncoder } from "../../src/files/load-encoder.ts";
 import { concatBytes, utf8Decoder, utf8Encoder } from "../../src/lib/bytes.ts";
 import { MIB } from "../../src/lib/limits.ts";
+import { FILE_FORMATS, type FileFormat } from "../../src/metadata/commands/file-commands.ts";
 import { JSON_BODIES, NOT_JSON_BODIES } from "../support/awkward-records.ts";
 
 const TIME = "2030-01-31T09:00:00.123Z";

@@ -54,6 +54,7 @@ export function testContext(
   return {
     service,
     topics: NO_TOPICS,
+    files: { status: async () => null } as unknown as ProtocolContext["files"],
     subscriptions: { isNameTaken: () => false } as unknown as ProtocolContext["subscriptions"],
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,

@@ -103,6 +103,7 @@ function coreStats(core: NodeCore): CoreStats {
     watchedCount: streams.watchedCount,
     retention: streams.retentionStats,
     topics: topicCounts(metadata.view.topics),
+    files: core.exporter.stats,
     subscriptions: core.subscriptions.stats,
     payloads: core.payloads.stats,
     payloadSweeps: sweeper.stats,

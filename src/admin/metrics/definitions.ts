@@ -229,6 +229,19 @@ const PAYLOADS: readonly MetricDefinition[] = [
   ),
 ];
 
+const FILES: readonly MetricDefinition[] = [
+  coreCounter("pico_exported_files_total", "Files that this node exported", ({ files }) => files.fileCount),
+  coreCounter("pico_exported_file_bytes_total", "Bytes in the files that this node exported", ({ files }) => files.fileBytes),
+  coreCounter("pico_export_failures_total", "Failed attempts to export a file", ({ files }) => files.failureCount),
+  coreGauge("pico_failing_exports", "Streams on this node whose last export failed", ({ files }) => files.failingCount),
+  coreGauge("pico_export_lag_records", "Records on this node that are not in a file yet", ({ files }) => files.lagRecords),
+  coreGauge(
+    "pico_export_lag_seconds",
+    "Age of the oldest record on this node that is not in a file yet",
+    ({ files }) => files.lagMs / 1000,
+  ),
+];
+
 const BALANCING: readonly MetricDefinition[] = [
   coreGauge(
     "pico_traffic_records_per_second",
@@ -445,6 +458,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...TOPICS,
   ...GROUPS,
   ...SUBSCRIPTIONS,
+  ...FILES,
   ...PAYLOADS,
   ...BALANCING,
   ...WAL,

@@ -4,6 +4,7 @@ import type { CompactionStats } from "../../engine/compaction/compactor.ts";
 import type { EngineStats } from "../../engine/engine.ts";
 import type { GcStats } from "../../engine/gc/collector.ts";
 import type { ScrubRun } from "../../engine/scrub/report.ts";
+import type { ExportStats } from "../../export/exporter.ts";
 import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts";
@@ -49,6 +50,7 @@ export interface CoreStats {
   readonly retention: RetentionStats;
   readonly topics: TopicCounts;
   readonly subscriptions: SubscriptionStats;
+  readonly files: ExportStats;
   readonly payloads: PayloadStats;
   readonly payloadSweeps: SweepStats;
   readonly reshapes: Readonly<ReshapeStats>;

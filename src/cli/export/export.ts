@@ -1,9 +1,10 @@
 /** `pico export`: writes a range of a stream or topic as Parquet or JSON Lines files. */
 import { join, resolve } from "node:path";
-import { FILE_BYTES_TARGET, FILE_FORMATS } from "../../files/encoder.ts";
+import { FILE_BYTES_TARGET } from "../../files/encoder.ts";
 import { loadEncoder } from "../../files/load-encoder.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { FILE_FORMATS } from "../../metadata/commands/file-commands.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
 import { openPicoTopic, openStream } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";

@@ -62,6 +62,12 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
   ...flagGroup("Storage:", [
     ...BACKEND_FLAGS,
     defineFlag(
+      "--files",
+      "URI",
+      "root of exported files, shared by all nodes: a directory or s3://BUCKET/PREFIX",
+      "DATA-DIR/files, or files/ in --storage",
+    ),
+    defineFlag(
       "--mirror",
       "MODE",
       "copy the command log to --storage, for pico restore: auto, on or off",

@@ -119,6 +119,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     failoverTimeoutMs:
       values.number("--failover-timeout-ms", FAILOVER_TIMEOUT_MS_MIN, FAILOVER_TIMEOUT_MS_MAX) ?? FAILOVER_TIMEOUT_MS_DEFAULT,
     ...locations,
+    files: readFilesRoot(values, workingDirectory),
     isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
     isRetentionPaused: values.isOn("--pause-retention"),
@@ -251,6 +252,16 @@ function readBuckets(values: FlagValues, dataDirectory: string, workingDirectory
   const wal = readWal(values, given, toAbsolute);
   assertDirectoriesDisjoint(storage, wal);
   return { storage, wal };
+}
+
+function readFilesRoot(values: FlagValues, workingDirectory: string): Settings["files"] {
+  const given = values.text("--files");
+  if (given === null) return undefined;
+  if (given.text === "") throw invalidFlagValue(given, "is not a directory or a URI such as s3://BUCKET/PREFIX");
+  const toAbsolute = (path: string) => resolve(workingDirectory, path);
+  const directory = given.text.replace(/^file:\/\//, "");
+  if (!directory.includes("://")) return { kind: "file", id: STORAGE_ID_DEFAULT, directory: toAbsolute(directory) };
+  return storageFromUri(parseBucketUri(given.text, given.origin), toAbsolute, given.origin);
 }
 
 function readWal(values: FlagValues, storage: GivenBucket, toAbsolute: (path: string) => string): WalSettings {

@@ -1,5 +1,5 @@
 /**
- * Computes which of a stream's records must be retained: those from its own trim point on, and those that its direct and
+ * Computes which of a stream's records must be retained: those from its own trim point or export watermark on, and those that its direct and
  * indirect forks still read. Uploads and compaction drop the rest.
  *
  * Invariant: a record that is not needed now never will be. Trim points never decrease, a new fork inherits its source's
@@ -7,6 +7,7 @@
  */
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { firstNeededOffset } from "../../metadata/state/file-export.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { OffsetRange } from "./writer.ts";
 
@@ -18,7 +19,7 @@ export function retainedRangeOf(view: Pick<View, "streamById" | "forksOf">, stre
   const stream = view.streamById(streamId);
   if (stream === null) return null;
   if (stream.startOffset === 0 && !stream.isDeleted) return ALL;
-  let start = stream.isDeleted ? OFFSET_MAX : stream.startOffset;
+  let start = stream.isDeleted ? OFFSET_MAX : firstNeededOffset(stream);
   let end = stream.isDeleted ? 0 : OFFSET_MAX;
   /** Streams still to visit, each with the offset below which it reads the original stream. */
   const open: { readonly reader: StreamEntry; readonly end: number }[] = [{ reader: stream, end: OFFSET_MAX }];
@@ -29,8 +30,8 @@ export function retainedRangeOf(view: Pick<View, "streamById" | "forksOf">, stre
     for (const fork of view.forksOf(source.reader.streamId)) {
       const below = Math.min(source.end, fork.fork?.offset ?? 0);
       if (below === 0) continue;
-      if (!fork.isDeleted && fork.startOffset < below) {
-        start = Math.min(start, fork.startOffset);
+      if (!fork.isDeleted && firstNeededOffset(fork) < below) {
+        start = Math.min(start, firstNeededOffset(fork));
         end = Math.max(end, below);
       }
       if (fork.forkCount > 0) open.push({ reader: fork, end: below });

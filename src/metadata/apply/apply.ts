@@ -17,6 +17,7 @@ import { rejected } from "../commands/outcome.ts";
 import type { MetadataState } from "../state/state.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import type { ApplyContext } from "./context.ts";
+import { applyFailFile, applyFinishFile, applyFlushFiles, applyPlanFile, applySetFiles } from "./files.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyCompact, applyDestroy, applyPrepare, applyRemove } from "./object.ts";
 import { applyAcquire, applyFinishTransfer, applyHandOver, applyRelease, applyStartTransfer } from "./ownership.ts";
@@ -138,6 +139,16 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
       return applyMarkPayloadsSwept(context, command);
     case "forget_payloads":
       return applyForgetPayloads(context, command);
+    case "set_files":
+      return applySetFiles(context, command);
+    case "flush_files":
+      return applyFlushFiles(context, command);
+    case "plan_file":
+      return applyPlanFile(context, command);
+    case "finish_file":
+      return applyFinishFile(context, command);
+    case "fail_file":
+      return applyFailFile(context, command);
     case "prepare_objects":
       return applyPrepare(context, command);
     case "commit":

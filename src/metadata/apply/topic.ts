@@ -4,7 +4,7 @@
  * Invariants:
  * - A name belongs to a stream or to a topic, never to both.
  * - A topic exists for as long as any of its segments does.
- * - A sealed segment is removed only after its parents, and only when it has no records left, unless the topic is being deleted.
+ * - A sealed segment is removed only after its parents, and only when it has no records left to read or export, unless the topic is being deleted.
  */
 import { assert } from "../../lib/assert.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
@@ -14,6 +14,7 @@ import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { changeRetention, withRetention } from "../commands/retention.ts";
 import type { Placement } from "../commands/topic-commands.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
+import { firstNeededOffset, newFileExport } from "../state/file-export.ts";
 import { type SegmentDetails, segmentName, type TopicEntry } from "../state/topic-entries.ts";
 import { isSegment } from "../state/topic-table.ts";
 import type { View } from "../state/view.ts";
@@ -126,7 +127,7 @@ export function applyRemoveSegment(context: ApplyContext, command: CommandOf<"re
 export function isRemovable(view: View, entry: SegmentEntry): boolean {
   const { topicId, seal, parents } = entry.segment;
   if (topicOf(view, entry).status === "deleting") return true;
-  if (seal === null || entry.startOffset < seal.finalOffset) return false;
+  if (seal === null || firstNeededOffset(entry) < seal.finalOffset) return false;
   return parents.every((segmentId) => view.topics.segment(topicId, segmentId) === null);
 }
 
@@ -146,6 +147,7 @@ export function newDetails(topicId: number, segmentId: number, { lo, hi }: HashR
 }
 
 export function addSegment(context: ApplyContext, topic: TopicEntry, { streamId, owner }: Placement, segment: SegmentDetails): void {
+  const { format = null, intervalMs } = context.state.streamById(topic.active[0] ?? 0)?.files ?? {};
   context.state.putStream({
     streamId,
     name: segmentName(topic, segment.segmentId),
@@ -161,6 +163,7 @@ export function addSegment(context: ApplyContext, topic: TopicEntry, { streamId,
     isDeleted: false,
     transfer: null,
     segment,
+    ...(intervalMs === undefined ? {} : { files: newFileExport(format, intervalMs) }),
   });
 }
 

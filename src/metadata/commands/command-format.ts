@@ -46,6 +46,7 @@ import {
   writeText,
   writeWalLocation,
 } from "./field-format.ts";
+import { readFileFields, writeFileFields } from "./file-command-format.ts";
 import type { CommandOf } from "./outcome.ts";
 import { readPayloadFields, writePayloadFields } from "./payload-commands.ts";
 import { readTopicFields, writeTopicFields } from "./topic-command-format.ts";
@@ -77,6 +78,11 @@ const VERSIONS: Partial<Readonly<Record<StoredType, number>>> = {
   close_payloads: 5,
   mark_payloads_swept: 5,
   forget_payloads: 5,
+  set_files: 5,
+  flush_files: 5,
+  plan_file: 5,
+  finish_file: 5,
+  fail_file: 5,
 };
 
 const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
@@ -118,6 +124,11 @@ const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
   close_payloads: 81,
   mark_payloads_swept: 82,
   forget_payloads: 83,
+  set_files: 96,
+  flush_files: 97,
+  plan_file: 98,
+  finish_file: 99,
+  fail_file: 100,
 };
 const TYPES = invert(TYPE_NUMBERS);
 
@@ -289,6 +300,13 @@ function writeFields(writer: ByteWriter, command: Command): void {
     case "forget_payloads":
       writePayloadFields(writer, command);
       return;
+    case "set_files":
+    case "flush_files":
+    case "plan_file":
+    case "finish_file":
+    case "fail_file":
+      writeFileFields(writer, command);
+      return;
     default:
       writeTopicFields(writer, command);
   }
@@ -372,6 +390,12 @@ function readFields(reader: ByteReader, type: StoredType): Command {
     case "mark_payloads_swept":
     case "forget_payloads":
       return readPayloadFields(reader, type);
+    case "set_files":
+    case "flush_files":
+    case "plan_file":
+    case "finish_file":
+    case "fail_file":
+      return readFileFields(reader, type);
     default:
       return readTopicFields(reader, type);
   }

@@ -8,6 +8,7 @@
  */
 
 import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { FileCommand } from "./file-commands.ts";
 import type { PayloadCommand } from "./payload-commands.ts";
 import type { Retention, RetentionChange } from "./retention.ts";
 import type { TopicCommand } from "./topic-commands.ts";
@@ -132,6 +133,7 @@ export type Command =
   | { readonly type: "finish_transfer"; readonly streamId: number }
   | TopicCommand
   | PayloadCommand
+  | FileCommand
   // Objects.
   | {
       readonly type: "prepare_objects";

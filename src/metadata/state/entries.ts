@@ -4,6 +4,7 @@
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Addresses, ForkOrigin, ObjectSummary, Outcome, StreamSettings, WalLocation } from "../commands/command.ts";
+import type { FileExport } from "./file-export.ts";
 import type { SegmentDetails } from "./topic-entries.ts";
 
 export interface StreamEntry {
@@ -30,6 +31,8 @@ export interface StreamEntry {
   readonly transfer: { readonly toNodeId: number; readonly deadlineMs: number } | null;
   /** Absent unless the stream is a segment of a topic. */
   readonly segment?: SegmentDetails;
+  /** Absent unless the export as files has ever been configured. */
+  readonly files?: FileExport;
 }
 
 export interface SegmentEntry extends StreamEntry {

@@ -1,5 +1,5 @@
 /**
- * Collects the streams that need fewer records after a log row: those that the row deletes, expires or trims, and ancestors
+ * Collects the streams that need fewer records after a log row: those that the row deletes, expires, trims or exports, and ancestors
  * whose records only they still needed. Compaction learns about dead bytes from here, because a removed fork no longer
  * identifies its source.
  *
@@ -7,6 +7,7 @@
  * until it reaches one that still needs the records itself.
  */
 import type { StreamEntry } from "./entries.ts";
+import { firstNeededOffset } from "./file-export.ts";
 
 export class ShrunkStreams {
   readonly #ids = new Set<number>();
@@ -26,12 +27,12 @@ export class ShrunkStreams {
     // A deleted stream retains records only for its forks, so it was already recorded when they shrank or were removed.
     if (before.isDeleted) return;
     const isDropped = after === null || after.isDeleted;
-    if (!isDropped && after.startOffset === before.startOffset) return;
+    if (!isDropped && firstNeededOffset(after) === firstNeededOffset(before)) return;
     this.#ids.add(before.streamId);
     for (let reader = before; reader.fork !== null; ) {
       const source = streamById(reader.fork.sourceId);
       // A source with an equal or lower trim point still needs these records itself, including those it inherits.
-      if (source === null || (!source.isDeleted && source.startOffset <= before.startOffset)) return;
+      if (source === null || (!source.isDeleted && firstNeededOffset(source) <= firstNeededOffset(before))) return;
       this.#ids.add(source.streamId);
       reader = source;
     }

@@ -49,6 +49,7 @@ import {
 } from "../commands/field-format.ts";
 import { withRetention } from "../commands/retention.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
+import { readFileExport, writeFileExport } from "./file-export.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
 import type { TopicEntry } from "./topic-entries.ts";
 import { readSegmentDetails, readTopicEntry, writeSegmentDetails, writeTopicEntry } from "./topic-format.ts";
@@ -58,7 +59,7 @@ const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = {
   counters: 2,
   node: 1,
   registration: 1,
-  stream: 3,
+  stream: 4,
   object: 1,
   topic: 1,
   payloads: 1,
@@ -146,6 +147,7 @@ export function encodeRowValue(row: StateRow): Uint8Array {
 function lowestVersionOf(row: StateRow): number {
   if (row.kind === "counters") return row.entry.gcHeldUntilMs === null ? 1 : 2;
   if (row.kind !== "stream") return 1;
+  if (row.entry.files !== undefined) return 4;
   if (row.entry.segment !== undefined) return 3;
   return row.entry.settings.retention === undefined ? 1 : 2;
 }
@@ -282,7 +284,11 @@ function writeStreamEntry(writer: ByteWriter, entry: StreamEntry): void {
     target.varint(transfer.deadlineMs);
   });
   const { retention = null } = entry.settings;
-  if (entry.segment !== undefined) {
+  if (entry.files !== undefined) {
+    writeOptional(writer, retention, writeRetention);
+    writeOptional(writer, entry.segment ?? null, writeSegmentDetails);
+    writeFileExport(writer, entry.files);
+  } else if (entry.segment !== undefined) {
     writeOptional(writer, retention, writeRetention);
     writeSegmentDetails(writer, entry.segment);
   } else if (retention !== null) writeRetention(writer, retention);
@@ -307,7 +313,9 @@ function readStreamEntry(reader: ByteReader, streamId: number, version: number):
   if (version === 1) return entry;
   if (version === 2) return { ...entry, settings: withRetention(entry.settings, readRetention(reader)) };
   const settings = withRetention(entry.settings, readOptional(reader, readRetention) ?? undefined);
-  return { ...entry, settings, segment: readSegmentDetails(reader) };
+  if (version === 3) return { ...entry, settings, segment: readSegmentDetails(reader) };
+  const segment = readOptional(reader, readSegmentDetails);
+  return { ...entry, settings, ...(segment === null ? {} : { segment }), files: readFileExport(reader) };
 }
 
 function writeObjectEntry(writer: ByteWriter, entry: ObjectEntry): void {

@@ -152,6 +152,10 @@ export class MetadataState implements View {
     }
   }
 
+  streamIdsWithFiles(): ReadonlySet<number> {
+    return this.#streamCounts.withFiles;
+  }
+
   streamIdsWithRetention(): Iterable<number> {
     return this.#streamCounts.withRetention();
   }

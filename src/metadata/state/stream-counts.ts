@@ -1,6 +1,6 @@
 /**
  * Incrementally maintained aggregates over all streams, so that admin queries stay cheap however many streams there are: the
- * number of streams per stored owner, the streams being transferred, those with retention, and the forks of each source.
+ * number of streams per stored owner, the streams being transferred, those with retention or files, and the forks of each source.
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamEntry } from "./entries.ts";
@@ -10,6 +10,7 @@ export class StreamCounts {
   readonly #owned = new Map<RegistrationName, number>();
   readonly #transferring = new Set<number>();
   readonly #withRetention = new Set<number>();
+  readonly #withFiles = new Set<number>();
   readonly #forks = new Map<number, Set<number>>();
 
   /** Records a change. `before` is null for a new stream, and `after` is null for a removed one. */
@@ -23,6 +24,8 @@ export class StreamCounts {
     else if (before !== null && before.transfer !== null) this.#transferring.delete(before.streamId);
     if (after?.settings.retention !== undefined && !after.isDeleted) this.#withRetention.add(after.streamId);
     else if (before?.settings.retention !== undefined) this.#withRetention.delete(before.streamId);
+    if (after?.files?.format && !after.isDeleted) this.#withFiles.add(after.streamId);
+    else if (before?.files?.format) this.#withFiles.delete(before.streamId);
     if (before === null && after !== null && after.fork !== null) this.#addFork(after.fork.sourceId, after.streamId);
     if (after === null && before !== null && before.fork !== null) this.#removeFork(before.fork.sourceId, before.streamId);
   }
@@ -41,6 +44,10 @@ export class StreamCounts {
 
   withRetention(): Iterable<number> {
     return this.#withRetention;
+  }
+
+  get withFiles(): ReadonlySet<number> {
+    return this.#withFiles;
   }
 
   /** Returns the fork ids in the order in which the forks were created or loaded. */

@@ -1,5 +1,6 @@
 /** The settings and dependencies of a protocol listener. */
 
+import type { FileService } from "../../export/file-service.ts";
 import type { GroupService } from "../../groups/group-service.ts";
 import type { InvariantError } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -43,6 +44,7 @@ export interface ProtocolContext {
   readonly topics: TopicService;
   readonly payloads: PayloadService;
   readonly groups: GroupService;
+  readonly files: FileService;
   readonly subscriptions: SubscriptionService;
   /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;

@@ -23,6 +23,7 @@ const SHARED_HEADERS = [
   "expiresAt",
   "retentionMs",
   "retentionBytes",
+  "files",
   "segments",
   "closed",
   "producerId",

@@ -1,7 +1,11 @@
-/** `GET` and `PATCH /_streams/{name}`: the configuration as a JSON document. A stream's owner serves it, and any node a topic's. */
+/**
+ * `GET` and `PATCH /_streams/{name}`: the configuration as a JSON document. A stream's owner serves it, and any node a topic's.
+ * `POST ?flush` exports the stream's records as files now, on any node.
+ */
 import { PicoError } from "../../lib/errors.ts";
 import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
+import type { FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { Scaling } from "../../metadata/commands/topic-commands.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
@@ -13,15 +17,21 @@ import { CONFIG_PATH, isConfigPath } from "../pipeline/config-path.ts";
 import { RETENTION_LIMIT_DESCRIPTION } from "../wire/field-schemas.ts";
 import { quoteInput } from "../wire/quote-input.ts";
 import { parseStreamName } from "../wire/stream-name.ts";
+import { filesMembers, readFilesMember } from "./files.ts";
 import { invalidMember, isWholeNumber, parseObject } from "./json-object.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 const PATCH_EXAMPLE = '{"retentionMs": 3600000}';
-const NO_CHANGE: TopicChange = { retention: {}, scaling: {}, partitions: null };
+const NO_CHANGE: ConfigChange = { retention: {}, scaling: {}, partitions: null, files: {} };
+
+interface ConfigChange extends TopicChange {
+  readonly files: FilesChange;
+}
 
 /** Requests with other methods are rejected like those for any reserved name. */
-export function isConfigRequest({ rawPath, method }: Exchange): boolean {
-  return isConfigPath(rawPath) && (method === "GET" || method === "HEAD" || method === "PATCH");
+export function isConfigRequest({ rawPath, rawQuery, method }: Exchange): boolean {
+  const isFlush = method === "POST" && new URLSearchParams(rawQuery).has("flush");
+  return isConfigPath(rawPath) && (method === "GET" || method === "HEAD" || method === "PATCH" || isFlush);
 }
 
 /** The error for any other request under `/_streams`. */
@@ -44,41 +54,66 @@ export function serveStreamConfig(protocol: TopicProtocol, exchange: Exchange, n
       await service.head(name);
       throw new PicoError("bad_request", `${member} applies only to elastic topics, and ${name} is a plain stream`, { what: member });
     }
+    await changeFiles(protocol, name, change);
     if ((change.partitions ?? 1) > 1) return topicResponse(protocol, exchange, await topics.configure(name, change));
     const isChange = Object.keys(change.retention).length > 0;
     const settings = isChange ? await service.setRetention(name, change.retention) : (await service.head(name)).settings;
-    return configResponse(protocol, exchange, settings, 1, null);
+    return configResponse(protocol, exchange, { name, settings, partitions: 1, scaling: null });
   });
 }
 
 export async function serveTopicConfig(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
   if (exchange.method === "GET") exchange.operation = "head";
-  return topicResponse(protocol, exchange, await protocol.context.topics.configure(name, await readChange(protocol, exchange)));
+  const change = await readChange(protocol, exchange);
+  await changeFiles(protocol, name, change);
+  return topicResponse(protocol, exchange, await protocol.context.topics.configure(name, change));
 }
 
-function topicResponse(protocol: TopicProtocol, exchange: Exchange, { settings, scaling, active }: TopicEntry): Response {
-  return configResponse(protocol, exchange, settings, scaling === null ? active.length : null, scaling);
+export async function serveFlush(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+  const { files, stopping } = protocol.context;
+  exchange.operation = "other";
+  await files.flush(name, AbortSignal.any([exchange.request.signal, stopping]));
+  return jsonResponse(protocol, exchange, filesMembers(await files.status(name, protocol.listener)));
 }
 
-function configResponse(
+function topicResponse(protocol: TopicProtocol, exchange: Exchange, { name, settings, scaling, active }: TopicEntry): Promise<Response> {
+  return configResponse(protocol, exchange, { name, settings, partitions: scaling === null ? active.length : null, scaling });
+}
+
+interface Config {
+  readonly name: string;
+  readonly settings: StreamSettings;
+  readonly partitions: number | null;
+  readonly scaling: Scaling | null;
+}
+
+/** This comes first, so that a shorter retention in the same request removes no record before it is exported. */
+async function changeFiles({ context }: TopicProtocol, name: string, { files }: ConfigChange): Promise<void> {
+  if (Object.keys(files).length > 0) await context.files.configure(name, files);
+}
+
+async function configResponse(
   protocol: TopicProtocol,
   exchange: Exchange,
-  { retention }: StreamSettings,
-  partitions: number | null,
-  scaling: Scaling | null,
-): Response {
-  const document = {
+  { name, settings: { retention }, partitions, scaling }: Config,
+): Promise<Response> {
+  const { files } = protocol.context;
+  return jsonResponse(protocol, exchange, {
     kafkaTopic: null,
     partitions,
     retentionMs: retention?.ms ?? null,
     retentionBytes: retention?.bytes ?? null,
     ...scaling,
-  };
+    ...filesMembers(await files.status(name, protocol.listener)),
+  });
+}
+
+function jsonResponse(protocol: TopicProtocol, exchange: Exchange, document: object): Response {
   return protocol.respond(exchange, 200, JSON.stringify(document), { "content-type": "application/json", "cache-control": NO_STORE });
 }
 
 /** Throws `bad_request` unless every member is valid. */
-async function readChange({ context }: TopicProtocol, exchange: Exchange): Promise<TopicChange> {
+async function readChange({ context }: TopicProtocol, exchange: Exchange): Promise<ConfigChange> {
   if (exchange.method !== "PATCH") return NO_CHANGE;
   const body = await context.bodies.read(exchange);
   if (exchange.headers["if-match"] !== undefined || exchange.headers["if-none-match"] !== undefined) {
@@ -87,7 +122,9 @@ async function readChange({ context }: TopicProtocol, exchange: Exchange): Promi
   return Object.entries(parseObject(body, PATCH_EXAMPLE)).reduce((change, [member, value]) => withMember(change, member, value), NO_CHANGE);
 }
 
-function withMember(change: TopicChange, member: string, value: unknown): TopicChange {
+function withMember(change: ConfigChange, member: string, value: unknown): ConfigChange {
+  const files = readFilesMember(member, value);
+  if (files !== null) return { ...change, files: { ...change.files, ...files } };
   switch (member) {
     case "retentionMs":
       return { ...change, retention: { ...change.retention, ms: readLimit(member, value) } };
@@ -110,7 +147,7 @@ function withMember(change: TopicChange, member: string, value: unknown): TopicC
       if (value !== null) throw invalidMember(member, "null, because this server does not support the Kafka protocol", value);
       return change;
     default: {
-      const known = `retentionMs, retentionBytes and partitions can be changed, and for an elastic topic minSegments, maxSegments, ${Object.keys(DEFAULT_POLICY).join(", ")}`;
+      const known = `retentionMs, retentionBytes, files, filesIntervalMs and partitions can be changed, and for an elastic topic minSegments, maxSegments, ${Object.keys(DEFAULT_POLICY).join(", ")}`;
       throw new PicoError("bad_request", `unknown member ${quoteInput(member)}; ${known}`, { what: "body" });
     }
   }

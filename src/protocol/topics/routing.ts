@@ -16,7 +16,8 @@ import { PICO_HEADERS } from "../wire/header-names.ts";
 import { titleCase } from "../wire/schema-check.ts";
 import { parseStreamName } from "../wire/stream-name.ts";
 import { readSelector, type SegmentSelector } from "../wire/topic-headers.ts";
-import { configNameOf, isConfigRequest, serveStreamConfig, serveTopicConfig } from "./config.ts";
+import { configNameOf, isConfigRequest, serveFlush, serveStreamConfig, serveTopicConfig } from "./config.ts";
+import { createWithFiles } from "./files.ts";
 import { createTopic, deleteTopic, headOfTopic } from "./lifecycle.ts";
 import { isSystemRequest, serveSystemRequest } from "./system.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
@@ -32,7 +33,13 @@ export function routeRequest(protocol: TopicProtocol, exchange: Exchange): Maybe
   exchange.topicId = topic?.topicId ?? null;
   // A topic's owners do their own ownership checks.
   exchange.gate = null;
+  if (isConfig && exchange.method === "POST") return serveFlush(protocol, exchange, name);
   if (isConfig) return topic === null ? serveStreamConfig(protocol, exchange, name) : serveTopicConfig(protocol, exchange, name);
+  if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
+  return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));
+}
+
+function serveName(protocol: TopicProtocol, exchange: Exchange, name: string, topic: TopicEntry | null): MaybePromise<Response> {
   return topic === null ? protocol.serveStream(exchange, name) : serveTopic(protocol, exchange, topic);
 }
 

@@ -29,7 +29,7 @@ import { messageOf, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { verifiedChunks } from "../chunks.ts";
-import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "../object-key.ts";
+import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange, type KeyRule } from "../object-key.ts";
 import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../object-store.ts";
 import { DurableDirectories, directoryOf, durableMkdir, removeIfEmpty } from "./durable-mkdir.ts";
 import { errnoOf, fileError, isPathMissing, unknownFileOutcome } from "./errors.ts";
@@ -54,6 +54,8 @@ export interface FileObjectStoreOptions {
   readonly random: Random;
   /** @default FILE_CALL_TIMEOUT_MS */
   readonly timeoutMs?: number;
+  /** @default "object" */
+  readonly keyRule?: KeyRule;
 }
 
 /** Tracks a create's progress, so that a timeout can determine whether the object may exist. */
@@ -73,6 +75,7 @@ export class FileObjectStore implements ObjectStore {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #timeoutMs: number;
+  readonly #keyRule: KeyRule | undefined;
   readonly #directories: DurableDirectories;
   /** Empty directories found by lists and queued for removal. */
   readonly #emptyDirectories = new Set<string>();
@@ -86,6 +89,7 @@ export class FileObjectStore implements ObjectStore {
     this.#clock = options.clock;
     this.#random = options.random;
     this.#timeoutMs = options.timeoutMs ?? FILE_CALL_TIMEOUT_MS;
+    this.#keyRule = options.keyRule;
     this.#directories = new DurableDirectories(this.#root);
     this.description = `file://${this.#root}`;
   }
@@ -334,7 +338,7 @@ export class FileObjectStore implements ObjectStore {
 
   #checkCall(operation: string, key: string): void {
     this.#checkOpen(operation);
-    checkObjectKey(operation, key);
+    checkObjectKey(operation, key, this.#keyRule);
   }
 
   /** Applies the timeout and error mapping to a read-only call. */

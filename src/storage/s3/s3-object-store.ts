@@ -14,7 +14,7 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { checkDeleteKeys, checkListArguments, checkObjectKey } from "../object-key.ts";
+import { checkDeleteKeys, checkListArguments, checkObjectKey, type KeyRule } from "../object-key.ts";
 import type { DeleteOutcome, Digest, ListPage, ObjectStore, Presigner, StoredDigest } from "../object-store.ts";
 import { type BucketSettings, readBucketSettings } from "./bucket-settings.ts";
 import { createObject } from "./conditional-put.ts";
@@ -33,6 +33,8 @@ export interface S3ObjectStoreOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
+  /** @default "object" */
+  readonly keyRule?: KeyRule;
 }
 
 export class S3ObjectStore implements ObjectStore {
@@ -40,6 +42,7 @@ export class S3ObjectStore implements ObjectStore {
   /** Absent for a directory bucket, whose session credentials last only five minutes. */
   readonly presigner: Presigner | undefined;
   readonly #clock: Clock;
+  readonly #keyRule: KeyRule | undefined;
   readonly #closed = new AbortController();
   readonly #random: Random;
   readonly #connection: S3Connection;
@@ -47,9 +50,10 @@ export class S3ObjectStore implements ObjectStore {
   readonly #lister: S3Lister;
   readonly #deleter: S3Deleter;
 
-  private constructor({ config, clock, random, log }: S3ObjectStoreOptions, connection: S3Connection) {
+  private constructor({ config, clock, random, log, keyRule }: S3ObjectStoreOptions, connection: S3Connection) {
     this.presigner = config.isExpress ? undefined : new S3Presigner(connection);
     this.#clock = clock;
+    this.#keyRule = keyRule;
     this.#random = random;
     this.#connection = connection;
     this.#calls = new S3Retrier({ ...config, endpoint: connection.origin }, clock, random);
@@ -131,7 +135,7 @@ export class S3ObjectStore implements ObjectStore {
 
   #check(operation: string, key: string): void {
     this.#calls.checkOpen(operation);
-    checkObjectKey(operation, key);
+    checkObjectKey(operation, key, this.#keyRule);
   }
 
   #storeKey(key: string): string {

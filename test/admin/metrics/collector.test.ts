@@ -72,6 +72,7 @@ test("each background loop reports its last success", async () => {
     "expiry",
     "failover",
     "fence_notice",
+    "file_export",
     "heartbeat",
     "heartbeat_watch",
     "lease",

@@ -1,0 +1,79 @@
+/**
+ * Applies the commands that export streams as files.
+ *
+ * Invariants:
+ * - A stream has at most one plan, which starts at the watermark. The watermark passes records only by finishing their plan, or if
+ *   they were trimmed while the export was off. So no record is in two files.
+ * - Turning the export on never makes a record needed again that was not (`firstNeededOffset`).
+ */
+import type { Outcome } from "../commands/command.ts";
+import type { FilesChange } from "../commands/file-commands.ts";
+import { type CommandOf, done, rejected } from "../commands/outcome.ts";
+import type { StreamEntry } from "../state/entries.ts";
+import { FILES_INTERVAL_MS_DEFAULT, type FileExport, newFileExport } from "../state/file-export.ts";
+import type { View } from "../state/view.ts";
+import type { ApplyContext } from "./context.ts";
+import { isRejection, ownedStream } from "./stream.ts";
+
+/** Returns the plain stream, or all segments of the topic. Empty if it is deleted. */
+export function streamsOfScope(view: View, scopeId: number): StreamEntry[] {
+  const topic = view.topics.byId(scopeId);
+  if (topic !== null) return topic.status === "deleting" ? [] : [...view.topics.segmentsOf(scopeId)];
+  const entry = view.streamById(scopeId);
+  return entry === null || entry.isDeleted || entry.segment !== undefined ? [] : [entry];
+}
+
+export function applySetFiles({ state }: ApplyContext, { scopeId, change }: CommandOf<"set_files">): Outcome {
+  const entries = streamsOfScope(state, scopeId);
+  for (const entry of entries) state.putStream({ ...entry, files: changeFiles(entry, change) });
+  return entries.length === 0 ? rejected("unknown_stream") : done();
+}
+
+function changeFiles(
+  { startOffset, files = newFileExport(null, FILES_INTERVAL_MS_DEFAULT) }: StreamEntry,
+  change: FilesChange,
+): FileExport {
+  const changed = { ...files, ...change };
+  if (files.format !== null) return changed;
+  // A plan that reaches beyond the trimmed records keeps its key, because its file may exist.
+  const exportedOffset = Math.max(files.exportedOffset, startOffset);
+  return { ...changed, exportedOffset, plan: files.plan !== null && files.plan.to > exportedOffset ? files.plan : null, error: null };
+}
+
+export function applyFlushFiles({ state, index }: ApplyContext, { scopeId }: CommandOf<"flush_files">): Outcome {
+  const entries = streamsOfScope(state, scopeId);
+  for (const entry of entries) {
+    const { files, segment } = entry;
+    if (files === undefined || files.format === null || files.exportedOffset === segment?.seal?.finalOffset) continue;
+    state.putStream({ ...entry, files: { ...files, flushIndex: index } });
+  }
+  return entries.length === 0 ? rejected("unknown_stream") : done({ flushIndex: index });
+}
+
+export function applyPlanFile(context: ApplyContext, { streamId, from, plan }: CommandOf<"plan_file">): Outcome {
+  return updateFiles(context, streamId, (files) =>
+    files.format === plan.format && files.plan === null && files.exportedOffset === from && plan.to > from ? { ...files, plan } : null,
+  );
+}
+
+export function applyFinishFile(context: ApplyContext, { streamId, to, flushedIndex }: CommandOf<"finish_file">): Outcome {
+  return updateFiles(context, streamId, (files) => {
+    if (to !== (files.plan?.to ?? files.exportedOffset)) return null;
+    const fileCount = files.fileCount + (files.plan === null ? 0 : 1);
+    return { ...files, exportedOffset: to, fileCount, plan: null, flushedIndex: Math.max(files.flushedIndex, flushedIndex), error: null };
+  });
+}
+
+export function applyFailFile(context: ApplyContext, { streamId, reason }: CommandOf<"fail_file">): Outcome {
+  return updateFiles(context, streamId, (files) => ({ ...files, error: reason }));
+}
+
+/** `update` returns null if the command was made for an earlier state. */
+function updateFiles(context: ApplyContext, streamId: number, update: (files: FileExport) => FileExport | null): Outcome {
+  const entry = ownedStream(context, streamId);
+  if (isRejection(entry)) return entry;
+  const files = entry.files === undefined ? null : update(entry.files);
+  if (files === null) return rejected("not_due");
+  context.state.putStream({ ...entry, files });
+  return done();
+}
