@@ -174,7 +174,8 @@ export class S3Connection {
   async #sign({ method, key, headers = {}, body, bodySha256 }: ObjectRequest): Promise<{ url: string; headers: Record<string, string> }> {
     const { url } = this.#objects;
     const identity = await this.#identity();
-    const path = `${url.pathname === "/" ? "" : url.pathname}/${key}`;
+    // Of the characters in a key, only the `=` of an exported file needs escaping.
+    const path = `${url.pathname === "/" ? "" : url.pathname}/${key.replaceAll("=", "%3D")}`;
     const signed = this.#signer.sign(
       {
         method,

@@ -14,6 +14,8 @@ export interface TopicLoadOptions {
   readonly httpProducers: number;
   /** The topic gains partitions, which remaps its keys. */
   readonly isGrowing: boolean;
+  /** @default true */
+  readonly hasReaders?: boolean;
   readonly seed: number;
 }
 
@@ -32,7 +34,7 @@ export class TopicLoad {
 
   /** Starts the clients. The topic must exist and be empty. */
   constructor(readonly options: TopicLoadOptions) {
-    const { ports, name, httpProducers, isGrowing, seed } = options;
+    const { ports, name, httpProducers, isGrowing, hasReaders = true, seed } = options;
     const shared = { ports, name, ledger: this.ledger, random: new SeededRandom(seed) };
     for (let at = 0; at <= httpProducers; at++) {
       const [id, produce] = at < httpProducers ? [`http-${at}`, produceOverHttp] : ["client", produceWithClient];
@@ -43,7 +45,7 @@ export class TopicLoad {
       this.#sentMs.set(id, 0);
       this.#producers.push(this.#watch(`producer ${id}`, produce(id, { ...shared, stopping: this.#stopProducers.signal, onAcknowledged })));
     }
-    for (const [kind, read] of Object.entries(READERS)) {
+    for (const [kind, read] of hasReaders ? Object.entries(READERS) : []) {
       const check = new ReadCheck(this.ledger, !isGrowing);
       const reading = read({ ...shared, check, isFresh: !isGrowing, stopping: this.#stopReaders.signal });
       this.#readers.push(

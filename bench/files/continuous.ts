@@ -1,0 +1,81 @@
+/**
+ * Appends 50,000 records a second to a stream with Parquet files, and to one without, and compares the two nodes.
+ *
+ *   bun bench/files/continuous.ts [--seconds 90] [--rate 50000] [--format parquet] [--source]
+ *
+ * The nodes run one after the other, with their defaults. Records are JSON of 100 B with random content, sent in keyed batches of 100 on
+ * a fixed schedule, so a slow response does not lower the load. A file is full after about 25 s.
+ */
+import { parseArgs } from "node:util";
+import { MIB } from "../../src/lib/limits.ts";
+import { fetchJson, LocalCluster } from "../lib/local-cluster.ts";
+import { NodeMetrics } from "../lib/node-metrics.ts";
+import { renderTable } from "../lib/report.ts";
+import { percentile } from "../lib/statistics.ts";
+import { appendBatch, encodeBatch, keyedRecord } from "../topics/requests.ts";
+
+const NAME = "/orders";
+const BATCH_RECORDS = 100;
+/** More than a row group, so that repetition does not help the compression. */
+const DISTINCT_BATCHES = 1000;
+const WARM_UP_SECONDS = 3;
+const SAMPLE_MS = 200;
+
+const { values } = parseArgs({
+  options: {
+    seconds: { type: "string", default: "90" },
+    rate: { type: "string", default: "50000" },
+    format: { type: "string", default: "parquet" },
+    source: { type: "boolean", default: false },
+  },
+});
+
+const batches = Array.from({ length: DISTINCT_BATCHES }, () => encodeBatch(Array.from({ length: BATCH_RECORDS }, randomOrder)));
+const rows = [["files", "append p50, ms", "p99, ms", "CPU µs/record", "peak MiB", "files", "MiB written", "most records behind"]];
+for (const format of [null, values.format]) rows.push(await measure(format));
+console.log(renderTable(rows));
+
+function randomOrder() {
+  const customer = `c${Math.floor(Math.random() * 10_000)}`;
+  return keyedRecord(customer, JSON.stringify({ id: crypto.randomUUID(), customer, total: Math.random() * 100 }));
+}
+
+async function measure(format: string | null): Promise<string[]> {
+  await using cluster = await LocalCluster.start({ nodeCount: 1, fromSource: values.source });
+  const { pico, admin, server } = cluster.first;
+  await fetch(pico + NAME, { method: "PUT", headers: { "content-type": "application/json" } });
+  await fetchJson(`${pico}/_streams${NAME}`, { method: "PATCH", body: JSON.stringify({ files: format }) });
+  await appendOnSchedule(pico + NAME, WARM_UP_SECONDS);
+  const cpuBefore = server.cpuSeconds();
+  let [peakBytes, lagRecords] = [0, 0];
+  const timers = [
+    setInterval(() => (peakBytes = Math.max(peakBytes, server.residentBytes())), SAMPLE_MS),
+    setInterval(async () => (lagRecords = Math.max((await NodeMetrics.read(admin)).value("pico_export_lag_records"), lagRecords)), 1000),
+  ];
+  const latenciesMs = await appendOnSchedule(pico + NAME, Number(values.seconds)).finally(() => timers.forEach(clearInterval));
+  const cpuMicroseconds = ((server.cpuSeconds() - cpuBefore) * 1e6) / (latenciesMs.length * BATCH_RECORDS);
+  const metrics = await NodeMetrics.read(admin);
+  return [
+    format ?? "none",
+    ...[percentile(latenciesMs, 0.5), percentile(latenciesMs, 0.99), cpuMicroseconds].map((value) => value.toFixed(1)),
+    ...[peakBytes / MIB, metrics.value("pico_exported_files_total"), metrics.value("pico_exported_file_bytes_total") / MIB, lagRecords].map(
+      (value) => value.toFixed(0),
+    ),
+  ];
+}
+
+/** Returns the time from sending each batch to its acknowledgement. */
+async function appendOnSchedule(url: string, seconds: number): Promise<number[]> {
+  const batchesPerMs = Number(values.rate) / BATCH_RECORDS / 1000;
+  const startMs = performance.now();
+  const latencies: Promise<number>[] = [];
+  while (latencies.length < seconds * 1000 * batchesPerMs) {
+    const sentMs = performance.now();
+    if (latencies.length > (sentMs - startMs) * batchesPerMs) await Bun.sleep(1);
+    else
+      latencies.push(
+        appendBatch(url, batches[latencies.length % DISTINCT_BATCHES] ?? new Uint8Array(0)).then(() => performance.now() - sentMs),
+      );
+  }
+  return Promise.all(latencies);
+}
