@@ -6,6 +6,7 @@
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
+export type { FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./core/files.ts";
 export type { CallOptions, ClientOptions } from "./core/options.ts";
 export type { RetryOptions, RetryPause } from "./core/retry.ts";
 export { isStreamError, StreamError, type StreamErrorCode, type StreamErrorFacts, type StreamErrorOptions } from "./core/stream-error.ts";

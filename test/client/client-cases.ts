@@ -2,6 +2,7 @@
 
 import { durableCases } from "./cases/durable-cases.ts";
 import { faultCases } from "./cases/fault-cases.ts";
+import { filesCases } from "./cases/files-cases.ts";
 import { groupCases } from "./cases/group-cases.ts";
 import { liveCases } from "./cases/live-cases.ts";
 import { payloadCases } from "./cases/payload-cases.ts";
@@ -23,4 +24,5 @@ export const clientCases: readonly ClientCase[] = [
   ...topicCases,
   ...groupCases,
   ...payloadCases,
+  ...filesCases,
 ];

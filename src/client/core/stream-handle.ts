@@ -3,6 +3,7 @@
  * (`string`) in Durable Streams. `PicoStream` adds keyed records, conditional appends and trim; `DurableStream` adds bytes or
  * JSON, forks and `Stream-Seq`.
  */
+import type { FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./files.ts";
 import type { CallOptions } from "./options.ts";
 import type { RetryOptions } from "./retry.ts";
 
@@ -27,15 +28,15 @@ export interface Retention {
   readonly retentionBytes: number | null;
 }
 
-export interface StreamSettings extends Retention {
+export interface StreamSettings extends Retention, FilesSettings {
   /** 1 for a plain stream. */
   readonly partitions: number;
 }
 
-/** An absent member keeps its value, and null removes the limit. */
-export type SettingsChanges = Partial<Retention>;
+/** An absent member keeps its value, and null removes a limit. */
+export type SettingsChanges = Partial<Retention> & FilesChanges;
 
-export interface CreateOptions extends CallOptions {
+export interface CreateOptions extends CallOptions, FilesCreateOptions {
   /**
    * The stream's media type, stored verbatim: at most 1,024 printable ASCII characters.
    * @default "application/octet-stream"; a fork inherits its source's type
@@ -162,6 +163,7 @@ export interface StreamHandle<Position, SomePage extends Page<Position>> {
   head(options?: CallOptions): Promise<StreamState<Position>>;
   settings(options?: CallOptions): Promise<StreamSettings>;
   updateSettings(changes: SettingsChanges, options?: CallOptions): Promise<StreamSettings>;
+  flushFiles(options?: CallOptions): Promise<FilesStatus>;
   append(data: string | Uint8Array, options?: AppendOptions): Promise<AppendResult<Position>>;
   read(options?: PageReadOptions<Position>): Promise<SomePage>;
   follow(options?: FollowOptions<Position>): AsyncIterable<SomePage>;

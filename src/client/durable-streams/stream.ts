@@ -2,6 +2,7 @@
 import { concatBytes, utf8Encoder } from "../../lib/bytes.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
+import type { FilesStatus } from "../core/files.ts";
 import type { CallOptions } from "../core/options.ts";
 import { readOutcome, StreamError } from "../core/stream-error.ts";
 import type {
@@ -22,6 +23,8 @@ import { StreamIdentity } from "../core/stream-identity.ts";
 import { assertWholeStream, normalizeName, type PartSelector, partPathOf, pathOf } from "../core/stream-path.ts";
 import { type BytesInput, toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
+import { checkFileFormat } from "../http/files-members.ts";
+import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireText } from "../http/headers.ts";
 import {
   checkRetentionApplied,
@@ -134,6 +137,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
         [NAMES.ttl]: options.ttlSeconds?.toString(),
         [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
         ...retentionHeaders(NAMES, options),
+        [NAMES.files]: checkFileFormat(options.files),
         [NAMES.closed]: options.close === true ? "true" : undefined,
         [NAMES.forkedFrom]: fork === undefined ? undefined : this.#transport.prefix + pathOf(normalizeName(fork.from)),
         [NAMES.forkOffset]: fork?.offset,
@@ -146,6 +150,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     const state = readOutcome(() => readState(response));
     this.#contentType = state.contentType;
     checkRetentionApplied(this.name, options, state);
+    await checkFilesApplied(this.#transport, { name: this.name, path: this.#path }, options);
     return { isNew: response.status === 201, ...state };
   }
 
@@ -178,6 +183,15 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    */
   updateSettings(changes: SettingsChanges, options: CallOptions = {}): Promise<StreamSettings> {
     return patchSettings(this.#transport, this.#path, changes, options.signal).then(toStreamSettings);
+  }
+
+  /**
+   * Resolves once every acknowledged record is in a file.
+   *
+   * Errors: `conflict` if files are off; `unavailable` if the export is failing or still behind when the retry limits are reached.
+   */
+  flushFiles({ signal }: CallOptions = {}): Promise<FilesStatus> {
+    return flushFiles(this.#transport, this.#path, signal);
   }
 
   /**

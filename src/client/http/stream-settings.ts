@@ -4,6 +4,7 @@ import { isStreamError, malformed, readOutcome, StreamError } from "../core/stre
 import type { CreateOptions, Retention, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
 import { assertWholeStream } from "../core/stream-path.ts";
 import { isObject, parseJson } from "../core/values.ts";
+import { checkFileFormat, readFilesSettings } from "./files-members.ts";
 import { readNumber, topicError } from "./headers.ts";
 import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";
 
@@ -38,7 +39,10 @@ export async function patchSettings(
   changes: SettingsChanges,
   signal: AbortSignal | undefined,
 ): Promise<SettingsDocument> {
-  checkLimits(changes);
+  // Settings that were read can be sent back, with their status.
+  const { files, filesStatus: _status, ...limits }: SettingsDocument = { ...changes };
+  checkFileFormat(files);
+  checkLimits(limits);
   const headers = { "content-type": "application/json" };
   const body = utf8Encoder.encode(JSON.stringify(changes));
   const response = await requestSettings(transport, { method: "PATCH", path, headers, body, isRepeatable: true, signal });
@@ -46,10 +50,10 @@ export async function patchSettings(
 }
 
 /** `request.path` is the stream's own path. */
-async function requestSettings(transport: Transport, request: HttpRequest): Promise<HttpResponse> {
+export async function requestSettings(transport: Transport, request: HttpRequest, query = ""): Promise<HttpResponse> {
   assertWholeStream(request.path, "settings");
   try {
-    return await transport.request({ ...request, path: `/_streams${request.path}` });
+    return await transport.request({ ...request, path: `/_streams${request.path}${query}` });
   } catch (error) {
     if (!isStreamError(error, "not_found") && !isStreamError(error, "method_not_allowed")) throw error;
     // A server without the route also responds with 404. If it is the stream that is missing, this request reports that.
@@ -59,10 +63,10 @@ async function requestSettings(transport: Transport, request: HttpRequest): Prom
 }
 
 /** JSON turns NaN and Infinity into null, which would remove the limit. */
-function checkLimits(limits: SettingsChanges): void {
+function checkLimits(limits: SettingsDocument): void {
   for (const [name, value] of Object.entries(limits)) {
     if (value === null || value === undefined) continue;
-    if (!Number.isSafeInteger(value) || value < 0) {
+    if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
       throw new StreamError("bad_request", `invalid ${name} ${value}: expected an integer from 0 to 2^53 - 1`);
     }
   }
@@ -80,6 +84,7 @@ export function toStreamSettings(document: SettingsDocument): StreamSettings {
     partitions: document.partitions,
     retentionMs: readLimit(document, "retentionMs"),
     retentionBytes: readLimit(document, "retentionBytes"),
+    ...readFilesSettings(document),
   };
 }
 

@@ -3,6 +3,7 @@
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
 import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
+import type { FilesStatus } from "../core/files.ts";
 import type { CallOptions } from "../core/options.ts";
 import { readOutcome, StreamError } from "../core/stream-error.ts";
 import type {
@@ -22,6 +23,8 @@ import { StreamIdentity } from "../core/stream-identity.ts";
 import { assertWholeStream, type PartSelector, partPathOf } from "../core/stream-path.ts";
 import { toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
+import { checkFileFormat } from "../http/files-members.ts";
+import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireNumber } from "../http/headers.ts";
 import {
   checkRetentionApplied,
@@ -127,6 +130,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
         [NAMES.ttl]: options.ttlSeconds?.toString(),
         [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
         ...retentionHeaders(NAMES, options),
+        [NAMES.files]: checkFileFormat(options.files),
         [NAMES.closed]: options.close === true ? "true" : undefined,
       },
       body: options.body === undefined ? undefined : toBytes(options.body),
@@ -135,6 +139,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     });
     const state = readOutcome(() => readState(response));
     checkRetentionApplied(this.name, options, state);
+    await checkFilesApplied(this.#transport, { name: this.name, path: this.#path }, options);
     return { isNew: response.status === 201, ...state };
   }
 
@@ -167,6 +172,15 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    */
   updateSettings(changes: SettingsChanges, options: CallOptions = {}): Promise<StreamSettings> {
     return patchSettings(this.#transport, this.#path, changes, options.signal).then(toStreamSettings);
+  }
+
+  /**
+   * Resolves once every acknowledged record is in a file.
+   *
+   * Errors: `conflict` if files are off; `unavailable` if the export is failing or still behind when the retry limits are reached.
+   */
+  flushFiles({ signal }: CallOptions = {}): Promise<FilesStatus> {
+    return flushFiles(this.#transport, this.#path, signal);
   }
 
   /**

@@ -1,11 +1,14 @@
 /** The operations on a whole topic that both listeners serve: everything except appends and reads. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
 import { pathOf, withQuery } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
+import { checkFileFormat } from "../http/files-members.ts";
+import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { readFlag, readNumber, requireText } from "../http/headers.ts";
 import { checkRetentionApplied, getSettings, patchSettings, readRetention, retentionHeaders } from "../http/stream-settings.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
@@ -15,7 +18,7 @@ import { shapeOf, type TopicSettings, type TopicSettingsChanges, type TopicShape
 type HeaderNames = typeof PICO_HEADERS | typeof DURABLE_STREAMS_HEADERS;
 
 /** Give either `partitions` or `segments`. */
-export interface TopicCreateOptions extends CallOptions {
+export interface TopicCreateOptions extends CallOptions, FilesCreateOptions {
   /** Creates a partitioned topic with 2 to 1,024 partitions, or a plain stream for 1. */
   readonly partitions?: number;
   /** Creates an elastic topic that splits and merges within these bounds, 1 to 256. A number sets both. */
@@ -76,6 +79,7 @@ export class TopicHandle {
       [this.#names.partitions]: partitions?.toString(),
       [this.#names.segments]: typeof segments === "object" ? `${segments.min}..${segments.max}` : segments?.toString(),
       ...retentionHeaders(this.#names, options),
+      [this.#names.files]: checkFileFormat(options.files),
     };
     const response = await this.#transport.request({ method: "PUT", path: this.#path, headers, isRepeatable: true, signal });
     const state = readOutcome(() => readState(this.#names, response.headers));
@@ -83,6 +87,7 @@ export class TopicHandle {
       throw new StreamError("unsupported", `the server does not support topics, so ${this.name} exists as a stream; upgrade the server`);
     }
     checkRetentionApplied(this.name, options, state);
+    await checkFilesApplied(this.#transport, { name: this.name, path: this.#path }, options);
     return { isNew: response.status === 201, ...state };
   }
 
@@ -132,6 +137,15 @@ export class TopicHandle {
    */
   async updateSettings(changes: TopicSettingsChanges, { signal }: CallOptions = {}): Promise<TopicSettings> {
     return toTopicSettings(await patchSettings(this.#transport, this.#path, changes, signal));
+  }
+
+  /**
+   * Resolves once every acknowledged record is in a file.
+   *
+   * Errors: `conflict` if files are off; `unavailable` if the export is failing or still behind when the retry limits are reached.
+   */
+  flushFiles({ signal }: CallOptions = {}): Promise<FilesStatus> {
+    return flushFiles(this.#transport, this.#path, signal);
   }
 
   /** Closes every segment permanently; the records stay readable. Closing the topic again succeeds. */

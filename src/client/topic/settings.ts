@@ -1,5 +1,7 @@
 /** A topic's kind, size, retention and policy. */
+import type { FilesChanges, FilesSettings } from "../core/files.ts";
 import type { Retention } from "../core/stream-handle.ts";
+import { readFilesSettings } from "../http/files-members.ts";
 import { readLimit, type SettingsDocument } from "../http/stream-settings.ts";
 
 /** A plain stream counts as a topic with one partition. */
@@ -25,10 +27,10 @@ export interface TopicPolicy {
 }
 
 /** The size limit of retention applies to each segment. */
-export interface TopicSettings extends TopicShape, Retention, TopicPolicy {}
+export interface TopicSettings extends TopicShape, Retention, TopicPolicy, FilesSettings {}
 
 /** An absent member keeps its value. Null removes a retention limit, and resets a member of the policy to its default. */
-export interface TopicSettingsChanges extends Partial<Retention>, Partial<TopicPolicy> {
+export interface TopicSettingsChanges extends Partial<Retention>, Partial<TopicPolicy>, FilesChanges {
   /** Grows a partitioned topic or a plain stream. This remaps keys, so a key's later records may be in another partition. */
   readonly partitions?: number;
   readonly minSegments?: number;
@@ -51,5 +53,6 @@ export function toTopicSettings(document: SettingsDocument): TopicSettings {
     splitBytesPerSec: member("splitBytesPerSec"),
     splitAfterMs: member("splitAfterMs"),
     mergeAfterMs: member("mergeAfterMs"),
+    ...readFilesSettings(document),
   };
 }

@@ -1,0 +1,32 @@
+/** The requests that concern only a stream's or topic's files, the same in both protocols. */
+import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
+import type { CallOptions } from "../core/options.ts";
+import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
+import { isObject, parseJson } from "../core/values.ts";
+import { checkFileFormat, readFilesSettings } from "./files-members.ts";
+import { getSettings, requestSettings } from "./stream-settings.ts";
+import type { Transport } from "./transport.ts";
+
+/** Throws `unsupported` if the server ignored the header of a create. Only the settings show that. */
+export async function checkFilesApplied(
+  transport: Transport,
+  { name, path }: { readonly name: string; readonly path: string },
+  { files, signal }: FilesCreateOptions & CallOptions,
+): Promise<void> {
+  if (checkFileFormat(files) === undefined) return;
+  try {
+    if ((await getSettings(transport, path, signal)).files !== undefined) return;
+  } catch (error) {
+    if (!isStreamError(error, "unsupported")) throw error;
+  }
+  throw new StreamError("unsupported", `the server does not support files, so ${name} exists without them; upgrade the server`);
+}
+
+export async function flushFiles(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<FilesStatus> {
+  const { body } = await requestSettings(transport, { method: "POST", path, isRepeatable: true, signal }, "?flush");
+  const document = parseJson(new TextDecoder().decode(body));
+  if (!isObject(document)) throw malformed("the response is not the status of a stream's files");
+  const { filesStatus } = readFilesSettings(document);
+  if (filesStatus === undefined) throw new StreamError("conflict", "the files were turned off during the flush; turn them on again");
+  return filesStatus;
+}

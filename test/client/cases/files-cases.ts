@@ -1,0 +1,88 @@
+/** The continuous export as files, in both protocols. */
+
+import { DurableStreamsClient, type FileFormat, type FilesStatus, isStreamError, PicoClient } from "../../../src/client/index.ts";
+import { equal } from "../../e2e/pico/expect.ts";
+import { PASS } from "../case-stage.ts";
+import { type ClientCase, expectError } from "../client-suite.ts";
+
+const DAY_MS = 86_400_000;
+const NO_FILES = { partitions: 1, retentionMs: null, retentionBytes: null };
+
+/** A slow machine may need more than one flush. */
+async function flushed(handle: { flushFiles(): Promise<FilesStatus> }, attempts = 5): Promise<FilesStatus> {
+  try {
+    return await handle.flushFiles();
+  } catch (error) {
+    if (!isStreamError(error, "unavailable") || attempts === 1) throw error;
+    return flushed(handle, attempts - 1);
+  }
+}
+
+const streamCases = (["pico", "durable"] as const).flatMap((protocol): ClientCase[] => [
+  {
+    name: `${protocol}: create turns files on, a flush writes them, and updateSettings changes them`,
+    async run(context) {
+      const stream = context[protocol].stream(`${context.name}/a b?`);
+      await expectError(stream.flushFiles(), "not_found");
+      await stream.create({ files: "jsonl" });
+      await stream.updateSettings({ filesIntervalMs: DAY_MS });
+      await stream.append("one");
+      const { location, ...counts } = await flushed(stream);
+      equal(counts, { fileCount: 1, lagRecords: 0, error: null }, "status");
+      equal(location.endsWith(".a~20b~3f"), true, `the directory in ${location}`);
+      const settings = await stream.settings();
+      equal(settings, { ...NO_FILES, files: "jsonl", filesIntervalMs: DAY_MS, filesStatus: { location, ...counts } }, "settings");
+      equal(await stream.updateSettings(settings), settings, "settings that are sent back");
+      await expectError(stream.create({ files: "parquet" }), "conflict");
+      const { files, filesIntervalMs } = await stream.updateSettings({ files: "parquet", filesIntervalMs: null });
+      equal([files, filesIntervalMs], ["parquet", 300_000], "changed");
+      equal(Object.keys(await stream.updateSettings({ files: null })), Object.keys(NO_FILES), "members without files");
+      await expectError(stream.flushFiles(), "conflict");
+    },
+  },
+  {
+    name: `${protocol}: an invalid format or interval of files changes nothing`,
+    async run(context) {
+      const stream = context[protocol].stream(context.name);
+      for (const files of ["csv", ""]) await expectError(stream.create({ files: files as FileFormat }), "bad_request");
+      await expectError(stream.head(), "not_found");
+      await stream.create();
+      for (const filesIntervalMs of [Number.NaN, 999, DAY_MS + 1]) {
+        await expectError(stream.updateSettings({ files: "jsonl", filesIntervalMs }), "bad_request");
+      }
+      equal(await stream.settings(), NO_FILES, "unchanged");
+    },
+  },
+  {
+    name: `${protocol}: a server without files causes unsupported, whether or not it has settings`,
+    async run({ pico, name, proxy }) {
+      await pico.stream(name).create();
+      for (const hasSettings of [false, true]) {
+        const { url } = await proxy(protocol, ({ method, target }) => {
+          const isUnknown = target.startsWith("/_streams/") && (!hasSettings || method === "POST");
+          if (isUnknown) return { kind: "answer", status: 404, headers: { "cache-control": "no-store" } };
+          return method === "PUT" ? { kind: "answer", status: 201, headers: { "pico-next-seq": "0", "stream-next-offset": "0" } } : PASS;
+        });
+        const stream = (protocol === "pico" ? new PicoClient({ url }) : new DurableStreamsClient({ url })).stream(name);
+        await expectError(stream.create({ files: "parquet" }), "unsupported");
+        await expectError(stream.flushFiles(), "unsupported");
+      }
+    },
+  },
+]);
+
+export const filesCases: readonly ClientCase[] = [
+  ...streamCases,
+  {
+    name: "a topic's flush writes a file for each partition with records",
+    async run({ pico, name }) {
+      const topic = pico.topic(name);
+      await topic.create({ partitions: 3, files: "parquet" });
+      for (const id of [0, 2]) await topic.partition(id).append("one");
+      const status = await flushed(topic);
+      equal([status.fileCount, status.lagRecords], [2, 0], "files and lag");
+      equal((await topic.settings()).filesStatus?.location, status.location, "location");
+      equal("files" in (await topic.updateSettings({ files: null })), false, "turned off");
+    },
+  },
+];
